@@ -1,8 +1,8 @@
 //! Marks, renames and removes copies. Each change is on the disk before the next one begins.
 
-use jaco_agent_protocol::CopyAction;
 use jaco_model::entity::Marker;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::CopyAction;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, openat, unlinkat};
 use rustix::io::Errno;
 use std::ffi::{CStr, CString};

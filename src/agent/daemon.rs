@@ -1,7 +1,7 @@
 //! The agent's connections to its daemon.
 
-use jaco_agent_protocol::{Answer, Lengths, Reply, Request, encode};
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, Lengths, Reply, Request, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{self, Read, Write};

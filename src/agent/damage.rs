@@ -8,8 +8,8 @@ mod survey;
 
 use crate::backend::Files;
 use crate::daemon::Daemon;
-use jaco_agent_protocol::{Answer, Repository, StoreRequest};
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, Repository, StoreRequest};
 use rustic_core::Id;
 use std::collections::BTreeSet;
 

@@ -5,9 +5,9 @@
 
 use crate::daemon::{Connection, Daemon};
 use crate::{backup, catalog, change, damage, export, present, restore, serve};
-use jaco_agent_protocol::{Answer, Outcome, Reply, Request, Task};
 use jaco_kit::Branch;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, Outcome, Reply, Request, Task};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,8 +1,8 @@
 //! Visits the files that a directory has now, to measure, remove or date them. It follows no link.
 
 use crate::point::{Stat, names, open_directory};
-use jaco_agent_protocol::Outcome;
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_wire::agent::Outcome;
 use rustix::fs::{CWD, FileType};
 use rustix::io::Errno;
 use std::ffi::OsStr;

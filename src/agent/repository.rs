@@ -31,14 +31,14 @@ const TREE_PACK_BYTES: u32 = 1 << 20;
 /// Returns `None` if the repository is absent and was never seen.
 pub(crate) fn open(
     daemon: &Daemon,
-    wanted: &jaco_agent_protocol::Repository,
+    wanted: &jaco_wire::agent::Repository,
 ) -> Result<Option<Repository<OpenStatus>>, Fault> {
     open_through(&Backend::new(daemon), wanted)
 }
 
 fn open_through(
     backend: &Arc<Backend>,
-    wanted: &jaco_agent_protocol::Repository,
+    wanted: &jaco_wire::agent::Repository,
 ) -> Result<Option<Repository<OpenStatus>>, Fault> {
     let closed = closed(backend.clone()).map_err(fault)?;
     match closed.config_id().map_err(fault)? {
@@ -73,7 +73,7 @@ impl Opened {
     /// Returns `None` if the repository is absent and was never seen.
     pub(crate) fn open(
         daemon: &Daemon,
-        wanted: &jaco_agent_protocol::Repository,
+        wanted: &jaco_wire::agent::Repository,
     ) -> Result<Option<Opened>, Fault> {
         let backend = Backend::new(daemon);
         Ok(open_through(&backend, wanted)?.map(|repository| Opened { backend, repository }))
@@ -81,7 +81,7 @@ impl Opened {
 
     pub(crate) fn open_or_create(
         daemon: &Daemon,
-        wanted: &jaco_agent_protocol::Repository,
+        wanted: &jaco_wire::agent::Repository,
     ) -> Result<Opened, Fault> {
         let backend = Backend::new(daemon);
         let repository = match open_through(&backend, wanted)? {

@@ -1,9 +1,9 @@
 //! Serves a directory target to the daemon, which may not write outside its own directories.
 
 use crate::daemon::{Connection, Daemon};
-use jaco_agent_protocol::{Reply, Request, StoreRequest};
 use jaco_model::Fault;
 use jaco_targets::Directory;
+use jaco_wire::agent::{Reply, Request, StoreRequest};
 use std::path::Path;
 
 /// Answers requests until the daemon has closed all connections.

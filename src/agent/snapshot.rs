@@ -61,7 +61,7 @@ pub(crate) struct Piece {
 impl Snapshot {
     pub(crate) fn open(
         daemon: &Daemon,
-        repository: &jaco_agent_protocol::Repository,
+        repository: &jaco_wire::agent::Repository,
         id: &str,
     ) -> Result<Snapshot, Fault> {
         let absent = || {

@@ -31,7 +31,7 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
     let mut globals = Globals::from_environment().map_err(|fault| (fault, Format::Table))?;
     let words = rewrite(args, &mut globals).map_err(|fault| refuse(fault, &globals))?;
     if words.iter().take_while(|word| *word != "--").any(|word| word == "--version") {
-        return Ok(Parsed::Print(format!("{}\n", jaco_version::VERSION)));
+        return Ok(Parsed::Print(format!("{}\n", jaco_release::VERSION)));
     }
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let words = if words.is_empty() { vec!["--help"] } else { words };

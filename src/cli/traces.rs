@@ -63,7 +63,7 @@ pub(crate) fn header_line() -> String {
 }
 
 fn start_tracer(endpoint: &str) -> Result<Tracer, Error> {
-    let (collector, version) = (Collector::at(endpoint)?, jaco_version::VERSION);
+    let (collector, version) = (Collector::at(endpoint)?, jaco_release::VERSION);
     Tracer::start(Settings { collector, service: "jaco", version, sample: 1.0, metrics: None })
 }
 

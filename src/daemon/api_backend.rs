@@ -77,7 +77,12 @@ pub(crate) fn cluster(
 ) -> Cluster {
     let (config, clock) = (&host.config, host.clock);
     let public_api = host.extra_api_addresses().into_iter().find(|at| !at.ip().is_loopback());
-    let version = jaco_version::view();
+    let version = VersionView {
+        version: jaco_release::VERSION.to_owned(),
+        commit: jaco_release::COMMIT.to_owned(),
+        built: jaco_release::BUILT.to_owned(),
+        server_version: Some(jaco_release::VERSION.to_owned()),
+    };
     let secrets = config.run_dir().join("secrets");
     let resolvers = Resolvers::configured_or_system(forwarders(&config.dns.forwarders));
     Cluster {
@@ -88,7 +93,7 @@ pub(crate) fn cluster(
         uploads: Arc::default(),
         clock,
         config: Arc::new(NodeConfig {
-            version: VersionView { server_version: Some(version.version.clone()), ..version },
+            version,
             public_api: public_api.map(|at| at.to_string()),
             admission: Admission {
                 bind_paths: config.admission.bind_paths.clone(),

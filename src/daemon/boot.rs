@@ -243,7 +243,7 @@ fn host(config: &Config, node: NodeId, cluster: ClusterId, addresses: Option<&Ad
         cluster,
         address: addresses.map(|at| at.public_peer.clone()).unwrap_or_default(),
         api_address: addresses.map(|at| at.public_api.clone()).unwrap_or_default(),
-        version: jaco_version::VERSION.to_owned(),
+        version: jaco_release::VERSION.to_owned(),
         reserved: Capacity {
             cpu_milli,
             memory: reserved_memory(config.reserved.memory),

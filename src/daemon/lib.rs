@@ -45,7 +45,7 @@ const EXIT_CONFIG: u8 = 78;
 pub fn main(args: &[String]) -> ExitCode {
     match args {
         [flag] if flag == "--version" => {
-            print_line(jaco_version::VERSION);
+            print_line(jaco_release::VERSION);
             ExitCode::SUCCESS
         }
         [flag] if flag == "--help" || flag == "-h" => {
@@ -76,7 +76,7 @@ pub fn main(args: &[String]) -> ExitCode {
             ExitCode::SUCCESS
         }
         // This one runs in a container, without a configuration.
-        [word, socket] if word == jaco_agent_protocol::VERB => {
+        [word, socket] if word == jaco_wire::agent::VERB => {
             hardening::protect_memory();
             jaco_agent::run(Path::new(socket))
         }

@@ -52,7 +52,7 @@ pub(crate) fn start(config: &config::Metrics, data_dir: &Path) -> Result<(), Bui
         }
     }));
     count_panics();
-    gauge!("jaco_build_info", "version" => jaco_version::VERSION).set(1);
+    gauge!("jaco_build_info", "version" => jaco_release::VERSION).set(1);
     gauge!("process_start_time_seconds").set(seconds(Clock::new().wall().0));
     events::register();
     renewals::register();

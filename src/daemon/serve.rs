@@ -126,7 +126,7 @@ async fn serve(
     crate::traces::start(&config, &channels);
     channels.notify.send_replace(config.notify.clone());
     let engine = Arc::new(OnceLock::new());
-    let (version, opens_ports) = (jaco_version::VERSION, options.opens_ports);
+    let (version, opens_ports) = (jaco_release::VERSION, options.opens_ports);
     let host = Host { config, version, opens_ports, clock: supervisor.clock() };
     let (hub, clock) = (peer_requests.clone(), host.clock);
     let cluster =

@@ -47,7 +47,7 @@ fn start_tracer(config: &Config, channels: StatusChannels) -> Result<Tracer, Err
     }
     let collector = Collector::at(&config.otlp.endpoint)?;
     tracing::info!(collector = collector.address(), "traces are exported");
-    let (version, sample) = (jaco_version::VERSION, config.otlp.sample);
+    let (version, sample) = (jaco_release::VERSION, config.otlp.sample);
     Tracer::start(Settings { collector, service: "jacod", version, sample, metrics })
 }
 

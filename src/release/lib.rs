@@ -1,4 +1,4 @@
-//! The form of a release, and its verification. Everything is checked in memory.
+//! The form of a release, its verification in memory, and the version of this binary.
 //!
 //! An installed binary verifies the archives of later versions, so this form must never change.
 
@@ -7,10 +7,12 @@
 mod archive;
 mod name;
 mod signature;
+mod this_build;
 
 pub use archive::{FILES, LINK, SIZE_MAX, unpack};
 pub use name::{Name, Processor, Version};
 pub use signature::{Key, SIGNATURE, SUMS, digest, verify};
+pub use this_build::{BUILT, COMMIT, RELEASE_KEY, VERSION};
 
 /// The reason why a release is refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,10 +1,11 @@
-//! Versioned byte formats of log entries, snapshots and peer messages.
+//! Byte formats: log entries, snapshots, and the messages to peers and to the volume agent.
 //!
 //! These are pure functions over bytes, independent of command types, files and sockets. An unknown
 //! format is always a typed error and never skipped.
 
 #![forbid(unsafe_code)]
 
+pub mod agent;
 mod entry;
 mod error;
 mod pb;

@@ -2,8 +2,8 @@
 
 use crate::daemon::Daemon;
 use bytes::Bytes;
-use jaco_agent_protocol::{Answer, Request, StoreRequest};
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, Request, StoreRequest};
 use rustic_core::{FileType, Id};
 
 /// The files of a repository, by their type and id.

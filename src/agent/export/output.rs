@@ -4,8 +4,8 @@
 use crate::backend::locked;
 use crate::daemon::Daemon;
 use crate::snapshot::{Piece, Snapshot};
-use jaco_agent_protocol::Request;
 use jaco_model::Fault;
+use jaco_wire::agent::Request;
 use std::sync::Mutex;
 
 /// The most collected bytes.

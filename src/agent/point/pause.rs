@@ -2,9 +2,9 @@
 
 use super::spool::{Directory, Spool};
 use super::{Entry, Tree, mebibytes};
-use jaco_agent_protocol::BackUpTask;
 use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_wire::agent::BackUpTask;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

@@ -152,7 +152,7 @@ fn every_command_prints_its_help() {
 #[test]
 fn version_and_no_arguments_print_and_exit() {
     let Ok(Parsed::Print(text)) = parse(&words("--version")) else { panic!("a version") };
-    assert_eq!(text, format!("{}\n", jaco_version::VERSION));
+    assert_eq!(text, format!("{}\n", jaco_release::VERSION));
     let Ok(Parsed::Print(text)) = parse(&[]) else { panic!("help") };
     assert!(text.contains("apply"), "{text}");
 }

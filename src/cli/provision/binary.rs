@@ -60,7 +60,7 @@ impl Program {
         let own = file.is_none().then(running).flatten();
         let Some(binary) = file.or(own.as_ref().filter(|it| it.processor.machine() == processor))
         else {
-            return installed.filter(|it| it.version == jaco_version::VERSION).ok_or_else(|| {
+            return installed.filter(|it| it.version == jaco_release::VERSION).ok_or_else(|| {
                 needs_file(format!("this jaco cannot run a node on {host}"), &processor)
             });
         };

@@ -12,7 +12,7 @@ pub(super) const DIRECTORY: &str = "/etc/jaco/release-keys";
 /// Returns the key of this binary's own release, and those that root has added. Warns about files
 /// that it passes over.
 pub(super) fn trusted(globals: &Globals) -> Vec<Key> {
-    let mut keys = Vec::from_iter(jaco_version::RELEASE_KEY.and_then(Key::parse));
+    let mut keys = Vec::from_iter(jaco_release::RELEASE_KEY.and_then(Key::parse));
     let files = fs::read_dir(DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
     for file in files.filter(|file| file.extension().is_some_and(|it| it == "pub")) {
         match read(&file) {

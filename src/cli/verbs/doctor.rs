@@ -169,7 +169,7 @@ fn certificate(row: &CertificateView) -> Option<Check> {
 /// Checks that the daemon has this binary's version. After an update it needs a restart.
 fn version(client: &Client) -> Option<Check> {
     let server = client.call(GetVersion {}).ok()?;
-    let (ours, theirs) = (jaco_version::VERSION, server.version);
+    let (ours, theirs) = (jaco_release::VERSION, server.version);
     Some(match theirs == ours {
         true => Check::ok("version", theirs),
         false => Check::warn(

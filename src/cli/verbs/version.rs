@@ -5,6 +5,7 @@ use crate::output::show;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetVersion;
+use jaco_model::view::VersionView;
 
 /// print the version; --full adds commit, build date and the daemon's version
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -16,7 +17,12 @@ pub(crate) struct Version {
 }
 
 pub(crate) fn run(globals: &Globals, verb: &Version) -> Outcome {
-    let mut view = jaco_version::view();
+    let mut view = VersionView {
+        version: jaco_release::VERSION.to_owned(),
+        commit: jaco_release::COMMIT.to_owned(),
+        built: jaco_release::BUILT.to_owned(),
+        server_version: None,
+    };
     if verb.full {
         let client = Client::new(globals)?;
         // The client's version is still printed if the daemon is unreachable.

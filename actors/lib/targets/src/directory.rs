@@ -8,9 +8,9 @@ use crate::store::{LEFTOVER_AGE_SECONDS, PARTIAL, Sweeps, check, join, random_te
 use crate::trouble::{Kind, Trouble, extent};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use jaco_agent_protocol::{Answer, Entry, StoreRequest};
 use jaco_kit::task;
 use jaco_model::Fault;
+use jaco_wire::agent::{Answer, Entry, StoreRequest};
 use rustix::fs::{self, AtFlags, Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::fs::File;

@@ -5,9 +5,9 @@ use crate::sftp::Sftp;
 use crate::{Location, Login};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use jaco_agent_protocol::{Answer, Entry, PAYLOAD_MAX, StoreRequest};
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, Entry, PAYLOAD_MAX, StoreRequest};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 

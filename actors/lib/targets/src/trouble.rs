@@ -1,8 +1,8 @@
 //! [`Trouble`]: the failures of any kind of target, their faults, and the retries of transient ones.
 
-use jaco_agent_protocol::{PAYLOAD_MAX, StoreRequest};
 use jaco_kit::Stopwatch;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{PAYLOAD_MAX, StoreRequest};
 use std::fmt::Display;
 use std::time::Duration;
 

@@ -9,7 +9,6 @@ pub(crate) use parts::subpath_of;
 
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::volumes::{Volumes, id_shift};
-use jaco_agent_protocol::{BackUpTask, Outcome, Task};
 use jaco_model::catalog::shrinkage;
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::{
@@ -18,6 +17,7 @@ use jaco_model::entity::{
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_state::{DataGroup, State};
+use jaco_wire::agent::{BackUpTask, Outcome, Task};
 use session::BackupSession;
 use std::sync::OnceLock;
 use tokio::sync::Mutex;

@@ -10,11 +10,11 @@ pub(crate) use neighbours::{Replaced, check_alone};
 
 use crate::agent::{Agent, Mounts};
 use crate::volumes::{Volumes, engine_fault};
-use jaco_agent_protocol::{CopyAction, Outcome, Task};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout};
+use jaco_wire::agent::{CopyAction, Outcome, Task};
 use std::collections::BTreeSet;
 
 /// The time after a retirement in which a write counts as one from before it. The clock of the host

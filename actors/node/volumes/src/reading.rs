@@ -4,11 +4,11 @@ use crate::agent::{Agent, Mounts, Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_agent_protocol::{Answer, Outcome, Repository, Request, Task};
 use jaco_model::catalog::Catalog;
 use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::Items;
+use jaco_wire::agent::{Answer, Outcome, Repository, Request, Task};
 use std::time::Duration;
 use tokio::sync::{SemaphorePermit, mpsc};
 

@@ -8,7 +8,6 @@ mod overwrite;
 use crate::agent::{Agent, Mounts};
 use crate::copies::{self, Folder};
 use crate::volumes::{Volumes, engine_fault, id_shift};
-use jaco_agent_protocol::{RestoreTask, Task};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{
     CopyKey, DataOperation, DataPhase, Part, PartKind, RestoreWork, VolumeCopy, numbered_copy,
@@ -16,6 +15,7 @@ use jaco_model::entity::{
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::{FREE_COPY_DETAIL, State};
+use jaco_wire::agent::{RestoreTask, Task};
 use std::path::PathBuf;
 
 /// Performs this node's step before the switch, or that after it, and returns its report.

@@ -3,7 +3,6 @@
 use crate::directory::DirectoryStore;
 use crate::volumes::Volumes;
 use futures_util::future::BoxFuture;
-use jaco_agent_protocol::Repository;
 use jaco_model::entity::BackupTarget;
 use jaco_model::spec::OBJECT_MAX;
 use jaco_model::{ErrorCode, Fault};
@@ -11,6 +10,7 @@ use jaco_state::State;
 use jaco_targets::{
     Location, Login, Owner, Secrets, Store, Targets, below, check_owner, owner_of, set_append_only,
 };
+use jaco_wire::agent::Repository;
 use std::sync::Arc;
 
 impl Targets for Volumes {

@@ -9,13 +9,13 @@ mod target;
 mod writers;
 
 use crate::daemon::{PASSWORD, Response, TestDaemon, repository};
-use jaco_agent_protocol::{BackUpTask, Outcome, Place, Repository, Request, Task};
 use jaco_lab::Program;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, Contents, Part, PartKind};
 use jaco_model::spec::Capture;
 use jaco_model::{Fault, Millis, WallMs};
+use jaco_wire::agent::{BackUpTask, Outcome, Place, Repository, Request, Task};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use crate::daemon::TestDaemon;
 use crate::trees::{Mount, create_varied};
-use jaco_agent_protocol::{CopyAction, Task};
 use jaco_model::entity::{Marker, Role};
+use jaco_wire::agent::{CopyAction, Task};
 use std::fs;
 use std::os::unix::fs::symlink;
 

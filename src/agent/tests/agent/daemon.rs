@@ -1,9 +1,9 @@
 //! A daemon for tests. It serves one repository from a directory to an agent in this process.
 
-use jaco_agent_protocol::{Answer, Lengths, Outcome, Reply, Repository, Request, Task, encode};
 use jaco_model::spec::SecretText;
 use jaco_model::{Fault, Millis, WallMs};
 use jaco_targets::Directory;
+use jaco_wire::agent::{Answer, Lengths, Outcome, Reply, Repository, Request, Task, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{Read, Write};

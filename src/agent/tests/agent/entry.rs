@@ -1,8 +1,8 @@
 //! The end of an agent, and the serving of a directory.
 
 use crate::daemon::{TestDaemon, receive, repository, send};
-use jaco_agent_protocol::{Answer, Reply, Request, StoreRequest, Task};
 use jaco_model::Fault;
+use jaco_wire::agent::{Answer, Reply, Request, StoreRequest, Task};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::thread::{self, JoinHandle};
 

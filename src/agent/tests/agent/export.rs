@@ -4,8 +4,8 @@ use crate::daemon::{TestDaemon, repository};
 use crate::trees::{
     SPARSE_BYTES, back_up, backup_task, create_varied, describe, id_of, noise, run,
 };
-use jaco_agent_protocol::{Answer, BackUpTask, Outcome, Request, Source, Task};
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_wire::agent::{Answer, BackUpTask, Outcome, Request, Source, Task};
 use std::fs;
 use std::process::Command;
 

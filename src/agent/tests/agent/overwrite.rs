@@ -4,9 +4,9 @@
 
 use crate::daemon::{TestDaemon, repository};
 use crate::trees::{Mount, back_up, create_varied, describe, noise, part};
-use jaco_agent_protocol::{Outcome, OverwriteTask, OverwrittenPlace, Request, StoreRequest, Task};
 use jaco_model::entity::{Marker, Role};
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_wire::agent::{Outcome, OverwriteTask, OverwrittenPlace, Request, StoreRequest, Task};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;

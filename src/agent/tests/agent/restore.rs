@@ -3,9 +3,9 @@
 use crate::daemon::{TestDaemon, repository};
 use crate::forged::forge;
 use crate::trees::{Mount, back_up, create_varied, describe, noise, part};
-use jaco_agent_protocol::{Answer, Request, RestoreTask, StoreRequest, Task};
 use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, Request, RestoreTask, StoreRequest, Task};
 use rustic_core::repofile::NodeType;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use std::fs;

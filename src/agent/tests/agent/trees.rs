@@ -1,10 +1,10 @@
 //! Directories with every kind of file, their comparison, and disks for one test.
 
 use crate::daemon::{TestDaemon, repository};
-use jaco_agent_protocol::{BackUpTask, Outcome, Place, Task};
 use jaco_model::entity::{Contents, Part, PartKind};
 use jaco_model::spec::Capture;
 use jaco_model::{Fault, ServiceName, WallMs};
+use jaco_wire::agent::{BackUpTask, Outcome, Place, Task};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;

@@ -86,7 +86,7 @@ impl Gate {
                 return Err(Unmet::new("start", "has ended soon after its start"));
             }
             let now = clock.mono().0;
-            match health.matches(&self.before, &self.node, jaco_version::VERSION) {
+            match health.matches(&self.before, &self.node, jaco_release::VERSION) {
                 Ok(()) if now >= *healthy_at.get_or_insert(now) + PROBATION.0 => {
                     return Ok(health.view().cloned());
                 }

@@ -71,7 +71,7 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
             install::require_root().map_err(failure)?;
         }
         install::check_data(&target).map_err(failure)?;
-        let text = || format!("{} can read the data on this host.\n", jaco_version::VERSION);
+        let text = || format!("{} can read the data on this host.\n", jaco_release::VERSION);
         show(globals, &Installed::default(), text);
         return Ok(());
     }
@@ -87,7 +87,7 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
         let mut text: String =
             lines.map(|placed| format!("{} {}\n", placed.action.as_str(), placed.path)).collect();
         if done.restarted {
-            text += &format!("Restarted jaco.service with {}.\n", jaco_version::VERSION);
+            text += &format!("Restarted jaco.service with {}.\n", jaco_release::VERSION);
         } else if done.started && install::is_member(&install::data_dir(&target)) {
             text += "Started jaco.service.\n";
         } else if done.started {
@@ -192,7 +192,7 @@ pub(super) fn failure(error: Error) -> Failure {
         Error::UnsupportedHost(_) => Fault::new(ErrorCode::Unsupported, message),
         Error::Config(_) => Fault::new(ErrorCode::ValidationFailed, message),
         Error::Data(_) => Fault::new(ErrorCode::VersionSkew, message)
-            .with("have", jaco_version::VERSION)
+            .with("have", jaco_release::VERSION)
             .with("hint", "install the version that runs here, or a newer one"),
         Error::Member(_) => Fault::new(ErrorCode::InUse, message).with("kind", "node").with(
             "hint",

@@ -167,7 +167,7 @@ fn host(name: Option<&str>) -> Result<Host, Failure> {
                 .collect(),
         )
     })?;
-    let (version, clock) = (jaco_version::VERSION, jaco_kit::Clock::new());
+    let (version, clock) = (jaco_release::VERSION, jaco_kit::Clock::new());
     Ok(Host { config: loaded.config, version, opens_ports: true, clock })
 }
 

@@ -80,7 +80,7 @@ pub(crate) fn run(globals: &Globals, verb: &SelfUpgrade) -> Outcome {
     }
     let binary = Binary::verified(globals, source, verb.sha256.as_slice())?;
     binary.check_processor(HOST, std::env::consts::ARCH)?;
-    let from = version_of(&target.binary()).unwrap_or_else(|_| jaco_version::VERSION.to_owned());
+    let from = version_of(&target.binary()).unwrap_or_else(|_| jaco_release::VERSION.to_owned());
     let check_age = |printed| match verb.allow_downgrade {
         true => Ok(()),
         false => binary.refuse_downgrade(printed, HOST, &from),

@@ -6,7 +6,7 @@ use crate::trouble::{Kind, Trouble, extent};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_agent_protocol::{Answer, Entry, StoreRequest};
+use jaco_wire::agent::{Answer, Entry, StoreRequest};
 use russh::Channel;
 use russh::client::{Handle, Msg};
 use russh_sftp::client::RawSftpSession;

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_agent_protocol::{Answer, StoreRequest};
 use jaco_model::{ErrorCode, Fault};
 use jaco_targets::{Store, below, check_owner, probe};
+use jaco_wire::agent::{Answer, StoreRequest};
 use std::sync::Arc;
 
 /// Checks an empty store. `many` is a number of files that one page of its lists does not hold.

@@ -2,9 +2,9 @@
 
 use crate::contract::reason;
 use bytes::Bytes;
-use jaco_agent_protocol::StoreRequest;
 use jaco_model::spec::SecretText;
 use jaco_targets::{Login, Store, connect, probe};
+use jaco_wire::agent::StoreRequest;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;

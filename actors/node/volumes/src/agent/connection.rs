@@ -1,7 +1,7 @@
 //! The frames on one connection of an agent.
 
 use bytes::Bytes;
-use jaco_agent_protocol::{Lengths, encode};
+use jaco_wire::agent::{Lengths, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;

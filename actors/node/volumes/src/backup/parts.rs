@@ -3,13 +3,13 @@
 use crate::agent::Mounts;
 use crate::copies::look_up;
 use crate::volumes::engine_fault;
-use jaco_agent_protocol::Place;
 use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Slot};
 use jaco_model::spec::{Mount, MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{ErrorCode, Fault, NodeId, name};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout, volume_location};
 use jaco_state::{DataGroup, PartSource, State, host_of};
+use jaco_wire::agent::Place;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -5,13 +5,13 @@ use super::{Results, hooks};
 use crate::agent::{Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
-use jaco_agent_protocol::{Answer, Request, Source};
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_runtime::{CommandOutput, Hold, HoldKind};
 use jaco_state::DataGroup;
+use jaco_wire::agent::{Answer, Request, Source};
 use std::convert::Infallible;
 use tokio::sync::{Mutex, watch};
 

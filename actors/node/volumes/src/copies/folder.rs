@@ -2,11 +2,11 @@
 
 use crate::agent::Mounts;
 use crate::volumes::engine_fault;
-use jaco_agent_protocol::CopyAction;
 use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, PathContent, path_content};
 use jaco_state::State;
+use jaco_wire::agent::CopyAction;
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use jaco_agent_protocol::{Lengths, encode};
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::{Items, Raw};
+use jaco_wire::agent::{Lengths, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;

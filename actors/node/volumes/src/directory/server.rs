@@ -5,10 +5,10 @@ use crate::agent::{Agent, Connection, Mounts};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
-use jaco_agent_protocol::{Outcome, Reply, Request, StoreRequest, Task};
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::{Items, Raw};
 use jaco_runtime::{PathContent, path_content};
+use jaco_wire::agent::{Outcome, Reply, Request, StoreRequest, Task};
 use std::io;
 use tokio::sync::{Mutex, mpsc};
 

@@ -5,11 +5,11 @@ use crate::agent::{Agent, Mounts};
 use crate::backup::subpath_of;
 use crate::copies::{self, Folder, Replaced};
 use crate::volumes::{Volumes, engine_fault, id_shift};
-use jaco_agent_protocol::{OverwriteTask, OverwrittenPlace, Task};
 use jaco_model::entity::{DataOperation, Marker, OverwrittenPart, RestoreWork, Role};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::State;
+use jaco_wire::agent::{OverwriteTask, OverwrittenPlace, Task};
 
 /// Fails if the backup cannot be read in full, or does not fit.
 pub(super) async fn try_out(

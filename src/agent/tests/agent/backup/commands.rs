@@ -1,9 +1,9 @@
 //! Dumps, and parts that a command prints as a tar.
 
 use super::{Done, Site, below, noise};
-use jaco_agent_protocol::{Answer, BackUpTask, Request};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, BackUpTask, Request};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use tar::EntryType;

@@ -3,8 +3,8 @@
 use super::target::flip_a_bit;
 use super::{Site, noise, settle};
 use crate::daemon::repository;
-use jaco_agent_protocol::{Repository, Task};
 use jaco_model::ErrorCode;
+use jaco_wire::agent::{Repository, Task};
 use std::fs;
 use std::path::PathBuf;
 

@@ -2,10 +2,10 @@
 
 use super::Site;
 use crate::daemon::{PASSWORD, repository};
-use jaco_agent_protocol::{BackUpTask, RestoreTask, Task};
 use jaco_model::WallMs;
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::IdShift;
+use jaco_wire::agent::{BackUpTask, RestoreTask, Task};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 

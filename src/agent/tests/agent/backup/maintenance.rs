@@ -1,10 +1,10 @@
 //! Forgetting, pruning and checking.
 
 use super::{NOW, Site, noise, target};
-use jaco_agent_protocol::{BackUpTask, Request, StoreRequest, Task};
 use jaco_lab::Program;
 use jaco_model::spec::Retention;
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_wire::agent::{BackUpTask, Request, StoreRequest, Task};
 use std::process::Command;
 use std::{env, fs};
 use tempfile::NamedTempFile;

@@ -1,10 +1,10 @@
 //! The files of a point, the stamps, and the rules of the pause.
 
 use super::{NOW, PAUSE, Site, below, noise, settle};
-use jaco_agent_protocol::{BackUpTask, Request};
 use jaco_model::entity::PartKind;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_wire::agent::{BackUpTask, Request};
 use rustix::fs::{CWD, FileType, Mode, XattrFlags, inotify};
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use std::ffi::OsStr;

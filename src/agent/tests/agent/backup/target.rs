@@ -2,9 +2,9 @@
 
 use super::{Site, noise};
 use crate::daemon::repository;
-use jaco_agent_protocol::{Answer, BackUpTask, Request, StoreRequest};
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, BackUpTask, Request, StoreRequest};
 use std::fs;
 use std::path::Path;
 

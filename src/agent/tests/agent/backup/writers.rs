@@ -1,8 +1,8 @@
 //! Points of SQLite and of a writer through mmap, with SIGSTOP as the pause.
 
 use super::{Site, settle};
-use jaco_agent_protocol::Request;
 use jaco_lab::Program;
+use jaco_wire::agent::Request;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::Path;

@@ -3,8 +3,6 @@
 //! The agent opens connections to one unix socket, and sends one [`Request`] at a time on each. The
 //! daemon answers each with a [`Reply`]. The agent exits when its first connection closes.
 
-#![forbid(unsafe_code)]
-
 mod frame;
 mod message;
 mod task;

@@ -1,6 +1,6 @@
 //! The requests of an agent, and the answers of its daemon.
 
-use crate::Task;
+use super::Task;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, DataPhase, ForgottenBackup};

@@ -17,7 +17,7 @@ pub enum Task {
     Check(Repository),
     Restore(RestoreTask),
     Overwrite(OverwriteTask),
-    /// Returns [`crate::Outcome::Written`] if a file below the directory has changed after that time.
+    /// Returns [`super::Outcome::Written`] if a file below the directory has changed after that time.
     FindWrites {
         directory: PathBuf,
         since: WallMs,
