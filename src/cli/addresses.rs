@@ -3,8 +3,8 @@
 use crate::client::Client;
 use crate::output::{list, notice};
 use crate::{Format, Globals};
+use jaco_endpoints::view::{NodeView, ReplicaRow, RouteRow, StatusView};
 use jaco_endpoints::{GetStatus, ListNodes, StatusQuery};
-use jaco_model::view::{NodeView, ReplicaRow, RouteRow, StatusView};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -79,7 +79,7 @@ fn port(published: &str, replica: &ReplicaRow, nodes: &[NodeView]) -> Option<(St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::CertificateView;
+    use jaco_endpoints::view::CertificateView;
 
     #[test]
     fn only_addresses_with_a_ready_replica_are_listed() {

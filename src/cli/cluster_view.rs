@@ -2,7 +2,7 @@
 
 use crate::prompt::{has_terminal, require_yes};
 use crate::{Globals, Outcome};
-use jaco_model::view::{ClusterView, NodeView};
+use jaco_endpoints::view::{ClusterView, NodeView};
 use jaco_model::{ErrorCode, Fault};
 
 /// Finds the responding node, whose name differs from `host` if the host was renamed after joining.
@@ -66,7 +66,7 @@ pub(crate) fn way_back(view: &ClusterView) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::{DefectView, QuorumView};
+    use jaco_endpoints::view::{DefectView, QuorumView};
 
     #[test]
     fn only_a_needed_voter_among_several_costs_the_majority() {

@@ -4,8 +4,8 @@
 use super::client::Client;
 use super::later_builds::LaterBuilds;
 use super::{Failure, logging, notices, transfer};
+use jaco_endpoints::view::EngineImage;
 use jaco_model::image::canonical_reference;
-use jaco_model::view::EngineImage;
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,9 +4,9 @@
 use super::client::Client;
 use super::output::eprint_line;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use jaco_endpoints::view::Login;
 use jaco_model::image::{canonical_repository, registry_key, server_address};
 use jaco_model::spec::SecretText;
-use jaco_model::view::Login;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use crate::output::one_line;
+use jaco_endpoints::view::{LogItem, LogLine};
 use jaco_endpoints::{GetLogs, LogsQuery};
-use jaco_model::view::{LogItem, LogLine};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::Format;
 use super::output;
-use jaco_model::view::ErrorBody;
+use jaco_endpoints::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use std::process::ExitCode;
 

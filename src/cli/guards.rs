@@ -3,7 +3,7 @@
 use crate::output::{eprint_line, notice};
 use crate::prompt::{has_terminal, require_yes};
 use crate::{Failure, Globals};
-use jaco_model::view::Warning;
+use jaco_endpoints::view::Warning;
 use jaco_model::{ErrorCode, Fault};
 
 /// Returns true if the daemon has refused to drop guards, and the user agrees to drop them.

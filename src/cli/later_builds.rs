@@ -3,8 +3,8 @@
 //! The cluster dates an image by the end of its apply, and would take such a build for an older one.
 
 use crate::notices;
+use jaco_endpoints::view::EngineImage;
 use jaco_model::WallMs;
-use jaco_model::view::EngineImage;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;

@@ -5,8 +5,8 @@ use crate::output::eprint_line;
 use crate::reconnect::{Reconnector, too_old, warn};
 use crate::transfer::is_unknown_endpoint;
 use crate::{Failure, Globals, Outcome};
+use jaco_endpoints::view::{LogItem, LogLine};
 use jaco_endpoints::{GetLogs, LogEvent, LogPosition, LogsQuery, LogsRequest, StreamLogs};
-use jaco_model::view::{LogItem, LogLine};
 
 /// Passes each line to `show`, and reports on standard error what cannot be read.
 pub(crate) async fn read(

@@ -8,13 +8,13 @@ use super::notices::Notices;
 use super::output::eprint_line;
 use super::{Failure, Globals, upload_checks};
 use jaco_endpoints::GetCluster;
+use jaco_endpoints::view::{DocumentsRequest, ProjectFiles, Warning};
 use jaco_manifest::node::Position;
 use jaco_manifest::{
     ClusterContext, FileKind, Files, Input, LoadOptions, Loaded, ObjectSource, Outcome, PathKind,
     Problem, Problems, Variables,
 };
 use jaco_model::spec::{Mount, OBJECT_MAX, SecretText};
-use jaco_model::view::{DocumentsRequest, ProjectFiles, Warning};
 use jaco_model::{ErrorCode, level};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use crate::output::{eprint_line, notice};
 use crate::reconnect::passing;
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::GetOperation;
-use jaco_model::view::{OperationView, VolumeBackupView};
+use jaco_endpoints::view::{OperationView, VolumeBackupView};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

@@ -3,8 +3,8 @@
 
 use crate::client::Client;
 use jaco_endpoints::GetDeployment;
+use jaco_endpoints::view::DeploymentView;
 use jaco_model::entity::Origin;
-use jaco_model::view::DeploymentView;
 use std::path::Path;
 use std::process::Command;
 

@@ -1,7 +1,7 @@
 //! Describes what differs from the files because of `jaco scale` or `jaco stop`.
 
 use crate::{Globals, notice};
-use jaco_model::view::{DeploymentRow, OverrideView};
+use jaco_endpoints::view::{DeploymentRow, OverrideView};
 
 /// Prints the services that an apply starts, and the counts that it leaves overridden.
 pub(crate) fn announce(

@@ -7,8 +7,8 @@
 use super::Failure;
 use super::client::Client;
 use futures_util::{StreamExt, TryStreamExt, future, stream};
+use jaco_endpoints::view::ContentRequest;
 use jaco_endpoints::{AddChunk, AddChunks, AddContent, Chunk, Chunks, FindMissingChunks};
-use jaco_model::view::ContentRequest;
 use jaco_model::{ContentId, ErrorCode};
 use jaco_push::{Batch, StoreRequest};
 use std::collections::{BTreeMap, BTreeSet};

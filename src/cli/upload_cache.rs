@@ -7,9 +7,9 @@ use super::client::Client;
 use super::manifest::Checked;
 use super::{notices, upload};
 use jaco_endpoints::AddContent;
+use jaco_endpoints::view::ContentRequest;
 use jaco_manifest::{Loaded, UploadSource};
 use jaco_model::ContentId;
-use jaco_model::view::ContentRequest;
 use std::fs;
 use std::path::PathBuf;
 

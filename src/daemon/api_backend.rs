@@ -11,6 +11,11 @@ use jaco_api::{
     PeerReachability,
 };
 use jaco_backup::{Backups, Parts};
+use jaco_endpoints::view::{
+    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
+    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
+    UploadedBackupView, VersionView, WhyQuestion, WhyView,
+};
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{
     Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, TakeInventory, Usages,
@@ -22,11 +27,6 @@ use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{BackupSchedule, BackupTarget, ClusterMeta, GroupKey, Instance};
 use jaco_model::spec::SecretText;
-use jaco_model::view::{
-    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
-    UploadedBackupView, VersionView, WhyQuestion, WhyView,
-};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_sessions::Work;

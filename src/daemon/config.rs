@@ -5,8 +5,8 @@
 
 pub use jaco_config::*;
 
+use jaco_endpoints::view::SettingsView;
 use jaco_membership::NodeDir;
-use jaco_model::view::SettingsView;
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -2,7 +2,7 @@
 //!
 //! Each row of `table` is a type that implements [`Endpoint`]. A client sends a value of that type,
 //! and the server's handler receives it. The routes, the access rules and the OpenAPI document come
-//! from the same rows. This crate does no I/O; bodies and replies are in `jaco_model::view`.
+//! from the same rows. This crate does no I/O; bodies and replies are in [`view`].
 
 #![forbid(unsafe_code)]
 
@@ -22,6 +22,7 @@ mod route;
 mod session;
 mod stats;
 mod table;
+pub mod view;
 
 pub use access::{Access, Subject};
 pub use bearer::BearerToken;

@@ -1,7 +1,7 @@
 //! The request and the events of a log stream that a client can resume on any node.
 
+use crate::view::LogLine;
 use jaco_model::Fault;
-use jaco_model::view::LogLine;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

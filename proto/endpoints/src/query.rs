@@ -3,8 +3,8 @@
 //! A daemon rejects parameters that it does not know. Unset ones are therefore not sent, which
 //! keeps a newer client working with an older daemon.
 
+use crate::view::WaitFor;
 use jaco_model::DeploymentName;
-use jaco_model::view::WaitFor;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;

@@ -141,8 +141,8 @@ pub fn bad_request(part: &str, error: &dyn Display) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::view::WaitFor;
     use crate::{Endpoint, GetLogs, InitCluster, LogsQuery, RemoveImage, Scale, Wait, WaitQuery};
-    use jaco_model::view::WaitFor;
 
     #[test]
     fn names_and_query_values_are_escaped() {

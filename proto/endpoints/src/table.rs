@@ -18,8 +18,8 @@ use crate::request::{Body, Chunk, Chunks, Request, decode_query, encode_query};
 use crate::route::{Route, delete, get, post, session};
 use crate::session::*;
 use crate::stats::{StatsQuery, StatsView};
+use crate::view::*;
 use jaco_model::entity::{AuditEvent, ClusterNetwork, CredentialKey};
-use jaco_model::view::*;
 use jaco_model::{ContentId, Fault};
 
 endpoints! {

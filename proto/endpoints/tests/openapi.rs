@@ -8,9 +8,9 @@ mod interface;
 
 use jaco_endpoints::frame::Control;
 use jaco_endpoints::reply::{Download, Json, JsonOrLines, Lines, NDJSON, Raw, Session};
+use jaco_endpoints::view::ErrorBody;
 use jaco_endpoints::{Access, Chunk, Chunks, Endpoint, Method, OPENAPI, Visit, visit_all};
 use jaco_model::access::TokenScope::{Admin, Deploy, DeployOne, Read};
-use jaco_model::view::ErrorBody;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};

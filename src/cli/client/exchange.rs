@@ -3,9 +3,9 @@
 use super::pool::{Connection, Lease, Pool};
 use crate::Failure;
 use crate::server::Server;
+use jaco_endpoints::view::{ClusterView, ErrorBody};
 use jaco_endpoints::{Endpoint, GetCluster, GetVersion, Method, Request};
 use jaco_kit::Entropy;
-use jaco_model::view::{ClusterView, ErrorBody};
 use jaco_model::{ErrorCode, Fault};
 use std::cell::RefCell;
 use std::future::pending;

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::access::Target;
+use jaco_endpoints::view::ContentRequest;
 use jaco_endpoints::{AddContent, GetHealth, RaiseLevel};
-use jaco_model::view::ContentRequest;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixListener;
 use std::sync::mpsc::{Receiver, channel};

@@ -3,7 +3,7 @@
 use crate::check::Check;
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{RecoverRequest, RecoveryView};
+use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use std::process::ExitCode;
 
 /// True if this binary can run a node.

@@ -11,7 +11,7 @@ use crate::prompt::{has_terminal, require_yes};
 use crate::release::Binary;
 use crate::ssh::{Destination, printable};
 use crate::{Failure, Globals, Outcome};
-use jaco_model::view::ClusterView;
+use jaco_endpoints::view::ClusterView;
 use jaco_model::{ErrorCode, Fault, Millis};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -29,8 +29,8 @@ use crate::contexts::Contexts;
 use crate::verbs::Initialized;
 use crate::{Failure, Globals, Outcome};
 use host::Host;
+use jaco_endpoints::view::{ClusterView, JoinTokenRequest, JoinTokenView};
 use jaco_endpoints::{GetCluster, IssueJoinToken};
-use jaco_model::view::{ClusterView, JoinTokenRequest, JoinTokenView};
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -224,7 +224,7 @@ fn join(host: &Host<'_>, report: &HostReport, token: &JoinTokenView) -> Outcome 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::{FeatureView, NodeView};
+    use jaco_endpoints::view::{FeatureView, NodeView};
 
     fn cluster() -> ClusterView {
         let node = |name: &str, status: &str| NodeView {

@@ -12,7 +12,7 @@ use crate::output::{Table, notice};
 use crate::prompt::{has_terminal, require_yes};
 use crate::release::Binary;
 use crate::{Failure, Globals, Outcome};
-use jaco_model::view::{ClusterView, NodeView};
+use jaco_endpoints::view::{ClusterView, NodeView};
 use jaco_model::{ErrorCode, Fault};
 use jaco_release::Version;
 use members::Member;

@@ -6,9 +6,9 @@ use crate::check::Check;
 use crate::client::Client;
 use crate::{Failure, Outcome};
 use jaco_endpoints::CheckPorts;
+use jaco_endpoints::view::{ClusterView, NodeView, PortCheckView};
 use jaco_kit::Clock;
 use jaco_model::ErrorCode;
-use jaco_model::view::{ClusterView, NodeView, PortCheckView};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -172,7 +172,7 @@ fn ready(cluster: &ClusterView, node: &str) -> Check {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::MeshNodeView;
+    use jaco_endpoints::view::MeshNodeView;
 
     #[test]
     fn each_peer_that_is_up_needs_contact_and_a_tunnel_in_both_directions() {

@@ -12,12 +12,12 @@ use crate::{
     Failure, Format, Globals, Outcome, addresses, build, guards, operations, origin, upload,
 };
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{ListReplicas, ListRoutes, ReplicasQuery, Restart};
-use jaco_model::entity::Origin;
-use jaco_model::view::{
+use jaco_endpoints::view::{
     AppliedView, ApplyRequest, OperationView, ReplicaRow, ResolveImage, RestartRequest,
     RollbackView, WaitFor,
 };
+use jaco_endpoints::{ListReplicas, ListRoutes, ReplicasQuery, Restart};
+use jaco_model::entity::Origin;
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::collections::BTreeSet;
 

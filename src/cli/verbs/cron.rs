@@ -6,8 +6,8 @@ use crate::progress::parse_timeout;
 use crate::reconnect::or_too_old;
 use crate::{Failure, Format, Globals, Outcome, project, runs};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{ScheduleRequest, ScheduleView};
 use jaco_endpoints::{ListSchedules, PauseSchedules, ResumeSchedules, RunSchedule};
-use jaco_model::view::{ScheduleRequest, ScheduleView};
 
 /// list, run, pause and resume schedules
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -152,7 +152,7 @@ fn split(target: &str) -> Result<(String, ScheduleRequest), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::RunView;
+    use jaco_endpoints::view::RunView;
     use jaco_model::{ErrorCode, Fault};
 
     #[test]

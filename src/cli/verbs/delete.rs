@@ -7,8 +7,8 @@ use crate::project::Project;
 use crate::prompt::{has_terminal, require_yes};
 use crate::{Failure, Globals, Outcome, origin, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{VolumeView, WaitFor};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery};
-use jaco_model::view::{VolumeView, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 
 /// The arguments of any of the three verbs.

@@ -8,9 +8,9 @@ use crate::unified_diff::unified_diff;
 use crate::verbs::plan::EXIT_CHECK_FAILED;
 use crate::{Failure, Globals, Outcome, project, transfer, upload};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{DiffFile, DiffView, MountedFileView, ProjectFiles};
 use jaco_endpoints::{CompareFiles, DeploymentQuery, GetDeployment};
 use jaco_manifest::{ObjectSource, UploadSource};
-use jaco_model::view::{DiffFile, DiffView, MountedFileView, ProjectFiles};
 use jaco_model::{ContentId, ErrorCode};
 use std::collections::BTreeMap;
 

@@ -8,10 +8,10 @@ use crate::client::Client;
 use crate::output::{notice, show};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{CertificateView, ClusterView, DefectView, NodeView};
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::ErrorCode;
 use jaco_model::entity::Node;
-use jaco_model::view::{CertificateView, ClusterView, DefectView, NodeView};
 use serde::Serialize;
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use crate::output::{Table, show, state};
 use crate::{Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
-use jaco_model::view::RevisionView;
+use jaco_endpoints::view::RevisionView;
 
 /// list the retained revisions of a deployment, newest first
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -6,9 +6,9 @@ use crate::output::{Table, notice, short_id, show};
 use crate::prompt::confirm_removal;
 use crate::{Failure, Globals, Outcome, time, transfer};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{EngineImage, ImageView, PruneRequest, PushRequest};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
 use jaco_model::name::repository;
-use jaco_model::view::{EngineImage, ImageView, PruneRequest, PushRequest};
 use jaco_model::{ErrorCode, Fault};
 use std::io::{self, IsTerminal};
 

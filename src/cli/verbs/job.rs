@@ -6,9 +6,9 @@ use crate::reconnect::or_too_old;
 use crate::time::{format_span, now};
 use crate::{Failure, Globals, Outcome, log_stream, project, runs};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::RunView;
 use jaco_endpoints::{CancelRun, GetRun, ListRuns, LogsRequest, RunsQuery};
 use jaco_model::entity::RunState;
-use jaco_model::view::RunView;
 use jaco_model::{ErrorCode, Fault};
 
 /// list the runs of jobs, schedules and `jaco run`, show their logs, and cancel them

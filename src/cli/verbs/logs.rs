@@ -6,7 +6,7 @@ use crate::time::{now, parse_time_flag};
 use crate::{Failure, Globals, Outcome, log_stream, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::LogsRequest;
-use jaco_model::view::LogLine;
+use jaco_endpoints::view::LogLine;
 use jaco_model::{ErrorCode, WallMs};
 use regex_lite::Regex;
 

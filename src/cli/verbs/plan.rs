@@ -8,8 +8,8 @@ use crate::upload;
 use crate::verbs::apply::resolve_image;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::VolumeChoice;
-use jaco_model::view::{ChangeView, PlanRequest, PlanView, RouteChange, ScheduleView};
+use jaco_endpoints::view::VolumeChoice;
+use jaco_endpoints::view::{ChangeView, PlanRequest, PlanView, RouteChange, ScheduleView};
 
 with_input_flags! {
     /// show what an apply would do

@@ -6,8 +6,8 @@ use crate::output::{Table, eprint_line, show, state};
 use crate::time::{format_elapsed, now};
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::ReplicaRow;
 use jaco_endpoints::{ListReplicas, ReplicasQuery};
-use jaco_model::view::ReplicaRow;
 use std::collections::BTreeSet;
 
 /// list replicas with their images, ports and uptime

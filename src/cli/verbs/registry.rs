@@ -5,10 +5,10 @@ use crate::output::{Table, show};
 use crate::prompt::read_hidden;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view;
 use jaco_endpoints::{ListCredentials, LoginQuery, RemoveCredential, StoreCredential};
 use jaco_model::entity::CredentialKey;
 use jaco_model::spec::SecretText;
-use jaco_model::view;
 use std::io::{self, IsTerminal};
 
 /// manage the credentials for private registries

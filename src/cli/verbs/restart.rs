@@ -5,8 +5,8 @@ use crate::output::show;
 use crate::progress::{parse_timeout, reach, wait_for};
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{RestartRequest, WaitFor};
 use jaco_model::Millis;
-use jaco_model::view::{RestartRequest, WaitFor};
 
 /// replace the containers of a deployment, service or replica in a rolling restart
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -7,8 +7,8 @@ use crate::verbs::apply::{finish, print_warning};
 use crate::{Failure, Globals, Outcome, guards, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetHistory;
+use jaco_endpoints::view::{RevisionView, RollbackRequest};
 use jaco_model::ErrorCode;
-use jaco_model::view::{RevisionView, RollbackRequest};
 
 /// restore the previous or a given revision as a new revision
 #[derive(Debug, FromArgs, ArgsInfo)]

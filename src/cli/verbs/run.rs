@@ -11,10 +11,10 @@ use crate::stdio::terminal_size;
 use crate::{Failure, Globals, Outcome, runs, upload};
 use argh::{ArgsInfo, FromArgs};
 use futures_util::future::maybe_done;
+use jaco_endpoints::view::{RunRequest, RunView};
 use jaco_endpoints::{
     AttachQuery, AttachRequest, AttachRun, CancelRun, GetRun, ListDeployments, StartRun,
 };
-use jaco_model::view::{RunRequest, RunView};
 use jaco_model::{ErrorCode, Fault};
 use std::pin::pin;
 use std::time::Duration;

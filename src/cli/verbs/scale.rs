@@ -5,7 +5,7 @@ use crate::output::show;
 use crate::progress::{parse_timeout, reach_unless_stopped, wait_for};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{ScaleRequest, WaitFor};
+use jaco_endpoints::view::{ScaleRequest, WaitFor};
 use std::collections::BTreeMap;
 
 /// set replica counts; they apply until the count in the files changes

@@ -7,6 +7,7 @@ use crate::progress::{follow, is_target_stopped, notify_stopped, parse_timeout, 
 use crate::prompt::{confirm_removal, read_hidden};
 use crate::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{ObjectRequest, WaitFor};
 use jaco_endpoints::{
     CreateConfig, CreateSecret, GetConfig, GetConfigValue, GetSecret, ListConfigs, ListSecrets,
     ObjectQuery, RemoveConfig, RemoveSecret, RotateConfig, RotateSecret,
@@ -14,7 +15,6 @@ use jaco_endpoints::{
 use jaco_manifest::Files;
 use jaco_model::entity::Object;
 use jaco_model::spec::ObjectKind;
-use jaco_model::view::{ObjectRequest, WaitFor};
 use jaco_model::{ContentId, ErrorCode, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};

@@ -6,10 +6,10 @@ use crate::output::{Table, notice, one_line, print, screen, short_id, show, stat
 use crate::stream::{for_each_item, read_items};
 use crate::{Format, Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::{GetStatus, StatusQuery};
-use jaco_model::view::{
+use jaco_endpoints::view::{
     BackupRow, CertificateView, DeploymentRow, Problem, StatusView, Warning, WrittenFileRow,
 };
+use jaco_endpoints::{GetStatus, StatusQuery};
 use std::collections::BTreeMap;
 
 /// show the status of deployments, replicas, routes and certificates
@@ -239,7 +239,7 @@ pub(super) fn reason(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::ReplicaRow;
+    use jaco_endpoints::view::ReplicaRow;
 
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

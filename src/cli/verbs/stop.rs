@@ -6,8 +6,8 @@ use crate::progress::{follow, parse_timeout, wait_for};
 use crate::reconnect::or_too_old;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{RunView, SwitchRequest, SwitchedView, WaitFor};
 use jaco_endpoints::{ListRuns, RunsQuery, StartServices, StopServices};
-use jaco_model::view::{RunView, SwitchRequest, SwitchedView, WaitFor};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// stop deployments or services; their counts, volumes and routes stay

@@ -5,8 +5,8 @@ use crate::output::{Table, notice, show};
 use crate::time::parse_duration_flag;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{RevokedTokenView, TokenRequest};
 use jaco_endpoints::{IssueToken, ListTokens, RevokeQuery, RevokeToken};
-use jaco_model::view::{RevokedTokenView, TokenRequest};
 
 /// manage the tokens for access over TLS
 #[derive(Debug, FromArgs, ArgsInfo)]

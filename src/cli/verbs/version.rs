@@ -5,7 +5,7 @@ use crate::output::show;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetVersion;
-use jaco_model::view::VersionView;
+use jaco_endpoints::view::VersionView;
 
 /// print the version; --full adds commit, build date and the daemon's version
 #[derive(Debug, FromArgs, ArgsInfo)]

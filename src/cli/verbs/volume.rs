@@ -16,8 +16,8 @@ use crate::reconnect::or_too_old;
 use crate::verbs::get;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{AdoptVolumeRequest, RemovedVolumeView};
 use jaco_endpoints::{AdoptVolume, RemoveVolume, VolumeQuery};
-use jaco_model::view::{AdoptVolumeRequest, RemovedVolumeView};
 
 /// list, back up, restore, adopt and remove volumes
 #[derive(Debug, FromArgs, ArgsInfo)]

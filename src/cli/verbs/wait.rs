@@ -7,7 +7,7 @@ use crate::reconnect::or_too_old;
 use crate::{Failure, Format, Globals, Outcome, project, runs};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetRun;
-use jaco_model::view::WaitFor;
+use jaco_endpoints::view::WaitFor;
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 

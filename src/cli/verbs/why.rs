@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::{hanging, show};
 use crate::{Failure, Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{WhyQuestion, WhyStep, WhyView};
+use jaco_endpoints::view::{WhyQuestion, WhyStep, WhyView};
 
 /// Keywords that select the kind of subject.
 pub(super) const KINDS: [&str; 6] = ["cert", "name", "node", "path", "replica", "route"];

@@ -3,10 +3,10 @@
 use super::Daemon;
 use super::life::JoinReply;
 use crate::api_backend::Request;
+use jaco_endpoints::view::{JoinRequest, RecoverRequest, RecoveryView};
 use jaco_kit::task;
 use jaco_membership::Exit;
 use jaco_membership_core::Life;
-use jaco_model::view::{JoinRequest, RecoverRequest, RecoveryView};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 use tokio::sync::oneshot;

@@ -3,9 +3,9 @@
 use crate::NodeDir;
 use crate::address::{self, Addresses};
 use jaco_config::Config;
+use jaco_endpoints::view::JoinView;
 use jaco_kit::Clock;
 use jaco_membership_core::names::host_of;
-use jaco_model::view::JoinView;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeName, WallMs};
 use jaco_raft::Marker;
 use std::collections::BTreeSet;

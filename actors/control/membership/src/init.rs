@@ -3,11 +3,11 @@
 
 use crate::{Error, Host, Storage, node_name};
 use ipnet::Ipv4Net;
+use jaco_endpoints::view::InitView;
 use jaco_kit::Entropy;
 use jaco_membership_core::names::certificate_names;
 use jaco_model::command::{Command, Envelope, InitCluster};
 use jaco_model::entity::{ClusterCaPem, Ipam, Lineage, Node, NodeFacts};
-use jaco_model::view::InitView;
 use jaco_model::{ClusterId, Identity, NodeId, RequestId, level};
 use jaco_netmesh_core::InUse;
 use jaco_peers::NodeFiles;

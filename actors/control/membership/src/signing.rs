@@ -3,11 +3,11 @@
 use crate::calls::RenewWithNames;
 use crate::cluster::{Cluster, propose_as_leader};
 use crate::error::internal;
+use jaco_endpoints::view::JoinTokenView;
 use jaco_membership_core::admission::bad_request;
 use jaco_membership_core::names::certificate_names;
 use jaco_model::command::Command;
 use jaco_model::entity::ClusterCaPem;
-use jaco_model::view::JoinTokenView;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::NodeFiles;
 use jaco_peers::pki::{self, ClusterCa, JoinToken, NODE_LIFETIME, NodeKey};

@@ -38,14 +38,14 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::{files, schedules};
 use adoption::GivenUp;
+use jaco_endpoints::view::{
+    AppliedView, ApplyRequest, PlanRequest, PlanView, ProjectFiles, ResolveImage, VolumeChoice,
+    Warning,
+};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, ResourceChange};
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{DeploymentSpec, FailureAction, ServiceSpec};
-use jaco_model::view::{
-    AppliedView, ApplyRequest, PlanRequest, PlanView, ProjectFiles, ResolveImage, VolumeChoice,
-    Warning,
-};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, level};
 use jaco_scheduler::Preview;
 use jaco_state::{State, require_scope};

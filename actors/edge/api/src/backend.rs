@@ -2,6 +2,11 @@
 
 use futures_util::Stream;
 use jaco_endpoints::ChannelResult;
+use jaco_endpoints::view::{
+    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
+    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
+    UploadedBackupView, WhyQuestion, WhyView,
+};
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_model::access::Rights;
@@ -9,11 +14,6 @@ use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{BackupSchedule, BackupTarget, GroupKey, Instance};
 use jaco_model::spec::SecretText;
-use jaco_model::view::{
-    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
-    UploadedBackupView, WhyQuestion, WhyView,
-};
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
 use jaco_sessions::Work;
 use jaco_state::State;

@@ -4,11 +4,11 @@ use crate::certificate_cache::CertificateCache;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found, rfc3339};
+use jaco_endpoints::view::CertificateView;
 use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::entity::CaKind;
 use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::{DeploymentSpec, TlsMode};
-use jaco_model::view::CertificateView;
 use jaco_model::{DeploymentName, WallMs};
 use jaco_state::{
     CertificateRow, CertificateStatus, DeploymentRoute, State, Wildcards,

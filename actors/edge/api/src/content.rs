@@ -6,10 +6,10 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::upload_ledger::confined_token;
 use jaco_content::ChunkOwner;
+use jaco_endpoints::view::ContentView;
 use jaco_endpoints::{
     AddChunk, AddChunks, AddContent, Chunks, CompareFiles, FindMissingChunks, bad_request,
 };
-use jaco_model::view::ContentView;
 use jaco_model::{ContentId, DeploymentName};
 use std::sync::Arc;
 

@@ -8,6 +8,10 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
 use crate::volumes;
+use jaco_endpoints::view::{
+    AppliedView, DeletedView, DeploymentSummary, DeploymentView, PlanView, RevisionView,
+    ScaledService, ScaledView, ServiceSummary, Warning,
+};
 use jaco_endpoints::{
     Apply, DeleteDeployment, GetDeployment, GetHistory, ListDeployments, Plan, Rollback, Scale,
 };
@@ -15,10 +19,6 @@ use jaco_model::access::Rights;
 use jaco_model::command::{self, Command, Reply};
 use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
 use jaco_model::spec::{PlacementPolicy, REPLICAS_MAX, ServiceMode, ServiceSpec};
-use jaco_model::view::{
-    AppliedView, DeletedView, DeploymentSummary, DeploymentView, PlanView, RevisionView,
-    ScaledService, ScaledView, ServiceSummary, Warning,
-};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
 use jaco_state::{Candidate, State, check_guards_kept};
 use std::collections::{BTreeMap, BTreeSet};

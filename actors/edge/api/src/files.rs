@@ -1,8 +1,8 @@
 //! The uploaded files of deployments: their versions, and the writes of containers to them.
 
 use crate::cluster_handle::Cluster;
+use jaco_endpoints::view::{MountedFileView, Warning, WrittenFileRow};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::{MountedFileView, Warning, WrittenFileRow};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};

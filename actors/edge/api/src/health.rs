@@ -5,8 +5,8 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use actix_web::web::Bytes;
 use flate2::read::DeflateDecoder;
+use jaco_endpoints::view::VersionView;
 use jaco_endpoints::{GetHealth, GetOpenApi, GetReadiness, GetVersion};
-use jaco_model::view::VersionView;
 use jaco_model::{ErrorCode, Fault};
 use std::sync::Arc;
 

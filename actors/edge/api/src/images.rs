@@ -4,12 +4,12 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use jaco_endpoints::view::{ImageView, PrunedView, PushRequest};
 use jaco_endpoints::{ListImages, PruneImages, PushImage, RemoveImage};
 use jaco_model::WallMs;
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::StoredImage;
 use jaco_model::image::familiar;
-use jaco_model::view::{ImageView, PrunedView, PushRequest};
 use jaco_state::State;
 use std::sync::Arc;
 

@@ -5,11 +5,11 @@ use crate::overview::dashboard_setting;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use crate::states::States;
+use jaco_endpoints::view::{RouteEntry, RouteRow, RouteView, UpstreamRow};
 use jaco_endpoints::{GetRoute, ListRoutes};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Desired, Instance, NodeStatus};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
-use jaco_model::view::{RouteEntry, RouteRow, RouteView, UpstreamRow};
 use jaco_state::{DeploymentRoute, State, domain_owner};
 use std::sync::Arc;
 

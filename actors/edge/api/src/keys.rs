@@ -4,9 +4,9 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use jaco_endpoints::ResetKeys;
+use jaco_endpoints::view::ResetKeysView;
 use jaco_model::WallMs;
 use jaco_model::command::ResourceChange;
-use jaco_model::view::ResetKeysView;
 use std::sync::Arc;
 
 impl Handle for ResetKeys {

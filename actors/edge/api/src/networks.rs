@@ -3,12 +3,12 @@
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, unexpected_reply};
+use jaco_endpoints::view::{ClusterNetworkView, NetworkView, RemovedView};
 use jaco_endpoints::{
     CreateClusterNetwork, ListClusterNetworks, ListNetworks, RemoveClusterNetwork,
 };
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::{Block, Instance, Scope};
-use jaco_model::view::{ClusterNetworkView, NetworkView, RemovedView};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;

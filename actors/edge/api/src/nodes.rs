@@ -4,16 +4,16 @@ use crate::backend::{Membership, PeerReachability};
 use crate::context::{Api, Handle};
 use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
+use jaco_endpoints::view::{
+    CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
+    PortCheckView, RemovedNodeView,
+};
 use jaco_endpoints::{
     CheckPorts, CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode,
     UncordonNode,
 };
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Capacity, Defect, Drain, Leaving, Node};
-use jaco_model::view::{
-    CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
-    PortCheckView, RemovedNodeView,
-};
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 use std::sync::Arc;

@@ -14,10 +14,10 @@ use crate::{nodes, replicas};
 use actix_web::web::Bytes;
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::GetOverview;
-use jaco_model::entity::{ClusterMeta, DataWork, Deployment, PartKind};
-use jaco_model::view::{
+use jaco_endpoints::view::{
     OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
 };
+use jaco_model::entity::{ClusterMeta, DataWork, Deployment, PartKind};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;

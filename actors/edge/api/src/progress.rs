@@ -1,10 +1,10 @@
 //! The progress lines of a wait: counts the replicas that are done, and describes the others.
 
 use crate::context::Api;
+use jaco_endpoints::view::ServiceProgress;
 use jaco_model::Fault;
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::ServiceSpec;
-use jaco_model::view::ServiceProgress;
 use jaco_state::{Assessment, Goal, State, Verdict, assess_instance, host_of, wanted_count};
 use std::collections::BTreeMap;
 

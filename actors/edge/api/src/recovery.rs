@@ -7,12 +7,12 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, rfc3339};
 use crate::stream::Downloading;
 use futures_util::{StreamExt, stream};
+use jaco_endpoints::view::{
+    BackupRow, BackupView, JoinView, RecoveryView, ResumedView, UploadedBackupView,
+};
 use jaco_endpoints::{DiscardLog, RecoverCluster, ResumeCluster, TakeBackup, UploadBackup};
 use jaco_model::command::Command;
 use jaco_model::entity::Node;
-use jaco_model::view::{
-    BackupRow, BackupView, JoinView, RecoveryView, ResumedView, UploadedBackupView,
-};
 use jaco_model::{NodeId, level};
 use jaco_state::State;
 use std::sync::Arc;

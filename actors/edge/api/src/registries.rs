@@ -3,11 +3,11 @@
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
+use jaco_endpoints::view::{CredentialView, RemovedView};
 use jaco_endpoints::{Body, ListCredentials, RemoveCredential, StoreCredential};
 use jaco_model::command::ResourceChange;
 use jaco_model::entity::{Credential, CredentialKey};
 use jaco_model::image::{is_under, registry_key};
-use jaco_model::view::{CredentialView, RemovedView};
 use jaco_model::{ErrorCode, Fault};
 use std::sync::Arc;
 

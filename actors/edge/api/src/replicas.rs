@@ -4,13 +4,13 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};
 use crate::target::{Target, find_deployment};
+use jaco_endpoints::view::{
+    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartedView, TransitionView,
+};
 use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
 use jaco_model::spec::{Condition, PortSpec, Protocol};
-use jaco_model::view::{
-    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartedView, TransitionView,
-};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{State, assess, assess_instance};
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse, HttpResponseBuilder, ResponseError};
 use jaco_endpoints::Route;
 use jaco_endpoints::reply::{Download, Json, JsonOrLines, Lines, Raw};
-use jaco_model::view::ErrorBody;
+use jaco_endpoints::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use serde::Serialize;
 use std::fmt;

@@ -4,6 +4,7 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field};
 use actix_web::web::Bytes;
+use jaco_endpoints::view::{ObjectRequest, ObjectView, RemovedView};
 use jaco_endpoints::{
     CreateConfig, CreateSecret, GetConfig, GetConfigValue, GetSecret, ListConfigs, ListSecrets,
     ObjectQuery, RemoveConfig, RemoveSecret, RotateConfig, RotateSecret,
@@ -12,7 +13,6 @@ use jaco_model::command::{Reply, ResourceChange};
 use jaco_model::entity::{Object, ObjectKey, ObjectUser};
 use jaco_model::spec::ObjectKind::{Config, Secret};
 use jaco_model::spec::{OBJECT_MAX, ObjectKind};
-use jaco_model::view::{ObjectRequest, ObjectView, RemovedView};
 use jaco_model::{ContentId, ErrorCode, Fault};
 use std::sync::Arc;
 

@@ -8,9 +8,9 @@ use crate::stream::{POLL_EVERY, Watched};
 use crate::target::Target;
 use crate::{certificates, ingress_routes, replicas, schedules};
 use futures_util::{StreamExt, stream};
+use jaco_endpoints::view::{DeploymentRow, RolloutView, StatusView};
 use jaco_endpoints::{GetStatus, RunsQuery};
 use jaco_model::entity::{Deployment, RolloutState};
-use jaco_model::view::{DeploymentRow, RolloutView, StatusView};
 use jaco_state::State;
 use std::sync::Arc;
 

@@ -4,6 +4,11 @@
 use crate::backend::{Backend, BoxFuture, ByteStream, Membership, PeerReachability};
 use crate::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
+use jaco_endpoints::view::{
+    AddTargetRequest, BackupRequest, BackupView, InitView, JoinRequest, JoinTokenView, JoinView,
+    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
+    UploadedBackupView, WhyQuestion, WhyView,
+};
 use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
@@ -15,11 +20,6 @@ use jaco_model::entity::{
     Backup, BackupSchedule, BackupTarget, GroupKey, ImagePin, Instance, Node,
 };
 use jaco_model::spec::SecretText;
-use jaco_model::view::{
-    AddTargetRequest, BackupRequest, BackupView, InitView, JoinRequest, JoinTokenView, JoinView,
-    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
-    UploadedBackupView, WhyQuestion, WhyView,
-};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
@@ -314,7 +314,7 @@ impl Backend for TestDaemon {
         Box::pin(ready(if node.as_str() == "b" { Err(too_old) } else { Ok(usages) }))
     }
 
-    fn children(&self) -> Vec<jaco_model::view::ChildView> {
+    fn children(&self) -> Vec<jaco_endpoints::view::ChildView> {
         Vec::new()
     }
 

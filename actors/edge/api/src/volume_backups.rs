@@ -27,14 +27,14 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use crate::stream::Downloading;
 use futures_util::{StreamExt, TryStreamExt};
+use jaco_endpoints::view::{
+    AcknowledgedView, ExportView, OperationView, VolumeBackupView, VolumeBackupsView,
+};
 use jaco_endpoints::{
     AcknowledgeBackups, BackUpVolumes, BackupsQuery, CheckVolumeBackups, ExportVolumeBackup,
     ListVolumeBackups,
 };
 use jaco_model::command::{Command, DataChange};
-use jaco_model::view::{
-    AcknowledgedView, ExportView, OperationView, VolumeBackupView, VolumeBackupsView,
-};
 use jaco_model::{ErrorCode, Fault};
 use listing::Listing;
 use source::{Source, backup_view};

@@ -2,9 +2,9 @@
 
 use crate::volume_backups::command;
 use crate::volumes::{PATH_DRIVER, select};
+use jaco_endpoints::view::{RemovedVolumeView, VolumeView};
 use jaco_model::command::{Command, DataChange};
 use jaco_model::entity::{CopyKey, Part, Role, VolumeCopy};
-use jaco_model::view::{RemovedVolumeView, VolumeView};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::{PartSource, State, host_of};
 use std::collections::BTreeMap;

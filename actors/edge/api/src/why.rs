@@ -4,8 +4,8 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use jaco_endpoints::Why;
+use jaco_endpoints::view::{WhyStep, WhyView};
 use jaco_model::Fault;
-use jaco_model::view::{WhyStep, WhyView};
 use std::sync::Arc;
 
 impl Handle for Why {

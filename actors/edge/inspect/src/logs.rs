@@ -7,8 +7,8 @@ mod reader;
 pub use reader::{LogReader, LogSubject, OpenLog, Reach, gap};
 
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use jaco_endpoints::view::LogLine;
 use jaco_model::entity::Instance;
-use jaco_model::view::LogLine;
 use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
 use jaco_peers::rpc::{Empty, Items, Method, Rpc, StreamCall};
 use jaco_runtime::{DriverHandle, LogError, LogQuery};

@@ -2,9 +2,9 @@
 
 use futures_util::future::join_all;
 use jaco_acme::Resolvers;
+use jaco_endpoints::view::{WhyQuestion, WhyView};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::spec::TlsMode;
-use jaco_model::view::{WhyQuestion, WhyView};
 use jaco_model::{Fault, NodeId, WallMs};
 use jaco_peers::rpc::{Call, Method, Rpc};
 use jaco_state::{State, domain_owner, routes_of_host};

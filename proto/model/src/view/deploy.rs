@@ -1,197 +1,13 @@
-//! Requests and responses for changing deployments: apply, plan, rollback, scale, restart, delete.
+//! The parts of a plan or an apply that the state machine and the scheduler build.
 
+use super::{RouteChange, ScheduleView};
 use crate::Fault;
-use crate::entity::Origin;
-use crate::spec::SecretText;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The resolved manifest that the client sends to the server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct DocumentsRequest {
-    /// The deployment's name.
-    pub name: String,
-    /// The compose document after merge, interpolation and env files.
-    pub compose: String,
-    /// The overlay after interpolation; empty without one.
-    #[serde(default)]
-    pub jaco: String,
-    /// Content of the secrets that routes refer to, by name. It is kept out of the documents and
-    /// never shown.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub secrets: BTreeMap<String, SecretText>,
-    /// Content of the configs that routes refer to, by name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub configs: BTreeMap<String, String>,
-    /// The caller's files. Sent only at feature level 5 and above.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub project: Option<super::ProjectFiles>,
-}
-
-/// The policy for resolving image references to digests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum ResolveImage {
-    /// At each apply.
-    #[default]
-    Always,
-    /// Only references that changed.
-    Changed,
-    /// Never; a new reference is then an error unless the engine has it.
-    Never,
-}
-
-/// Body of `POST /v1/deployments`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ApplyRequest {
-    pub documents: DocumentsRequest,
-    /// Reject the request unless this is the current revision; 0 means "does not exist yet".
-    #[serde(default)]
-    pub expect_revision: Option<u64>,
-    #[serde(default)]
-    pub resolve_image: ResolveImage,
-    /// Pause a failed rollout instead of rolling back.
-    #[serde(default)]
-    pub no_rollback: bool,
-    #[serde(default)]
-    pub origin: Origin,
-    /// Allow a second deployment of one project to write to the data of the first.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub share_data: bool,
-    /// Give up the written files that the revision replaces, instead of rejecting it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub discard_writes: bool,
-    /// The target whose newest backups fill the data groups that have no data in this cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restore_from: Option<String>,
-    /// Let requests reach a service without a guard that they had, instead of rejecting the change.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub drop_guards: bool,
-}
-
-/// Body of `POST /v1/plan`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct PlanRequest {
-    pub documents: DocumentsRequest,
-    /// Plan as if these nodes were absent.
-    #[serde(default)]
-    pub without_nodes: Vec<String>,
-    #[serde(default)]
-    pub resolve_image: ResolveImage,
-}
-
-/// Body of `POST /v1/deployments/{name}/rollback`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RollbackRequest {
-    /// The revision to restore; defaults to the previous one.
-    #[serde(default)]
-    pub to: Option<u64>,
-    /// Give up the written files that the revision replaces, instead of rejecting it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub discard_writes: bool,
-    /// Reject the request unless this is the current revision.
-    #[serde(default)]
-    pub expect_revision: Option<u64>,
-    /// Let requests reach a service without a guard that they had, instead of rejecting the change.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub drop_guards: bool,
-}
-
-/// Body of `POST /v1/deployments/{name}/scale`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ScaleRequest {
-    /// Desired replica count by service.
-    pub services: BTreeMap<String, u32>,
-}
-
-/// Body of `POST /v1/restart`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RestartRequest {
-    /// `<dep>`, `<dep>/<service>` or a replica.
-    pub target: String,
-    /// Restart the container instead of replacing it.
-    #[serde(default)]
-    pub in_place: bool,
-}
-
 /// A warning, which has the same fields as an error.
 pub type Warning = Fault;
-
-/// Response to `apply` and `rollback`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct AppliedView {
-    pub deployment: String,
-    /// The current revision after the request.
-    pub revision: u64,
-    /// Legacy alias of `revision`.
-    pub applied_revision: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub previous_revision: Option<u64>,
-    /// `false` when the files equal the current revision.
-    pub changed: bool,
-    /// The deployment's state; the final one after a wait.
-    #[serde(default)]
-    pub state: String,
-    /// Legacy alias of `state`.
-    pub status: String,
-    /// Set if the rollout failed and was rolled back.
-    pub rollback: Option<RollbackView>,
-    /// The revision whose content a rollback restored.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restored_revision: Option<u64>,
-    pub services: Vec<ServiceProgress>,
-    pub warnings: Vec<Warning>,
-    /// The project paths that are copied to the nodes, such as `./nginx.conf`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub uploads: Vec<String>,
-    /// The stopped services that the apply has started.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub started: Vec<String>,
-    /// The replica counts of the files that `jaco scale` overrides.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub overrides: Vec<OverrideView>,
-    /// The restores that `restore_from` has started.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub restores: Vec<super::OperationView>,
-    /// Duration of the request.
-    pub duration_seconds: f64,
-}
-
-/// The automatic rollback of a failed rollout.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RollbackView {
-    /// The revision whose content was restored.
-    pub restored_revision: u64,
-    pub reason: RestoredReason,
-}
-
-/// The failure that caused a rollback.
-pub type RestoredReason = Fault;
-
-/// The rollout progress of one service.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ServiceProgress {
-    pub name: String,
-    /// Desired replica count.
-    pub wanted: u32,
-    /// Up-to-date replicas that are ready.
-    pub running: u32,
-    /// Replicas that failed.
-    pub failed: u32,
-    /// All replicas are one-shots that have completed. They count as `running`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub completed: bool,
-    /// Activity of the remaining replicas, such as `1 pulling node-1 (2/5 layers)`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub doing: Vec<String>,
-}
 
 /// The condition that a wait request waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -212,70 +28,6 @@ pub enum WaitFor {
     Stopped,
 }
 
-/// One line of `GET /v1/deployments/{name}/wait`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case", tag = "progress")]
-pub enum Progress {
-    /// A progress update.
-    Step {
-        /// The deployment's state.
-        #[serde(default)]
-        state: String,
-        /// Legacy alias of `state`.
-        status: String,
-        services: Vec<ServiceProgress>,
-    },
-    /// The condition was reached.
-    Reached {
-        /// The deployment's state.
-        #[serde(default)]
-        state: String,
-        /// Legacy alias of `state`.
-        status: String,
-        /// The current revision.
-        revision: u64,
-        services: Vec<ServiceProgress>,
-        /// Facts that the result does not show, such as a service whose end was not awaited.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        warnings: Vec<Warning>,
-    },
-    /// The condition can no longer be reached, or the wait timed out.
-    Ended {
-        /// `rollout_failed`, `rolled_back`, `wait_timeout` or another code.
-        error: Fault,
-        /// The deployment's state.
-        #[serde(default)]
-        state: String,
-        /// Legacy alias of `state`.
-        status: String,
-        /// The current revision.
-        revision: u64,
-        /// The revision whose content was restored.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        restored_revision: Option<u64>,
-        services: Vec<ServiceProgress>,
-        /// Facts that the result does not show, such as the jobs that a rollback has not undone.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        warnings: Vec<Warning>,
-    },
-}
-
-/// Response to `scale`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ScaledView {
-    pub deployment: String,
-    /// The services listed in the request.
-    pub services: Vec<ScaledService>,
-}
-
-/// The replica count of one service before and after scaling.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ScaledService {
-    pub name: String,
-    pub from: u32,
-    pub to: u32,
-}
-
 /// A replica count of the files that `jaco scale` overrides.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OverrideView {
@@ -284,83 +36,6 @@ pub struct OverrideView {
     pub file: u32,
     /// The count that applies.
     pub replicas: u32,
-}
-
-/// Body of `POST /v1/deployments/{name}/stop` and `POST /v1/deployments/{name}/start`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct SwitchRequest {
-    /// Empty means all services.
-    #[serde(default)]
-    pub services: Vec<String>,
-}
-
-/// Response to `stop` and `start`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SwitchedView {
-    pub deployment: String,
-    /// The services that were not in the requested state before.
-    pub services: Vec<String>,
-}
-
-/// Response to `restart`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RestartedView {
-    pub deployment: String,
-    /// Instances that are replaced or restarted.
-    pub restarted: Vec<String>,
-    /// The stopped services that are started.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub started: Vec<String>,
-}
-
-/// Response to `delete`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct DeletedView {
-    pub deployment: String,
-    /// False while the removal is in progress.
-    pub deleted: bool,
-    /// Volumes that are removed with the deployment.
-    pub volumes_removed: Vec<String>,
-    /// Adopted volumes, which stay although the removal of volumes was requested.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub volumes_kept: Vec<super::VolumeView>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<Warning>,
-}
-
-/// One line of `history`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RevisionView {
-    pub revision: u64,
-    /// RFC 3339.
-    pub applied_at: String,
-    /// The identity that applied the revision.
-    pub identity: String,
-    /// The local user behind that identity, as in the audit log.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub os_user: Option<String>,
-    /// `active`, `superseded`, `failed` or `rolled_back`.
-    #[serde(default)]
-    pub state: String,
-    /// Legacy alias of `state`.
-    pub status: String,
-    /// For a rollback, the revision whose content was restored.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub restored_from: Option<u64>,
-    /// The reason why its rollout failed: `code`, `message`, `instance`, `host` and other details.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub failure: BTreeMap<String, String>,
-    /// Image digest by service.
-    #[serde(default)]
-    pub digests: BTreeMap<String, String>,
-    /// Legacy alias of `digests`.
-    pub images: BTreeMap<String, String>,
-    /// A short description of the changes.
-    pub summary: String,
-    /// Describes each external secret and config that the revision mounts in an earlier version.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub earlier_versions: Vec<String>,
 }
 
 /// Response to `plan`.
@@ -382,10 +57,10 @@ pub struct PlanView {
     pub warnings: Vec<Warning>,
     /// The schedules of the files, with their next times.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub schedules: Vec<super::ScheduleView>,
+    pub schedules: Vec<ScheduleView>,
     /// The routes that differ from those of the current revision.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub routes: Vec<super::RouteChange>,
+    pub routes: Vec<RouteChange>,
     /// The stopped services that an apply would start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub started: Vec<String>,
@@ -434,26 +109,4 @@ pub struct UnplacedView {
     pub message: String,
     /// The reason for rejecting each node.
     pub nodes: BTreeMap<String, String>,
-}
-
-/// Response to `diff`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct DiffView {
-    pub deployment: String,
-    /// The left side, such as `3`.
-    pub from: String,
-    /// The right side, such as `files`.
-    pub to: String,
-    pub differs: bool,
-    /// Unified diffs of the documents, then the mounted files that differ.
-    pub files: Vec<DiffFile>,
-}
-
-/// The diff of one document.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct DiffFile {
-    /// `compose.yaml`, `jaco.yaml`, or a mounted file such as `./nginx.conf` or `secret token`.
-    pub name: String,
-    /// Unified diff; empty when equal.
-    pub diff: String,
 }

@@ -2,7 +2,6 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
 use std::collections::BTreeMap;
 
 /// The subject to explain. The fields that are set determine the kind of question:

@@ -1,7 +1,7 @@
 //! Compares the health of a node before and after a restart of its daemon.
 
 use crate::cluster_view::own_node;
-use jaco_model::view::ClusterView;
+use jaco_endpoints::view::ClusterView;
 
 /// A daemon's reply to the question for its cluster.
 #[derive(Clone, Debug, Default)]
@@ -86,7 +86,7 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::{ChildView, MeshNodeView, NodeView, QuorumView};
+    use jaco_endpoints::view::{ChildView, MeshNodeView, NodeView, QuorumView};
 
     fn healthy() -> ClusterView {
         let node = |name: &str| NodeView {

@@ -9,7 +9,7 @@ use crate::release::{Binary, Source, does_not_run};
 use crate::ssh::printable;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::ErrorBody;
+use jaco_endpoints::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};

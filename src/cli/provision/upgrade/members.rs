@@ -12,7 +12,7 @@ use crate::server::{Server, host_and_port};
 use crate::ssh::{Destination, printable};
 use crate::{Failure, Globals};
 use jaco_endpoints::GetCluster;
-use jaco_model::view::{ClusterView, NodeView};
+use jaco_endpoints::view::{ClusterView, NodeView};
 use jaco_model::{ErrorCode, Fault};
 
 /// A member on which the new binary is known to run.

@@ -6,8 +6,8 @@ use super::Init;
 use crate::client::Client;
 use crate::output::{eprint_line, show};
 use crate::{Failure, Globals, Outcome, host};
+use jaco_endpoints::view::{InitRequest, InitView, TokenRequest};
 use jaco_endpoints::{GetCa, InitCluster, IssueToken};
-use jaco_model::view::{InitRequest, InitView, TokenRequest};
 use serde::{Deserialize, Serialize};
 
 /// The result of `cluster init`. It has no `Debug`, because it holds the token.

@@ -6,9 +6,9 @@ use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::node::join;
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use jaco_endpoints::{DiscardLog, GetCluster, RecoverCluster};
 use jaco_kit::Clock;
-use jaco_model::view::{RecoverRequest, RecoveryView};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::time::Duration;
 

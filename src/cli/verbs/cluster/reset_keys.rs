@@ -5,7 +5,7 @@ use crate::output::{eprint_line, show};
 use crate::prompt::confirm_removal;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::{ResetKeysRequest, ResetKeysView};
+use jaco_endpoints::view::{ResetKeysRequest, ResetKeysView};
 
 /// give up all stored secrets, configs, files and images after every seal key was lost
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -4,8 +4,8 @@ use crate::client::Client;
 use crate::output::{Table, notice, show};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{ChangeSettingsRequest, SettingsView};
 use jaco_endpoints::{ChangeSettings, GetSettings};
-use jaco_model::view::{ChangeSettingsRequest, SettingsView};
 
 /// show the cluster-wide settings
 #[derive(Debug, FromArgs, ArgsInfo)]

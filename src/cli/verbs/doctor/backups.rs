@@ -2,8 +2,8 @@
 
 use super::Check;
 use crate::client::Client;
+use jaco_endpoints::view::{BackupRow, ClusterView, Problem, TargetView};
 use jaco_endpoints::{GetStatus, ListBackupTargets, StatusQuery};
-use jaco_model::view::{BackupRow, ClusterView, Problem, TargetView};
 
 pub(super) fn checks(client: &Client, view: &ClusterView) -> Vec<Check> {
     if view.paused {

@@ -1,7 +1,7 @@
 //! Checks the daemon's cores, tasks and threads.
 
 use super::Check;
-use jaco_model::view::ChildView;
+use jaco_endpoints::view::ChildView;
 
 /// Returns a check for each child that has failed, or else one for all. Older daemons list none.
 pub(super) fn checks(children: &[ChildView]) -> Vec<Check> {

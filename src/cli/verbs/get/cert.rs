@@ -5,8 +5,8 @@ use crate::client::Client;
 use crate::output::{Table, show, state};
 use crate::{Globals, Outcome, time};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::CertificateView;
 use jaco_endpoints::{GetCertificate, ListCertificates};
-use jaco_model::view::CertificateView;
 
 /// list ingress certificates
 #[derive(Debug, FromArgs, ArgsInfo)]

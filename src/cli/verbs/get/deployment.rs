@@ -5,9 +5,9 @@ use crate::client::Client;
 use crate::output::{Table, notice, show, state};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{DeploymentView, ServiceSummary};
 use jaco_endpoints::{DeploymentQuery, GetDeployment, ListDeployments};
 use jaco_model::ErrorCode;
-use jaco_model::view::{DeploymentView, ServiceSummary};
 
 /// show one deployment with its services and documents
 #[derive(Debug, Default, FromArgs, ArgsInfo)]

@@ -7,7 +7,7 @@ use crate::verbs::status::reason;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetReplica;
-use jaco_model::view::{DependencyView, ReplicaDetail, TransitionView};
+use jaco_endpoints::view::{DependencyView, ReplicaDetail, TransitionView};
 use std::collections::BTreeMap;
 
 /// show one replica with its dependencies and history
@@ -89,7 +89,7 @@ fn history(globals: &Globals, list: &[TransitionView]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::view::ReplicaRow;
+    use jaco_endpoints::view::ReplicaRow;
 
     #[test]
     fn a_replica_shows_what_it_waits_for_and_what_it_went_through() {

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::output::{key_values, pairs, show, upper, yaml};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_model::view::NodeView;
+use jaco_endpoints::view::NodeView;
 
 /// show the details of a node
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::{Table, pairs, show, state, upper};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::ListNodes;
-use jaco_model::view::NodeView;
+use jaco_endpoints::view::NodeView;
 use jaco_model::{ErrorCode, Fault};
 
 /// Fetches the nodes without retries, for callers that poll.

@@ -6,11 +6,11 @@ use crate::output::{notice, pairs, show};
 use crate::time::parse_duration_flag;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{DrainNodeRequest, LabelNodeRequest, RestartRequest};
 use jaco_endpoints::{
     CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,
 };
 use jaco_kit::Clock;
-use jaco_model::view::{DrainNodeRequest, LabelNodeRequest, RestartRequest};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 

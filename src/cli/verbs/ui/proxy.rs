@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use jaco_dashboard::{FILE_CACHING, MARKER, Provenance, REPLY_CACHING};
 use jaco_endpoints::Request;
 use jaco_endpoints::reply::NDJSON;
-use jaco_model::view::ErrorBody;
+use jaco_endpoints::view::ErrorBody;
 use jaco_model::{ErrorCode, Fault};
 use serde_json::json;
 use std::convert::Infallible;

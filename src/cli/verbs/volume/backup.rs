@@ -7,12 +7,12 @@ use crate::verbs::apply::print_warning;
 use crate::verbs::stats::size;
 use crate::{Failure, Globals, Outcome, operations};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{AcknowledgedView, ForgottenView, OperationView, VolumeBackupView};
 use jaco_endpoints::{
     AcknowledgeBackups, BackUpVolumes, BackupsQuery, CancelVolumeBackup, CheckVolumeBackups,
     ListVolumeBackups,
 };
 use jaco_model::ErrorCode;
-use jaco_model::view::{AcknowledgedView, ForgottenView, OperationView, VolumeBackupView};
 
 /// back up the volumes of a service now
 #[derive(Debug, FromArgs, ArgsInfo)]

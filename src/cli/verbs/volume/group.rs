@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::show;
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Format, Globals, Outcome, operations, project};
-use jaco_model::view::{GroupRequest, OperationView};
+use jaco_endpoints::view::{GroupRequest, OperationView};
 use jaco_model::{ErrorCode, Fault};
 
 /// A data group as the user has named it.

@@ -3,8 +3,8 @@
 
 use crate::Failure;
 use crate::verbs::file_fault;
+use jaco_endpoints::view::TargetLogin;
 use jaco_model::spec::SecretText;
-use jaco_model::view::TargetLogin;
 use std::fs::File;
 use std::io::Read;
 

@@ -8,7 +8,7 @@ use crate::reconnect::or_too_old;
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::PlanPromotion;
-use jaco_model::view::{PromoteRequest, PromotionPlanView};
+use jaco_endpoints::view::{PromoteRequest, PromotionPlanView};
 
 /// run a service on a retired copy of its volumes, which undoes a restore
 #[derive(Debug, FromArgs, ArgsInfo)]

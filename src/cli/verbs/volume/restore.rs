@@ -8,8 +8,8 @@ use crate::progress::parse_timeout;
 use crate::time::{now, parse_time_flag};
 use crate::{Failure, Globals, Outcome, operations};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{RestorePlanView, RestoreRequest};
 use jaco_endpoints::{CancelRestore, ExportQuery, PlanRestore, RestoreVolumes};
-use jaco_model::view::{RestorePlanView, RestoreRequest};
 
 /// The default time for a service or job to start on the restored data.
 const START_MAX: &str = "10m";

@@ -8,7 +8,7 @@ use crate::progress::{is_target_stopped, reach, wait_for};
 use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome, operations};
-use jaco_model::view::{OperationView, RestartPlanView, WaitFor, Warning};
+use jaco_endpoints::view::{OperationView, RestartPlanView, WaitFor, Warning};
 use jaco_model::{ErrorCode, Millis};
 
 /// A planned restore or promotion.

@@ -7,8 +7,8 @@ use crate::prompt::confirm_removal;
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{AddTargetRequest, AddedTargetView, TargetLogin, TargetView};
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
-use jaco_model::view::{AddTargetRequest, AddedTargetView, TargetLogin, TargetView};
 
 /// add, list and remove the places that hold backups
 #[derive(Debug, FromArgs, ArgsInfo)]

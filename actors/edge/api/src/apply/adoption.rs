@@ -3,11 +3,11 @@
 
 use super::earlier_copies::is_copy_of;
 use super::existing_data::Found;
+use jaco_endpoints::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_inspect::ComposeVolume;
 use jaco_model::access::Rights;
 use jaco_model::entity::Slot;
 use jaco_model::spec::{DeploymentSpec, ServiceMode, VolumeSpec};
-use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
 use jaco_state::{LostData, ReachItem, State, beyond_reach, host_of};
 use std::collections::BTreeMap;

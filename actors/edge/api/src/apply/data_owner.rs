@@ -2,11 +2,11 @@
 //! before each start ([`jaco_state::ownership`]), and against data that is on different nodes.
 
 use super::existing_data::Found;
+use jaco_endpoints::view::{PlanView, Warning};
 use jaco_inspect::{Inventory, InventoryRequest};
 use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec, bound_device};
-use jaco_model::view::{PlanView, Warning};
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
 use jaco_state::ownership::{Access, Claim, DataMount, DataUser, Overlap, Writer, data_locations};
 use jaco_state::{State, host_of};

@@ -3,10 +3,10 @@
 //! The records of volumes and directories outlast the data, so an idle group's node is asked.
 
 use crate::cluster_handle::Cluster;
+use jaco_endpoints::view::Warning;
 use jaco_inspect::InventoryRequest;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::Warning;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, PartSource, State, command_for};
 

@@ -2,9 +2,9 @@
 //!
 //! They are stored for `jaco run`, and so are held to the caller's rights like all others.
 
+use jaco_endpoints::view::Warning;
 use jaco_model::Fault;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::Warning;
 
 /// Removes each disabled service that `check` refuses, and adds a warning for it.
 pub(super) fn drop_refused(

@@ -5,10 +5,10 @@
 
 use super::adoption::SlotVolume;
 use super::existing_data::Found;
+use jaco_endpoints::view::VolumeChoice;
 use jaco_inspect::LeftVolume;
 use jaco_model::entity::Node;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::VolumeChoice;
 use jaco_model::{ErrorCode, Fault, name};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -3,6 +3,7 @@
 //! No service starts on an empty volume or directory while another node has its data.
 
 use super::project::Home;
+use jaco_endpoints::view::{PathKind, ProjectFiles};
 use jaco_inspect::{Inventory, InventoryRequest};
 use jaco_model::entity::{Node, Slot};
 use jaco_model::level;
@@ -10,7 +11,6 @@ use jaco_model::spec::{
     Constraint, ConstraintKey, DeploymentSpec, Mount, PlacementPolicy, ServiceMode, ServiceSpec,
 };
 use jaco_model::template::Task;
-use jaco_model::view::{PathKind, ProjectFiles};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 

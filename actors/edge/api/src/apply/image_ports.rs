@@ -1,11 +1,11 @@
 //! Gives each route from labels that name no port the port that follows from its image.
 
 use crate::cluster_handle::Cluster;
+use jaco_endpoints::view::{ProjectFiles, Warning};
 use jaco_images::WantedImage;
 use jaco_manifest::ImagePort;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::spec::{Maintenance, RouteSpec};
-use jaco_model::view::{ProjectFiles, Warning};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_state::State;
 

@@ -5,8 +5,8 @@
 
 use super::project::is_on_this_host;
 use crate::cluster_handle::Cluster;
+use jaco_endpoints::view::ProjectFiles;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::ProjectFiles;
 use jaco_model::{ContentId, DeploymentName};
 use jaco_state::State;
 use std::collections::BTreeMap;

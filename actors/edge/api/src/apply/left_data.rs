@@ -10,10 +10,10 @@
 //! These are no errors, because a new name is also the usual way to start afresh.
 
 use super::existing_data::Found;
+use jaco_endpoints::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_inspect::{Inventory, InventoryRequest, LeftVolume};
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{ErrorCode, Fault, ServiceName, name};
 use jaco_state::{PartSource, State, declared_parts, is_mounted};
 use std::collections::BTreeSet;

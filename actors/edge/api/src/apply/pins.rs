@@ -1,9 +1,9 @@
 //! Pins the images of an apply to digests, and selects those that other nodes will need.
 
+use jaco_endpoints::view::{EngineImage, ProjectFiles, ResolveImage, Warning};
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
-use jaco_model::view::{EngineImage, ProjectFiles, ResolveImage, Warning};
 use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! Rejects a built image that none of its service's nodes can run.
 
+use jaco_endpoints::view::ProjectFiles;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::view::ProjectFiles;
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,8 +48,8 @@ fn runs(node: &str, image: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::EngineImage;
     use jaco_fixtures as fixtures;
-    use jaco_model::view::EngineImage;
     use std::sync::Arc;
 
     #[test]

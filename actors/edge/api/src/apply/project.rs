@@ -1,10 +1,10 @@
 //! Binds an apply to the caller's project: the node that has its directory, and its uploaded files.
 
 use super::existing_data::Found;
+use jaco_endpoints::view::{PathKind, ProjectFiles, VolumeChoice, Warning};
 use jaco_manifest::ClusterContext;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ObjectKind};
-use jaco_model::view::{PathKind, ProjectFiles, VolumeChoice, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision};
 use jaco_state::{State, host_of};
 use std::cmp::Reverse;

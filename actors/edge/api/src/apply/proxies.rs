@@ -3,9 +3,9 @@
 //! As with Compose, containers get them when they are created, and other proxies are no reason to
 //! replace a container. So colleagues with different settings do not undo each other's applies.
 
+use jaco_endpoints::view::ProjectFiles;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{ContainerSpec, DeploymentSpec, ServiceSpec};
-use jaco_model::view::ProjectFiles;
 use jaco_model::{ServiceName, level};
 use jaco_state::{State, spec_hash};
 use std::collections::BTreeMap;

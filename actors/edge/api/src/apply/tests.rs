@@ -21,6 +21,9 @@ use super::{apply, check_unchanged, compute, plan, prepare};
 use crate::caller::Caller;
 use crate::request::RequestContext;
 use crate::testing::TestDaemon;
+use jaco_endpoints::view::{
+    ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, ResolveImage, VolumeChoice,
+};
 use jaco_fixtures::{self as fixtures, golden};
 use jaco_inspect::{ComposeVolume, LeftVolume};
 use jaco_kit_core::{Core, Mono, Now, Wall};
@@ -28,9 +31,6 @@ use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, Rollback};
 use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus, ObjectKey, Token};
 use jaco_model::spec::{MountKind, ObjectKind};
-use jaco_model::view::{
-    ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, ResolveImage, VolumeChoice,
-};
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::ownership::{DataMount, Writer};

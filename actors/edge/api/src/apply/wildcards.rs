@@ -1,9 +1,9 @@
 //! Warns about hosts that hide the routes of another deployment's wildcard. The compiler compares
 //! the routes within one deployment.
 
+use jaco_endpoints::view::Warning;
 use jaco_model::name::is_under_wildcard;
 use jaco_model::spec::{DeploymentSpec, RouteSpec, hidden_wildcard};
-use jaco_model::view::Warning;
 use jaco_model::{ErrorCode, Fault};
 
 /// Returns one warning for each such host of `spec`.

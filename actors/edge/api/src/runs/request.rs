@@ -1,8 +1,8 @@
 //! Checks the request for a one-off run. No error repeats a command or a value.
 
 use crate::response::invalid_field;
+use jaco_endpoints::view::RunRequest;
 use jaco_model::spec::RunOptions;
-use jaco_model::view::RunRequest;
 use jaco_model::{ErrorCode, Fault, Millis};
 
 /// The most bytes of arguments and variables, which every node stores while the run lasts.

@@ -2,11 +2,11 @@
 
 use super::volume_backups::{SHOP, backup, cluster, group, report, shop, stock};
 use super::{Server, runs};
+use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_model::catalog::{History, Notes};
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::{Backup, ForgottenBackup, InstanceState, Part, PartKind};
-use jaco_model::view::*;
 use jaco_model::{ErrorCode, WallMs};
 use std::sync::Arc;
 

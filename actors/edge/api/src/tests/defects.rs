@@ -1,11 +1,11 @@
 //! Responses about an unfit node, and of one that applies no entries.
 
 use super::Server;
+use jaco_endpoints::view::Progress;
 use jaco_endpoints::{GetCluster, GetReadiness, Wait, WaitQuery};
 use jaco_model::ErrorCode;
 use jaco_model::command::Command;
 use jaco_model::entity::Defect;
-use jaco_model::view::Progress;
 
 #[actix_web::test]
 async fn an_unfit_voter_is_not_healthy_and_a_wrong_clock_is() {

@@ -1,6 +1,9 @@
 //! Changing deployments, and following them through streams.
 
 use super::Server;
+use jaco_endpoints::view::{
+    ApplyRequest, DocumentsRequest, PlanRequest, Progress, RestartRequest, ScaleRequest,
+};
 use jaco_endpoints::{
     Apply, AuditQuery, DeleteDeployment, DeploymentQuery, GetCertificate, GetDeployment,
     GetHistory, GetLogs, GetReplica, GetRoute, GetStatus, ListAudit, ListDeployments, ListReplicas,
@@ -9,9 +12,6 @@ use jaco_endpoints::{
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_model::entity::AuditType;
-use jaco_model::view::{
-    ApplyRequest, DocumentsRequest, PlanRequest, Progress, RestartRequest, ScaleRequest,
-};
 
 fn scale(deployment: &str, service: &str, replicas: u32) -> Scale {
     let services = [(service.to_owned(), replicas)].into();

@@ -2,8 +2,8 @@
 
 use super::Server;
 use crate::testing::TestDaemon;
+use jaco_endpoints::view::{AppliedView, ApplyRequest, DocumentsRequest, RollbackRequest};
 use jaco_endpoints::{Apply, Rollback};
-use jaco_model::view::{AppliedView, ApplyRequest, DocumentsRequest, RollbackRequest};
 use jaco_model::{ErrorCode, Fault};
 
 const SSO: &str = "{services: {auth: {image: auth, networks: [auth]}}, \

@@ -3,10 +3,10 @@
 use super::Server;
 use super::run_logs::place_replica;
 use super::runs::{apply, shop};
+use jaco_endpoints::view::{Progress, WaitFor};
 use jaco_endpoints::*;
 use jaco_model::command::Step;
 use jaco_model::entity::{InstanceState, Rollout, RolloutState};
-use jaco_model::view::{Progress, WaitFor};
 use jaco_model::{Revision, WallMs};
 
 async fn wait(server: &Server) -> Progress {

@@ -188,7 +188,7 @@ async fn the_lists_of_a_confined_token_hold_its_own_objects() {
 #[actix_web::test]
 async fn without_a_token_the_cluster_is_only_initialized() {
     let nobody = world::cluster().await.with_caller(Caller::anonymous(&[]));
-    let expected = jaco_model::view::ClusterView { initialized: true, ..Default::default() };
+    let expected = view::ClusterView { initialized: true, ..Default::default() };
     assert_eq!(nobody.call(GetCluster {}).await.unwrap(), expected);
 }
 

@@ -3,12 +3,14 @@
 use super::{Lines, Server, volume_backups};
 use crate::backend::Membership;
 use crate::testing::TestDaemon;
+use jaco_endpoints::view::{
+    ApplyRequest, DocumentsRequest, OverviewGroup, OverviewView, ProblemKind,
+};
 use jaco_endpoints::{Apply, BackUpVolumes, ChangesQuery, GetChanges, GetOverview, OverviewQuery};
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_model::command::DataReport;
 use jaco_model::entity::BackupSchedule;
-use jaco_model::view::{ApplyRequest, DocumentsRequest, OverviewGroup, OverviewView, ProblemKind};
 use std::sync::Arc;
 
 const ONCE: GetOverview = GetOverview { query: OverviewQuery { watch: false } };

@@ -2,12 +2,12 @@
 
 use super::volume_backups::{cluster, report, shop, start, stock, target};
 use super::{Server, runs};
+use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_model::command::{DataReport, DataStep, Step};
 use jaco_model::entity::{InstanceState, NodeStatus};
-use jaco_model::view::*;
 use std::sync::Arc;
 
 fn plan(body: RestoreRequest) -> PlanRestore {

@@ -4,13 +4,13 @@
 use super::Server;
 use super::resources::upload;
 use crate::testing::TestDaemon;
-use jaco_endpoints::*;
-use jaco_inspect::Inventory;
-use jaco_model::entity::{ClusterNetwork, Volume};
-use jaco_model::view::{
+use jaco_endpoints::view::{
     ApplyRequest, ContentRequest, DocumentsRequest, ObjectRequest, PathKind, PlanRequest,
     ProjectFiles, VolumeChoice,
 };
+use jaco_endpoints::*;
+use jaco_inspect::Inventory;
+use jaco_model::entity::{ClusterNetwork, Volume};
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId, WallMs};
 
 const PLAIN: &str = "services: {web: {image: web}}";

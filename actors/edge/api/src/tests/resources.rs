@@ -2,10 +2,12 @@
 
 use super::Server;
 use crate::testing::TestDaemon;
+use jaco_endpoints::view::{
+    ContentRequest, JoinTokenRequest, LabelNodeRequest, Login, ObjectRequest,
+};
 use jaco_endpoints::*;
 use jaco_model::entity::{ClusterNetwork, CredentialKey};
 use jaco_model::spec::SecretText;
-use jaco_model::view::{ContentRequest, JoinTokenRequest, LabelNodeRequest, Login, ObjectRequest};
 use jaco_model::{ContentId, ErrorCode};
 
 fn single_node() -> Server {

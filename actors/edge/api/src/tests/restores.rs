@@ -4,6 +4,7 @@ use super::volume_backups::{
     SHOP, backup, cluster, edit_newest, group, own_repository, report, shop, stock, target,
 };
 use super::{Server, runs};
+use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, DataReport, DataStep, Step};
@@ -11,7 +12,6 @@ use jaco_model::entity::{
     CopyKey, DataPhase, GroupKey, Node, NodeStatus, Part, PartKind, Role, Slot, VolumeCopy,
     WrittenFolder,
 };
-use jaco_model::view::*;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use std::sync::Arc;
 

@@ -3,11 +3,11 @@
 use super::Server;
 use super::runs::{decide, finish, of, report, shop, start};
 use super::schedules::{SHOP, run};
+use jaco_endpoints::view::LogItem;
 use jaco_endpoints::{CancelRun, GetLogs, LogsQuery};
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, ExecReport, RunStep};
 use jaco_model::entity::InstanceState;
-use jaco_model::view::LogItem;
 
 pub(super) fn logs(target: &str, follow: bool) -> GetLogs {
     GetLogs { query: LogsQuery { target: target.into(), follow, ..Default::default() } }

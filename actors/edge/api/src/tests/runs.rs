@@ -4,11 +4,13 @@ use super::Server;
 use crate::testing::TestDaemon;
 use actix_web::body::MessageBody;
 use jaco_endpoints::frame::{Control, Decoder, Frame, STDIN};
+use jaco_endpoints::view::{
+    AppliedView, ApplyRequest, DocumentsRequest, RestartRequest, RunRequest,
+};
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, InstanceReport, RunStep, Step};
 use jaco_model::entity::{InstanceState, NodeStatus, Slot};
-use jaco_model::view::{AppliedView, ApplyRequest, DocumentsRequest, RestartRequest, RunRequest};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use std::future::poll_fn;
 use std::pin::Pin;

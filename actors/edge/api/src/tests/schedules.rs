@@ -1,8 +1,8 @@
 //! Schedules: their selection, and their times and problems in `status` and `plan`.
 
 use super::runs::{finish, shop};
+use jaco_endpoints::view::{DocumentsRequest, PlanRequest, ScheduleRequest, SwitchRequest};
 use jaco_endpoints::*;
-use jaco_model::view::{DocumentsRequest, PlanRequest, ScheduleRequest, SwitchRequest};
 use jaco_model::{ErrorCode, Millis};
 
 pub(super) const SHOP: &str = "

@@ -3,6 +3,7 @@
 use super::Server;
 use crate::testing::TestDaemon;
 use jaco_endpoints::reply::DESCRIPTION;
+use jaco_endpoints::view::{ApplyRequest, DocumentsRequest};
 use jaco_endpoints::{
     Apply, CopyFiles, CopyRequest, Endpoint, Exec, ExecRequest, ForwardPorts, ForwardRequest,
     Opened, SessionQuery,
@@ -11,7 +12,6 @@ use jaco_fixtures as fixtures;
 use jaco_model::command::Command;
 use jaco_model::entity::InstanceState::{self, Degraded, Draining, Failed, Running, Starting};
 use jaco_model::entity::{Desired, Instance};
-use jaco_model::view::{ApplyRequest, DocumentsRequest};
 use jaco_model::{ErrorCode, InstanceId};
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
 //! Stopped services and scale overrides, as the other endpoints show them.
 
 use super::Server;
+use jaco_endpoints::view::{
+    OverrideView, Progress, RestartRequest, ScaleRequest, SwitchRequest, WaitFor,
+};
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
-use jaco_model::view::{
-    OverrideView, Progress, RestartRequest, ScaleRequest, SwitchRequest, WaitFor,
-};
 
 fn stop(name: &str, services: &[&str]) -> StopServices {
     let services = services.iter().map(|it| (*it).to_owned()).collect();

@@ -2,8 +2,8 @@
 
 use super::Server;
 use super::volume_backups::{SHOP, cluster, own_repository, shop, stock};
+use jaco_endpoints::view::*;
 use jaco_endpoints::{Apply, Plan};
-use jaco_model::view::*;
 use jaco_model::{ErrorCode, Fault};
 
 fn documents(compose: &str) -> DocumentsRequest {

@@ -2,8 +2,10 @@
 
 use super::Server;
 use crate::testing::TestDaemon;
+use jaco_endpoints::view::{
+    ApplyRequest, ContentRequest, DocumentsRequest, PathKind, ProjectFiles,
+};
 use jaco_endpoints::{AddChunks, AddContent, Apply, Chunks, CompareFiles, FindMissingChunks};
-use jaco_model::view::{ApplyRequest, ContentRequest, DocumentsRequest, PathKind, ProjectFiles};
 use jaco_model::{ContentId, ErrorCode};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -3,12 +3,12 @@
 use super::{Server, runs};
 use crate::testing::TestDaemon;
 use actix_web::test::read_body;
+use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, DataReport, Maintenance, VolumeReport};
 use jaco_model::entity::{Backup, Contents, DataPhase, InstanceState, Part, PartKind};
 use jaco_model::spec::SecretText;
-use jaco_model::view::*;
 use jaco_model::{ErrorCode, Fault, WallMs};
 
 pub(super) const SHOP: &str = "

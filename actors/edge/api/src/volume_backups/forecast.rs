@@ -2,11 +2,11 @@
 
 use super::listing::Listing;
 use crate::cluster_handle::Cluster;
+use jaco_endpoints::view::Warning;
 use jaco_model::catalog::{Catalog, Policy, Verdict, enumerate};
 use jaco_model::entity::Backup;
 use jaco_model::spec::{BackupSpec, DeploymentSpec, Retention};
 use jaco_model::timetable::Timetable;
-use jaco_model::view::Warning;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::{DataGroup, State};
 use std::time::Duration;

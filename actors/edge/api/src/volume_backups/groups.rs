@@ -3,8 +3,8 @@
 use crate::caller::Caller;
 use crate::response::invalid_field;
 use crate::target::{find_deployment, find_service};
+use jaco_endpoints::view::GroupRequest;
 use jaco_model::entity::{GroupKey, Part, PartKind, Slot};
-use jaco_model::view::GroupRequest;
 use jaco_model::{ErrorCode, Fault, NodeName, name};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;

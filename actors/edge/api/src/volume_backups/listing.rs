@@ -3,9 +3,9 @@
 use super::source::instead;
 use crate::cluster_handle::Cluster;
 use crate::response::{invalid_field, not_found};
+use jaco_endpoints::view::Warning;
 use jaco_model::catalog::{Catalog, shrinkage};
 use jaco_model::entity::{Backup, GroupKey, PartKind};
-use jaco_model::view::Warning;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_state::DataGroup;
 

@@ -8,6 +8,7 @@ use crate::context::{Api, Handle};
 use crate::nodes::find_node;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field};
+use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
@@ -15,7 +16,6 @@ use jaco_model::entity::{
     Backup, Contents, DataWork, GroupKey, Node, NodeStatus, Part, RestoreOptions, Slot,
 };
 use jaco_model::spec::{ServiceMode, ServiceSpec};
-use jaco_model::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;

@@ -5,9 +5,9 @@ use super::{groups, targets};
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::response::{ApiResult, rfc3339};
+use jaco_endpoints::view::VolumeBackupView;
 use jaco_model::catalog::Catalog;
 use jaco_model::entity::{Backup, GroupKey};
-use jaco_model::view::VolumeBackupView;
 use jaco_model::{DeploymentName, Fault};
 use jaco_state::{DataGroup, State};
 

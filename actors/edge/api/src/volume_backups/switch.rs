@@ -3,8 +3,8 @@
 //!
 //! `started` is a preview of the state with the group's new operation.
 
+use jaco_endpoints::view::{RestartPlanView, Warning};
 use jaco_model::entity::Part;
-use jaco_model::view::{RestartPlanView, Warning};
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_state::{DataGroup, PathOwner, State};
 use std::collections::BTreeSet;

@@ -5,8 +5,8 @@
 //! this is reported, and a sound log can look the same, so a doubt only makes the reader seek again.
 
 use super::cursor::hash;
+use jaco_endpoints::view::LogLine;
 use jaco_model::WallMs;
-use jaco_model::view::LogLine;
 use std::collections::VecDeque;
 
 /// The number of lines to remember. Lines of stdout and stderr overtake each other by fewer.

@@ -4,7 +4,7 @@
 //! cursor names a line by its timestamp and content, and never relies on their order.
 
 use jaco_endpoints::LogCursor;
-use jaco_model::view::LogLine;
+use jaco_endpoints::view::LogLine;
 
 /// The bytes of a line that identify it. The saved lines of a removed container keep more.
 const HASHED_BYTES: usize = 1_024;

@@ -7,9 +7,9 @@ use crate::host::install;
 use crate::output::notice;
 use crate::progress::{reach, wait_for};
 use crate::{Failure, Globals};
+use jaco_endpoints::view::{RemoveNodeRequest, WaitFor};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery, GetCluster, RemoveNode};
 use jaco_kit::Clock;
-use jaco_model::view::{RemoveNodeRequest, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::path::Path;
 

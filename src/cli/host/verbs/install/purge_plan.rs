@@ -8,9 +8,9 @@ use crate::cluster_view::own_node;
 use crate::host::install;
 use crate::{Failure, Globals};
 use jaco_daemon::config::Config;
+use jaco_endpoints::view::{ClusterView, NodeView, VolumeView};
 use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};
 use jaco_kit::Clock;
-use jaco_model::view::{ClusterView, NodeView, VolumeView};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::time::Duration;
 

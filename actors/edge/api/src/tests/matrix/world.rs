@@ -2,11 +2,13 @@
 
 use crate::testing::TestDaemon;
 use crate::tests::{Server, runs, volume_backups};
+use jaco_endpoints::view::{
+    ApplyRequest, ContentRequest, DocumentsRequest, ObjectRequest, RunRequest,
+};
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, InstanceReport, ResourceChange, VolumeReport};
 use jaco_model::entity::{ClusterNetwork, InstanceState, StoredImage};
-use jaco_model::view::{ApplyRequest, ContentRequest, DocumentsRequest, ObjectRequest, RunRequest};
 use jaco_model::{ContentId, WallMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;

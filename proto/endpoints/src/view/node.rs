@@ -1,0 +1,400 @@
+//! Requests and responses for the cluster and its nodes.
+
+use super::{BackupRow, Warning};
+use ipnet::Ipv4Net;
+use jaco_model::entity::{Capacity, Platform};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Body of `POST /v1/cluster/init`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct InitRequest {
+    /// Display name of the cluster; defaults to the node's name.
+    pub name: Option<String>,
+}
+
+/// Response to `cluster init`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct InitView {
+    /// A UUID.
+    pub cluster_id: String,
+    /// Display name of the cluster.
+    pub name: String,
+    /// The first member.
+    pub node: String,
+    /// The range of all container and mesh addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub pool: Option<Ipv4Net>,
+    /// The reason why the default pool was not used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool_reason: Option<String>,
+}
+
+/// Body of `POST /v1/nodes/join-tokens`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct JoinTokenRequest {
+    /// Lifetime of the token; defaults to one day.
+    pub ttl_ms: Option<u64>,
+}
+
+/// Response to `node issue-join-token`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JoinTokenView {
+    /// `JACO1-<digest>-<secret>`; shown once.
+    pub token: String,
+    /// `host:port` of a node's join API.
+    pub peer: String,
+    /// Join API addresses of the other nodes.
+    pub alternatives: Vec<String>,
+    /// RFC 3339.
+    pub expires_at: String,
+    /// The command to run on the new node.
+    pub command: String,
+    /// The cluster's root certificate.
+    pub ca_pem: String,
+}
+
+/// Body of `POST /v1/cluster/join` on the node that joins.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct JoinRequest {
+    /// `host:port` of a node's join API.
+    pub peer: String,
+    /// The join token.
+    pub token: String,
+    /// Leave the original of a restored cluster, although it still has a leader.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+}
+
+/// Omits the token.
+impl std::fmt::Debug for JoinRequest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("JoinRequest").field("peer", &self.peer).finish_non_exhaustive()
+    }
+}
+
+/// Response to `node join` and `node rejoin`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JoinView {
+    /// This node.
+    #[serde(default)]
+    pub host: String,
+    /// Legacy alias of `host`.
+    pub hostname: String,
+    pub cluster_id: String,
+    /// Set if the daemon exits now: the epoch in which it starts again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarts_in: Option<u64>,
+    /// The user commands of this node's old log that the cluster lacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub discarded: Vec<String>,
+}
+
+/// Body of `POST /v1/nodes/{name}/remove`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RemoveNodeRequest {
+    /// Remove the node without moving its replicas first.
+    #[serde(default)]
+    pub force: bool,
+}
+
+/// Body of `POST /v1/nodes/{name}/drain`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DrainNodeRequest {
+    /// Stop replicas that fit on no other node.
+    #[serde(default)]
+    pub force: bool,
+}
+
+/// Body of `POST /v1/nodes/{name}/labels`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LabelNodeRequest {
+    /// New values by key.
+    #[serde(default)]
+    pub set: BTreeMap<String, String>,
+    /// Keys to remove.
+    #[serde(default)]
+    pub remove: BTreeSet<String>,
+}
+
+/// Response to `node remove`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RemovedNodeView {
+    #[serde(default)]
+    pub host: String,
+    /// Legacy alias of `host`.
+    pub hostname: String,
+    /// False while the removal is in progress.
+    pub removed: bool,
+    /// The retired copies of volumes that stay on the host, by their names in its engine.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub abandoned_copies: Vec<String>,
+}
+
+/// Result of a TCP connection from the responding node to a port of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PortCheckView {
+    /// The responding node.
+    pub from: String,
+    /// `host:port`, as the member advertises it.
+    pub address: String,
+    /// Omitted if the connection was accepted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// Response to `node list`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodesView {
+    /// Nodes by hostname.
+    pub nodes: Vec<NodeView>,
+}
+
+/// Response to `cluster status`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterView {
+    /// True if this daemon belongs to a cluster.
+    pub initialized: bool,
+    /// The leader's hostname.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
+    /// The last applied log index.
+    pub raft_index: u64,
+    /// The reason why this node cannot open the content store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_error: Option<jaco_model::Fault>,
+    /// Nodes by hostname.
+    pub nodes: Vec<NodeView>,
+    /// A UUID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
+    /// Display name of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Raised by each rescue and restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
+    /// The range of all container and mesh addresses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// Default prefix length of blocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub block_prefix: Option<u8>,
+    /// Allocated share of the addresses available to networks, in percent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool_use: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<QuorumView>,
+    /// Host directories that a service can bind without privileges.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub free_bind_paths: Vec<String>,
+    /// `admission.require_label` of this node.
+    #[serde(default)]
+    pub requires_label: bool,
+    /// Those of the ports 7000, 7001 and 51820 that services can publish, because every node uses
+    /// another one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub freed_ports: Vec<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub features: Option<FeatureView>,
+    /// `quorum_lost` or `no_leader` if this node's state may be out of date.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+    /// The cores, long-lived tasks and threads of this node's daemon.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub children: Vec<ChildView>,
+    /// True between `restore --paused` and `cluster resume`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
+    /// The time of the last complete backup, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
+    /// The nodes that take backups on a schedule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<BackupRow>,
+}
+
+/// A supervised part of a daemon.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChildView {
+    pub name: String,
+    /// `root`, `control`, `node` or `network`.
+    pub supervisor: String,
+    /// False from a failure until the restart.
+    pub running: bool,
+    pub restarts: u64,
+    /// The message of the last panic or error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// For a core, the most inputs that have waited at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mailbox_peak: Option<u64>,
+}
+
+/// Response to `cluster feature raise`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RaisedView {
+    /// The new feature level.
+    pub level: u32,
+}
+
+/// Body of `cluster set`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ChangeSettingsRequest {
+    /// New values by key.
+    pub set: BTreeMap<String, String>,
+    /// Keys that revert to each node's own configuration.
+    pub remove: BTreeSet<String>,
+}
+
+/// The feature level of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FeatureView {
+    /// The current level.
+    pub level: u32,
+    /// The highest level that the daemon supports.
+    pub newest: u32,
+    /// Hostnames of the nodes that do not support `newest` yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waits_for: Vec<String>,
+    /// Time of the automatic raise, RFC 3339. Until then, nodes can be downgraded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rises_at: Option<String>,
+}
+
+/// The state of the quorum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct QuorumView {
+    pub voters: u32,
+    /// Voters that are reachable and not unfit.
+    pub healthy: u32,
+    /// Number of further voters that can fail without losing the quorum.
+    pub can_lose: u32,
+}
+
+/// One node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeView {
+    #[serde(default)]
+    pub host: String,
+    /// Legacy alias of `host`.
+    pub hostname: String,
+    /// `host:port` of the peer transport; empty if it is not listening.
+    pub address: String,
+    /// `joining`, `ready` or `down`.
+    #[serde(default)]
+    pub state: String,
+    /// Legacy alias of `state`.
+    pub status: String,
+    /// Active conditions, such as `disk_pressure`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<String>,
+    /// The conditions that name something the host cannot do, with cause and remedy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub defects: Vec<DefectView>,
+    /// `false` while cordoned.
+    pub schedulable: bool,
+    /// `voter`, `nonvoter` or `unknown`.
+    pub suffrage: String,
+    /// The daemon's version.
+    pub version: String,
+    /// Docker Engine's version; empty while the engine is unreachable.
+    pub engine_version: String,
+    pub labels: BTreeMap<String, String>,
+    pub platform: Platform,
+    /// Total resources of the host.
+    pub capacity: CapacityView,
+    /// Resources reserved by the replicas on the node.
+    pub reserved: CapacityView,
+    /// Instances on the node.
+    pub replicas: u32,
+    /// Seconds since the responding node last had contact with this node. Omitted for the
+    /// responding node itself, and if there never was contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_contact_seconds: Option<u64>,
+    /// RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down_since: Option<String>,
+    /// End of flap damping, RFC 3339. Until then, the node receives new replicas only if no other
+    /// node fits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flapping_until: Option<String>,
+    /// Replicas on the node whose constraints it no longer satisfies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub constraint_violated: Vec<String>,
+    /// Omitted until the node is part of the mesh.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wireguard: Option<MeshNodeView>,
+}
+
+/// Something that a host cannot do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DefectView {
+    /// `disk_failing`, `log_stalled`, `starts_failing`, `packets_dropped` or `clock_skew`.
+    pub condition: String,
+    /// One sentence that names the host and the cause.
+    pub message: String,
+    /// The remedy.
+    pub hint: String,
+    /// True if the node gets no new work and counts as no healthy voter.
+    pub unfit: bool,
+}
+
+/// The mesh status of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MeshNodeView {
+    /// The mesh address; empty until one is allocated.
+    #[serde(default)]
+    pub ip: String,
+    /// Legacy alias of `ip`.
+    pub address: String,
+    /// `kernel` or `userspace`.
+    pub kind: String,
+    /// MTU of the tunnel, in bytes.
+    pub mtu: u16,
+    /// State of the path to and from the responding node: `ok`, `one_way` or `dead`. Omitted for
+    /// that node itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
+}
+
+/// Node resources in the units of the API.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct CapacityView {
+    /// Cores.
+    pub cpus: f64,
+    pub memory_bytes: u64,
+}
+
+impl Eq for CapacityView {}
+
+impl From<&Capacity> for CapacityView {
+    fn from(capacity: &Capacity) -> CapacityView {
+        // Thousandths of a core are far below 2^52, so the conversion is exact.
+        let cpus = capacity.cpu_milli as f64 / 1_000.0;
+        CapacityView { cpus, memory_bytes: capacity.memory }
+    }
+}
+
+/// Response to `GET /v1/version`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VersionView {
+    /// The version line, such as `v0.1.0`.
+    pub version: String,
+    /// Commit the binary was built from.
+    pub commit: String,
+    /// Build time, RFC 3339.
+    pub built: String,
+    /// The daemon's version, if a daemon was queried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_version: Option<String>,
+}

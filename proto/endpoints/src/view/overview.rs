@@ -1,0 +1,102 @@
+//! The cluster at a glance, as the dashboard shows it.
+
+use super::{DeploymentRow, Problem, Warning};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Everything on the first screen of the dashboard that the caller may see.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewView {
+    /// The name of the cluster.
+    pub cluster: String,
+    /// The responding node.
+    pub node: String,
+    /// `quorum_lost` or `no_leader` if this node's state may be out of date.
+    pub warnings: Vec<Warning>,
+    /// The most severe first.
+    pub problems: Vec<Problem>,
+    /// By name.
+    pub deployments: Vec<OverviewDeployment>,
+    /// By name.
+    pub nodes: Vec<OverviewNode>,
+}
+
+/// A deployment with its services.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewDeployment {
+    pub status: DeploymentRow,
+    /// By name.
+    pub services: Vec<OverviewService>,
+    /// Its data groups, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data: Vec<OverviewGroup>,
+}
+
+/// A data group with the state of its backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewGroup {
+    /// Such as `shop/db`, or `shop/db@1` for a further replica.
+    pub name: String,
+    /// The compose keys of its named volumes, and the paths in the containers of its other data.
+    pub parts: Vec<String>,
+    /// The target of its backups; omitted if the manifest asks for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// The time of the newest backup that this cluster has made. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
+    /// Bytes of all files of that backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_size: Option<u64>,
+    /// RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_backup: Option<String>,
+    /// `backup` or `restore`, while one is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<String>,
+    /// The phase of that operation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<String>,
+}
+
+/// A service with its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewService {
+    pub name: String,
+    pub image: String,
+    /// `replicated`, `global`, `replicated-job`, `global-job` or `scheduled`.
+    pub mode: String,
+    /// In the order of their slots. During a rollout a slot can have two instances.
+    pub replicas: Vec<OverviewReplica>,
+}
+
+/// One instance, or a waiting slot without an instance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewReplica {
+    /// Replica id.
+    pub id: String,
+    /// 0 for a waiting slot.
+    pub generation: u64,
+    /// As in `ps`.
+    pub state: String,
+    /// True if the instance receives traffic.
+    pub ready: bool,
+    /// The node's hostname; empty for a waiting slot.
+    pub host: String,
+    pub revision: u64,
+    /// Error code that explains the state, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
+}
+
+/// A member of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OverviewNode {
+    pub name: String,
+    /// As in `node ls`.
+    pub status: String,
+    pub is_leader: bool,
+    /// As in `node ls`, such as `drained` or `suspect`, and `cordoned`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<String>,
+}

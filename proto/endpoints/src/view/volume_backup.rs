@@ -1,0 +1,260 @@
+//! Requests and responses for backup targets, and for backups and restores of volumes.
+
+use super::Warning;
+use jaco_model::Fault;
+use jaco_model::spec::SecretText;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::ops::Not;
+
+/// A backup target, without its credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TargetView {
+    pub name: String,
+    /// Shown only to administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// False if this cluster only reads it.
+    pub owned: bool,
+    /// False if no backup in it is ever forgotten.
+    pub prune: bool,
+    /// The pinned key of an SFTP server. Shown only to administrators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_key: Option<String>,
+    /// The data groups that are backed up to it.
+    pub used_by: Vec<String>,
+}
+
+/// Response to `volume target add`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AddedTargetView {
+    pub name: String,
+    pub url: String,
+    /// False if this cluster only reads it.
+    pub owned: bool,
+    /// False if no backup in it is ever forgotten.
+    pub prune: bool,
+    /// The pinned key of an SFTP server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_key: Option<String>,
+    /// The password, if the request has made it. No other response has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<SecretText>,
+    pub warnings: Vec<Warning>,
+}
+
+/// Names a data group of a deployment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupRequest {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+}
+
+/// Body of `POST /v1/deployments/{name}/restores`, and of its preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RestoreRequest {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    pub replica: Option<String>,
+    /// The `deployment/service` that was backed up, if it is another one.
+    pub from: Option<String>,
+    /// The name of the target. Defaults to the one to which the source is backed up.
+    pub target: Option<String>,
+    /// The id of the backup, or its beginning. It has precedence over `at` if a backup matches.
+    pub backup: Option<String>,
+    /// Selects the last backup up to this time, in milliseconds since the Unix epoch.
+    pub at: Option<u64>,
+    /// The node of the restored data. Defaults to the one that has the data now.
+    pub node: Option<String>,
+    /// Do not run the jobs again whose work the backup lacks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_jobs: bool,
+    /// Delete the present files and write the backup in their place, without a retired copy.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub overwrite: bool,
+}
+
+/// Body of `POST /v1/deployments/{name}/promotions`, and of its preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PromoteRequest {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own, or the node of a global service's replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+    /// The number of a retired copy. The copies that were retired with it are promoted too.
+    pub copy: u32,
+    /// The node of that copy, if several have one with this number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// Do not run the jobs again whose work the copy lacks.
+    #[serde(default)]
+    pub skip_jobs: bool,
+}
+
+/// The effect that a promotion would have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PromotionPlanView {
+    /// The data group whose data is replaced.
+    pub group: String,
+    /// The services that are stopped for the switch.
+    pub services: Vec<String>,
+    /// The node of the promoted copies.
+    pub node: String,
+    /// Their names in the engine, or their paths.
+    pub copies: Vec<String>,
+    /// The time at which they were retired. RFC 3339.
+    pub data_as_of: String,
+    pub restart: RestartPlanView,
+    pub warnings: Vec<Warning>,
+}
+
+/// The starts that follow the switch of a restore or promotion.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RestartPlanView {
+    /// The jobs that run again.
+    pub jobs: Vec<String>,
+    /// The jobs that would run again, but are skipped.
+    pub skipped_jobs: Vec<String>,
+    /// The group's services and `jobs`, each after those that it depends on.
+    pub order: Vec<String>,
+}
+
+/// A backup of a data group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeBackupView {
+    /// The id of its restic snapshot.
+    pub id: String,
+    /// RFC 3339.
+    pub time: String,
+    /// Bytes of all its files.
+    pub size: u64,
+    /// Bytes that it added to the repository.
+    pub added: u64,
+    /// The time for which the services were paused or stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_ms: Option<u64>,
+    /// `pause`, `stop`, `live`, `tar`, or `dump` for a backup without files.
+    pub capture: String,
+    /// The revision of the deployment that was backed up.
+    pub revision: u64,
+    /// True if it was read back from the target when it was made, and no damage to it is known.
+    pub verified: bool,
+    /// The image of the service at that time.
+    pub image: String,
+    /// The name of its dump.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dump: Option<String>,
+    /// In a list: true if it needs a file of the target that is lost or damaged.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub damaged: bool,
+    /// In a list: the reasons for which it outlasts the next scheduled backup, which forgets it if
+    /// there is none. They are rules of `keep`, `requested`, `foreign`, `future`, `shrunk` or
+    /// `no-prune`. Omitted unless this cluster backs the group up to the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<Vec<String>>,
+}
+
+/// A backup that retention has removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ForgottenView {
+    pub id: String,
+    /// RFC 3339.
+    pub time: String,
+}
+
+/// Response to `volume backups`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeBackupsView {
+    /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
+    pub group: String,
+    pub target: String,
+    /// Oldest first.
+    pub backups: Vec<VolumeBackupView>,
+    /// `backup_invalid` if the repository is damaged, and doubts about the backup that a restore
+    /// would take.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+/// The description of an exported backup, which is known before its first byte.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ExportView {
+    pub group: String,
+    pub target: String,
+    pub backup: VolumeBackupView,
+    /// True if the bytes are the backup's dump, and false if they are a tar.
+    pub dump: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
+
+/// The effect that a restore would have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestorePlanView {
+    /// The data group whose data is replaced.
+    pub group: String,
+    /// The services that are stopped for the switch.
+    pub services: Vec<String>,
+    /// The data group that was backed up.
+    pub from: String,
+    pub target: String,
+    /// The node of the restored data.
+    pub node: String,
+    pub backup: VolumeBackupView,
+    #[serde(default)]
+    pub restart: RestartPlanView,
+    pub warnings: Vec<Warning>,
+}
+
+/// A backup or restore of a data group that is in progress, or has recently ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OperationView {
+    pub id: u64,
+    /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
+    pub group: String,
+    /// `backup`, `restore` or `promotion`.
+    pub kind: String,
+    /// The node that performs it.
+    pub node: String,
+    /// Empty for a promotion.
+    pub target: String,
+    /// `waiting`; `capturing`, `uploading` and `verifying` of a backup; `filling`, `stopping` and
+    /// `switched` of a restore; `succeeded` or `failed`.
+    pub phase: String,
+    /// True if the phase never changes again.
+    pub ended: bool,
+    /// The backup that is restored, or that was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<VolumeBackupView>,
+    /// The older backups that were forgotten after the group's last backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forgotten: Vec<ForgottenView>,
+    /// The reason why it has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<Fault>,
+    /// The command that returns to the data which it has replaced, while that is a retired copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo: Option<String>,
+    pub warnings: Vec<Warning>,
+}
+
+/// Response to `volume backup --acknowledge`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AcknowledgedView {
+    pub group: String,
+    /// The size in bytes of the backup before the smaller one; omitted if none had shrunk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shrank_from: Option<u64>,
+    /// Names the backups that the next one forgets.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
+}
