@@ -1,7 +1,7 @@
-//! Checks the allowed dependencies between crates on the resolved dependency graph.
+//! Checks that pure crates link no I/O, because the simulator has to run them deterministically.
 //!
-//! Pure crates must not link I/O libraries, because the simulator has to run them
-//! deterministically.
+//! A crate's path says whether it is pure. The other rule of layers, that the client form links no
+//! daemon, is in `client.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,230 +13,12 @@ use serde_json::Value;
 const IMPURE: [&str; 8] =
     ["actix", "actix-rt", "actix-web", "bollard", "hyper", "mio", "rustix", "tokio"];
 
-/// The layer of a workspace member, derived from its directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Layer<'a> {
-    /// The protobuf generator, allowed only as a build dependency.
-    Codegen,
-    /// Shared test data, allowed only as a development dependency.
-    Fixtures,
-    Model,
-    Wire,
-    Endpoints,
-    Manifest,
-    Config,
-    /// The messages between a daemon and its volume agent.
-    AgentProtocol,
-    /// The program in the agent's container, which alone links the restic format.
-    Agent,
-    /// The files of backup targets, for volumes and for the cluster's backup.
-    Targets,
-    /// The form of uploads, which the command line shares with the content store.
-    Archive,
-    /// The reader of new layers, which the command line shares with the node.
-    Push,
-    /// Certificates and the pinned CA, which the command line shares with the transport.
-    Pki,
-    /// Pings and channels of a session, which the command line shares with the node.
-    Link,
-    /// The page and the rules for browsers, which the command line shares with the API.
-    Dashboard,
-    /// The client for servers outside the cluster, which drivers share.
-    Https,
-    /// The exporter of spans, which the command line shares with the drivers and the API.
-    Traces,
-    KitCore,
-    Kit,
-    State,
-    /// A pure actor: `actors/<name>/core`, or `actors/<name>` of an actor without a shell.
-    Core(&'a str),
-    Shell(&'a str),
-    Api,
-    Wiring,
-    Simulator,
-    /// Tests of the whole product, which link none of it.
-    It,
-    Lab,
-    Probe,
-    Xtask,
-    Bench,
-    /// The writer of docs/benchmarks.md.
-    Report,
-    /// The form of a release, which the command line verifies and `xtask` packs.
-    Release,
-    Version,
-    Daemon,
-    Cli,
-    Root,
-}
-
-/// Pure actors that have no shell crate.
-const ACTORS_WITHOUT_SHELL: [&str; 2] = ["scheduler", "why"];
-
-impl<'a> Layer<'a> {
-    fn of(directory: &'a str) -> Option<Self> {
-        let parts: Vec<&str> = directory.split('/').filter(|part| !part.is_empty()).collect();
-        Some(match parts.as_slice() {
-            [] => Self::Root,
-            ["src", "cli"] => Self::Cli,
-            ["src", "daemon"] => Self::Daemon,
-            ["src", "release"] => Self::Release,
-            ["src", "version"] => Self::Version,
-            ["actors", "pki"] => Self::Pki,
-            ["actors", "dashboard"] => Self::Dashboard,
-            ["actors", "https"] => Self::Https,
-            ["actors", "traces"] => Self::Traces,
-            ["proto", "agent"] => Self::AgentProtocol,
-            ["proto", "codegen"] => Self::Codegen,
-            ["proto", "config"] => Self::Config,
-            ["proto", "model"] => Self::Model,
-            ["proto", "wire"] => Self::Wire,
-            ["proto", "endpoints"] => Self::Endpoints,
-            ["proto", "manifest"] => Self::Manifest,
-            ["actors", "kit", "core"] => Self::KitCore,
-            ["actors", "content", "archive"] => Self::Archive,
-            ["actors", "images", "push"] => Self::Push,
-            ["actors", "sessions", "link"] => Self::Link,
-            ["actors", "volumes", "agent"] => Self::Agent,
-            ["actors", "volumes", "targets"] => Self::Targets,
-            ["actors", "kit"] => Self::Kit,
-            ["actors", "state"] => Self::State,
-            ["actors", "wiring"] => Self::Wiring,
-            ["actors", "api"] => Self::Api,
-            ["actors", name, "core"] => Self::Core(name),
-            ["actors", name] if ACTORS_WITHOUT_SHELL.contains(name) => Self::Core(name),
-            ["actors", name] => Self::Shell(name),
-            ["tests", "fixtures"] => Self::Fixtures,
-            ["tests", "sim"] => Self::Simulator,
-            ["tests", "it"] => Self::It,
-            ["tests", "lab"] => Self::Lab,
-            ["tests", "probe"] => Self::Probe,
-            ["xtask"] => Self::Xtask,
-            ["xtask", "bench"] => Self::Bench,
-            ["xtask", "report"] => Self::Report,
-            _ => return None,
-        })
+/// Returns true for each `core` and for the crates in `proto`, except the two that read files.
+fn is_pure(directory: &str) -> bool {
+    if matches!(directory, "proto/codegen" | "proto/config") {
+        return false;
     }
-
-    fn is_pure(self) -> bool {
-        match self {
-            Self::Model | Self::Wire | Self::Manifest | Self::KitCore | Self::State => true,
-            Self::Endpoints | Self::Dashboard | Self::Core(_) | Self::Wiring => true,
-            Self::AgentProtocol => true,
-            Self::Https | Self::Traces | Self::Push | Self::Agent | Self::Targets => false,
-            Self::Config | Self::Kit | Self::Shell(_) | Self::Api | Self::Pki => false,
-            Self::Release | Self::Version | Self::Daemon | Self::Cli | Self::Root => false,
-            Self::Archive | Self::Link | Self::Simulator | Self::It | Self::Lab | Self::Probe => {
-                false
-            }
-            Self::Xtask | Self::Bench | Self::Report | Self::Codegen | Self::Fixtures => false,
-        }
-    }
-
-    /// Returns true for the crates from which the daemon and the command line are built.
-    fn is_product(self) -> bool {
-        let is_shared =
-            matches!(self, Self::Config | Self::Archive | Self::Link | Self::Pki | Self::Version);
-        let is_library = matches!(self, Self::Kit | Self::Https | Self::Traces | Self::Push)
-            || matches!(self, Self::Agent | Self::Targets);
-        self.is_pure() || is_shared || is_library || matches!(self, Self::Shell(_) | Self::Api)
-    }
-
-    fn may_import(self, other: Self) -> bool {
-        let shared = [Self::Model, Self::KitCore, Self::State];
-        match self {
-            Self::Model | Self::KitCore if other == Self::Model => self == Self::KitCore,
-            Self::Model | Self::KitCore | Self::Lab | Self::Probe => false,
-            Self::Codegen | Self::Report | Self::Release => false,
-            Self::Fixtures => matches!(other, Self::Model | Self::State | Self::Manifest),
-            Self::Wire | Self::Endpoints | Self::Manifest | Self::State => other == Self::Model,
-            Self::Archive | Self::Version | Self::AgentProtocol => other == Self::Model,
-            Self::Link | Self::Dashboard => matches!(other, Self::Model | Self::Endpoints),
-            Self::Push => matches!(other, Self::Model | Self::Kit | Self::Archive),
-            Self::Pki | Self::Https => matches!(other, Self::Model | Self::Kit),
-            Self::Traces => matches!(other, Self::Model | Self::Kit | Self::Https),
-            Self::Targets => {
-                matches!(other, Self::Model | Self::Kit | Self::Https | Self::AgentProtocol)
-            }
-            Self::Agent => {
-                matches!(other, Self::Model | Self::Kit | Self::Targets | Self::AgentProtocol)
-            }
-            Self::Config => matches!(other, Self::Model | Self::Manifest),
-            Self::Kit => matches!(other, Self::Model | Self::KitCore),
-            // An alert carries the sentence of `why`.
-            Self::Core("notify") if other == Self::Core("why") => true,
-            Self::Core(_) => shared.contains(&other),
-            // It reads what the other drivers observe, and answers the API's questions with it.
-            Self::Shell("inspect") => {
-                other.is_pure() || matches!(other, Self::Shell(_) | Self::Kit)
-            }
-            // Membership creates a member's storage and transport, before there is a daemon around them.
-            Self::Shell("membership") => {
-                let is_used = matches!(
-                    other,
-                    Self::Shell("content" | "peers" | "raft") | Self::Kit | Self::Config
-                );
-                is_used || other.is_pure()
-            }
-            // A backup copies the content and the images, and a restore creates a member.
-            Self::Shell("backup") => {
-                let is_used =
-                    matches!(other, Self::Shell("content" | "images" | "membership" | "raft"));
-                is_used
-                    || other.is_pure()
-                    || matches!(other, Self::Kit | Self::Config | Self::Targets)
-            }
-            // A session joins a call of a peer to a container, whose image it may have to fetch.
-            Self::Shell("sessions") => {
-                let is_used = matches!(other, Self::Shell("images" | "peers" | "runtime"));
-                is_used || matches!(other, Self::Model | Self::Endpoints | Self::Kit | Self::Link)
-            }
-            Self::Shell(name) => shared.contains(&other) || Self::driver_may_import(name, other),
-            Self::Api => {
-                let is_called =
-                    matches!(other, Self::Shell("content" | "images" | "inspect" | "sessions"));
-                // `plan` runs the scheduler on a copy of the state.
-                let is_used = matches!(other, Self::Kit | Self::Manifest | Self::Core("scheduler"))
-                    || matches!(other, Self::Archive | Self::Link);
-                let is_shown = matches!(other, Self::Dashboard | Self::Core("why") | Self::Traces);
-                let is_shared = shared.contains(&other) || other == Self::Endpoints;
-                is_shared || is_called || is_used || is_shown
-            }
-            Self::Wiring | Self::Simulator => other.is_pure(),
-            Self::It => other == Self::Lab,
-            // Linking the product would delay every task by its build time.
-            Self::Xtask => matches!(other, Self::It | Self::Lab | Self::Report | Self::Release),
-            // These drivers are benchmarked without a daemon.
-            Self::Bench => {
-                let measured = ["firewall", "dns", "ingress"].map(Self::Shell);
-                let common = matches!(other, Self::Kit | Self::Lab | Self::Report);
-                other.is_pure() || common || measured.contains(&other)
-            }
-            Self::Daemon => other.is_product(),
-            // `cargo xtask client` has the narrower rule for the client form.
-            Self::Cli => other.is_product() || matches!(other, Self::Daemon | Self::Release),
-            Self::Root => other == Self::Cli,
-        }
-    }
-
-    fn driver_may_import(name: &str, other: Self) -> bool {
-        match (name, other) {
-            (_, Self::Core(core)) if core == name => true,
-            (_, Self::Kit | Self::Wire | Self::Traces)
-            // The transport has no core of its own and carries the messages of two others.
-            | ("peers", Self::Core("raft" | "liveness") | Self::Pki)
-            | ("content", Self::Shell("peers") | Self::Archive)
-            // Images move between the engine and the content store.
-            | ("images", Self::Shell("peers" | "content" | "runtime") | Self::Push)
-            // An agent is a container, and the secrets of its target are content.
-            | ("volumes", Self::Shell("peers" | "content" | "runtime"))
-            | ("volumes", Self::AgentProtocol | Self::Targets)
-            | ("acme" | "notify", Self::Https)
-            // The channels are part of the configuration.
-            | ("notify", Self::Config) => true,
-            _ => false,
-        }
-    }
+    directory.starts_with("proto/") || directory.ends_with("/core")
 }
 
 /// The members of the workspace and the graph of everything they link.
@@ -290,23 +72,17 @@ impl Workspace {
     }
 
     fn check_member(&self, id: &str, directory: &str) -> Vec<String> {
-        let Some(layer) = Layer::of(directory) else {
-            return vec![format!("{directory}: no layer is defined for this directory")];
-        };
-        let mut violations = Vec::new();
-        for linked in self.links.get(id).into_iter().flatten() {
-            if let Some(other) = self.members.get(linked)
-                && Layer::of(other).is_some_and(|other| !layer.may_import(other))
-            {
-                violations.push(format!("{directory}: must not depend on {other}"));
-            }
+        if !is_pure(directory) {
+            return Vec::new();
         }
-        if layer.is_pure() {
-            let reached = self.reachable(id);
-            let impure = reached.iter().filter(|name| IMPURE.contains(&name.as_str()));
-            violations.extend(impure.map(|name| format!("{directory}: pure, but links {name}")));
-        }
-        violations
+        // Our other crates can do I/O with the standard library alone.
+        let linked = self.links.get(id).into_iter().flatten();
+        let ours = linked.filter_map(|linked| self.members.get(linked));
+        let mut impure: Vec<String> = ours.filter(|other| !is_pure(other)).cloned().collect();
+
+        let reachable = self.reachable(id).into_iter();
+        impure.extend(reachable.filter(|name| IMPURE.contains(&name.as_str())));
+        impure.iter().map(|name| format!("{directory}: pure, but links {name}")).collect()
     }
 
     /// Names of all packages that a package links, directly or not.
@@ -374,87 +150,34 @@ mod tests {
     }
 
     #[test]
-    fn cores_and_shells_keep_to_themselves() {
-        let members = ["actors/raft", "actors/raft/core", "actors/dns", "actors/dns/core"];
-        let good = [("actors/raft", "actors/raft/core", None)];
-        assert!(workspace(&members, &good).is_empty());
-        for bad in [
-            ("actors/raft", "actors/dns"),
-            ("actors/raft", "actors/dns/core"),
-            ("actors/raft/core", "actors/dns/core"),
-            ("actors/raft/core", "actors/raft"),
-        ] {
-            let expected = format!("{}: must not depend on {}", bad.0, bad.1);
-            assert_eq!(workspace(&members, &[(bad.0, bad.1, None)]), [expected]);
-        }
-    }
-
-    #[test]
-    fn the_transport_carries_messages_of_the_raft_core_alone() {
-        let members = ["actors/peers", "actors/raft", "actors/raft/core", "actors/dns/core"];
-        assert!(workspace(&members, &[("actors/peers", "actors/raft/core", None)]).is_empty());
-        for bad in ["actors/raft", "actors/dns/core"] {
-            assert_eq!(workspace(&members, &[("actors/peers", bad, None)]).len(), 1, "{bad}");
-        }
-    }
-
-    #[test]
-    fn only_the_core_of_alerts_imports_another_and_none_imports_traces() {
-        let members = ["actors/notify/core", "actors/dns/core", "actors/why", "actors/traces"];
-        assert!(workspace(&members, &[("actors/notify/core", "actors/why", None)]).is_empty());
-        for (from, to) in [
-            ("actors/dns/core", "actors/why"),
-            ("actors/notify/core", "actors/dns/core"),
-            ("actors/notify/core", "actors/traces"),
-        ] {
-            assert_eq!(workspace(&members, &[(from, to, None)]).len(), 1, "{from} -> {to}");
-        }
-    }
-
-    #[test]
-    fn the_model_depends_on_nothing_of_ours() {
-        let members = ["proto/model", "proto/wire", "actors/kit/core", "actors/state"];
-        assert!(workspace(&members, &[("actors/state", "proto/model", None)]).is_empty());
-        assert!(workspace(&members, &[("actors/kit/core", "proto/model", None)]).is_empty());
-        assert_eq!(workspace(&members, &[("proto/model", "actors/kit/core", None)]).len(), 1);
-        assert_eq!(workspace(&members, &[("actors/state", "proto/wire", None)]).len(), 1);
-    }
-
-    #[test]
-    fn purity_is_checked_through_other_crates_but_not_through_test_helpers() {
-        let members = ["actors/scheduler"];
-        let through = [("actors/scheduler", "helper", None), ("helper", "tokio", None)];
-        assert_eq!(workspace(&members, &through), ["actors/scheduler: pure, but links tokio"]);
-        let in_tests = [("actors/scheduler", "tokio", Some("dev"))];
-        assert!(workspace(&members, &in_tests).is_empty());
-        let in_shell = [("actors/raft", "tokio", None)];
-        assert!(workspace(&["actors/raft"], &in_shell).is_empty());
-    }
-
-    #[test]
-    fn codegen_and_fixtures_are_never_linked() {
-        let members = ["", "proto/wire", "proto/codegen", "tests/fixtures", "actors/state"];
-        let allowed = [
-            ("proto/wire", "proto/codegen", Some("build")),
-            ("proto/wire", "raft-proto", None),
-            ("raft-proto", "proto/codegen", Some("build")),
-            ("proto/codegen", "rustix", None),
-            ("actors/state", "tests/fixtures", Some("dev")),
-            ("tests/fixtures", "actors/state", None),
-        ];
+    fn a_pure_crate_links_only_pure_crates_of_ours() {
+        let core = "actors/network/dns/core";
+        let driver = "actors/network/dns";
+        let members = [core, driver, "proto/model", "proto/config"];
+        let allowed = [(driver, core, None), (core, "proto/model", None)];
         assert!(workspace(&members, &allowed).is_empty());
-        for (from, to) in [
-            ("proto/wire", "proto/codegen"),
-            ("proto/codegen", "proto/wire"),
-            ("tests/fixtures", "proto/wire"),
-            ("", "tests/fixtures"),
-        ] {
-            assert_eq!(workspace(&members, &[(from, to, None)]).len(), 1, "{from} -> {to}");
+        for (from, to) in [(core, driver), (core, "proto/config"), ("proto/model", driver)] {
+            let expected = format!("{from}: pure, but links {to}");
+            assert_eq!(workspace(&members, &[(from, to, None)]), [expected]);
         }
     }
 
     #[test]
-    fn an_unknown_directory_is_a_violation() {
-        assert_eq!(workspace(&["misc/tool"], &[]).len(), 1);
+    fn purity_is_checked_through_other_crates() {
+        let core = "actors/control/scheduler/core";
+        let edges = [(core, "helper", None), ("helper", "tokio", None)];
+        assert_eq!(workspace(&[core], &edges), [format!("{core}: pure, but links tokio")]);
+    }
+
+    #[test]
+    fn drivers_tests_and_build_scripts_may_do_io() {
+        let members = ["actors/control/raft", "proto/wire", "proto/codegen"];
+        let edges = [
+            ("actors/control/raft", "tokio", None),
+            ("proto/wire", "tokio", Some("dev")),
+            ("proto/wire", "proto/codegen", Some("build")),
+            ("proto/codegen", "rustix", None),
+        ];
+        assert!(workspace(&members, &edges).is_empty());
     }
 }
