@@ -424,7 +424,7 @@ pub struct NetworkView {
 #[serde(untagged)]
 pub enum LogItem {
     Log(LogLine),
-    Failed(ErrorBody),
+    Failed(super::ErrorBody),
 }
 
 /// One line of a container's log.
