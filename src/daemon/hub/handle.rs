@@ -32,7 +32,8 @@ impl HubHandle {
             Box::new(move |hub| {
                 let result = work(hub.clone());
                 // The caller may have disconnected.
-                actix::spawn(task::connection(async move { drop(reply_tx.send(result.await)) }));
+                let reply = async move { drop(reply_tx.send(result.await)) };
+                actix::spawn(task::isolated("hub-request", reply));
             })
         })
     }

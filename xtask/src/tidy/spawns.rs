@@ -10,7 +10,8 @@ const EXEMPT: [&str; 2] = ["actors/lib/kit/", "actors/network/netmesh/src/helper
 
 /// Returns true if the rule applies to the file at this path below the root.
 pub(super) fn applies_to(path: &str) -> bool {
-    let is_below = |directories: &[&str]| directories.iter().any(|it| path.starts_with(it));
+    let is_below =
+        |directories: &[&str]| directories.iter().any(|directory| path.starts_with(directory));
     let is_test = path.split(['/', '.']).any(|part| matches!(part, "tests" | "testing"));
     is_below(&CHECKED) && !is_below(&EXEMPT) && !is_test
 }
@@ -35,9 +36,9 @@ fn is_bare(before: &str, argument: &str) -> bool {
     // A scope passes a panic on to its caller, and only a process is spawned without an argument.
     let is_no_task = line.ends_with("scope.") || argument.starts_with(')');
     let argument = argument.trim_start().trim_start_matches("jaco_kit::");
-    let forms = ["essential(", "restarting(", "operation(", "connection("];
-    let form = argument.strip_prefix("task::");
-    let has_form = form.is_some_and(|form| forms.iter().any(|it| form.starts_with(it)));
+    let forms = ["essential(", "restarting(", "operation(", "awaited(", "isolated("];
+    let call = argument.strip_prefix("task::");
+    let has_form = call.is_some_and(|call| forms.iter().any(|form| call.starts_with(form)));
     !(is_no_call || is_constructor || is_no_task || has_form)
 }
 
@@ -65,7 +66,8 @@ mod tests {
         for text in [
             "actix::spawn(task::essential(Branch::Root, \"api\", server));",
             "runtime.spawn(\n    task::restarting(Branch::Node, \"watch\", watch),\n);",
-            "spawn_local(jaco_kit::task::connection(serve(stream)));",
+            "spawn_local(jaco_kit::task::isolated(\"connection\", serve(stream)));",
+            "tokio::spawn(task::awaited(\"start\", start)).await",
             "tokio::spawn(task::operation(call));",
             "pub fn spawn(config: Config) {}",
             "jaco_dns::Driver::spawn(config, deliver)",

@@ -215,7 +215,7 @@ impl Authenticator {
             return;
         }
         let (this, id, caller) = (self.clone(), token.id(), Caller::of_token(token));
-        actix_web::rt::spawn(task::connection(async move {
+        actix_web::rt::spawn(task::isolated("token-use", async move {
             if let Ok(request) = RequestContext::new(caller) {
                 // After a failure, a later request tries again.
                 let _ = this.cluster.propose_extra(&request, Command::RecordTokenUse).await;

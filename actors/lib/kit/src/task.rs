@@ -5,7 +5,8 @@
 //! | [`essential`], [`thread`], [`event_loop`] | long | the daemon exits |
 //! | [`restarting`] | long | the task starts again, with back-off |
 //! | [`operation`] | short | the daemon exits |
-//! | [`connection`] | short | only the task ends |
+//! | [`awaited`] | short | the task that waits for it gets an error |
+//! | [`isolated`] | short | only the task ends |
 //!
 //! Work on outside input must not end the daemon, because the next leader would get the same input.
 //! Within any form, [`attempt`] turns its panic into an error.
@@ -17,9 +18,11 @@
 use crate::Supervisor;
 use crate::child::{Branch, Child};
 use crate::supervisor::EXIT_PANIC;
+use pin_project_lite::pin_project;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::task::Poll;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use tokio::task::{AbortHandle, LocalSet};
 
@@ -98,6 +101,27 @@ pub fn operation(task: impl Future<Output = ()>) -> impl Future<Output = ()> {
     }
 }
 
+/// Wraps a short task whose result another task takes from its `JoinHandle`. A panic is logged
+/// under `name`, and the handle returns an error with the text of [`Panicked`].
+pub fn awaited<F: Future>(name: &'static str, task: F) -> impl Future<Output = F::Output> {
+    let on_panic = move |message: String| -> F::Output {
+        log_panic(name, &message);
+        resume_unwind(Box::new(Panicked.to_string()))
+    };
+    Guarded { task, on_panic }
+}
+
+/// Wraps a short task that the daemon can do without, such as that of one connection. A panic is
+/// logged under `name` and drops what the task owns, so whatever must follow its end belongs in a
+/// `Drop`.
+pub fn isolated(name: &'static str, task: impl Future<Output = ()>) -> impl Future<Output = ()> {
+    Guarded { task, on_panic: move |message: String| log_panic(name, &message) }
+}
+
+fn log_panic(name: &'static str, message: &str) {
+    tracing::error!(task = name, error = message, "a task panicked");
+}
+
 /// The error of an [`attempt`]. It lacks the message of the panic, which may quote a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the attempt has hit a bug; see the daemon's log")]
@@ -110,12 +134,6 @@ pub struct Panicked;
 pub fn attempt<T>(work: impl Future<Output = T>) -> impl Future<Output = Result<T, Panicked>> {
     let work = catch_async(work);
     async move { work.await.map_err(|_| Panicked) }
-}
-
-/// Marks a short task that serves one connection or request. The runtime catches its panic and
-/// drops its sockets, so that no client can end the daemon.
-pub fn connection<F: Future>(task: F) -> F {
-    task
 }
 
 /// Aborts a task when dropped.
@@ -162,4 +180,26 @@ fn catch_async<T>(task: impl Future<Output = T>) -> impl Future<Output = Result<
         Ok(poll) => poll.map(Ok),
         Err(message) => Poll::Ready(Err(message)),
     })
+}
+
+pin_project! {
+    /// A task that ends with the result of `on_panic` if it panics. It allocates nothing, because
+    /// the proxy starts one for each HTTP/2 request.
+    struct Guarded<F, P> {
+        #[pin]
+        task: F,
+        on_panic: P,
+    }
+}
+
+impl<F: Future, P: Fn(String) -> F::Output> Future for Guarded<F, P> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let guarded = self.project();
+        match catch(|| guarded.task.poll(context)) {
+            Ok(poll) => poll,
+            Err(message) => Poll::Ready((guarded.on_panic)(message)),
+        }
+    }
 }

@@ -246,6 +246,40 @@ async fn a_panic_in_an_attempt_is_the_result_of_its_operation() {
 }
 
 #[actix::test]
+async fn a_panic_in_an_isolated_task_drops_what_it_owns_and_ends_nothing_else() {
+    let supervisor = Supervisor::new(Clock::new());
+    let (socket, peer) = tokio::sync::oneshot::channel::<()>();
+    let connection = async move {
+        let _socket = socket;
+        explode().await;
+    };
+    actix::spawn(task::isolated("connection", connection)).await.unwrap();
+    peer.await.unwrap_err();
+    assert_eq!(supervisor.check_health().await, Ok(()));
+}
+
+#[actix::test]
+async fn a_panic_in_an_awaited_task_is_an_error_without_its_message() {
+    let supervisor = Supervisor::new(Clock::new());
+    assert_eq!(actix::spawn(task::awaited("sum", async { 1 + 1 })).await.unwrap(), 2);
+    let start = task::awaited("start", async { panic!("the password is hunter2") });
+    let error = actix::spawn(start).await.unwrap_err().to_string();
+    assert!(error.contains(&task::Panicked.to_string()) && !error.contains("hunter2"), "{error}");
+    assert_eq!(supervisor.check_health().await, Ok(()));
+}
+
+#[test]
+fn an_isolated_task_is_stored_in_place_and_only_once() {
+    let task = || async {
+        let buffer = [0_u8; 4_096];
+        std::future::ready(()).await;
+        std::hint::black_box(&buffer);
+    };
+    let added = size_of_val(&task::isolated("request", task())) - size_of_val(&task());
+    assert!(added <= 32, "{added}");
+}
+
+#[actix::test]
 async fn a_restarting_task_begins_again_and_leaves_the_tree_when_it_returns() {
     let supervisor = Supervisor::new(Clock::new());
     let (runs, may_end) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));
@@ -257,7 +291,7 @@ async fn a_restarting_task_begins_again_and_leaves_the_tree_when_it_returns() {
             until(|| ends.get()).await;
         }
     }));
-    actix::spawn(task::connection(explode())).await.unwrap_err();
+    actix::spawn(task::isolated("connection", explode())).await.unwrap();
     until(|| status(&supervisor, "sampler").is_some_and(|child| child.restarts == 1)).await;
     let failure = status(&supervisor, "sampler").unwrap().failure;
     assert_eq!(failure.as_deref(), Some("a bug in the first run"));

@@ -235,7 +235,7 @@ impl Responder {
     /// Starts loop detection, unless the current upstream resolvers were already probed.
     fn probe_for_loops(&self) {
         let handler = self.handler.clone();
-        tokio::task::spawn_local(task::connection(async move {
+        tokio::task::spawn_local(task::isolated("dns-loop-probe", async move {
             handler.forwarder.probe_for_loops(&handler).await
         }));
     }

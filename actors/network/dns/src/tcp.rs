@@ -55,11 +55,8 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, listener: TcpListener) {
             count(&handler.counters.connections_refused);
             continue;
         };
-        connections.spawn_local(task::connection(serve_connection(
-            handler.clone(),
-            stream,
-            permit,
-        )));
+        let connection = serve_connection(handler.clone(), stream, permit);
+        connections.spawn_local(task::isolated("dns-connection", connection));
     }
 }
 
@@ -124,7 +121,7 @@ async fn read_queries(
             }
             Outcome::Forward(forward) => {
                 let (handler, answers) = (handler.clone(), answers.clone());
-                tokio::task::spawn_local(task::connection(async move {
+                tokio::task::spawn_local(task::isolated("dns-forward", async move {
                     let answer = handler.forwarder.resolve(&handler, forward).await;
                     // The connection may have closed in the meantime.
                     let _ = answers.send(answer).await;

@@ -114,7 +114,7 @@ impl Batch {
                 Outcome::Forward(forward) => {
                     let (handler, socket) = (handler.clone(), Rc::downgrade(socket));
                     let in_flight = handler.in_flight.subscribe();
-                    tokio::task::spawn_local(task::connection(async move {
+                    tokio::task::spawn_local(task::isolated("dns-forward", async move {
                         let answer = handler.forwarder.resolve(&handler, forward).await;
                         // The reference is weak, so that a pending query keeps no socket open.
                         if let Some(socket) = socket.upgrade() {

@@ -27,7 +27,7 @@ pub(crate) fn connect() -> Result<Handle, Error> {
     let (connection, handle, _) =
         rtnetlink::new_connection().map_err(Error::io("open a netlink socket"))?;
     // Ends when the last handle is dropped.
-    tokio::spawn(task::connection(connection));
+    tokio::spawn(task::isolated("netlink-socket", connection));
     Ok(handle)
 }
 

@@ -34,7 +34,7 @@ pub(crate) async fn watch(interface: String, changed: impl Fn()) {
 async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
     let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
     let (connection, _handle, mut messages) = new_multicast_connection(&groups)?;
-    let connection = tokio::spawn(task::connection(connection));
+    let connection = tokio::spawn(task::isolated("netlink-events", connection));
     let mut is_due = false;
     loop {
         let message = if is_due {

@@ -327,11 +327,14 @@ impl Prepared {
     /// further key that opens it.
     pub(crate) fn stream(self, unlisted: Option<Recipient>) -> Parts {
         let (sender, mut parts) = mpsc::channel(4);
-        let writer = tokio::spawn(task::connection(task::blocking(move || {
-            let mut output = BufWriter::with_capacity(PART, Channel(sender));
-            encrypt(&mut output, (&self.recipients, unlisted.as_ref()), |it| self.write(it))?;
-            output.flush()
-        })));
+        let writer = tokio::spawn(task::awaited(
+            "backup-writer",
+            task::blocking(move || {
+                let mut output = BufWriter::with_capacity(PART, Channel(sender));
+                encrypt(&mut output, (&self.recipients, unlisted.as_ref()), |it| self.write(it))?;
+                output.flush()
+            }),
+        ));
         let failure = stream::once(writer).filter_map(async |outcome| {
             let error = outcome.unwrap_or_else(|panic| Err(io::Error::other(panic))).err()?;
             tracing::warn!(%error, "a backup was not finished");

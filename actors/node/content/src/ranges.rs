@@ -74,7 +74,8 @@ impl RangeReader {
         let (fetcher, reader) = (self.clone(), self.clone());
         // The next batch arrives while this one is read. It has a task of its own, because a
         // download that waits for a slow reader would hold up all others.
-        let fetch = move |batch| tokio::spawn(task::connection(fetcher.clone().fetch(batch)));
+        let fetch =
+            move |batch| tokio::spawn(task::awaited("chunk-fetch", fetcher.clone().fetch(batch)));
         let batches: Vec<_> = pieces.chunks(BATCH).map(<[Piece]>::to_vec).collect();
         let fetched = stream::iter(batches).map(fetch).buffered(2);
         let fetched = fetched.map(|it| it.map_err(io::Error::other)?.map_err(io::Error::other));

@@ -32,7 +32,7 @@ impl Images {
         let (known, states, id) =
             (self.progress.clone(), self.cluster.states(), instance.id.clone());
         let reply = self.cluster.rpc().call(&instance.node, Progress { progress: id.clone() });
-        tokio::spawn(task::connection(async move {
+        tokio::spawn(task::isolated("pull-progress", async move {
             let (reply, mut known) = (reply.await, known.lock().await);
             known.retain(|id, _| states.borrow().instances.contains_key(id));
             known.extend(reply.ok().flatten().map(|text| (id, text)));
@@ -142,10 +142,12 @@ impl Images {
         let (store, rpc) = (self.store.clone(), self.cluster.rpc().clone());
         let content = rpc.call(&node, Export { export: image.clone() }).await?;
         let (archive, (users, user)) = (self.open_archive(&content).await?, watch::channel(()));
-        tokio::spawn(task::connection(async move {
+        tokio::spawn(task::isolated("archive-release", async move {
             users.closed().await;
             let _ = rpc.call(&node, Release { release: vec![content.clone()] }).await;
-            store.release(content).await
+            if let Err(error) = store.release(content).await {
+                tracing::debug!(%error, "cannot release the archive of an image");
+            }
         }));
         Ok(Arc::new(move |ranges| {
             let user = user.clone();

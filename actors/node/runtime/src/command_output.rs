@@ -66,7 +66,7 @@ impl DriverHandle {
         })?;
         let (sender, items) = mpsc::channel(QUEUED_MAX);
         // A task of its own, because the engine drops the last output unless it is taken in time.
-        let pump = tokio::spawn(task::connection(async move {
+        let pump = tokio::spawn(task::isolated("command-output", async move {
             let end = pass_output(&process, &sender).await;
             let end =
                 end.map_err(|it| Fault { message: format!("{subject} {}", it.message), ..it });

@@ -35,8 +35,8 @@ impl Engine {
         may_trace: bool,
     ) -> Result<DebugContainer, EngineFault> {
         // A container that was created but not started would stay, so this outlasts its caller.
-        let start =
-            tokio::spawn(task::connection(start(self.clone(), body(target, image, may_trace))));
+        let start = start(self.clone(), body(target, image, may_trace));
+        let start = tokio::spawn(task::awaited("debug-start", start));
         start.await.map_err(|error| EngineFault {
             op: OP,
             reason: error.to_string(),

@@ -82,7 +82,7 @@ async fn look_up<T: Send + 'static>(path: &str, lookup: fn(&Path) -> T) -> Optio
         return finished.ok();
     }
     stuck().insert(path.clone());
-    tokio::spawn(task::connection(async move {
+    tokio::spawn(task::isolated("stuck-lookup", async move {
         drop(task.await);
         stuck().remove(&path);
     }));

@@ -91,7 +91,7 @@ impl Engine {
     ) -> Result<Process, NotStarted> {
         // Only a command that has started can be killed, so the start outlasts its caller.
         let (engine, container) = (self.clone(), container.to_owned());
-        let start = tokio::spawn(task::connection(async move {
+        let start = tokio::spawn(task::awaited("process-start", async move {
             let terminal = spec.terminal;
             let exec = engine.create_exec(&container, spec).await?;
             start(engine, container, exec, terminal).await

@@ -63,7 +63,7 @@ impl Engine {
     pub async fn start_agent(&self, plan: AgentPlan) -> Result<AgentContainer, EngineFault> {
         let engine = self.clone();
         // A removal must not overtake the creation, so this outlasts its caller.
-        let start = tokio::spawn(task::connection(async move {
+        let start = tokio::spawn(task::awaited("agent-start", async move {
             match engine.try_agent(&plan, HAS_WEIGHTS.load(Relaxed)).await {
                 Err(fault) if is_about_weights(&fault.reason) => {
                     HAS_WEIGHTS.store(false, Relaxed);
@@ -172,7 +172,7 @@ impl Drop for Removal {
         // Without a runtime the daemon is exiting, and the next one removes the container.
         let runtime = tokio::runtime::Handle::try_current().ok();
         let Some(((engine, name), runtime)) = self.0.take().zip(runtime) else { return };
-        runtime.spawn(task::connection(async move {
+        runtime.spawn(task::isolated("agent-removal", async move {
             while let Err(fault) = engine.remove_agent(&name).await {
                 tracing::debug!(name, reason = fault.reason, "cannot remove a volume agent yet");
                 tokio::time::sleep(REMOVE_AGAIN_AFTER).await;

@@ -62,7 +62,7 @@ impl Drop for Attached {
     fn drop(&mut self) {
         let process = self.0.clone();
         if !process.is_bound() {
-            tokio::spawn(task::connection(async move {
+            tokio::spawn(task::isolated("detached-run", async move {
                 process.discard_output().await;
                 // An exit that was seen here shows that the input was not cut.
                 let _ = process.exit_code().await;

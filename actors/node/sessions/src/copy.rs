@@ -100,7 +100,7 @@ async fn upload(session: &Session, input: Input, mut plan: Upload) -> Result<(),
         name.clone(),
         released,
     );
-    let removal = tokio::spawn(task::connection(removal));
+    let removal = tokio::spawn(task::awaited("staging-removal", removal));
     let received = match session.engine.create_staging(&id, &directory, &name).await {
         Ok(has_hard_links) => {
             plan.target.staging = has_hard_links.then(|| format!("{name}/file"));

@@ -29,7 +29,7 @@ pub(crate) async fn run(session: Session, mut input: Input) -> Result<u8, Fault>
             continue;
         };
         let (engine, container) = (engine.clone(), container.clone());
-        connections.spawn(task::connection(async move {
+        connections.spawn(task::isolated("forwarded-connection", async move {
             match engine.connect_to_port(&container.id, port).await {
                 Ok(socket) => channel.relay(socket).await,
                 Err(fault) => {

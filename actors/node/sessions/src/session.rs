@@ -70,7 +70,7 @@ impl Sessions {
         let output = Output(sender.clone());
         let work = Box::pin(work(Session { driver, engine, container, output }, input));
         let mut is_closed = self.is_closed.subscribe();
-        tokio::spawn(task::connection(async move {
+        tokio::spawn(task::isolated("session", async move {
             let ended = tokio::select! {
                 biased;
                 _ = is_closed.wait_for(|it| *it) => Err(stopping()),

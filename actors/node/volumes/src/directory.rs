@@ -63,7 +63,10 @@ impl DirectoryStore {
         let (output, paced) = pacing::channel();
         let replies = pieces::join(pacing::pace(pieces.boxed(), output, connect(paced)));
         let ((requests, queue), end) = (mpsc::unbounded_channel(), Arc::new(OnceLock::new()));
-        let relay = tokio::spawn(task::connection(relay(queue, sent, replies, end.clone())));
+        let relay = tokio::spawn(task::isolated(
+            "directory-relay",
+            relay(queue, sent, replies, end.clone()),
+        ));
         DirectoryStore { requests, end, _relay: task::AbortOnDrop::of(&relay) }
     }
 }

@@ -50,7 +50,7 @@ impl Worker {
         &self,
         work: impl Future<Output = Result<T, Fault>> + Send + 'static,
     ) -> Result<BoxFuture<'static, Result<T, Fault>>, Fault> {
-        let task = self.0.get_or_try_init(start).await?.spawn(task::connection(work));
+        let task = self.0.get_or_try_init(start).await?.spawn(task::awaited("volume-work", work));
         let abort = task::AbortOnDrop::of(&task);
         let ended = async move {
             let _abort = abort;

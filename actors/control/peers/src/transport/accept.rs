@@ -52,7 +52,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener, config: Arc<
             continue;
         };
         let serve = handle_connection(shared.clone(), acceptor.clone(), socket, address, permit);
-        tokio::spawn(task::connection(serve));
+        tokio::spawn(task::isolated("peer-connection", serve));
     }
 }
 

@@ -153,7 +153,7 @@ impl Transport for Peers {
     ) -> BoxFuture<'static, CallResult> {
         let peer = self.shared.peer(node).ok_or(CallError::Unreachable);
         let call = async move { rpc_client::call(peer?, method, payload, timeout).await };
-        let task = self.shared.runtime.spawn(task::connection(call));
+        let task = self.shared.runtime.spawn(task::awaited("peer-call", call));
         let abort = task::AbortOnDrop::of(&task);
         Box::pin(async move {
             let _abort = abort;

@@ -138,20 +138,22 @@ async fn start(session: &Arc<Session>, method: Method, request: Request, is_stre
     let task_credit = credit.clone();
     // Hold the lock across the spawn, so that the task cannot remove its entry before it exists.
     let mut open = lock(&session.open);
-    let task = session.shared.runtime.spawn(task::connection(async move {
+    let task = session.shared.runtime.spawn(task::isolated("peer-request", async move {
         let session = task_session;
-        let outcome = match task_credit {
+        let handled = match task_credit {
             Some(credit) => {
                 // A stream may run indefinitely, so it must not hold capacity.
                 drop(capacity);
-                session.run_stream(id, method, payload, &credit).await
+                task::attempt(session.run_stream(id, method, payload, &credit)).await
             }
             None => {
-                let outcome = session.run_call(method, payload, timeout_ms).await;
+                let handled = task::attempt(session.run_call(method, payload, timeout_ms)).await;
                 drop(capacity);
-                outcome
+                handled
             }
         };
+        // Without an answer, the request would count against the connection's limit for ever.
+        let outcome = handled.unwrap_or_else(|panicked| Outcome::Refused(panicked.to_string()));
         session.outbox.push(Frame::Answer { id, outcome }).await;
         let ended = lock(&session.open).remove(&id);
         drop(ended);

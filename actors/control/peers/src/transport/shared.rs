@@ -139,7 +139,8 @@ impl Shared {
         if peer.may_report(self.clock.mono(), interval) {
             let (handler, raft_id) = (self.handler.clone(), peer.raft_id);
             // Run on the transport's thread, because the handler may send to the caller's thread.
-            self.runtime.spawn(task::connection(async move { handler.unreachable(raft_id) }));
+            let report = async move { handler.unreachable(raft_id) };
+            self.runtime.spawn(task::isolated("unreachable-report", report));
         }
     }
 

@@ -39,7 +39,7 @@ pub(super) fn send(shared: &Arc<Shared>, message: Message) {
     // Only one snapshot at a time is sent to a peer.
     let permitted = peer.clone().zip(shared.sending.try_acquire(raft_id, 1));
     let task_shared = shared.clone();
-    let task = shared.runtime.spawn(task::connection(async move {
+    let task = shared.runtime.spawn(task::isolated("snapshot-transfer", async move {
         // Move the whole guard into the task, not just the field that is assigned below.
         let mut report = report;
         let shared = task_shared;

@@ -53,7 +53,7 @@ pub(super) fn open(
     let permit = permit.ok_or(CallError::TooMany)?;
     let request = Request { id: 0, method: method.number(), payload, timeout_ms: 0 };
     let (sender, output) = stream::queue();
-    let task = shared.stream_runtime.spawn(task::connection({
+    let task = shared.stream_runtime.spawn(task::isolated("outgoing-stream", {
         let (shared, peer) = (shared.clone(), peer.clone());
         async move {
             let ended = match connect(&shared, &peer).await {

@@ -18,7 +18,9 @@ pub(super) async fn serve(
     connection: Connection,
 ) -> Result<(), ConnectionError> {
     let connection = connection.for_stream().map_err(ConnectionError::Io)?;
-    let task = shared.stream_runtime.spawn(task::connection(run(shared.clone(), connection)));
+    let task = shared
+        .stream_runtime
+        .spawn(task::awaited("incoming-stream", run(shared.clone(), connection)));
     let _abort = task::AbortOnDrop::of(&task);
     task.await.unwrap_or(Err(ConnectionError::Closed))
 }

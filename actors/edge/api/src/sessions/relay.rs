@@ -68,7 +68,7 @@ impl Respond for Session {
         let ((output, frames), token_ended, hangup) =
             (channel(QUEUED), token_ended(http), hangup(http));
         // A task of its own ends the session also while the client reads nothing.
-        actix_web::rt::spawn(task::connection(async move {
+        actix_web::rt::spawn(task::isolated("session-relay", async move {
             let session = async {
                 let ended = relay(admitted, &mut input, &output).await;
                 finish(ended, &mut input, &output).await;

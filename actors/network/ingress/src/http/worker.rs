@@ -127,11 +127,10 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
             let Ok(stream) = Purpose::Ingress.admit(stream) else { return };
             let node_permit = limiter.acquire_node();
             let _ = configure_socket(&stream, worker.shared.config.send_timeout);
-            let worker = worker.clone();
-            increment(&worker.shared.counters.open);
-            spawn_local(task::connection(async move {
-                handshake::serve(worker.clone(), stream, from, kind, node_permit).await;
-                decrement(&worker.shared.counters.open);
+            let open = OpenConnection::count(worker.clone());
+            spawn_local(task::isolated("http-connection", async move {
+                handshake::serve(open.worker.clone(), stream, from, kind, node_permit).await;
+                drop(open);
             }));
         }
         Err(error) => {
@@ -139,6 +138,24 @@ async fn accept_one(worker: &Rc<Worker>, kind: ListenKind, listener: &tokio::net
             // Errors such as EMFILE persist, so avoid a busy loop.
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+    }
+}
+
+/// Counts a connection as open until dropped.
+struct OpenConnection {
+    worker: Rc<Worker>,
+}
+
+impl OpenConnection {
+    fn count(worker: Rc<Worker>) -> OpenConnection {
+        increment(&worker.shared.counters.open);
+        OpenConnection { worker }
+    }
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        decrement(&self.worker.shared.counters.open);
     }
 }
 

@@ -221,12 +221,13 @@ impl Balancer {
                     if self.open(key).is_ok()
                         && let Some((listener, _)) = self.open.get(&key)
                     {
-                        spawn_local(task::connection(tcp::take_over(listener.clone(), handover)));
+                        let connection = tcp::take_over(listener.clone(), handover);
+                        spawn_local(task::isolated("tcp-connection", connection));
                     }
                 }
                 Command::Settle(within, done) => {
                     let node = self.node.clone();
-                    spawn_local(task::connection(async move {
+                    spawn_local(task::isolated("tcp-settling", async move {
                         node.tcp.settle(within, SETTLE_PAUSE).await;
                         let _ = done.send(());
                     }));

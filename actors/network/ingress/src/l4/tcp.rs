@@ -50,12 +50,8 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
                 };
                 let Ok(local) = stream.local_addr() else { continue };
                 let addrs = ConnectionAddrs { client, local };
-                tokio::task::spawn_local(task::connection(proxy_connection(
-                    listener.clone(),
-                    stream,
-                    addrs,
-                    Vec::new(),
-                )));
+                let connection = proxy_connection(listener.clone(), stream, addrs, Vec::new());
+                tokio::task::spawn_local(task::isolated("tcp-connection", connection));
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection on a published port");

@@ -209,7 +209,7 @@ impl Port {
         let permit = listener.acquire(&endpoint.instance);
         let idle = idle_timeout(Protocol::Udp, options);
         let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
-        let replies = tokio::task::spawn_local(task::connection(replies));
+        let replies = tokio::task::spawn_local(task::isolated("udp-session", replies));
         let session = Session {
             port,
             socket: socket.clone(),
@@ -303,7 +303,8 @@ async fn relay_replies(
         }
     };
     tokio::select! {
-        () = forward => {}
+        // After a panic the session must go too, or its client would get no more replies.
+        _ = task::attempt(forward) => {}
         () = traffic.idle_for(idle) => {}
     }
     if let Some(port) = port.upgrade() {

@@ -16,7 +16,7 @@ const QUEUED_ITEMS: usize = 4;
 /// Sends `pieces` to `output`, and returns the pieces of `input`. Dropping those ends both.
 pub(super) fn pace(pieces: Items<Raw>, output: mpsc::Sender<Raw>, input: Items<Raw>) -> Items<Raw> {
     let (reader, mut received) = mpsc::channel(QUEUED_ITEMS);
-    let exchange = tokio::spawn(task::connection(async move {
+    let exchange = tokio::spawn(task::isolated("directory-pacing", async move {
         if let Err(fault) = exchange(pieces, output, input, &reader).await {
             // The reader may be gone.
             let _ = reader.send(Err(fault)).await;

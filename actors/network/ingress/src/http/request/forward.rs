@@ -310,7 +310,7 @@ impl RequestContext {
                 is_retired: Box::new(move || upstreams.is_retired(at, &shared.table.load())),
             };
             let active_request = self.downstream.state.start_request();
-            tokio::task::spawn_local(task::connection(async move {
+            tokio::task::spawn_local(task::isolated("http-tunnel", async move {
                 if let Err(error) = tunnel::run(upgrade.client, replica, tunnel_options).await {
                     tracing::debug!(%error, "tunnel failed");
                 }

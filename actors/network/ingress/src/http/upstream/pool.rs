@@ -190,7 +190,7 @@ async fn http2_handshake(stream: MaybeTlsStream) -> io::Result<Http2> {
         .handshake(TokioIo::new(stream))
         .await
         .map_err(io::Error::other)?;
-    spawn_local(task::connection(async move {
+    spawn_local(task::isolated("http2-upstream", async move {
         let _ = connection.await;
     }));
     Ok(sender)

@@ -8,6 +8,6 @@ pub(crate) struct LocalExecutor;
 
 impl<F: Future<Output = ()> + 'static> hyper::rt::Executor<F> for LocalExecutor {
     fn execute(&self, future: F) {
-        tokio::task::spawn_local(task::connection(future));
+        tokio::task::spawn_local(task::isolated("http2-stream", future));
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn upload(
 ) -> UploadTask {
     let is_complete = Rc::new(Cell::new(false));
     let (stream, completed) = (connection.stream(), is_complete.clone());
-    let task = spawn_local(task::connection(async move {
+    let task = spawn_local(task::awaited("http-upload", async move {
         send(&stream, body, framing).await?;
         completed.set(true);
         Ok(())
