@@ -1,14 +1,14 @@
 //! Free capacity of each node during a pass.
 //!
-//! Each pass builds it from [`Allocations`] and then adds its own placements, so that no decision
-//! has to recount instances.
+//! Each pass builds it from [`Allocations`](crate::allocations::Allocations) and then adds its
+//! own placements, so that no decision has to recount instances.
 
 use crate::address_filter::{AddressAllocator, AddressDemand};
-use crate::allocations::{Allocations, Claims, NodeAllocation};
+use crate::allocations::{Claims, NodeAllocation};
 use crate::filter::{self, Reason};
+use crate::snapshot::Snapshot;
 use jaco_model::entity::{Node, Scope, Slot, Volume};
-use jaco_model::{NodeId, ReplicaId, WallMs};
-use jaco_state::State;
+use jaco_model::{NodeId, NodeName, ReplicaId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -54,12 +54,9 @@ pub(crate) struct NodeCapacity<'a> {
 }
 
 impl<'a> ClusterCapacity<'a> {
-    /// Builds the capacity at cluster time `at`.
-    pub(crate) fn build(
-        state: &'a State,
-        allocations: &'a Allocations,
-        at: WallMs,
-    ) -> ClusterCapacity<'a> {
+    pub(crate) fn build(snapshot: Snapshot<'a>) -> ClusterCapacity<'a> {
+        let Snapshot { state, allocations, .. } = snapshot;
+        let at = snapshot.timestamp();
         let entry = |node: &'a Arc<Node>| {
             let allocated = allocations.on(&node.id).map_or_else(Cow::default, Cow::Borrowed);
             NodeCapacity {
@@ -106,6 +103,10 @@ impl<'a> ClusterCapacity<'a> {
 
     pub(crate) fn index_of(&self, node: &NodeId) -> Option<NodeIndex> {
         self.nodes.binary_search_by(|entry| entry.node.id.cmp(node)).ok()
+    }
+
+    pub(crate) fn index_of_name(&self, name: &NodeName) -> Option<NodeIndex> {
+        self.nodes.iter().position(|entry| entry.node.name == *name)
     }
 
     pub(crate) fn nodes(&self) -> &[NodeCapacity<'a>] {

@@ -1,10 +1,12 @@
 //! Moves a stateless replica that keeps failing on one node: the node may be the cause.
 
-use crate::even_spread::is_stateless;
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
+use crate::decisions::Decisions;
+use crate::optional_moves::{has_data, is_stateless};
+use crate::placer::Placer;
 use crate::rollout_health::was_ready_for;
+use crate::service::Service;
 use crate::slot_view::SlotView;
+use crate::snapshot::Snapshot;
 use jaco_model::entity::{Instance, InstanceState, RolloutState};
 use jaco_model::{Millis, NodeId};
 
@@ -17,44 +19,55 @@ const STABLE_AFTER: Millis = Millis::secs(60);
 /// A replica that has failed on this many nodes stays: the node is not the cause.
 const NODES_MAX: usize = 3;
 
-impl<'a> Pass<'a> {
-    /// Places a successor for each crash-looping replica on a node where the slot has not failed.
-    pub(crate) fn move_crash_loops(&mut self, service: &mut Service<'a>) {
-        let looping = |slot: &SlotView<'a>| slot.current.filter(|it| is_looping(it));
-        let Some(first) = service.slots.iter().find_map(looping) else { return };
-        // During a rollout, the new revision is a likelier cause than the node.
-        let is_rolled =
-            self.rollout(&service.key).is_some_and(|it| it.state == RolloutState::Completed);
-        if !is_rolled || !is_stateless(service) || fails_elsewhere(service, &first.node) {
-            return;
-        }
-        for index in 0..service.slots.len() {
-            let slot = &service.slots[index];
-            let is_alone =
-                slot.outdated.is_empty() && slot.leaving.is_empty() && slot.lost.is_empty();
-            if let Some(instance) = looping(slot).filter(|it| is_alone && !self.has_data(it)) {
-                self.move_away(service, index, instance);
-            }
+/// Places a successor for each crash-looping replica on a node where the slot has not failed.
+pub(crate) fn move_replicas<'a>(
+    snapshot: Snapshot<'_>,
+    service: &mut Service<'a>,
+    placer: &mut Placer<'a>,
+    decisions: &mut Decisions<'_>,
+) {
+    let Some(first) = service.slots.iter().find_map(looping_instance) else { return };
+    // During a rollout, the new revision is a likelier cause than the node.
+    let is_rolled_out = decisions.rollouts().is_in(&service.key, RolloutState::Completed);
+    if !is_rolled_out || !is_stateless(service) || fails_elsewhere(service, &first.node) {
+        return;
+    }
+    for index in 0..service.slots.len() {
+        let slot = &service.slots[index];
+        let Some(instance) = looping_instance(slot) else { continue };
+        if !slot.has_old_instances() && !has_data(snapshot, instance) {
+            move_away(service, index, instance, placer, decisions);
         }
     }
+}
 
-    fn move_away(&mut self, service: &mut Service<'a>, slot: usize, instance: &'a Instance) {
-        let past = service.slots[slot].replica.into_iter().flat_map(|replica| &replica.past);
-        let failed = past
-            .filter(|it| it.spec_hash == instance.spec_hash && it.status.restarts >= RESTARTS_MAX);
-        let tried: Vec<_> =
-            failed.chain([instance]).map(|it| self.cluster().index_of(&it.node)).collect();
-        if tried.len() >= NODES_MAX {
-            return;
-        }
-        let others: Vec<_> =
-            self.cluster().emptiest_first().filter(|node| !tried.contains(&Some(*node))).collect();
-        if let Some(node) =
-            others.into_iter().find(|node| self.fits_start_first(service, slot, *node))
-        {
-            self.place(service, slot, node);
+fn move_away<'a>(
+    service: &mut Service<'a>,
+    index: usize,
+    instance: &'a Instance,
+    placer: &mut Placer<'a>,
+    decisions: &mut Decisions<'_>,
+) {
+    let cluster = placer.cluster();
+    let past = service.slots[index].replica.into_iter().flat_map(|replica| &replica.past);
+    let looped = past
+        .filter(|old| old.spec_hash == instance.spec_hash && old.status.restarts >= RESTARTS_MAX);
+    let tried: Vec<_> =
+        looped.chain([instance]).map(|failed| cluster.index_of(&failed.node)).collect();
+    if tried.len() >= NODES_MAX {
+        return;
+    }
+    let untried: Vec<_> =
+        cluster.emptiest_first().filter(|node| !tried.contains(&Some(*node))).collect();
+    for node in untried {
+        if placer.fits_start_first(service, index, node) {
+            return placer.place(service, index, node, decisions);
         }
     }
+}
+
+fn looping_instance<'a>(slot: &SlotView<'a>) -> Option<&'a Instance> {
+    slot.current.filter(|current| is_looping(current))
 }
 
 /// Returns true if the instance has restarted repeatedly and is in back-off. An instance that has
@@ -70,5 +83,6 @@ fn is_looping(instance: &Instance) -> bool {
 /// Returns true if the service also fails on another node. That suggests a common cause, such as a
 /// database outage.
 fn fails_elsewhere(service: &Service<'_>, node: &NodeId) -> bool {
-    service.slots.iter().any(|slot| slot.is_failing() && slot.active().any(|it| it.node != *node))
+    let failing = service.slots.iter().filter(|slot| slot.is_failing());
+    failing.flat_map(SlotView::active).any(|instance| instance.node != *node)
 }

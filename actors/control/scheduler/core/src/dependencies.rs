@@ -1,12 +1,16 @@
 //! Dependencies between the services of a deployment: `depends_on` and shared namespaces.
 
-use crate::pass::Pass;
-use crate::reconcile_service::shared;
-use jaco_model::entity::{Deployment, Desired, Instance, RevisionRecord, RolloutState, Slot};
+use crate::decisions::Rollouts;
+use crate::service::Service;
+use crate::slot_view::SlotView;
+use jaco_model::entity::{
+    Deployment, Desired, Instance, Replica, RevisionRecord, RolloutState, Slot,
+};
 use jaco_model::spec::{Dependency, DeploymentSpec, ServiceSpec};
 use jaco_model::{Fault, ServiceName, WallMs};
 use jaco_state::{State, Verdict, assess, dependency_met};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Sorts the services topologically, breaking ties by name. Validation rejects cycles; services in
 /// a cycle would come last.
@@ -43,21 +47,30 @@ pub(crate) fn depends_on(
 /// Returns true if all required dependencies have completed their rollout to the current revision.
 /// A stopped one makes no progress, so its condition decides.
 pub(crate) fn are_rolled_out(
-    pass: &Pass<'_>,
+    rollouts: &Rollouts<'_>,
     deployment: &Deployment,
     record: &RevisionRecord,
     spec: &ServiceSpec,
 ) -> bool {
-    let rolled = |name: &ServiceName| {
-        let rollout = pass.rollout(&(deployment.name.clone(), name.clone()));
-        deployment.stopped.contains(name)
-            || rollout.is_some_and(|r| r.to == record.number && r.state == RolloutState::Completed)
-    };
-    let optional = |name: &ServiceName| {
+    let is_optional = |name: &ServiceName| {
         spec.depends_on.iter().any(|dependency| dependency.service == *name && !dependency.required)
     };
-    spec.prerequisites()
-        .all(|name| !record.spec.services.contains_key(name) || optional(name) || rolled(name))
+    spec.prerequisites().all(|name| {
+        !record.spec.services.contains_key(name)
+            || is_optional(name)
+            || deployment.stopped.contains(name)
+            || rollouts.has_completed(&deployment.name, name, record.number)
+    })
+}
+
+/// Returns true if the slot's next instance must wait for `depends_on`, which is the case when a
+/// user requested it, or it is a job. Automatic replacements do not wait, so that a crash cannot
+/// cascade.
+pub(crate) fn apply_to(service: &Service<'_>, slot: &SlotView<'_>) -> bool {
+    let last = slot.last_lost().or(slot.last_ended());
+    service.job.is_some()
+        || slot.is_restarted()
+        || last.is_none_or(|last| last.spec_hash != service.wanted.hash)
 }
 
 /// Returns the waiting reason for the first unmet `depends_on` condition.
@@ -67,7 +80,7 @@ pub(crate) fn first_unmet(
     spec: &ServiceSpec,
 ) -> Option<Fault> {
     let mut dependencies = spec.depends_on.iter();
-    dependencies.find_map(|d| dependency_met(state, &deployment.name, d).err())
+    dependencies.find_map(|dependency| dependency_met(state, &deployment.name, dependency).err())
 }
 
 /// Returns the waiting reason for the first unmet condition on a service that is starting. The
@@ -80,36 +93,58 @@ pub(crate) fn first_starting(
     let is_starting = |dependency: &&Dependency| {
         let mut replicas =
             state.replicas_of(&(deployment.name.clone(), dependency.service.clone()));
-        replicas.any(|it| matches!(assess(state, it).verdict, Verdict::Progressing(_)))
+        replicas.any(|replica| matches!(assess(state, replica).verdict, Verdict::Progressing(_)))
     };
     let earlier = deployment.prerequisites_of(&spec.name).into_iter();
     let earlier = earlier.filter_map(|name| deployment.services.get(name));
-    let dependencies = std::iter::once(spec).chain(earlier).flat_map(|it| &it.depends_on);
+    let dependencies = std::iter::once(spec).chain(earlier).flat_map(|service| &service.depends_on);
     dependencies
         .filter(is_starting)
-        .find_map(|it| dependency_met(state, &deployment.name, it).err())
+        .find_map(|dependency| dependency_met(state, &deployment.name, dependency).err())
 }
 
-/// Returns the start of the latest completed rollout that replaced a dependency with `restart:
-/// true`. Instances placed earlier must be replaced too. A finished one-shot runs again only if a
-/// new revision replaced the dependency, not if the dependency moved.
-pub(crate) fn dependency_replaced_at(
-    pass: &Pass<'_>,
+/// The start of the latest completed rollout that replaced a dependency with `restart: true`.
+/// Instances placed earlier must be replaced too.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Replacement {
+    pub(crate) at: Option<WallMs>,
+    /// Counts only rollouts to a new revision.
+    revised_at: Option<WallMs>,
+}
+
+impl Replacement {
+    /// Returns the time that counts for a slot. A finished one-shot runs again only if a new
+    /// revision replaced the dependency, not if the dependency moved.
+    pub(crate) fn for_slot(self, state: &State, replica: &Replica) -> Option<WallMs> {
+        if self.at != self.revised_at
+            && state.instances_of(&replica.id).any(|instance| state.is_finished(instance))
+        {
+            return self.revised_at;
+        }
+        self.at
+    }
+}
+
+pub(crate) fn last_replacement(
+    rollouts: &Rollouts<'_>,
     deployment: &Deployment,
     record: &RevisionRecord,
     spec: &ServiceSpec,
-    is_finished: bool,
-) -> Option<WallMs> {
-    let tied = spec.depends_on.iter().filter(|dependency| dependency.restart);
-    tied.filter_map(|dependency| {
-        let rollout = pass.rollout(&(deployment.name.clone(), dependency.service.clone()))?;
-        let replaced = rollout.to == record.number
-            && rollout.state == RolloutState::Completed
-            && rollout.from.is_some_and(|from| !is_finished || from != rollout.to)
-            && rollout.total > 0;
-        replaced.then_some(rollout.started_at)
-    })
-    .max()
+) -> Replacement {
+    let mut last = Replacement::default();
+    for dependency in spec.depends_on.iter().filter(|dependency| dependency.restart) {
+        let Some(rollout) = rollouts.of(&deployment.name, &dependency.service) else { continue };
+        let Some(from) = rollout.from else { continue };
+        let has_completed = rollout.to == record.number && rollout.state == RolloutState::Completed;
+        if !has_completed || rollout.total == 0 {
+            continue;
+        }
+        last.at = last.at.max(Some(rollout.started_at));
+        if from != rollout.to {
+            last.revised_at = last.revised_at.max(Some(rollout.started_at));
+        }
+    }
+    last
 }
 
 /// Returns the time at which the owner of a namespace that this slot joins was last replaced.
@@ -139,6 +174,6 @@ pub(crate) fn instance_in_slot<'a>(
         Slot::Index(index) => jaco_model::name::replica_id(&deployment.name, service, *index),
         Slot::Node(host) => jaco_model::name::global_replica_id(&deployment.name, service, host),
     };
-    let instances = state.instances_of(&replica).map(shared);
+    let instances = state.instances_of(&replica).map(Arc::as_ref);
     instances.filter(|instance| instance.desired == Desired::Run).last()
 }

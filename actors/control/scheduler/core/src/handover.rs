@@ -5,11 +5,14 @@
 //! - Stop-first: when the successor is staged, which means that its container has been created but
 //!   not started.
 
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
+use crate::decisions::Decisions;
+use crate::node_status::is_drained;
+use crate::revisit::Revisit;
 use crate::rollout_health::{ReplicaHealth, may_be_migrating};
 use crate::rollout_steps::max_unavailable;
+use crate::service::Service;
 use crate::slot_view::SlotView;
+use crate::{displaced, written_files};
 use jaco_model::entity::{Instance, InstanceState};
 use jaco_model::spec::UpdatePolicy;
 use jaco_model::{ErrorCode, Millis, WallMs};
@@ -23,115 +26,113 @@ const MOVE_TIMEOUT: Millis = Millis::secs(600);
 enum Retire {
     Old,
     New,
+    Neither,
 }
 
-impl<'a> Pass<'a> {
-    /// Decides between the old and the new instance of each slot that has both.
-    pub(crate) fn hand_over(&mut self, service: &mut Service<'a>, policy: &UpdatePolicy) {
-        for index in 0..service.slots.len() {
-            let slot = &service.slots[index];
-            if slot.outdated.is_empty() || self.is_moving(service, slot) {
-                continue;
-            }
-            let slot = &mut service.slots[index];
-            let Some(current) = slot.current else {
-                self.keep_best_outdated(slot);
-                continue;
-            };
-            let pick_retired = self.pick_retired(service, index, current, policy);
-            let slot = &mut service.slots[index];
-            match pick_retired {
-                Some(Retire::Old) => self.retire_outdated(slot),
-                Some(Retire::New) => {
-                    let was_a_move = slot.health == ReplicaHealth::Healthy;
-                    slot.current = if was_a_move { slot.outdated.pop() } else { None };
-                    slot.leaving.push(current);
-                    self.retire(current);
-                }
-                None => {}
-            }
-        }
-    }
-
-    fn pick_retired(
-        &mut self,
-        service: &mut Service<'a>,
-        index: usize,
-        new: &Instance,
-        policy: &UpdatePolicy,
-    ) -> Option<Retire> {
+/// Decides between the old and the new instance of each slot that has both.
+pub(crate) fn hand_over(
+    state: &State,
+    service: &mut Service<'_>,
+    policy: &UpdatePolicy,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    for index in 0..service.slots.len() {
         let slot = &service.slots[index];
-        let serves = matches!(new.status.state, InstanceState::Running | InstanceState::Completed);
-        match &slot.health {
-            _ if slot.outdated.iter().any(|old| self.leaves_written_file(service, old, new)) => {
-                Some(Retire::New)
-            }
-            // The old instance serves no traffic, so there is no reason to keep it.
-            _ if !slot.old_is_ready() => Some(Retire::Old),
-            // Stopping the new instance could interrupt a data migration.
-            ReplicaHealth::Failed(_) => {
-                (!may_be_migrating(service.spec, new)).then_some(Retire::New)
-            }
-            _ if is_staged(self.state, slot, new) => {
-                service.try_disrupt(max_unavailable(service, policy)).then_some(Retire::Old)
-            }
-            // This is a move outside a rollout. If it times out, the old instance stays.
-            ReplicaHealth::Healthy if !serves => {
-                let limit = MOVE_TIMEOUT.0.saturating_add(service.spec.start_limit.0);
-                let until = WallMs(new.created_at.0.saturating_add(limit));
-                if until <= self.timestamp() {
-                    return Some(Retire::New);
-                }
-                self.requeue_at_cluster_time(until);
-                None
-            }
-            ReplicaHealth::Waiting { .. } if !serves || is_last_known_good(service, index) => None,
-            ReplicaHealth::Healthy | ReplicaHealth::Waiting { .. } => {
-                may_drain(service, policy).then_some(Retire::Old)
-            }
+        if slot.outdated.is_empty()
+            || displaced::is_moving(state, decisions.rollouts(), service, slot)
+        {
+            continue;
         }
-    }
-
-    /// Retires the outdated instances of a slot, except for running jobs.
-    pub(crate) fn retire_outdated(&mut self, slot: &mut SlotView<'a>) {
-        let state = self.state;
-        for old in slot.outdated.extract_if(.., |old| !state.is_running_job(old)) {
-            slot.leaving.push(old);
-            self.retire(old);
-        }
-    }
-
-    /// Retires all outdated instances but one, preferring the oldest ready one that may stay on its
-    /// node. A superseded rollout can leave several.
-    fn keep_best_outdated(&mut self, slot: &mut SlotView<'a>) {
-        let rank = |old: &&Instance| {
-            let (generation, must_leave) = (old.id.generation, self.is_drained(&old.node));
-            // If all have to leave, retiring the newest would look like a failed replacement.
-            (
-                old.status.state.is_ready(),
-                !must_leave,
-                must_leave.then_some(generation),
-                Reverse(generation),
-            )
+        let Some(new) = slot.current else {
+            keep_best_outdated(state, &mut service.slots[index], decisions);
+            continue;
         };
-        let Some(best) = slot.outdated.iter().copied().max_by_key(rank) else { return };
-        slot.outdated.retain(|old| old.id != best.id);
-        self.retire_outdated(slot);
-        slot.outdated.push(best);
+        match pick_retired(state, service, index, new, policy, revisit) {
+            Retire::Old => service.slots[index].retire_outdated(state, decisions),
+            Retire::New => withdraw(&mut service.slots[index], new, decisions),
+            Retire::Neither => {}
+        }
     }
+}
+
+fn pick_retired(
+    state: &State,
+    service: &mut Service<'_>,
+    index: usize,
+    new: &Instance,
+    policy: &UpdatePolicy,
+    revisit: &mut Revisit,
+) -> Retire {
+    let slot = &service.slots[index];
+    if slot.outdated.iter().any(|old| written_files::is_left_behind(state, service, old, new)) {
+        return Retire::New;
+    }
+    // The old instance serves no traffic, so there is no reason to keep it.
+    if !slot.old_is_ready() {
+        return Retire::Old;
+    }
+    if let ReplicaHealth::Failed(_) = slot.health {
+        // Stopping the new instance could interrupt a data migration.
+        return if may_be_migrating(service.spec, new) { Retire::Neither } else { Retire::New };
+    }
+    if is_staged(state, slot, new) {
+        let may_stop = service.try_disrupt(max_unavailable(service, policy));
+        return if may_stop { Retire::Old } else { Retire::Neither };
+    }
+    let serves = matches!(new.status.state, InstanceState::Running | InstanceState::Completed);
+    let is_monitored = slot.health != ReplicaHealth::Healthy;
+    if !serves && !is_monitored {
+        // This is a move outside a rollout. If it times out, the old instance stays.
+        let has_time = revisit.wait_until_cluster_time(move_deadline(service, new));
+        return if has_time { Retire::Neither } else { Retire::New };
+    }
+    if !serves || (is_monitored && is_last_known_good(service, index)) {
+        return Retire::Neither;
+    }
+    if may_drain(service, policy) { Retire::Old } else { Retire::Neither }
+}
+
+fn move_deadline(service: &Service<'_>, new: &Instance) -> WallMs {
+    let limit = MOVE_TIMEOUT.0.saturating_add(service.spec.start_limit.0);
+    WallMs(new.created_at.0.saturating_add(limit))
+}
+
+/// Retires the new instance. After a move, the old one is the current one again.
+fn withdraw<'a>(slot: &mut SlotView<'a>, new: &'a Instance, decisions: &mut Decisions<'_>) {
+    let was_a_move = slot.health == ReplicaHealth::Healthy;
+    slot.current = if was_a_move { slot.outdated.pop() } else { None };
+    slot.leaving.push(new);
+    decisions.retire(new);
+}
+
+/// Retires all outdated instances but one, preferring the oldest ready one that may stay on its
+/// node. A superseded rollout can leave several.
+fn keep_best_outdated(state: &State, slot: &mut SlotView<'_>, decisions: &mut Decisions<'_>) {
+    let rank = |old: &&Instance| {
+        let generation = old.id.generation;
+        let must_leave = is_drained(state, &old.node);
+        // If all have to leave, retiring the newest would look like a failed replacement.
+        let newest_first = must_leave.then_some(generation);
+        (old.status.state.is_ready(), !must_leave, newest_first, Reverse(generation))
+    };
+    let Some(best) = slot.outdated.iter().copied().max_by_key(rank) else { return };
+    slot.outdated.retain(|old| old.id != best.id);
+    slot.retire_outdated(state, decisions);
+    slot.outdated.push(best);
 }
 
 /// Returns true if a stop-first successor only waits for the old instance to stop.
 pub(crate) fn is_staged(state: &State, slot: &SlotView<'_>, new: &Instance) -> bool {
-    // The old instance may hold the last address of the block.
+    // The old instance may have the last address of the block.
     let needs_address =
-        new.status.fault.as_ref().is_some_and(|it| it.code == ErrorCode::NetworkBlockFull);
+        new.status.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::NetworkBlockFull);
     let precedes = |old: &&Instance| old.node == new.node && old.id.generation < new.id.generation;
     (new.status.container_id.is_some() || needs_address)
         && slot.outdated.iter().chain(&slot.leaving).any(precedes)
         && state
             .revision(&new.deployment, new.revision)
-            .is_some_and(|it| it.is_stop_first(&new.service))
+            .is_some_and(|record| record.is_stop_first(&new.service))
 }
 
 /// Returns true if the slot's old instance is the only one known to work. It is kept until a new

@@ -8,39 +8,61 @@
 //!
 //! Tested by `tests/testdata/32_leftovers.txt`.
 
-use crate::pass::Pass;
+use crate::decisions::Decisions;
+use crate::revisit::Revisit;
+use crate::singleton;
 use crate::slot_view::SlotView;
+use crate::timers::VisitTimers;
 use jaco_model::command::Step;
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault, level};
+use jaco_state::State;
 
-impl<'a> Pass<'a> {
-    /// Removes a slot whose instances are all retired and on down nodes, or records why it stays.
-    pub(crate) fn remove_abandoned(&mut self, slot: &SlotView<'a>) {
-        let n_instances = self.state.instances_of(&slot.id).count();
-        if n_instances == 0 || slot.abandoned.len() < n_instances {
-            return;
-        }
-        // Do not short-circuit: the timer of every lease must be started.
-        let waiting =
-            slot.abandoned.iter().fold(None, |reason, it| self.reason_to_keep(it).or(reason));
-        if waiting.is_none() && self.state.feature_level() >= level::LEFTOVERS {
-            self.push(Step::RemoveReplica { replica: slot.id.clone() });
-        } else if waiting != slot.stored_reason() {
-            self.push(Step::Explain { replica: slot.id.clone(), waiting });
+/// Removes a slot whose instances are all retired and on down nodes, or records why it stays.
+pub(crate) fn remove_abandoned(
+    state: &State,
+    slot: &SlotView<'_>,
+    decisions: &mut Decisions<'_>,
+    timers: &mut VisitTimers,
+    revisit: &mut Revisit,
+) {
+    let n_instances = state.instances_of(&slot.id).count();
+    if n_instances == 0 || slot.abandoned.len() < n_instances {
+        return;
+    }
+    let mut waiting = None;
+    // Do not stop at the first reason: the timer of every lease must be started.
+    for instance in &slot.abandoned {
+        if let Some(reason) = reason_to_keep(state, instance, timers, revisit) {
+            waiting = Some(reason);
         }
     }
-
-    fn reason_to_keep(&mut self, instance: &Instance) -> Option<Fault> {
-        let spec = self.state.spec_of(instance)?;
-        if spec.writes_data() {
-            let host = jaco_state::host_of(self.state, &instance.node);
-            let message = format!("{host} is down, and the replica may still write its data there");
-            let hint = format!("bring {host} back, or run `jaco node remove --force {host}`");
-            return Some(
-                Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint),
-            );
-        }
-        self.await_lease(instance).filter(|_| spec.singleton || instance.status.leased)
+    if waiting.is_none() && state.feature_level() >= level::LEFTOVERS {
+        decisions.push(Step::RemoveReplica { replica: slot.id.clone() });
+    } else if waiting != slot.stored_reason() {
+        decisions.explain(&slot.id, waiting);
     }
+}
+
+fn reason_to_keep(
+    state: &State,
+    instance: &Instance,
+    timers: &mut VisitTimers,
+    revisit: &mut Revisit,
+) -> Option<Fault> {
+    let spec = state.spec_of(instance)?;
+    if spec.writes_data() {
+        return Some(may_still_write(state, instance));
+    }
+    if spec.singleton || instance.status.leased {
+        return singleton::await_lease(state, instance, timers, revisit);
+    }
+    None
+}
+
+fn may_still_write(state: &State, instance: &Instance) -> Fault {
+    let host = jaco_state::host_of(state, &instance.node);
+    let message = format!("{host} is down, and the replica may still write its data there");
+    let hint = format!("bring {host} back, or run `jaco node remove --force {host}`");
+    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
 }

@@ -4,6 +4,8 @@
 //! move it towards the desired state. Steps add and remove slots, place and retire instances,
 //! update rollouts, and record why a slot is waiting. An instance is *active* until it is retired.
 //!
+//! `pass.rs` lists the parts of a pass, and `visit.rs` the order of its decisions.
+//!
 //! Between passes the scheduler keeps only timers, load samples and caches, so a new leader can
 //! continue from the state. It does not start containers or route traffic: each node acts on the
 //! state itself.
@@ -17,37 +19,57 @@
 mod backups;
 mod effect;
 mod input;
+mod proposal_timer;
 mod scheduler;
 mod schedules;
 mod settings;
 
-// A pass and its views of the state.
-mod leftovers;
+// A pass: the order of its decisions, its parts, and its views of the state.
+mod decisions;
+mod node_status;
 mod pass;
-mod proposal_timer;
-mod reconcile_service;
-mod removal;
+mod placer;
+mod replacer;
+mod revisit;
+mod service;
 mod slot_view;
+mod snapshot;
+mod timers;
+mod visit;
 
-// Decisions per service.
-mod crash_loop;
-mod data_handover;
+// Rules for the number of slots and their instances.
 mod dependencies;
-mod displaced;
-mod even_spread;
 mod fill_slots;
-mod handover;
 mod jobs;
-mod node_loss;
-mod rebalance;
+mod leftovers;
+mod removal;
 mod restores;
-mod rollout;
-mod rollout_steps;
 mod runs;
 mod scale;
-mod singleton;
 mod stop;
 mod waiting_reasons;
+
+// Rules for rollouts.
+mod data_handover;
+mod displaced;
+mod handover;
+mod rollout;
+mod rollout_health;
+mod rollout_monitor;
+mod rollout_steps;
+mod siblings;
+
+// Rules for lost nodes.
+mod lost_data;
+mod node_loss;
+mod singleton;
+
+// Rules for optional moves.
+mod crash_loop;
+mod even_spread;
+mod node_load;
+mod optional_moves;
+mod rebalance;
 
 // Node selection.
 mod address_filter;
@@ -56,14 +78,9 @@ mod capacity;
 mod filter;
 mod requirements;
 mod select_node;
+mod service_selector;
 mod volume_affinity;
 mod written_files;
-
-// Health, timers and load.
-mod lost_data;
-mod node_load;
-mod rollout_health;
-mod timers;
 
 // `jaco plan`.
 mod preview;

@@ -1,57 +1,74 @@
 //! Replicas whose data was on a removed node: they wait until it is found again or given up.
 //!
 //! Host paths are handled here, and named volumes in `volume_affinity.rs`. An anonymous volume
-//! holds no replica back, but one that is still unplaced returns to it.
+//! makes no replica wait, but one that is still unplaced returns to it.
 //!
 //! Tested by `tests/testdata/34_lost_data.txt`.
 
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
+use crate::service::Service;
 use crate::slot_view::SlotView;
-use jaco_model::entity::{Tombstone, WrittenFolder};
-use jaco_model::spec::ServiceSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_model::entity::{Instance, Tombstone, WrittenFolder};
+use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::State;
 use jaco_state::ownership::is_nested;
 
-impl<'a> Pass<'a> {
-    /// Holds the empty slots whose host directory was last written on a removed node, by whichever
-    /// service. A slot that has run on a member since then has its data there.
-    pub(crate) fn hold_for_lost_paths(&self, service: &mut Service<'a>) {
-        let (state, deployment, spec) = (self.state, &service.key.0, service.spec);
-        for slot in service.slots.iter_mut().filter(|slot| slot.is_empty()) {
-            let last = slot.replica.and_then(|it| it.past.last());
-            if last.is_some_and(|it| state.nodes.contains_key(state.data_node(it))) {
-                continue;
-            }
-            let wait = |tombstone: &Tombstone| {
-                let own = state.folders_on(&tombstone.node, deployment, spec, &slot.slot, last);
-                let is_own = |lost: &&WrittenFolder| {
-                    own.iter().any(|it| it.slot == lost.slot && is_nested(&it.path, &lost.path))
-                };
-                let path = &tombstone.folders.iter().find(is_own)?.path;
-                let fault = Fault::new(ErrorCode::VolumeWaiting, advice(path));
-                Some(fault.with("host", &tombstone.name).with("volume", path))
-            };
-            let mut removed = state.tombstones.values().filter(|it| !it.folders.is_empty());
-            if let Some(fault) = removed.find_map(|it| wait(it)) {
-                slot.held = Some(fault);
-            }
+/// Strands the empty slots whose host directory was last written on a removed node, by whichever
+/// service.
+pub(crate) fn strand_slots(state: &State, service: &mut Service<'_>) {
+    for index in 0..service.slots.len() {
+        let slot = &service.slots[index];
+        if slot.is_empty()
+            && let Some(reason) = reason_to_wait(state, service, slot)
+        {
+            service.slots[index].stranded = Some(reason);
         }
     }
 }
 
-/// Returns the node that has taken the place of the slot's removed node `last`.
+fn reason_to_wait(state: &State, service: &Service<'_>, slot: &SlotView<'_>) -> Option<Fault> {
+    let last = last_terminated(slot);
+    // A slot that has run on a member since the removal has its data there.
+    if last.is_some_and(|last| state.nodes.contains_key(state.data_node(last))) {
+        return None;
+    }
+    let deployment = &service.deployment.name;
+    for tombstone in state.tombstones.values().filter(|tombstone| !tombstone.folders.is_empty()) {
+        let wanted = state.folders_on(&tombstone.node, deployment, service.spec, &slot.slot, last);
+        let is_wanted = |lost: &&WrittenFolder| {
+            wanted.iter().any(|own| own.slot == lost.slot && is_nested(&own.path, &lost.path))
+        };
+        if let Some(lost) = tombstone.folders.iter().find(is_wanted) {
+            return Some(lost_path(tombstone, &lost.path));
+        }
+    }
+    None
+}
+
+/// Returns the node that has taken the place of the slot's removed node.
 pub(crate) fn heir<'a>(
     state: &'a State,
-    (deployment, service): (&DeploymentName, &ServiceSpec),
+    service: &Service<'_>,
     slot: &SlotView<'a>,
-    last: &NodeId,
+    removed: &NodeId,
 ) -> Option<&'a NodeId> {
-    let instance = slot.replica.and_then(|it| it.past.last());
-    let folders = state.folders_on(last, deployment, service, &slot.slot, instance);
-    let adopted = folders.iter().find_map(|folder| state.node_of_folder(folder));
-    adopted.or_else(|| Some(&state.returned_node(last)?.id))
+    let last = last_terminated(slot);
+    let deployment = &service.deployment.name;
+    let directories = state.folders_on(removed, deployment, service.spec, &slot.slot, last);
+    if let Some(adopter) = directories.iter().find_map(|directory| state.node_of_folder(directory))
+    {
+        return Some(adopter);
+    }
+    Some(&state.returned_node(removed)?.id)
+}
+
+fn last_terminated<'a>(slot: &SlotView<'a>) -> Option<&'a Instance> {
+    slot.replica?.past.last()
+}
+
+/// Builds the waiting reason for a host directory on a removed node.
+pub(crate) fn lost_path(tombstone: &Tombstone, path: &str) -> Fault {
+    let fault = Fault::new(ErrorCode::VolumeWaiting, advice(path));
+    fault.with("host", &tombstone.name).with("volume", path)
 }
 
 /// Explains the wait for a volume or path. The ways that keep the data come first.

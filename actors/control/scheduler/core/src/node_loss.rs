@@ -1,5 +1,7 @@
 //! Node loss: decides whether a replica on a down node is rescheduled or waits for the node.
 //!
+//! A slot that waits for its node, or for the data there, is *stranded*.
+//!
 //! | a replica | is rescheduled |
 //! |---|---|
 //! | of a global service | never; it returns with its node |
@@ -19,13 +21,19 @@
 //!
 //! Tested by `tests/testdata/20_node_loss.txt` and `29_engine_loss.txt`.
 
-use crate::fill_slots::OldInstance;
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
-use crate::slot_view::{SlotView, is_alive};
-use jaco_model::entity::{Instance, InstanceState, Node, NodeStatus, Slot};
+use crate::decisions::Decisions;
+use crate::node_status::is_alive;
+use crate::placer::{OldInstance, Placer};
+use crate::revisit::Revisit;
+use crate::service::Service;
+use crate::slot_view::SlotView;
+use crate::snapshot::Snapshot;
+use crate::timers::VisitTimers;
+use crate::{jobs, singleton, written_files};
+use jaco_model::entity::{Instance, InstanceState, Node, NodeStatus};
 use jaco_model::spec::{NodeLossAction, PlacementPolicy, VolumeSpec};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_state::State;
 use std::sync::Arc;
 
 /// Minimum cluster size for storm detection. In a smaller cluster, one or two failed nodes are
@@ -37,194 +45,249 @@ const STORM_WINDOW: Millis = Millis::secs(60);
 /// Delay of rescheduling after the last failure of a storm.
 const STORM_WAIT: Millis = Millis::secs(30);
 
-impl<'a> Pass<'a> {
-    /// Retires lost instances that have a successor, and marks the slots that must wait for a node.
-    pub(crate) fn handle_node_loss(&mut self, service: &mut Service<'a>) {
-        for index in 0..service.slots.len() {
-            if self.handle_lost_job(&mut service.slots[index]) {
-                continue;
-            }
-            self.retire_lost(&mut service.slots[index]);
-            let slot = &service.slots[index];
-            if slot.active().next().is_some() {
-                continue;
-            }
-            let is_exclusive = match service.job {
-                Some(_) => {
-                    slot.last_lost().or(slot.last_ended()).is_some_and(|it| it.status.leased)
-                }
-                None => service.spec.singleton,
-            };
-            let lease = if is_exclusive { self.await_leases(slot) } else { None };
-            // An instance that `jaco stop` has retired on a down node may still run there.
-            let stays = service.spec.on_node_loss.action == NodeLossAction::Wait;
-            let stopped = slot.last_lost().filter(|_| stays && slot.is_restarted());
-            let held = match slot.lost.last().copied().or(stopped) {
-                Some(lost) => self.reason_to_wait(service, slot, lost),
-                None => self.drained_data_reason(service, slot),
-            };
-            let held = held.or(lease).or_else(|| self.lacks_refuge(service, index));
-            let slot = &mut service.slots[index];
-            slot.held = held;
-            if is_exclusive && slot.held.is_none() {
-                self.abandon(slot);
-            }
+/// Retires lost instances that have a successor, and strands the slots that must wait for a node.
+pub(crate) fn handle<'a>(
+    snapshot: Snapshot<'a>,
+    service: &mut Service<'a>,
+    placer: &mut Placer<'a>,
+    decisions: &mut Decisions<'_>,
+    timers: &mut VisitTimers,
+    revisit: &mut Revisit,
+) {
+    let state = snapshot.state;
+    for index in 0..service.slots.len() {
+        if jobs::handle_lost(state, &mut service.slots[index], decisions) {
+            continue;
+        }
+        retire_lost(&mut service.slots[index], decisions);
+        let slot = &service.slots[index];
+        if slot.active().next().is_some() {
+            continue;
+        }
+        let is_exclusive = is_exclusive(service, slot);
+        let lease =
+            if is_exclusive { singleton::await_leases(state, slot, timers, revisit) } else { None };
+        let mut stranded = awaits_node(snapshot, service, slot, revisit).or(lease);
+        if stranded.is_none() && may_resume(state, service, slot) {
+            stranded = placer.find_node(service, index, OldInstance::Gone).err();
+        }
+        let slot = &mut service.slots[index];
+        slot.stranded = stranded;
+        if is_exclusive && slot.stranded.is_none() {
+            slot.abandon(decisions);
         }
     }
+}
 
-    /// Returns the waiting reason of a singleton that has lost its engine and fits on no other node.
-    /// Unless it is retired, it resumes in its container.
-    fn lacks_refuge(&mut self, service: &mut Service<'a>, slot: usize) -> Option<Fault> {
-        let lost = service.slots[slot].lost.last().filter(|_| service.spec.singleton)?;
-        if !is_alive(self.state, &lost.node) {
-            return None;
-        }
-        self.find_node(service, slot, OldInstance::Gone).err()
+/// Retires the lost instances of a slot. The best one is kept until a successor is ready, in case
+/// its node recovers first.
+fn retire_lost(slot: &mut SlotView<'_>, decisions: &mut Decisions<'_>) {
+    let is_starting = slot.current.is_some_and(|current| {
+        !matches!(current.status.state, InstanceState::Running | InstanceState::Completed)
+    });
+    let is_needed = slot.active().next().is_none() || is_starting;
+    let rank = |lost: &&Instance| (lost.status.state.is_ready(), lost.id.generation);
+    let kept = if is_needed { slot.lost.iter().copied().max_by_key(rank) } else { None };
+    for lost in slot.lost.extract_if(.., |lost| kept.is_none_or(|kept| kept.id != lost.id)) {
+        decisions.retire(lost);
     }
+}
 
-    /// Returns the waiting reason of an empty slot whose data is on a drained node.
-    fn drained_data_reason(&mut self, service: &Service<'a>, slot: &SlotView<'a>) -> Option<Fault> {
-        let last = slot.last_ended().filter(|_| slot.is_empty() && slot.leaving.is_empty())?;
-        let node: &'a Node = self.state.nodes.get(self.state.data_node(last))?;
-        node.drain?;
-        let data = self.data_on(service, slot, node)?;
-        let message = format!("its data is on {}, which is drained", node.name);
-        let fault = Fault::new(ErrorCode::VolumeWaiting, message);
-        Some(fault.with("host", &node.name).with("volume", data))
+/// Returns true if two instances of the slot must never run at once.
+fn is_exclusive(service: &Service<'_>, slot: &SlotView<'_>) -> bool {
+    if service.job.is_none() {
+        return service.spec.singleton;
     }
+    slot.last_lost().or(slot.last_ended()).is_some_and(|last| last.status.leased)
+}
 
-    /// Retires the lost instances of a slot. The best one is kept until a successor is ready, in
-    /// case its node recovers first.
-    fn retire_lost(&mut self, slot: &mut SlotView<'a>) {
-        let is_starting = slot.current.is_some_and(|current| {
-            !matches!(current.status.state, InstanceState::Running | InstanceState::Completed)
-        });
-        let is_needed = slot.active().next().is_none() || is_starting;
-        let best =
-            slot.lost.iter().max_by_key(|lost| (lost.status.state.is_ready(), lost.id.generation));
-        let best = best.copied().filter(|_| is_needed);
-        for lost in std::mem::take(&mut slot.lost) {
-            if best.is_some_and(|best| best.id == lost.id) {
-                slot.lost.push(lost);
-            } else {
-                self.retire(lost);
-            }
+/// Returns true for a singleton that has lost only its engine. Unless it is retired, it resumes in
+/// its container, so it waits if it fits on no other node.
+fn may_resume(state: &State, service: &Service<'_>, slot: &SlotView<'_>) -> bool {
+    service.spec.singleton && slot.lost.last().is_some_and(|lost| is_alive(state, &lost.node))
+}
+
+/// Returns the reason why a slot without an active instance waits for its last node.
+fn awaits_node(
+    snapshot: Snapshot<'_>,
+    service: &Service<'_>,
+    slot: &SlotView<'_>,
+    revisit: &mut Revisit,
+) -> Option<Fault> {
+    let mut lost = slot.lost.last().copied();
+    // An instance that `jaco stop` has retired on a down node may still run there.
+    if service.spec.on_node_loss.action == NodeLossAction::Wait && slot.is_restarted() {
+        lost = slot.last_lost();
+    }
+    match lost {
+        Some(lost) => awaits_down_node(snapshot, service, slot, lost, revisit),
+        None => awaits_drained_node(snapshot, service, slot, revisit),
+    }
+}
+
+fn awaits_drained_node(
+    snapshot: Snapshot<'_>,
+    service: &Service<'_>,
+    slot: &SlotView<'_>,
+    revisit: &mut Revisit,
+) -> Option<Fault> {
+    if !slot.is_empty() || !slot.leaving.is_empty() {
+        return None;
+    }
+    let state = snapshot.state;
+    let node = state.nodes.get(state.data_node(slot.last_ended()?));
+    let drained = node.filter(|node| node.drain.is_some())?;
+    let data = data_on(snapshot, service, slot, drained, revisit)?;
+    Some(data_unavailable(drained, &data, "which is drained"))
+}
+
+fn awaits_down_node(
+    snapshot: Snapshot<'_>,
+    service: &Service<'_>,
+    slot: &SlotView<'_>,
+    lost: &Instance,
+    revisit: &mut Revisit,
+) -> Option<Fault> {
+    let node = snapshot.state.nodes.get(&lost.node)?;
+    if slot.is_global() {
+        return Some(resumes_with_node(node));
+    }
+    if let Some(data) = data_on(snapshot, service, slot, node, revisit) {
+        let is_down = node.status == NodeStatus::Down;
+        let why = if is_down { "which is down" } else { "whose Docker is down" };
+        return Some(data_unavailable(node, &data, why));
+    }
+    if service.spec.on_node_loss.action == NodeLossAction::Wait {
+        return Some(rescheduling_prevented(node));
+    }
+    if is_pinned(snapshot.state, service) {
+        return Some(no_listed_host_free(node));
+    }
+    let (until, cause) = delay(snapshot, service, node, lost);
+    if revisit.wait_until_cluster_time(until) {
+        return Some(rescheduling_delayed(node, cause));
+    }
+    None
+}
+
+/// Returns the volume or host directory with the slot's data on a node. Volumes that may be
+/// recreated are ignored.
+fn data_on(
+    snapshot: Snapshot<'_>,
+    service: &Service<'_>,
+    slot: &SlotView<'_>,
+    node: &Node,
+    revisit: &mut Revisit,
+) -> Option<String> {
+    for volume in service.demand().local_volumes() {
+        let name = volume.name_for(&slot.slot);
+        let is_there = snapshot.state.volumes.contains_key(&(name.clone(), node.id.clone()));
+        if is_there && (service.job.is_some() || !may_recreate(snapshot, volume, node, revisit)) {
+            return Some(name);
         }
     }
+    let file = written_files::path_on(snapshot.state, service, &node.id);
+    file.or(service.spec.data_folder().map(str::to_owned))
+}
 
-    fn reason_to_wait(
-        &mut self,
-        service: &Service<'a>,
-        slot: &SlotView<'a>,
-        lost: &'a Instance,
-    ) -> Option<Fault> {
-        let node: Option<&'a Node> = self.state.nodes.get(&lost.node).map(AsRef::as_ref);
-        let node = node?;
-        let down = match node.status {
-            NodeStatus::Down => node.name.to_string(),
-            NodeStatus::Joining | NodeStatus::Ready => format!("Docker on {}", node.name),
-        };
-        let waits = |code, message: String| Fault::new(code, message).with("host", &node.name);
-        if matches!(slot.slot, Slot::Node(_)) {
-            let message = format!("{down} is down; the replica resumes when the node is back");
-            return Some(waits(ErrorCode::NodeLost, message));
-        }
-        if let Some(data) = self.data_on(service, slot, node) {
-            let which = if node.status == NodeStatus::Down { "which" } else { "whose Docker" };
-            let message = format!("its data is on {}, {which} is down", node.name);
-            return Some(waits(ErrorCode::VolumeWaiting, message).with("volume", data));
-        }
-        let policy = &service.spec.on_node_loss;
-        if policy.action == NodeLossAction::Wait {
-            let message = format!("{down} is down, and on_node_loss prevents rescheduling");
-            return Some(waits(ErrorCode::NodeLost, message).with("held_by", "on_node_loss"));
-        }
-        if self.is_pinned(service) {
-            let message =
-                format!("{down} is down, and every other listed host already has a replica");
-            let fault = waits(ErrorCode::CannotSatisfyHostPlacement, message);
-            return Some(fault.with("missing", &node.name));
-        }
-        let grace = policy.grace.unwrap_or(self.settings.reschedule_grace);
-        let since = match node.status {
-            NodeStatus::Down => node.down_since(),
-            _ => node.engine_down_since().or(Some(lost.status.since.min(self.timestamp()))),
-        };
-        // Wait for the storm delay or the grace period, whichever ends later.
-        let (until, holder) = match (self.storm_ends(), self.grace_ends(since, grace)) {
-            (Some(storm), grace) if grace.is_none_or(|grace| grace < storm) => (storm, "storm"),
-            (_, Some(grace)) => (grace, "grace"),
-            (_, None) => return None,
-        };
-        let message =
-            format!("{down} is down; the replica will be rescheduled unless the node recovers");
-        self.requeue_at_cluster_time(until);
-        Some(waits(ErrorCode::NodeLost, message).with("held_by", holder))
+fn may_recreate(
+    snapshot: Snapshot<'_>,
+    volume: &VolumeSpec,
+    node: &Node,
+    revisit: &mut Revisit,
+) -> bool {
+    let Some(grace) = volume.recreate_after else { return false };
+    !revisit.wait_until_cluster_time(grace_ends(snapshot, node.down_since(), grace))
+}
+
+/// Returns the end of the storm delay or of the grace period, whichever is later, and its name.
+fn delay(
+    snapshot: Snapshot<'_>,
+    service: &Service<'_>,
+    node: &Node,
+    lost: &Instance,
+) -> (WallMs, &'static str) {
+    let since = if node.status == NodeStatus::Down {
+        node.down_since()
+    } else {
+        node.engine_down_since().or(Some(lost.status.since.min(snapshot.timestamp())))
+    };
+    let grace = service.spec.on_node_loss.grace.unwrap_or(snapshot.settings.reschedule_grace);
+    let grace_ends = grace_ends(snapshot, since, grace);
+    match storm_ends(snapshot.state) {
+        Some(storm_ends) if storm_ends > grace_ends => (storm_ends, "storm"),
+        Some(_) | None => (grace_ends, "grace"),
     }
+}
 
-    /// Returns the volume or host directory that holds the slot's data on a node. Volumes that may
-    /// be recreated are ignored.
-    fn data_on(
-        &mut self,
-        service: &Service<'a>,
-        slot: &SlotView<'a>,
-        node: &Node,
-    ) -> Option<String> {
-        for volume in service.demand().local_volumes() {
-            let name = volume.name_for(&slot.slot);
-            let is_there = self.state.volumes.contains_key(&(name.clone(), node.id.clone()));
-            if is_there && (service.job.is_some() || !self.may_recreate(volume, node)) {
-                return Some(name);
-            }
-        }
-        self.written_file_on(service, &node.id).or(service.spec.data_folder().map(str::to_owned))
+fn grace_ends(snapshot: Snapshot<'_>, since: Option<WallMs>, grace: Millis) -> WallMs {
+    // At feature level 1 the state does not record when a node went down.
+    let since = since.unwrap_or(snapshot.timestamp());
+    WallMs(since.0.saturating_add(grace.0))
+}
+
+/// Returns the end of the storm delay, or `None` if the latest failures were no storm.
+fn storm_ends(state: &State) -> Option<WallMs> {
+    let failures: Vec<WallMs> = state.nodes.values().filter_map(|node| node.down_since()).collect();
+    let last = *failures.iter().max()?;
+    let n_recent =
+        failures.iter().filter(|at| at.0.saturating_add(STORM_WINDOW.0) > last.0).count();
+    let n_nodes = state.nodes.len();
+    if n_nodes < STORM_NODES_MIN || n_recent * 3 <= n_nodes {
+        return None;
     }
+    Some(WallMs(last.0.saturating_add(STORM_WAIT.0)))
+}
 
-    fn may_recreate(&mut self, volume: &VolumeSpec, node: &Node) -> bool {
-        let Some(grace) = volume.recreate_after else { return false };
-        let until = self.grace_ends(node.down_since(), grace);
-        if let Some(until) = until {
-            self.requeue_at_cluster_time(until);
-        }
-        until.is_none()
+/// Returns true if the service lists at least as many hosts as it has replicas, and every listed
+/// host that is up already has a replica.
+fn is_pinned(state: &State, service: &Service<'_>) -> bool {
+    let hosts = &service.spec.placement.hosts;
+    if service.spec.placement.policy != PlacementPolicy::Hosts
+        || service.n_wanted as usize > hosts.len()
+    {
+        return false;
     }
+    let is_listed_and_up = |node: &&Arc<Node>| {
+        node.status != NodeStatus::Down && !node.lacks_engine() && hosts.contains(&node.name)
+    };
+    let has_replica = |node: &Arc<Node>| {
+        service.slots.iter().flat_map(SlotView::active).any(|instance| instance.node == node.id)
+    };
+    state.nodes.values().filter(is_listed_and_up).all(has_replica)
+}
 
-    /// Returns the end of a grace period, or `None` if it has passed.
-    fn grace_ends(&self, since: Option<WallMs>, grace: Millis) -> Option<WallMs> {
-        // At feature level 1 the state does not record when a node went down.
-        let since = since.unwrap_or(self.timestamp());
-        let until = WallMs(since.0.saturating_add(grace.0));
-        (until > self.timestamp()).then_some(until)
-    }
+fn data_unavailable(node: &Node, data: &str, why: &str) -> Fault {
+    let message = format!("its data is on {}, {why}", node.name);
+    Fault::new(ErrorCode::VolumeWaiting, message).with("host", &node.name).with("volume", data)
+}
 
-    /// Returns the end of the storm delay, or `None` if there is no storm.
-    fn storm_ends(&self) -> Option<WallMs> {
-        let nodes = &self.state.nodes;
-        let downs: Vec<WallMs> = nodes.values().filter_map(|node| node.down_since()).collect();
-        let last = *downs.iter().max()?;
-        let recent = |at: &&WallMs| at.0.saturating_add(STORM_WINDOW.0) > last.0;
-        let recent = downs.iter().filter(recent).count();
-        let until = WallMs(last.0.saturating_add(STORM_WAIT.0));
-        let is_storm = nodes.len() >= STORM_NODES_MIN && recent * 3 > nodes.len();
-        (is_storm && until > self.timestamp()).then_some(until)
-    }
+fn resumes_with_node(node: &Node) -> Fault {
+    let message = format!("{}; the replica resumes when the node is back", outage(node));
+    Fault::new(ErrorCode::NodeLost, message).with("host", &node.name)
+}
 
-    /// Returns true if the service lists at least as many hosts as it has replicas, and every
-    /// listed host that is up already has a replica.
-    fn is_pinned(&self, service: &Service<'a>) -> bool {
-        let hosts = &service.spec.placement.hosts;
-        if service.spec.placement.policy != PlacementPolicy::Hosts
-            || service.n_wanted as usize > hosts.len()
-        {
-            return false;
-        }
-        let is_up = |node: &&Arc<Node>| {
-            node.status != NodeStatus::Down && !node.lacks_engine() && hosts.contains(&node.name)
-        };
-        let mut up = self.state.nodes.values().filter(is_up);
-        let has_one = |node: &Arc<Node>| {
-            service.slots.iter().flat_map(SlotView::active).any(|there| there.node == node.id)
-        };
-        up.all(has_one)
+fn rescheduling_prevented(node: &Node) -> Fault {
+    let message = format!("{}, and on_node_loss prevents rescheduling", outage(node));
+    let fault = Fault::new(ErrorCode::NodeLost, message).with("host", &node.name);
+    fault.with("held_by", "on_node_loss")
+}
+
+fn no_listed_host_free(node: &Node) -> Fault {
+    let message = format!("{}, and every other listed host already has a replica", outage(node));
+    let fault = Fault::new(ErrorCode::CannotSatisfyHostPlacement, message);
+    fault.with("host", &node.name).with("missing", &node.name)
+}
+
+fn rescheduling_delayed(node: &Node, cause: &str) -> Fault {
+    let message =
+        format!("{}; the replica will be rescheduled unless the node recovers", outage(node));
+    Fault::new(ErrorCode::NodeLost, message).with("host", &node.name).with("held_by", cause)
+}
+
+fn outage(node: &Node) -> String {
+    match node.status {
+        NodeStatus::Down => format!("{} is down", node.name),
+        NodeStatus::Joining | NodeStatus::Ready => format!("Docker on {} is down", node.name),
     }
 }

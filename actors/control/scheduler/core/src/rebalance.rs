@@ -6,10 +6,12 @@
 //! Tested by `tests/testdata/23_pressure.txt`.
 
 use crate::capacity::NodeIndex;
-use crate::node_load::{DESTINATION_CAP, PERCENT, Pressure, Usage};
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
-use crate::timers::LocalState;
+use crate::decisions::{Decisions, Rollouts};
+use crate::node_load::{PERCENT, Pressure, Usage};
+use crate::optional_moves::{has_data, is_busy, may_move, usage_on, would_overload};
+use crate::placer::Placer;
+use crate::service::Service;
+use crate::snapshot::Snapshot;
 use jaco_kit_core::Mono;
 use jaco_model::NodeId;
 use jaco_model::command::{Command, NodeEvent};
@@ -73,6 +75,24 @@ pub(crate) struct Rebalancer {
     skipped: BTreeMap<(NodeId, SkipReason), Mono>,
 }
 
+/// The payload of an audit event.
+type Facts = Vec<(&'static str, String)>;
+
+/// A replica that the rebalancer may move.
+struct Candidate<'a> {
+    service: Service<'a>,
+    index: usize,
+    instance: &'a Instance,
+}
+
+/// A node that can take a replica. The best one sorts first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Destination {
+    pressure_after: u64,
+    pressure_before: u64,
+    node: NodeIndex,
+}
+
 impl Rebalancer {
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.next_cycle
@@ -85,174 +105,192 @@ impl Rebalancer {
         }
     }
 
-    /// Returns the nodes that are overloaded for the second cycle in a row.
-    fn cycle(&mut self, pressure: &Pressure, now: Mono) -> Vec<NodeId> {
-        self.received.retain(|_, at| now.since(*at) < NODE_COOLDOWN);
-        self.skipped.retain(|_, at| now.since(*at) < SKIP_AUDIT_EVERY);
-        let before = std::mem::replace(&mut self.overloaded, pressure.overloaded(now));
-        self.next_cycle = (!self.overloaded.is_empty()).then(|| now.plus(CYCLE));
-        self.overloaded.iter().filter(|node| before.contains(node)).cloned().collect()
-    }
-}
-
-/// The payload of an audit event.
-type Facts = Vec<(&'static str, String)>;
-
-impl<'a> Pass<'a> {
     /// Runs a cycle if one is due, and returns its audit events.
-    pub(crate) fn rebalance(&mut self) -> Vec<Command> {
-        let (state, now) = (self.state, self.now.mono);
-        let LocalState { rebalancer, pressure, .. } = &mut *self.local;
-        if rebalancer.next_cycle.is_none_or(|cycle| cycle > now) {
-            return Vec::new();
+    pub(crate) fn rebalance<'a>(
+        &mut self,
+        snapshot: Snapshot<'a>,
+        placer: &mut Placer<'a>,
+        decisions: &mut Decisions<'_>,
+    ) -> Vec<Command> {
+        let Snapshot { state, pressure, .. } = snapshot;
+        let now = snapshot.now.mono;
+        let mut events = Vec::new();
+        if self.next_cycle.is_none_or(|cycle| cycle > now) {
+            return events;
         }
         let gauges = state.nodes.keys().filter_map(|node| pressure.gauge(node, now));
-        let coolest = gauges.map(|gauge| gauge.average.pressure()).min().unwrap_or_default();
-        let mut events = Vec::new();
+        let lowest = gauges.map(|gauge| gauge.average.pressure()).min().unwrap_or_default();
         // A node without movable replicas, such as a database host, must not block the others.
-        for id in rebalancer.cycle(pressure, now) {
-            let usage = self.local.pressure.gauge(&id, now).map(|gauge| gauge.average);
-            let usage =
-                usage.filter(|usage| usage.pressure().saturating_sub(coolest) >= IMBALANCE_MIN);
-            let (Some(source), Some(usage)) = (state.nodes.get(&id), usage) else { continue };
-            match self.relieve(source, usage) {
+        for id in self.cycle(pressure, now) {
+            let Some(source) = state.nodes.get(&id) else { continue };
+            let Some(usage) = pressure.gauge(&id, now).map(|gauge| gauge.average) else { continue };
+            if usage.pressure().saturating_sub(lowest) < IMBALANCE_MIN {
+                continue;
+            }
+            let skip = match self.relieve(snapshot, source, usage, placer, decisions) {
                 Ok(facts) => {
                     events.push(audit_event(source, usage, NodeEvent::RebalanceMoved, facts));
                     break;
                 }
-                Err(skip) => {
-                    // Audit each node and reason only once per `SKIP_AUDIT_EVERY`.
-                    if *self.local.rebalancer.skipped.entry((id, skip)).or_insert(now) == now {
-                        let facts = vec![("reason", skip.as_str().to_owned())];
-                        events.push(audit_event(source, usage, NodeEvent::RebalanceSkipped, facts));
-                    }
-                }
+                Err(skip) => skip,
+            };
+            // Audit each node and reason only once per `SKIP_AUDIT_EVERY`.
+            let audited_at = *self.skipped.entry((id, skip)).or_insert(now);
+            if audited_at == now {
+                let facts = vec![("reason", skip.as_str().to_owned())];
+                events.push(audit_event(source, usage, NodeEvent::RebalanceSkipped, facts));
             }
         }
         events
     }
 
+    /// Returns the nodes that are overloaded for the second cycle in a row.
+    fn cycle(&mut self, pressure: &Pressure, now: Mono) -> Vec<NodeId> {
+        self.received.retain(|_, at| now.since(*at) < NODE_COOLDOWN);
+        self.skipped.retain(|_, at| now.since(*at) < SKIP_AUDIT_EVERY);
+        let before = std::mem::replace(&mut self.overloaded, pressure.overloaded(now));
+        self.next_cycle = if self.overloaded.is_empty() { None } else { Some(now.plus(CYCLE)) };
+        self.overloaded.iter().filter(|node| before.contains(node)).cloned().collect()
+    }
+
     /// Moves the replica that lowers the node's pressure most and passes all checks.
-    fn relieve(&mut self, source: &'a Node, usage: Usage) -> Result<Facts, SkipReason> {
-        if self.is_busy() {
+    fn relieve<'a>(
+        &mut self,
+        snapshot: Snapshot<'a>,
+        source: &Node,
+        usage: Usage,
+        placer: &mut Placer<'a>,
+        decisions: &mut Decisions<'_>,
+    ) -> Result<Facts, SkipReason> {
+        if is_busy(snapshot, decisions) {
             return Err(SkipReason::Busy);
         }
-        let relief =
-            |instance| usage.pressure() - usage.minus(self.usage_on(instance, source)).pressure();
-        let instances = self.state.instances_on(&source.id);
-        let mut candidates: Vec<_> =
+        let relief = |instance| {
+            usage.pressure() - usage.minus(usage_on(snapshot, instance, source)).pressure()
+        };
+        let instances = snapshot.state.instances_on(&source.id);
+        let mut by_relief: Vec<_> =
             instances.map(|instance| (relief(instance), instance)).collect();
-        candidates.sort_by_key(|(relief, _)| Reverse(*relief));
-        let mut skip = SkipReason::NoCandidate;
-        for (relief, instance) in candidates {
-            match self.try_move(instance, relief) {
+        by_relief.sort_by_key(|(relief, _)| Reverse(*relief));
+        let mut furthest = SkipReason::NoCandidate;
+        for (relief, instance) in by_relief {
+            match self.try_move(snapshot, instance, relief, placer, decisions) {
                 Ok(mut facts) => {
                     facts.push(("src_pressure_after", fraction(usage.pressure() - relief)));
                     return Ok(facts);
                 }
-                Err(outcome) => skip = skip.max(outcome),
+                Err(skip) => furthest = furthest.max(skip),
             }
         }
-        Err(skip)
+        Err(furthest)
     }
 
-    fn try_move(&mut self, instance: &'a Instance, relief: u64) -> Result<Facts, SkipReason> {
-        let (mut service, slot) = self.movable_slot(instance).ok_or(SkipReason::NoCandidate)?;
+    fn try_move<'a>(
+        &mut self,
+        snapshot: Snapshot<'a>,
+        instance: &'a Instance,
+        relief: u64,
+        placer: &mut Placer<'a>,
+        decisions: &mut Decisions<'_>,
+    ) -> Result<Facts, SkipReason> {
+        let Some(mut candidate) = candidate(snapshot, decisions.rollouts(), instance) else {
+            return Err(SkipReason::NoCandidate);
+        };
         if relief < RELIEF_MIN {
             return Err(SkipReason::ReliefFloor);
         }
-        if self.timestamp().0 < instance.created_at.0.saturating_add(REPLICA_COOLDOWN_MS) {
+        if snapshot.timestamp().0 < instance.created_at.0.saturating_add(REPLICA_COOLDOWN_MS) {
             return Err(SkipReason::CooldownReplica);
         }
-        let nodes = 0..self.state.nodes.len();
-        let checked: Vec<_> =
-            nodes.map(|node| self.check_destination(&mut service, slot, instance, node)).collect();
-        let skip = checked
-            .iter()
-            .filter_map(|outcome| outcome.err())
-            .max()
-            .unwrap_or(SkipReason::NoEligibleDst);
-        let (after, before, index) = checked.into_iter().flatten().min().ok_or(skip)?;
-        self.place(&mut service, slot, index);
-        let destination = self.cluster().nodes()[index].node;
-        self.local.rebalancer.received.insert(destination.id.clone(), self.now.mono);
+        let destination = self.best_destination(snapshot, &mut candidate, placer)?;
+        placer.place(&mut candidate.service, candidate.index, destination.node, decisions);
+        let node = placer.cluster().nodes()[destination.node].node;
+        self.received.insert(node.id.clone(), snapshot.now.mono);
         Ok(vec![
             ("replica_id", instance.id.replica.to_string()),
             ("deployment", instance.deployment.to_string()),
             ("service", instance.service.to_string()),
             ("relief", fraction(relief)),
-            ("dst", destination.name.to_string()),
-            ("dst_pressure_before", fraction(before)),
-            ("dst_pressure_after", fraction(after)),
+            ("dst", node.name.to_string()),
+            ("dst_pressure_before", fraction(destination.pressure_before)),
+            ("dst_pressure_after", fraction(destination.pressure_after)),
         ])
     }
 
-    fn movable_slot(&self, instance: &Instance) -> Option<(Service<'a>, usize)> {
-        let deployment = self.state.deployments.get(&instance.deployment)?;
-        let record =
-            self.state.current(&deployment.name).filter(|_| deployment.deleting.is_none())?;
-        let service = Service::from_state(
-            self,
-            deployment,
-            record,
-            record.spec.services.get(&instance.service)?,
-        );
-        let slot = service.slots.iter().position(|slot| slot.id == instance.id.replica)?;
-        (self.may_move(&service) && !self.has_data(instance)).then_some((service, slot))
+    fn best_destination<'a>(
+        &self,
+        snapshot: Snapshot<'_>,
+        candidate: &mut Candidate<'a>,
+        placer: &mut Placer<'a>,
+    ) -> Result<Destination, SkipReason> {
+        let mut destinations = Vec::new();
+        let mut furthest = SkipReason::NoEligibleDst;
+        for node in 0..snapshot.state.nodes.len() {
+            match self.check_destination(snapshot, candidate, node, placer) {
+                Ok(destination) => destinations.push(destination),
+                Err(skip) => furthest = furthest.max(skip),
+            }
+        }
+        destinations.into_iter().min().ok_or(furthest)
     }
 
-    /// Checks a destination. Returns (pressure after, pressure before, node), so that the best
-    /// destination sorts first.
-    fn check_destination(
-        &mut self,
-        service: &mut Service<'a>,
-        slot: usize,
-        instance: &Instance,
-        index: NodeIndex,
-    ) -> Result<(u64, u64, NodeIndex), SkipReason> {
-        let candidate = &self.cluster().nodes()[index];
-        let node = candidate.node;
-        if candidate.is_flapping
+    fn check_destination<'a>(
+        &self,
+        snapshot: Snapshot<'_>,
+        candidate: &mut Candidate<'a>,
+        node_index: NodeIndex,
+        placer: &mut Placer<'a>,
+    ) -> Result<Destination, SkipReason> {
+        let Candidate { service, index, instance } = candidate;
+        let capacity = &placer.cluster().nodes()[node_index];
+        let node = capacity.node;
+        if capacity.is_flapping
             || node.id == instance.node
-            || !self.fits_start_first(service, slot, index)
+            || !placer.fits_start_first(service, *index, node_index)
         {
             return Err(SkipReason::NoEligibleDst);
         }
-        let gauge =
-            self.local.pressure.gauge(&node.id, self.now.mono).ok_or(SkipReason::NoEligibleDst)?;
-        let mut siblings = service.slots.iter().filter_map(|slot| slot.current);
+        let Some(gauge) = snapshot.pressure.gauge(&node.id, snapshot.now.mono) else {
+            return Err(SkipReason::NoEligibleDst);
+        };
+        let mut replicas = service.slots.iter().filter_map(|slot| slot.current);
         if service.spec.placement.policy != PlacementPolicy::Pack
-            && siblings.any(|sibling| sibling.node == node.id)
+            && replicas.any(|replica| replica.node == node.id)
         {
             return Err(SkipReason::AntiAffinity);
         }
-        if self.would_overload(instance, node) {
+        if would_overload(snapshot, instance, node) {
             return Err(SkipReason::DstCap);
         }
-        if self.local.rebalancer.received.contains_key(&node.id) {
+        if self.received.contains_key(&node.id) {
             return Err(SkipReason::CooldownNode);
         }
-        Ok((gauge.with(self.usage_on(instance, node)), gauge.average.pressure(), index))
+        Ok(Destination {
+            pressure_after: gauge.with(usage_on(snapshot, instance, node)),
+            pressure_before: gauge.average.pressure(),
+            node: node_index,
+        })
     }
+}
 
-    /// Returns true if the instance would raise the node's measured pressure to
-    /// [`DESTINATION_CAP`].
-    pub(crate) fn would_overload(&self, instance: &Instance, node: &Node) -> bool {
-        let gauge = self.local.pressure.gauge(&node.id, self.now.mono);
-        gauge.is_some_and(|gauge| gauge.with(self.usage_on(instance, node)) >= DESTINATION_CAP)
+fn candidate<'a>(
+    snapshot: Snapshot<'a>,
+    rollouts: &Rollouts<'_>,
+    instance: &'a Instance,
+) -> Option<Candidate<'a>> {
+    let state = snapshot.state;
+    let deployment = state.deployments.get(&instance.deployment)?;
+    if deployment.deleting.is_some() {
+        return None;
     }
-
-    /// Returns true if the instance has data in a written file or an undeclared volume.
-    pub(crate) fn has_data(&self, instance: &Instance) -> bool {
-        self.local.pressure.footprint(self.state, instance).is_some_and(|of| of.has_data)
-            || self.state.written_file_of(instance).is_some()
+    let record = state.current(&deployment.name)?;
+    let spec = record.spec.services.get(&instance.service)?;
+    let service = Service::from_state(state, rollouts, deployment, record, spec);
+    let index = service.slots.iter().position(|slot| slot.id == instance.id.replica)?;
+    if !may_move(snapshot, rollouts, &service) || has_data(snapshot, instance) {
+        return None;
     }
-
-    /// Returns the instance's share of `node`. An unmeasured replica counts as zero, so the
-    /// rebalancer never moves it.
-    fn usage_on(&self, instance: &Instance, node: &Node) -> Usage {
-        Usage::of(self.local.pressure.footprint(self.state, instance).unwrap_or_default(), node)
-    }
+    Some(Candidate { service, index, instance })
 }
 
 fn audit_event(source: &Node, usage: Usage, kind: NodeEvent, mut facts: Facts) -> Command {

@@ -13,230 +13,215 @@
 //!
 //! Tested by `tests/testdata/02_rolling_update.txt` and `03_failure_and_rollback.txt`.
 
-use crate::data_handover::awaited_writer;
-use crate::handover::is_staged;
-use crate::jobs::FAILED_RESTART_HINT;
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
-use crate::rollout_health::{
-    Limits, ReplicaHealth, evaluate, evaluate_job, exits, may_be_migrating, other_services_starting,
-};
+use crate::decisions::{Decisions, Rollouts};
+use crate::jobs::{self, FAILED_RESTART_HINT};
+use crate::rollout_health::{ReplicaHealth, may_be_migrating};
+use crate::rollout_monitor::{self, is_monitored};
+use crate::service::Service;
 use crate::slot_view::SlotView;
 use jaco_model::command::Rollback;
-use jaco_model::entity::{Instance, InstanceState, RevisionStatus, Rollout, RolloutState};
+use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus, Rollout, RolloutState};
 use jaco_model::spec::{FailureAction, UpdatePolicy};
-use jaco_model::{ErrorCode, Fault, Revision};
+use jaco_model::{Revision, ServiceName};
+use jaco_state::State;
 
-impl<'a> Pass<'a> {
-    /// Starts, advances or finishes the service's rollout.
-    pub(crate) fn reconcile_rollout(&mut self, service: &mut Service<'a>) {
-        let existing = self.rollout(&service.key).cloned();
-        let (mut rollout, is_new) = match existing {
-            Some(rollout) if !needs_new_rollout(service, &rollout) => (rollout, false),
-            before => (self.start_rollout(service, before), true),
+/// The rollout of one service while a pass updates it. Only this type changes its state.
+#[derive(Debug)]
+pub(crate) struct RolloutDraft<'a> {
+    rollout: Rollout,
+    policy: &'a UpdatePolicy,
+    /// This pass has started the rollout.
+    is_new: bool,
+    /// The place of its step: before those that the rollout causes.
+    position: usize,
+}
+
+impl<'a> RolloutDraft<'a> {
+    pub(crate) fn resume_or_start(
+        state: &State,
+        service: &Service<'a>,
+        decisions: &Decisions<'_>,
+    ) -> RolloutDraft<'a> {
+        let latest = decisions.rollouts().get(&service.key);
+        let resumed = latest.filter(|latest| !needs_new_rollout(service, latest));
+        let rollout = match resumed {
+            Some(rollout) => rollout.clone(),
+            None => start(state, service, latest),
         };
-        let position = self.n_steps();
-        if rollout.state == RolloutState::Aborted {
-            self.propose_rollback(service, &mut rollout);
-            self.set_rollout(position, rollout);
-            return;
+        RolloutDraft {
+            policy: policy(service, &rollout),
+            rollout,
+            is_new: resumed.is_none(),
+            position: decisions.n_steps(),
         }
-        self.evaluate_slots(service, &rollout);
-        let policy = policy(service, &rollout);
-        let failed = self.count_failures(service, &mut rollout);
-        let is_job = service.job.is_some();
-        let is_restored = rollout.is_rollback && rollout.from != Some(rollout.to);
-        if is_job && failed.is_some() && is_restored && self.may_waive(service) {
-            // A completed rollback with failures waives the job, so that it holds back nothing.
-            (rollout.state, rollout.reason) = (RolloutState::Completed, None);
-        }
-        if let Some(mut fault) = failed.filter(|_| rollout.state == RolloutState::InProgress)
-            && exceeds_failure_ratio(&rollout, policy)
-        {
-            if is_job && rollout.from == Some(rollout.to) && fault.detail("hint").is_none() {
-                fault = fault.with("hint", FAILED_RESTART_HINT);
-            }
-            rollout.reason = Some(fault);
-            // A job that had failed before its rollout began says nothing about the revision.
-            match is_job && is_new {
-                true => self.pause_rollout(service, &mut rollout),
-                false => self.fail_rollout(service, &mut rollout, policy),
-            }
-        }
-        if rollout.state == RolloutState::Aborted {
-            // Store the decision first. The next pass proposes the rollback.
-            self.set_rollout(position, rollout);
-            return;
-        }
-        self.hand_over(service, policy);
-        self.advance_rollout(service, &mut rollout, policy);
-        self.set_rollout(position, rollout);
     }
 
-    pub(crate) fn start_rollout(
+    pub(crate) fn record(&self) -> &Rollout {
+        &self.rollout
+    }
+
+    pub(crate) fn policy(&self) -> &'a UpdatePolicy {
+        self.policy
+    }
+
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.rollout.state == RolloutState::Aborted
+    }
+
+    pub(crate) fn is_in_progress(&self) -> bool {
+        self.rollout.state == RolloutState::InProgress
+    }
+
+    /// Counts the failed slots. With too many, pauses the rollout, or aborts it if a rollback is
+    /// configured and possible.
+    pub(crate) fn handle_failures(
         &mut self,
-        service: &Service<'a>,
-        before: Option<Rollout>,
-    ) -> Rollout {
-        // `from` is the last revision that was rolled out completely: the rollback target.
-        let ran = before.and_then(|before| match before.state {
-            RolloutState::Completed => Some(before.to),
-            RolloutState::InProgress | RolloutState::Paused | RolloutState::Aborted => before.from,
-        });
-        let total = service.slots.iter().filter(|slot| !slot.is_exempt() && slot.current.is_none());
-        let total = u32::try_from(total.count()).unwrap_or(u32::MAX);
-        Rollout {
-            deployment: service.deployment.name.clone(),
-            service: service.spec.name.clone(),
-            from: ran,
-            to: service.record.number,
-            state: RolloutState::InProgress,
-            is_rollback: service.record.restored_from.is_some(),
-            total,
-            done: 0,
-            failures: 0,
-            started_at: self.cluster_time(),
-            reason: None,
-        }
-    }
-
-    /// Evaluates the health of the monitored instances.
-    fn evaluate_slots(&mut self, service: &mut Service<'a>, rollout: &Rollout) {
-        if rollout.state == RolloutState::Completed {
-            return;
-        }
-        let (monitor, start_limit) = (policy(service, rollout).monitor, service.spec.start_limit);
-        let allow_recovery = rollout.state == RolloutState::Paused;
-        for slot in &mut service.slots {
-            let Some(instance) = slot.current.filter(|i| is_monitored(slot, i, rollout)) else {
-                continue;
-            };
-            // An instance that is not allowed to start yet must not run into its timeouts.
-            if is_staged(self.state, slot, instance) || awaited_writer(&instance.status).is_some() {
-                slot.health = ReplicaHealth::Waiting { until: None };
-                continue;
-            }
-            let ignore_exits =
-                exits(&instance.status) > 0 && other_services_starting(self.state, instance);
-            let phase_timer =
-                self.timers.phase_timer(&self.old_timers, instance, ignore_exits, self.now.mono);
-            let takes_over = slot.old_is_ready();
-            let limits = Limits { monitor, start_limit, takes_over, allow_recovery };
-            slot.health = match service.job {
-                Some(_) => evaluate_job(instance, service.spec, phase_timer, self.now.mono),
-                None => evaluate(instance, phase_timer, limits, self.now.mono),
-            };
-            if let ReplicaHealth::Waiting { until: Some(until) } = slot.health {
-                self.requeue_at(until);
-            }
-        }
-    }
-
-    /// Counts the slots whose replacement failed; returns the first reason.
-    fn count_failures(&self, service: &Service<'a>, rollout: &mut Rollout) -> Option<Fault> {
-        let mut first = None;
-        let mut failures = 0;
-        for slot in &service.slots {
-            let fault = match &slot.health {
-                ReplicaHealth::Failed(fault) => Some(fault.clone()),
-                ReplicaHealth::Healthy | ReplicaHealth::Waiting { .. } => {
-                    let tried = slot.was_tried(&service.wanted, rollout.started_at);
-                    tried.then(|| last_error(slot.last_ended()))
-                }
-            };
-            let Some(fault) = fault else { continue };
-            failures += 1;
-            first.get_or_insert_with(|| {
-                let mut fault = fault.with("service", &service.spec.name).with("replica", &slot.id);
-                let Some(failed) = slot.current.or(slot.last_ended()) else { return fault };
-                if let Some(code) = failed.status.exit_code.filter(|_| slot.is_job) {
-                    fault = fault.with("exit_code", code);
-                }
-                fault
-                    .with("instance", &failed.id)
-                    .with("host", jaco_state::host_of(self.state, &failed.node))
-            });
-        }
-        if rollout.state != RolloutState::Completed {
-            rollout.failures = failures;
-        }
-        first
-    }
-
-    /// Aborts the rollout if a rollback is configured and possible; otherwise pauses it.
-    fn fail_rollout(
-        &mut self,
-        service: &Service<'a>,
-        rollout: &mut Rollout,
-        policy: &UpdatePolicy,
+        state: &State,
+        service: &Service<'_>,
+        decisions: &mut Decisions<'_>,
     ) {
-        let wants_rollback = policy.failure_action == FailureAction::Rollback
-            && !rollout.is_rollback
-            && !self.has_migration(service);
-        if wants_rollback && self.rollback_target(service, rollout).is_some() {
-            rollout.state = RolloutState::Aborted;
+        let (n_failures, first) = rollout_monitor::failures(state, service, &self.rollout);
+        if self.rollout.state != RolloutState::Completed {
+            self.rollout.failures = n_failures;
+        }
+        let Some(mut fault) = first else { return };
+        let is_job = service.job.is_some();
+        let is_restart = is_restart(&self.rollout);
+        if is_job && self.rollout.is_rollback && !is_restart && jobs::may_waive(state, service) {
+            // A completed rollback with failures waives the job, so that it blocks nothing.
+            return self.complete();
+        }
+        if !self.is_in_progress() || !self.exceeds_failure_ratio() {
+            return;
+        }
+        if is_job && is_restart && fault.detail("hint").is_none() {
+            fault = fault.with("hint", FAILED_RESTART_HINT);
+        }
+        self.rollout.reason = Some(fault);
+        // A job that had failed before its rollout began says nothing about the revision.
+        let had_failed_before = is_job && self.is_new;
+        if !had_failed_before && self.may_roll_back(state, decisions.rollouts(), service) {
+            self.rollout.state = RolloutState::Aborted;
         } else {
-            self.pause_rollout(service, rollout);
+            self.pause(service, decisions);
         }
     }
 
-    /// Returns true if any service of the revision may be migrating data. A rollback affects the
-    /// whole deployment and would interrupt the migration.
-    fn has_migration(&self, service: &Service<'a>) -> bool {
-        service.record.spec.services.values().any(|spec| {
-            let mut instances =
-                self.state.instances_of_service(&(service.key.0.clone(), spec.name.clone()));
-            instances.any(|it| it.revision == service.record.number && may_be_migrating(spec, it))
-        })
-    }
-
-    fn pause_rollout(&mut self, service: &Service<'a>, rollout: &mut Rollout) {
-        rollout.state = RolloutState::Paused;
-        self.settle_revision(service.record, service.deployment, RevisionStatus::Failed);
-    }
-
-    /// Returns the newest retained revision that is known to have worked.
-    fn rollback_target(&self, service: &Service<'a>, rollout: &Rollout) -> Option<Revision> {
-        let name = &service.deployment.name;
-        let ran = |from: Option<Revision>| {
-            from.filter(|from| *from < rollout.to && self.state.revision(name, *from).is_some())
-        };
-        let others = service.record.spec.services.keys().filter_map(|other| {
-            ran(self.rollout(&(name.clone(), other.clone())).and_then(|rollout| rollout.from))
-        });
-        // A failed restart did not change the revision, so there is nothing to roll back.
-        if rollout.from == Some(rollout.to) {
-            return None;
+    /// Counts the slots that are done, and completes the rollout if nothing is left to do.
+    pub(crate) fn update_progress(&mut self, service: &Service<'_>) {
+        let rollout = &mut self.rollout;
+        if matches!(rollout.state, RolloutState::Completed | RolloutState::Aborted) {
+            return;
         }
-        // A service added by this revision has no `from`; use that of the other services.
-        let target = self.state.revision(name, ran(rollout.from).or_else(|| others.max())?)?;
-        (!self.has_open_job(target)).then_some(target.number)
+        // Slots may have been added since the rollout started.
+        let n_concerned = service.count_slots(|slot| is_concerned(rollout, slot));
+        rollout.total = rollout.total.max(n_concerned);
+        // `done` never decreases, although a new leader monitors recent instances again. It is
+        // frozen while a slot is stranded, because the progress there is unknown.
+        if service.slots.iter().all(|slot| !slot.is_exempt()) {
+            let n_undone = service.count_slots(|slot| !is_done(slot));
+            rollout.done = rollout.done.max(rollout.total.saturating_sub(n_undone));
+        }
+        if !service.slots.iter().any(|slot| is_open(service, rollout, slot)) {
+            self.complete();
+        }
     }
 
     /// Proposes the rollback of an aborted rollout. Pauses the rollout instead if there is no
-    /// target or the rollback was rejected.
-    fn propose_rollback(&mut self, service: &Service<'a>, rollout: &mut Rollout) {
-        self.unsettled = true;
-        let name = &service.deployment.name;
-        let rejection = self.local.rollback_rejection(name, rollout.to).cloned();
-        let to = self.rollback_target(service, rollout).filter(|_| rejection.is_none());
-        if to.is_none() {
-            self.pause_rollout(service, rollout);
-        } else if !self.rollbacks.iter().any(|rollback| rollback.deployment == *name) {
-            self.rollbacks.push(Rollback {
-                deployment: name.clone(),
-                to,
-                cause: rollout.reason.clone(),
-                discard_writes: false,
-                expected_revision: Some(rollout.to),
-            });
+    /// target, or if a rollback from its revision was `rejected`.
+    pub(crate) fn roll_back(
+        &mut self,
+        state: &State,
+        service: &Service<'_>,
+        rejected: Option<Revision>,
+        decisions: &mut Decisions<'_>,
+    ) {
+        let target = rollback_target(state, decisions.rollouts(), service, &self.rollout);
+        if target.is_none() || rejected == Some(self.rollout.to) {
+            return self.pause(service, decisions);
         }
+        decisions.roll_back(Rollback {
+            deployment: service.deployment.name.clone(),
+            to: target,
+            cause: self.rollout.reason.clone(),
+            discard_writes: false,
+            expected_revision: Some(self.rollout.to),
+        });
+    }
+
+    pub(crate) fn store(self, decisions: &mut Decisions<'_>) {
+        decisions.set_rollout(self.position, self.rollout);
+    }
+
+    fn complete(&mut self) {
+        self.rollout.state = RolloutState::Completed;
+        self.rollout.reason = None;
+    }
+
+    fn pause(&mut self, service: &Service<'_>, decisions: &mut Decisions<'_>) {
+        self.rollout.state = RolloutState::Paused;
+        decisions.settle_revision(service.deployment, service.record, RevisionStatus::Failed);
+    }
+
+    fn exceeds_failure_ratio(&self) -> bool {
+        let Rollout { total, failures, .. } = self.rollout;
+        let tolerated = u64::from(self.policy.max_failure_ppm) * u64::from(total.max(1));
+        self.policy.failure_action != FailureAction::Continue
+            && u64::from(failures) * 1_000_000 > tolerated
+    }
+
+    fn may_roll_back(&self, state: &State, rollouts: &Rollouts<'_>, service: &Service<'_>) -> bool {
+        self.policy.failure_action == FailureAction::Rollback
+            && !self.rollout.is_rollback
+            && !has_migration(state, service)
+            && rollback_target(state, rollouts, service, &self.rollout).is_some()
+    }
+}
+
+/// Returns a new rollout of the service to the current revision.
+pub(crate) fn start(state: &State, service: &Service<'_>, before: Option<&Rollout>) -> Rollout {
+    // `from` is the last revision that was rolled out completely: the rollback target.
+    let from = before.and_then(|before| match before.state {
+        RolloutState::Completed => Some(before.to),
+        RolloutState::InProgress | RolloutState::Paused | RolloutState::Aborted => before.from,
+    });
+    Rollout {
+        deployment: service.deployment.name.clone(),
+        service: service.spec.name.clone(),
+        from,
+        to: service.record.number,
+        state: RolloutState::InProgress,
+        is_rollback: service.record.restored_from.is_some(),
+        total: service.count_slots(|slot| !slot.is_exempt() && slot.current.is_none()),
+        done: 0,
+        failures: 0,
+        // A lower bound for the timestamps of later commands.
+        started_at: state.cluster_time(),
+        reason: None,
+    }
+}
+
+/// Marks a failed revision as active again once all of its rollouts have completed.
+pub(crate) fn reactivate_revision(
+    deployment: &Deployment,
+    record: &RevisionRecord,
+    decisions: &mut Decisions<'_>,
+) {
+    let has_completed = |service: &ServiceName| {
+        decisions.rollouts().has_completed(&deployment.name, service, record.number)
+    };
+    if record.status == RevisionStatus::Failed && record.spec.services.keys().all(has_completed) {
+        decisions.settle_revision(deployment, record, RevisionStatus::Active);
     }
 }
 
 /// Returns the update or rollback policy, depending on the kind of rollout.
 pub(crate) fn policy<'a>(service: &Service<'a>, rollout: &Rollout) -> &'a UpdatePolicy {
     if rollout.is_rollback { &service.spec.rollback } else { &service.spec.update }
+}
+
+fn is_restart(rollout: &Rollout) -> bool {
+    rollout.from == Some(rollout.to)
 }
 
 /// Returns true if a new rollout must start, because of a new revision or because instances of the
@@ -257,53 +242,83 @@ fn needs_new_rollout(service: &Service<'_>, existing: &Rollout) -> bool {
         }),
         // Only a new restart request ends a pause. If any slot already has the requested nonce, the
         // paused rollout is that restart.
-        RolloutState::Paused => {
-            let newest_nonce = |slot: &SlotView<'_>| {
-                let lost = slot.lost.iter().copied();
-                let instances = slot.active().chain(slot.last_ended()).chain(lost);
-                instances.max_by_key(|i| i.id.generation).map(|i| i.restart_nonce)
-            };
-            let requested_nonce = |slot: &SlotView<'_>| slot.replica.map_or(0, |r| r.restart_nonce);
-            let restart_pending =
-                |slot: &SlotView<'_>| newest_nonce(slot).is_some_and(|n| n < requested_nonce(slot));
-            let restart_applied = |slot: &SlotView<'_>| {
-                requested_nonce(slot) > 0 && newest_nonce(slot) == Some(requested_nonce(slot))
-            };
-            slots().any(restart_pending) && !slots().any(restart_applied)
-        }
+        RolloutState::Paused => slots().any(is_restart_pending) && !slots().any(is_restart_applied),
     }
 }
 
-/// Returns true if the rollout must evaluate the instance: the rollout created it, it was never
-/// ready, or it is taking over from another instance. Unchanged instances are not evaluated,
-/// except for jobs that have not completed.
-pub(crate) fn is_monitored(slot: &SlotView<'_>, current: &Instance, rollout: &Rollout) -> bool {
-    let status = &current.status;
-    if slot.is_job {
-        return current.created_at >= rollout.started_at
-            || status.state != InstanceState::Completed;
+fn is_restart_pending(slot: &SlotView<'_>) -> bool {
+    newest_nonce(slot).is_some_and(|nonce| nonce < slot.requested_nonce())
+}
+
+fn is_restart_applied(slot: &SlotView<'_>) -> bool {
+    slot.requested_nonce() > 0 && newest_nonce(slot) == Some(slot.requested_nonce())
+}
+
+fn newest_nonce(slot: &SlotView<'_>) -> Option<u64> {
+    let instances = slot.active().chain(slot.last_ended()).chain(slot.lost.iter().copied());
+    Some(instances.max_by_key(|instance| instance.id.generation)?.restart_nonce)
+}
+
+/// Returns true if the slot counts towards the rollout's `total`.
+fn is_concerned(rollout: &Rollout, slot: &SlotView<'_>) -> bool {
+    match slot.current {
+        Some(current) => is_monitored(slot, current, rollout),
+        None => !slot.is_exempt(),
     }
-    let never_served = !status.state.is_ready()
-        && status.last_health_at.is_none()
-        && !status.history.iter().any(|step| step.to.is_ready());
-    let newest = slot.outdated.iter().all(|old| old.id.generation < current.id.generation);
-    let takes_over = !slot.outdated.is_empty() && (newest || !status.state.is_ready());
-    current.created_at >= rollout.started_at || never_served || takes_over
 }
 
-fn exceeds_failure_ratio(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
-    let tolerated = u64::from(policy.max_failure_ppm) * u64::from(rollout.total.max(1));
-    policy.failure_action != FailureAction::Continue
-        && u64::from(rollout.failures) * 1_000_000 > tolerated
+/// Returns true if the slot has only a healthy, up-to-date instance, or is exempt.
+fn is_done(slot: &SlotView<'_>) -> bool {
+    slot.is_exempt()
+        || (slot.current.is_some()
+            && slot.outdated.is_empty()
+            && slot.health == ReplicaHealth::Healthy)
 }
 
-fn last_error(instance: Option<&Instance>) -> Fault {
-    let fault = instance.and_then(|instance| {
-        let status = &instance.status;
-        let history = status.history.iter().rev().find_map(|step| step.fault.clone());
-        status.fault.clone().or(history)
-    });
-    fault.unwrap_or_else(|| {
-        Fault::new(ErrorCode::StartTimeout, "the container did not become ready in time")
+/// Returns true if the slot keeps the rollout from completing.
+fn is_open(service: &Service<'_>, rollout: &Rollout, slot: &SlotView<'_>) -> bool {
+    let was_tried = slot.was_tried(&service.wanted, rollout.started_at);
+    let given_up = rollout.state == RolloutState::InProgress
+        && (matches!(slot.health, ReplicaHealth::Failed(_)) || was_tried);
+    // The loss of the slot's node does not clear the failure that paused the rollout.
+    let still_failed = rollout.state == RolloutState::Paused && was_tried;
+    still_failed || (!is_done(slot) && !given_up)
+}
+
+/// Returns true if any service of the revision may be migrating data. A rollback affects the whole
+/// deployment and would interrupt the migration.
+fn has_migration(state: &State, service: &Service<'_>) -> bool {
+    let Service { deployment, record, .. } = *service;
+    record.spec.services.values().any(|spec| {
+        state
+            .instances_of_service(&(deployment.name.clone(), spec.name.clone()))
+            .any(|instance| instance.revision == record.number && may_be_migrating(spec, instance))
     })
+}
+
+/// Returns the newest retained revision that is known to have worked.
+fn rollback_target(
+    state: &State,
+    rollouts: &Rollouts<'_>,
+    service: &Service<'_>,
+    rollout: &Rollout,
+) -> Option<Revision> {
+    // A failed restart did not change the revision, so there is nothing to roll back.
+    if is_restart(rollout) {
+        return None;
+    }
+    let name = &service.deployment.name;
+    let is_retained = |from: &Revision| *from < rollout.to && state.revision(name, *from).is_some();
+    let target = match rollout.from.filter(is_retained) {
+        Some(own) => own,
+        // A service added by this revision has no `from`; use that of the other services.
+        None => {
+            let others = service.record.spec.services.keys();
+            others.filter_map(|other| rollouts.of(name, other)?.from).filter(is_retained).max()?
+        }
+    };
+    if jobs::has_open_job(state, state.revision(name, target)?) {
+        return None;
+    }
+    Some(target)
 }

@@ -11,7 +11,7 @@
 //!
 //! Exits are ignored while another service of the deployment is starting.
 
-use crate::slot_view::is_alive;
+use crate::node_status::is_alive;
 use crate::timers::PhaseTimer;
 use jaco_kit_core::Mono;
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus};

@@ -15,149 +15,204 @@
 mod dependencies;
 mod placement;
 
-use crate::pass::Pass;
-use crate::slot_view::is_alive;
+use crate::decisions::{Decisions, Rollouts};
+use crate::node_status::{is_alive, is_drained};
+use crate::placer::Placer;
+use crate::revisit::Revisit;
+use crate::snapshot::Snapshot;
 use jaco_model::command::{RunStep, Step};
-use jaco_model::entity::{Deployment, Desired, Drain, Run, Trigger};
+use jaco_model::entity::{Deployment, Desired, Drain, Instance, Node, Run, Trigger};
 use jaco_model::spec::Concurrency;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
+use jaco_state::{State, shown_state};
 
 /// Time that a node which was down gets to report that its runs have ended in time.
 const REPORT_TIME: Millis = Millis::secs(10);
 
-impl<'a> Pass<'a> {
-    /// Takes the next step for each run of a deployment that has not ended.
-    pub(crate) fn reconcile_runs(&mut self, deployment: &'a Deployment) {
-        for run in self.state.active_runs_of(&deployment.name) {
-            if self.steps_left() == 0 {
-                self.unsettled = true;
-                return;
-            }
-            match run.instance {
-                None => self.start_run(deployment, run),
-                Some(_) => self.limit_run(run),
-            }
+/// Takes the next step for each run of a deployment that has not ended.
+pub(crate) fn reconcile<'a>(
+    snapshot: Snapshot<'a>,
+    deployment: &'a Deployment,
+    placer: &mut Placer<'a>,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    for run in snapshot.state.active_runs_of(&deployment.name) {
+        if decisions.steps_left() == 0 {
+            return revisit.mark_unsettled();
+        }
+        if run.instance.is_none() {
+            start(snapshot, deployment, run, placer, decisions, revisit);
+        } else if let Some(cause) = cause_to_abort(snapshot.state, run, revisit) {
+            decisions.abort_run(&run.id, cause);
         }
     }
+}
 
-    /// Stops the runs of a deleted deployment, other than those in slots. Returns true if none is
-    /// left.
-    pub(crate) fn remove_runs(&mut self, name: &DeploymentName) -> bool {
-        let (state, mut is_empty) = (self.state, true);
-        for run in state.active_runs_of(name).filter(|it| it.trigger != Trigger::Revision) {
-            is_empty = false;
-            if run.stop_cause().is_none() || state.lost_instance(run).is_some() {
-                self.abort(run, Fault::new(ErrorCode::RunCanceled, "its deployment is deleted"));
-            }
+/// Stops the runs of a deleted deployment, other than those in slots. Returns true if none is left.
+pub(crate) fn remove_all(
+    state: &State,
+    name: &DeploymentName,
+    decisions: &mut Decisions<'_>,
+) -> bool {
+    let mut is_empty = true;
+    for run in state.active_runs_of(name).filter(|run| run.trigger != Trigger::Revision) {
+        is_empty = false;
+        if run.stop_cause().is_none() || state.lost_instance(run).is_some() {
+            decisions.abort_run(&run.id, deployment_deleted());
         }
-        for instance in state.instances_in(name).filter(|it| it.run.is_some()) {
-            is_empty = false;
-            let has_ended = state.run_of(instance).is_none_or(|it| it.state.has_ended());
-            if has_ended && !is_alive(state, &instance.node) {
-                self.retire(instance);
-            }
-        }
-        is_empty
     }
+    for instance in state.instances_in(name).filter(|instance| instance.run.is_some()) {
+        is_empty = false;
+        let has_ended = state.run_of(instance).is_none_or(|run| run.state.has_ended());
+        if has_ended && !is_alive(state, &instance.node) {
+            decisions.retire(instance);
+        }
+    }
+    is_empty
+}
 
-    fn start_run(&mut self, deployment: &'a Deployment, run: &'a Run) {
-        if let Some(start_by) = run.start_by {
-            if self.timestamp() > start_by {
-                return self.abort(run, missed(run));
-            }
-            self.requeue_at_cluster_time(WallMs(start_by.0.saturating_add(1)));
+fn start<'a>(
+    snapshot: Snapshot<'a>,
+    deployment: &'a Deployment,
+    run: &Run,
+    placer: &mut Placer<'a>,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    if let Some(start_by) = run.start_by {
+        if snapshot.timestamp() > start_by {
+            return decisions.abort_run(&run.id, missed(run));
         }
-        let step = self.starting_step(deployment, run);
-        self.contends |= step.is_err();
-        let change = match step {
-            Ok(step) => step,
-            Err(waiting) if run.fault.as_ref() == Some(&waiting) => return,
-            Err(waiting) => RunStep::Explain { run: run.id.clone(), waiting },
-        };
-        self.push(Step::Run { change });
+        revisit.at_cluster_time(WallMs(start_by.0.saturating_add(1)));
     }
+    let waiting = match starting_step(snapshot, deployment, run, placer, decisions.rollouts()) {
+        Ok(change) => return decisions.push(Step::Run { change }),
+        Err(waiting) => waiting,
+    };
+    revisit.mark_contending();
+    if run.fault.as_ref() != Some(&waiting) {
+        decisions.push(Step::Run { change: RunStep::Explain { run: run.id.clone(), waiting } });
+    }
+}
 
-    /// Returns the step that starts a run, or the reason why it waits.
-    fn starting_step(&mut self, deployment: &'a Deployment, run: &Run) -> Result<RunStep, Fault> {
-        self.await_earlier(run)?;
-        if run.in_replica {
-            return self.assign_run(run);
-        }
-        dependencies::check_new_container(self.state, run)?;
-        self.place_run(deployment, run)
+/// Returns the step that starts a run, or the reason why it waits.
+fn starting_step<'a>(
+    snapshot: Snapshot<'a>,
+    deployment: &'a Deployment,
+    run: &Run,
+    placer: &mut Placer<'a>,
+    rollouts: &Rollouts<'_>,
+) -> Result<RunStep, Fault> {
+    check_earlier_stopped(snapshot.state, run)?;
+    if run.in_replica {
+        return assign(snapshot.state, run);
     }
+    dependencies::check_new_container(snapshot.state, run)?;
+    placement::place(snapshot, rollouts, deployment, run, placer)
+}
 
-    /// Fails while a run that this one replaces has not stopped.
-    fn await_earlier(&self, run: &Run) -> Result<(), Fault> {
-        let Some(key) = run.schedule() else { return Ok(()) };
-        let concurrency = self.state.schedule_spec(&key).map(|it| it.concurrency);
-        let mut earlier = self.state.runs_of_schedule(&key).take_while(|it| it.number < run.number);
-        match earlier.find(|it| !it.state.has_ended()) {
-            Some(earlier) if concurrency != Some(Concurrency::Allow) => {
-                let message = format!("waits until {} has stopped", earlier.id);
-                Err(Fault::new(ErrorCode::InUse, message).with("by", &earlier.id))
-            }
-            Some(_) | None => Ok(()),
-        }
+/// Fails while a run that this one replaces has not stopped.
+fn check_earlier_stopped(state: &State, run: &Run) -> Result<(), Fault> {
+    let Some(key) = run.schedule() else { return Ok(()) };
+    if state.schedule_spec(&key).is_some_and(|schedule| schedule.concurrency == Concurrency::Allow)
+    {
+        return Ok(());
     }
+    let mut earlier = state.runs_of_schedule(&key).take_while(|other| other.number < run.number);
+    match earlier.find(|other| !other.state.has_ended()) {
+        Some(earlier) => Err(awaits_earlier(earlier)),
+        None => Ok(()),
+    }
+}
 
-    fn assign_run(&self, run: &Run) -> Result<RunStep, Fault> {
-        let (state, key) = (self.state, (run.deployment.clone(), run.service.clone()));
-        let ready = state.instances_of_service(&key).filter(|it| {
-            it.desired == Desired::Run && jaco_state::shown_state(state, it).is_ready()
-        });
-        // During a rollout, the command is meant for the new version.
-        let instance =
-            ready.min_by_key(|it| (it.revision != run.revision, self.is_drained(&it.node)));
-        let none = || format!("no replica of {} is ready", run.service);
-        // A dependency that holds back the replicas is the better explanation.
-        dependencies::check_in_replica(state, run, instance.map(AsRef::as_ref))?;
-        let instance = instance.ok_or_else(|| Fault::new(ErrorCode::Unschedulable, none()))?;
-        Ok(RunStep::Assign { run: run.id.clone(), instance: instance.id.clone() })
-    }
+fn assign(state: &State, run: &Run) -> Result<RunStep, Fault> {
+    let key = (run.deployment.clone(), run.service.clone());
+    let ready = state.instances_of_service(&key).filter(|instance| {
+        instance.desired == Desired::Run && shown_state(state, instance).is_ready()
+    });
+    // During a rollout, the command is meant for the new version.
+    let best = ready.min_by_key(|instance| {
+        (instance.revision != run.revision, is_drained(state, &instance.node))
+    });
+    // A dependency that blocks the replicas is the better explanation.
+    dependencies::check_in_replica(state, run, best.map(AsRef::as_ref))?;
+    let instance = best.ok_or_else(|| no_ready_replica(run))?;
+    Ok(RunStep::Assign { run: run.id.clone(), instance: instance.id.clone() })
+}
 
-    fn limit_run(&mut self, run: &Run) {
-        let state = self.state;
-        let is_lost = state.lost_instance(run).is_some();
-        match run.stop_cause() {
-            Some(cause) if is_lost && cause.code == ErrorCode::RunCanceled => {
-                return self.abort(run, cause.clone());
-            }
-            None if !is_lost || (run.start_by.is_some() && !state.may_have_started(run)) => {}
-            Some(_) | None => return,
-        }
-        let Some(instance) = run.instance.as_ref().and_then(|id| state.instances.get(id)) else {
-            return;
-        };
-        let Some(node) = state.nodes.get(&instance.node) else { return };
-        // `cancel_drained_jobs` does this for the instances of slots.
-        if node.drain == Some(Drain::Stop) && instance.run.is_some() {
-            let message = format!("{} is drained by force", node.name);
-            return self.abort(run, Fault::new(ErrorCode::RunCanceled, message));
-        }
-        let began = run.started_at.unwrap_or(run.created_at.max(instance.created_at));
-        let returned = node.liveness_since.filter(|it| *it > began);
-        let reported = returned.map_or(0, |it| it.0.saturating_add(REPORT_TIME.0));
-        let mut has_passed = |time: WallMs, after: Millis| {
-            let due = WallMs(time.0.saturating_add(after.0).max(reported));
-            let has_passed = self.timestamp() >= due;
-            if !has_passed {
-                self.requeue_at_cluster_time(due);
-            }
-            has_passed
-        };
-        let start_by = run.start_by.filter(|_| !state.may_have_started(run));
-        if start_by.is_some_and(|it| has_passed(it, Millis(1))) {
-            self.abort(run, missed(run));
-        } else if let Some(limit) = run.active_deadline.filter(|it| has_passed(began, *it)) {
-            let message = format!("it did not end within its deadline of {limit}");
-            self.abort(run, Fault::new(ErrorCode::DeadlineExceeded, message));
-        }
+/// Returns the reason why a run that has an instance must not go on.
+fn cause_to_abort(state: &State, run: &Run, revisit: &mut Revisit) -> Option<Fault> {
+    let is_lost = state.lost_instance(run).is_some();
+    if let Some(cause) = run.stop_cause() {
+        let is_given_up = is_lost && cause.code == ErrorCode::RunCanceled;
+        return if is_given_up { Some(cause.clone()) } else { None };
     }
+    if is_lost && starting_deadline(state, run).is_none() {
+        return None;
+    }
+    let instance = state.instances.get(run.instance.as_ref()?)?;
+    let node = state.nodes.get(&instance.node)?;
+    // `jobs::cancel_drained` does this for the instances of slots.
+    if node.drain == Some(Drain::Stop) && instance.run.is_some() {
+        return Some(drained_by_force(node));
+    }
+    passed_deadline(state, run, instance, node, revisit)
+}
 
-    fn abort(&mut self, run: &Run, cause: Fault) {
-        self.push(Step::Run { change: RunStep::Abort { run: run.id.clone(), cause } });
+/// Returns the error for a deadline that has passed, and schedules a visit for one that has not.
+fn passed_deadline(
+    state: &State,
+    run: &Run,
+    instance: &Instance,
+    node: &Node,
+    revisit: &mut Revisit,
+) -> Option<Fault> {
+    let began = run.started_at.unwrap_or(run.created_at.max(instance.created_at));
+    let reported_by = match node.liveness_since {
+        Some(returned) if returned > began => returned.0.saturating_add(REPORT_TIME.0),
+        Some(_) | None => 0,
+    };
+    let due = |time: WallMs, after: Millis| WallMs(time.0.saturating_add(after.0).max(reported_by));
+    if let Some(start_by) = starting_deadline(state, run)
+        && !revisit.wait_until_cluster_time(due(start_by, Millis(1)))
+    {
+        return Some(missed(run));
     }
+    if let Some(limit) = run.active_deadline
+        && !revisit.wait_until_cluster_time(due(began, limit))
+    {
+        return Some(deadline_exceeded(limit));
+    }
+    None
+}
+
+/// Returns the starting deadline of a run that cannot have started.
+fn starting_deadline(state: &State, run: &Run) -> Option<WallMs> {
+    let start_by = run.start_by?;
+    if state.may_have_started(run) { None } else { Some(start_by) }
+}
+
+fn deployment_deleted() -> Fault {
+    Fault::new(ErrorCode::RunCanceled, "its deployment is deleted")
+}
+
+fn awaits_earlier(earlier: &Run) -> Fault {
+    let message = format!("waits until {} has stopped", earlier.id);
+    Fault::new(ErrorCode::InUse, message).with("by", &earlier.id)
+}
+
+fn no_ready_replica(run: &Run) -> Fault {
+    Fault::new(ErrorCode::Unschedulable, format!("no replica of {} is ready", run.service))
+}
+
+fn drained_by_force(node: &Node) -> Fault {
+    Fault::new(ErrorCode::RunCanceled, format!("{} is drained by force", node.name))
+}
+
+fn deadline_exceeded(limit: Millis) -> Fault {
+    let message = format!("it did not end within its deadline of {limit}");
+    Fault::new(ErrorCode::DeadlineExceeded, message)
 }
 
 /// Builds the error of a run that has waited until its starting deadline.

@@ -1,134 +1,150 @@
 //! Scaling: adds missing slots, and drains and removes surplus slots.
 
 use crate::capacity::index_of_slot;
+use crate::decisions::Decisions;
 use crate::filter;
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
+use crate::revisit::Revisit;
+use crate::service::Service;
 use crate::slot_view::SlotView;
 use jaco_model::command::Step;
 use jaco_model::entity::{Node, Slot};
-use jaco_model::spec::ServiceMode;
-use jaco_model::{NodeId, ReplicaId, name};
-use jaco_state::ServiceKey;
+use jaco_model::spec::{ServiceMode, ServiceSpec};
+use jaco_model::{NodeId, name};
+use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
-use std::sync::Arc;
 
-impl<'a> Pass<'a> {
-    /// Adds or removes slots until the service has the desired number.
-    pub(crate) fn scale_slots(&mut self, service: &mut Service<'a>) {
-        match service.spec.mode {
-            ServiceMode::Global => self.scale_global(service),
-            ServiceMode::Replicated { .. } => {
-                self.scale_down(service);
-                self.scale_up(service);
-            }
+/// Adds or removes slots until the service has the desired number.
+pub(crate) fn scale_slots(
+    state: &State,
+    service: &mut Service<'_>,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    match service.spec.mode {
+        ServiceMode::Global => scale_global(state, service, decisions, revisit),
+        ServiceMode::Replicated { .. } => {
+            scale_down(state, service, decisions, revisit);
+            scale_up(state, service, decisions);
         }
     }
+}
 
-    /// Keeps one slot on each eligible node. A cordoned or down node keeps its slot.
-    fn scale_global(&mut self, service: &mut Service<'a>) {
-        let spec = service.spec;
-        let nodes = self.state.nodes.values().map(|node| (Slot::Node(node.name.clone()), node));
-        let nodes: BTreeMap<Slot, &Arc<Node>> = nodes.collect();
-        let mut taken = BTreeSet::new();
-        let mut kept = Vec::new();
-        for slot in std::mem::take(&mut service.slots) {
-            let node = nodes.get(&slot.slot).copied();
-            let is_finished = slot.current.is_some_and(|it| self.state.is_finished(it));
-            let stays = |node: &Arc<Node>| {
-                filter::check_constraints(node, spec).is_none()
-                    && (is_finished || slot.is_interrupted() || !self.is_emptied(node))
-            };
-            if node.is_some_and(stays) {
-                // Global replicas leave a draining node last, so changes in other deployments can
-                // unblock this one.
-                self.contends |= node.is_some_and(|node| node.drain.is_some());
-                taken.insert(slot.slot.clone());
-                kept.push(slot);
-            } else {
-                self.release_slot(&slot);
-            }
+/// Keeps one slot on each eligible node. A cordoned or down node keeps its slot.
+fn scale_global(
+    state: &State,
+    service: &mut Service<'_>,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    let nodes: BTreeMap<Slot, &Node> =
+        state.nodes.values().map(|node| (Slot::Node(node.name.clone()), &**node)).collect();
+    let mut taken = BTreeSet::new();
+    for slot in std::mem::take(&mut service.slots) {
+        let node = nodes.get(&slot.slot).filter(|node| may_stay(state, service.spec, &slot, node));
+        let Some(node) = node else {
+            release_slot(state, &slot, decisions, revisit);
+            continue;
+        };
+        // Global replicas leave a draining node last, so changes in other deployments can unblock
+        // this one.
+        if node.drain.is_some() {
+            revisit.mark_contending();
         }
-        for (slot, node) in nodes {
-            if !taken.contains(&slot) && filter::check_node(node, spec).is_none() {
-                let (deployment, name) = &service.key;
-                let id = name::global_replica_id(deployment, name, &node.name);
-                kept.push(self.add_slot(&service.key, id, slot));
-            }
-        }
-        kept.sort_by(|a, b| a.slot.cmp(&b.slot));
-        service.slots = kept;
+        taken.insert(slot.slot.clone());
+        service.slots.push(slot);
     }
-
-    /// Returns true if the node is draining and only replicas of global services remain.
-    fn is_emptied(&self, node: &Node) -> bool {
-        node.drain.is_some() && self.state.has_only_global_replicas(&node.id)
-    }
-
-    fn scale_up(&mut self, service: &mut Service<'a>) {
-        let (deployment, name) = service.key.clone();
-        let missing = service.n_wanted.saturating_sub(count(&service.slots));
-        if missing == 0 {
-            return;
-        }
-        // One slot beyond the limit keeps the rollout from looking complete.
-        let limit = self.steps_left().saturating_add(1).min(missing as usize);
-        for index in self.state.next_indexes(&service.key).take(limit) {
-            let id = name::replica_id(&deployment, &name, index);
-            service.slots.push(self.add_slot(&service.key, id, Slot::Index(index)));
+    for (slot, node) in nodes {
+        if !taken.contains(&slot) && filter::check_node(node, service.spec).is_none() {
+            service.slots.push(add_slot(state, &service.key, slot, decisions));
         }
     }
+    service.slots.sort_by(|left, right| left.slot.cmp(&right.slot));
+}
 
-    fn add_slot(&mut self, key: &ServiceKey, replica: ReplicaId, slot: Slot) -> SlotView<'a> {
-        let (deployment, service) = key.clone();
-        let generation = self.state.generation_before(key, &slot);
-        let view = SlotView::new(replica.clone(), slot.clone(), generation);
-        self.push(Step::AddReplica { replica, deployment, service, slot });
-        view
+/// Returns true if the slot of a global service stays on its node.
+fn may_stay(state: &State, spec: &ServiceSpec, slot: &SlotView<'_>, node: &Node) -> bool {
+    let is_finished = slot.current.is_some_and(|current| state.is_finished(current));
+    filter::check_constraints(node, spec).is_none()
+        && (is_finished || slot.is_interrupted() || !is_emptied(state, node))
+}
+
+/// Returns true if the node is draining and only replicas of global services remain.
+fn is_emptied(state: &State, node: &Node) -> bool {
+    node.drain.is_some() && state.has_only_global_replicas(&node.id)
+}
+
+fn scale_up(state: &State, service: &mut Service<'_>, decisions: &mut Decisions<'_>) {
+    let n_missing = (service.n_wanted as usize).saturating_sub(service.slots.len());
+    if n_missing == 0 {
+        return;
     }
+    // One slot beyond the limit keeps the rollout from looking complete.
+    let limit = decisions.steps_left().saturating_add(1).min(n_missing);
+    for index in state.next_indexes(&service.key).take(limit) {
+        service.slots.push(add_slot(state, &service.key, Slot::Index(index), decisions));
+    }
+}
 
-    /// Removes surplus slots, as far as `max_unavailable` allows.
-    fn scale_down(&mut self, service: &mut Service<'a>) {
-        // Per-node slots are left over from a revision in which the service was global.
-        let (numbered, others) = std::mem::take(&mut service.slots)
-            .into_iter()
-            .partition(|slot| matches!(slot.slot, Slot::Index(_)));
-        service.slots = numbered;
-        for slot in others {
-            self.release_slot(&slot);
-        }
-        let unavailable = service.spec.update.max_unavailable;
-        for slot in take_surplus(&mut service.slots, service.n_wanted as usize) {
-            if slot.running_job.is_none() && (!slot.is_ready() || service.try_disrupt(unavailable))
-            {
-                self.remove_slot(&slot);
-            } else {
-                // Removing the slot would stop a job or exceed `max_unavailable`. A later pass
-                // tries again.
-                self.unsettled = true;
-                service.surplus.push(slot);
-            }
+fn add_slot<'a>(
+    state: &State,
+    key: &ServiceKey,
+    slot: Slot,
+    decisions: &mut Decisions<'_>,
+) -> SlotView<'a> {
+    let (deployment, service) = key.clone();
+    let replica = match &slot {
+        Slot::Index(index) => name::replica_id(&deployment, &service, *index),
+        Slot::Node(host) => name::global_replica_id(&deployment, &service, host),
+    };
+    let view = SlotView::new(replica.clone(), slot.clone(), state.generation_before(key, &slot));
+    decisions.push(Step::AddReplica { replica, deployment, service, slot });
+    view
+}
+
+/// Removes surplus slots, as far as `max_unavailable` allows.
+fn scale_down(
+    state: &State,
+    service: &mut Service<'_>,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    // Per-node slots are left over from a revision in which the service was global.
+    for slot in service.slots.extract_if(.., |slot| slot.is_global()) {
+        release_slot(state, &slot, decisions, revisit);
+    }
+    let unavailable = service.spec.update.max_unavailable;
+    for slot in take_surplus(&mut service.slots, service.n_wanted as usize) {
+        revisit.mark_unsettled();
+        if slot.running_job.is_none() && (!slot.is_ready() || service.try_disrupt(unavailable)) {
+            remove_slot(state, &slot, decisions);
+        } else {
+            // Removing the slot would stop a job or exceed `max_unavailable`. A later pass tries
+            // again.
+            service.surplus.push(slot);
         }
     }
+}
 
-    /// Removes a slot once no job runs in it.
-    fn release_slot(&mut self, slot: &SlotView<'a>) {
-        match slot.running_job {
-            Some(_) => self.unsettled = true,
-            None => self.remove_slot(slot),
-        }
+/// Removes a slot once no job runs in it.
+fn release_slot(
+    state: &State,
+    slot: &SlotView<'_>,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    revisit.mark_unsettled();
+    if slot.running_job.is_none() {
+        remove_slot(state, slot, decisions);
     }
+}
 
-    /// Retires the instances of a slot, and removes the slot once it has none.
-    pub(crate) fn remove_slot(&mut self, slot: &SlotView<'a>) {
-        self.unsettled = true;
-        for instance in slot.active().chain(slot.lost.iter().copied()) {
-            self.retire(instance);
-        }
-        if slot.replica.is_some_and(|replica| self.state.instances_of(&replica.id).next().is_none())
-        {
-            self.push(Step::RemoveReplica { replica: slot.id.clone() });
-        }
+/// Retires the instances of a slot, and removes the slot once it has none.
+pub(crate) fn remove_slot(state: &State, slot: &SlotView<'_>, decisions: &mut Decisions<'_>) {
+    for instance in slot.active().chain(slot.lost.iter().copied()) {
+        decisions.retire(instance);
+    }
+    if slot.replica.is_some_and(|replica| state.instances_of(&replica.id).next().is_none()) {
+        decisions.push(Step::RemoveReplica { replica: slot.id.clone() });
     }
 }
 
@@ -139,7 +155,7 @@ fn take_surplus<'a>(slots: &mut Vec<SlotView<'a>>, n_wanted: usize) -> Vec<SlotV
         return Vec::new();
     }
     let rank = |slot: &SlotView<'a>, loads: &BTreeMap<&NodeId, u32>| {
-        let load = slot.active().filter_map(|i| loads.get(&i.node)).max().copied();
+        let load = slot.active().filter_map(|instance| loads.get(&instance.node)).max().copied();
         (slot.is_empty(), slot.is_failing(), load, index_of_slot(&slot.slot))
     };
     let mut loads = loads(slots);
@@ -164,10 +180,6 @@ fn take_surplus<'a>(slots: &mut Vec<SlotView<'a>>, n_wanted: usize) -> Vec<SlotV
     let surplus = order.into_iter().filter_map(|position| all[position].take()).collect();
     slots.extend(all.into_iter().flatten());
     surplus
-}
-
-fn count(slots: &[SlotView<'_>]) -> u32 {
-    u32::try_from(slots.len()).unwrap_or(u32::MAX)
 }
 
 /// Counts the active instances on each node.

@@ -191,7 +191,7 @@ impl Scheduler {
         if let Proposal::Rollback { deployment, from: Some(from) } = proposal
             && !fault.code.is_retryable()
         {
-            self.local.record_rejected_rollback(deployment, from, fault);
+            self.local.deployments.record_rejected_rollback(deployment, from);
         }
         // No state change will trigger the next pass, so retry on a timer.
         self.seen_index = None;

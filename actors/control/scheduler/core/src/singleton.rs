@@ -9,62 +9,75 @@
 //!
 //! Tested by `tests/testdata/22_singleton.txt`.
 
-use crate::pass::Pass;
-use crate::slot_view::{SlotView, is_alive};
+use crate::node_status::is_alive;
+use crate::revisit::Revisit;
+use crate::slot_view::SlotView;
+use crate::timers::VisitTimers;
 use jaco_model::entity::{Instance, InstanceState};
 use jaco_model::{ErrorCode, Fault, lease};
+use jaco_state::{State, host_of};
 
-impl<'a> Pass<'a> {
-    /// Returns the reason to wait while an earlier instance of a singleton may still run.
-    pub(crate) fn await_leases(&mut self, slot: &SlotView<'a>) -> Option<Fault> {
-        // A node that was removed by force may still be running the instance.
-        let is_removed =
-            |last: &&Instance| last.status.leased && !self.state.nodes.contains_key(&last.node);
-        let removed = slot.last_ended().filter(is_removed);
-        let earlier = slot.lost.iter().chain(&slot.abandoned).copied().chain(removed);
-        // A successor on another node was placed only after the lease had expired.
-        let last = slot.lost.last().copied().or(slot.last_ended());
-        let is_over =
-            |old: &Instance| last.is_some_and(|last| last.id > old.id && last.node != old.node);
-        let state = self.state;
-        let is_unreported = |old: &&Instance| {
-            !is_alive(state, &old.node) && old.status.state != InstanceState::Completed
-        };
-        let earlier = earlier.filter(is_unreported);
-        let earlier = earlier.filter(|old| !(old.status.leased && is_over(old)));
-        // Do not short-circuit: the timer of every instance must be started.
-        earlier.fold(None, |reason, instance| self.await_lease(instance).or(reason))
-    }
-
-    /// Returns the reason to wait while an instance on a down node may still run.
-    pub(crate) fn await_lease(&mut self, instance: &Instance) -> Option<Fault> {
-        let host = jaco_state::host_of(self.state, &instance.node);
-        let waits = |message: String, holder| {
-            Fault::new(ErrorCode::NodeLost, message).with("host", &host).with("held_by", holder)
-        };
-        if !instance.status.leased {
-            let message = format!("{host} is down, and the singleton may still run there");
-            return Some(waits(message, "singleton"));
-        }
-        let epoch = self.state.nodes.get(&instance.node).map(|node| node.liveness_epoch);
-        let since = self.timers.down_since(&self.old_timers, &instance.node, epoch, self.now.mono);
-        let expiry = since.plus(lease::FAIL_OVER_AFTER);
-        if expiry <= self.now.mono {
-            return None;
-        }
-        self.requeue_at(expiry);
-        let kind = self.state.job_of(instance).map_or("singleton", |_| "job");
-        Some(waits(
-            format!("{host} is down; the {kind} starts elsewhere once its lease has expired"),
-            "lease",
-        ))
-    }
-
-    /// Retires the lost instances of a singleton; a later pass fills the slot.
-    pub(crate) fn abandon(&mut self, slot: &mut SlotView<'a>) {
-        for lost in &slot.lost {
-            slot.retired = true;
-            self.retire(lost);
+/// Returns the reason to wait while an earlier instance of a singleton may still run.
+pub(crate) fn await_leases(
+    state: &State,
+    slot: &SlotView<'_>,
+    timers: &mut VisitTimers,
+    revisit: &mut Revisit,
+) -> Option<Fault> {
+    // A node that was removed by force may still be running the instance.
+    let on_removed_node = slot
+        .last_ended()
+        .filter(|last| last.status.leased && !state.nodes.contains_key(&last.node));
+    let earlier = slot.lost.iter().chain(&slot.abandoned).copied().chain(on_removed_node);
+    let mut waiting = None;
+    // Do not stop at the first reason: the timer of every instance must be started.
+    for instance in earlier {
+        if may_run_unreported(state, slot, instance)
+            && let Some(reason) = await_lease(state, instance, timers, revisit)
+        {
+            waiting = Some(reason);
         }
     }
+    waiting
+}
+
+/// Returns the reason to wait while an instance on a down node may still run.
+pub(crate) fn await_lease(
+    state: &State,
+    instance: &Instance,
+    timers: &mut VisitTimers,
+    revisit: &mut Revisit,
+) -> Option<Fault> {
+    if !instance.status.leased {
+        return Some(has_no_lease(state, instance));
+    }
+    let epoch = state.nodes.get(&instance.node).map(|node| node.liveness_epoch);
+    let expiry = timers.down_since(&instance.node, epoch).plus(lease::FAIL_OVER_AFTER);
+    if revisit.wait_until(expiry) {
+        return Some(lease_not_expired(state, instance));
+    }
+    None
+}
+
+fn may_run_unreported(state: &State, slot: &SlotView<'_>, old: &Instance) -> bool {
+    if is_alive(state, &old.node) || old.status.state == InstanceState::Completed {
+        return false;
+    }
+    // A successor on another node was placed only after the lease had expired.
+    let last = slot.lost.last().copied().or(slot.last_ended());
+    let has_failed_over = last.is_some_and(|last| last.id > old.id && last.node != old.node);
+    !(old.status.leased && has_failed_over)
+}
+
+fn has_no_lease(state: &State, instance: &Instance) -> Fault {
+    let host = host_of(state, &instance.node);
+    let message = format!("{host} is down, and the singleton may still run there");
+    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("held_by", "singleton")
+}
+
+fn lease_not_expired(state: &State, instance: &Instance) -> Fault {
+    let host = host_of(state, &instance.node);
+    let kind = if state.job_of(instance).is_some() { "job" } else { "singleton" };
+    let message = format!("{host} is down; the {kind} starts elsewhere once its lease has expired");
+    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("held_by", "lease")
 }

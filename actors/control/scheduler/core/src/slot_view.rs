@@ -1,8 +1,10 @@
 //! A slot as seen by a pass, with its instances classified as current, outdated, lost or stopping.
 
+use crate::decisions::Decisions;
+use crate::node_status::is_alive;
 use crate::rollout_health::ReplicaHealth;
-use jaco_model::entity::{Desired, Drain, Instance, InstanceState, NodeStatus, Replica, Slot};
-use jaco_model::{ErrorCode, Fault, Generation, NodeId, ReplicaId, WallMs, level};
+use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Slot};
+use jaco_model::{ErrorCode, Fault, Generation, ReplicaId, WallMs, level};
 use jaco_state::State;
 
 /// Criteria for an up-to-date instance.
@@ -36,8 +38,8 @@ pub(crate) struct SlotView<'a> {
     pub(crate) is_job: bool,
     /// An active or lost instance that must not be stopped, because it is a job at work.
     pub(crate) running_job: Option<&'a Instance>,
-    /// Set if the slot waits for its node instead of being rescheduled.
-    pub(crate) held: Option<Fault>,
+    /// The reason why the slot waits for its node, or the data there, and is not rescheduled.
+    pub(crate) stranded: Option<Fault>,
     /// Retired instances that are draining or stopping.
     pub(crate) leaving: Vec<&'a Instance>,
     /// The newest generation that has or had to leave its node through no error of its own.
@@ -118,7 +120,7 @@ impl<'a> SlotView<'a> {
             abandoned: Vec::new(),
             is_job: false,
             running_job: None,
-            held: None,
+            stranded: None,
             leaving: Vec::new(),
             evicted: None,
             has_failed_in_drain: false,
@@ -162,20 +164,47 @@ impl<'a> SlotView<'a> {
         self.replica.and_then(|replica| replica.waiting.clone())
     }
 
+    pub(crate) fn keep_stored_reason(&mut self) {
+        self.waiting_reason = self.stored_reason();
+    }
+
+    /// Retires the outdated instances, except for running jobs.
+    pub(crate) fn retire_outdated(&mut self, state: &State, decisions: &mut Decisions<'_>) {
+        for old in self.outdated.extract_if(.., |old| !state.is_running_job(old)) {
+            self.leaving.push(old);
+            decisions.retire(old);
+        }
+    }
+
+    /// Retires the lost instances; a later pass fills the slot.
+    pub(crate) fn abandon(&mut self, decisions: &mut Decisions<'_>) {
+        for lost in &self.lost {
+            self.retired = true;
+            decisions.retire(lost);
+        }
+    }
+
+    /// Returns true if the slot has an outdated, lost or stopping instance.
+    pub(crate) fn has_old_instances(&self) -> bool {
+        !self.outdated.is_empty() || !self.lost.is_empty() || !self.leaving.is_empty()
+    }
+
     /// Returns true if the slot has no active instance on a live node and this pass placed none.
     pub(crate) fn is_empty(&self) -> bool {
         self.current.is_none() && self.outdated.is_empty() && !self.placed
     }
 
-    /// Returns true if rollouts do not wait for the slot, because it waits for its node. A new slot
-    /// that waits for data keeps its rollout from completing, as with a volume. So does a job, except
+    /// Returns true if rollouts do not wait for the slot, because it is stranded. A new slot that
+    /// waits for data keeps its rollout from completing, as with a volume. So does a job, except
     /// for a global one on a node where it has not begun.
     pub(crate) fn is_exempt(&self) -> bool {
         if self.is_job && (!self.is_global() || self.running_job.is_some()) {
             return false;
         }
         let is_new = self.generation == Generation::default();
-        self.held.as_ref().is_some_and(|it| !is_new || it.code != ErrorCode::VolumeWaiting)
+        self.stranded
+            .as_ref()
+            .is_some_and(|reason| !is_new || reason.code != ErrorCode::VolumeWaiting)
     }
 
     pub(crate) fn is_global(&self) -> bool {
@@ -220,10 +249,15 @@ impl<'a> SlotView<'a> {
         past.into_iter().chain(self.leaving.last().copied()).max_by_key(|i| i.id.generation)
     }
 
+    /// Returns the nonce of the latest start or restart that a user requested.
+    pub(crate) fn requested_nonce(&self) -> u64 {
+        self.replica.map_or(0, |replica| replica.restart_nonce)
+    }
+
     /// Returns true if a start or restart was requested after the last instance was placed.
     pub(crate) fn is_restarted(&self) -> bool {
-        let nonce = self.replica.map_or(0, |replica| replica.restart_nonce);
-        self.last_lost().or_else(|| self.last_ended()).is_some_and(|it| it.restart_nonce < nonce)
+        let last = self.last_lost().or(self.last_ended());
+        last.is_some_and(|last| last.restart_nonce < self.requested_nonce())
     }
 
     /// Returns true if a replacement was placed after `since` and then retired. The slot then keeps
@@ -234,11 +268,10 @@ impl<'a> SlotView<'a> {
             return false;
         }
         let Some(last) = self.last_ended() else { return false };
-        let nonce = self.replica.map_or(0, |replica| replica.restart_nonce);
         !last.status.was_lost()
             && self.evicted != Some(last.id.generation)
             && last.spec_hash == wanted.hash
-            && last.restart_nonce >= nonce
+            && last.restart_nonce >= self.requested_nonce()
             && last.created_at >= since
             && self.outdated.iter().all(|old| old.id.generation < last.id.generation)
     }
@@ -279,9 +312,4 @@ fn must_move(state: &State, instance: &Instance) -> bool {
                 && is_awaited())
     };
     is_evicted && matches!(instance.slot, Slot::Index(_)) && !may_finish()
-}
-
-/// Returns true if the node exists and is not down, so that its reports are current.
-pub(crate) fn is_alive(state: &State, node: &NodeId) -> bool {
-    state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down)
 }

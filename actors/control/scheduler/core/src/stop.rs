@@ -6,32 +6,39 @@
 //!
 //! Tested by `tests/testdata/40_stop_and_start.txt`.
 
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
+use crate::decisions::Decisions;
+use crate::revisit::Revisit;
+use crate::service::Service;
 use jaco_model::ServiceName;
 use jaco_model::entity::Desired;
+use jaco_state::State;
 
-impl<'a> Pass<'a> {
-    /// Retires the instances of a stopped service once it is its turn.
-    pub(crate) fn stop_service(&mut self, service: &Service<'a>) {
-        let (state, (deployment, name)) = (self.state, &service.key);
-        // Scaling has already retired the instances of the slots that it removes.
-        let slots = || service.slots.iter().chain(&service.surplus);
-        let mut left = state
-            .left_to_stop(deployment, name)
-            .filter(|it| it.desired == Desired::Run && slots().any(|slot| slot.id == it.id.replica))
-            .peekable();
-        if left.peek().is_none() {
-            return;
-        }
-        let comes_first = |other: &ServiceName| {
-            state.is_stopping(deployment, other)
-                && service.record.spec.prerequisites_of(other).contains(name)
-        };
-        if service.deployment.stopped.iter().any(comes_first) {
-            self.unsettled = true;
-        } else {
-            left.for_each(|instance| self.retire(instance));
-        }
+/// Retires the instances of a stopped service once it is its turn.
+pub(crate) fn stop_service(
+    state: &State,
+    service: &Service<'_>,
+    decisions: &mut Decisions<'_>,
+    revisit: &mut Revisit,
+) {
+    let (deployment, name) = &service.key;
+    // Scaling has already retired the instances of the slots that it removes.
+    let slots = || service.slots.iter().chain(&service.surplus);
+    let left: Vec<_> = state
+        .left_to_stop(deployment, name)
+        .filter(|instance| instance.desired == Desired::Run)
+        .filter(|instance| slots().any(|slot| slot.id == instance.id.replica))
+        .collect();
+    if left.is_empty() {
+        return;
+    }
+    let comes_first = |other: &ServiceName| {
+        state.is_stopping(deployment, other)
+            && service.record.spec.prerequisites_of(other).contains(name)
+    };
+    if service.deployment.stopped.iter().any(comes_first) {
+        return revisit.mark_unsettled();
+    }
+    for instance in left {
+        decisions.retire(instance);
     }
 }

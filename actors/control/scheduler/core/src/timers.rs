@@ -8,7 +8,7 @@ use crate::rebalance::Rebalancer;
 use crate::rollout_health::{Phase, exits};
 use jaco_kit_core::Mono;
 use jaco_model::entity::Instance;
-use jaco_model::{DeploymentName, Fault, InstanceId, NodeId, Revision, ServiceName};
+use jaco_model::{DeploymentName, InstanceId, NodeId, Revision, ServiceName};
 use std::collections::BTreeMap;
 
 /// Unreplicated state that outlives a pass.
@@ -16,13 +16,35 @@ use std::collections::BTreeMap;
 pub(crate) struct LocalState {
     pub(crate) pressure: Pressure,
     pub(crate) rebalancer: Rebalancer,
+    pub(crate) deployments: DeploymentRecords,
+}
+
+impl LocalState {
+    /// Clears everything except the load samples.
+    pub(crate) fn reset(&mut self) {
+        self.rebalancer = Rebalancer::default();
+        self.deployments = DeploymentRecords::default();
+    }
+}
+
+/// The facts that one visit of a deployment leaves for the next.
+#[derive(Debug, Default)]
+pub(crate) struct DeploymentRecords {
     timers: BTreeMap<DeploymentName, Timers>,
-    rejected_rollbacks: BTreeMap<DeploymentName, (Revision, Fault)>,
+    rejected_rollbacks: BTreeMap<DeploymentName, Revision>,
+}
+
+/// The timers of a deployment during its visit. One that the visit does not read is dropped.
+#[derive(Debug)]
+pub(crate) struct VisitTimers {
+    previous: Timers,
+    used: Timers,
+    now: Mono,
 }
 
 /// Timers of one deployment.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Timers {
+#[derive(Debug, Default)]
+struct Timers {
     phases: BTreeMap<InstanceId, PhaseTimer>,
     steps: BTreeMap<ServiceName, (u32, Mono)>,
     /// Time at which the node of a singleton was first seen down, by node and liveness epoch. A
@@ -40,43 +62,29 @@ pub(crate) struct PhaseTimer {
     pub(crate) ignored_exits: u32,
 }
 
-impl LocalState {
-    /// Clears everything except the load samples.
-    pub(crate) fn reset(&mut self) {
-        *self =
-            LocalState { pressure: std::mem::take(&mut self.pressure), ..LocalState::default() };
-    }
-
+impl DeploymentRecords {
     /// Removes and returns the timers of a deployment for a visit.
-    pub(crate) fn take(&mut self, deployment: &DeploymentName) -> Timers {
-        self.timers.remove(deployment).unwrap_or_default()
+    pub(crate) fn take_timers(&mut self, deployment: &DeploymentName, now: Mono) -> VisitTimers {
+        let previous = self.timers.remove(deployment).unwrap_or_default();
+        VisitTimers { previous, used: Timers::default(), now }
     }
 
-    /// Stores the timers that the visit used. Unused timers are dropped this way.
-    pub(crate) fn put(&mut self, deployment: &DeploymentName, timers: Timers) {
-        if !timers.phases.is_empty() || !timers.steps.is_empty() || !timers.down_nodes.is_empty() {
-            self.timers.insert(deployment.clone(), timers);
+    /// Stores the timers that the visit used.
+    pub(crate) fn keep_timers(&mut self, deployment: &DeploymentName, timers: VisitTimers) {
+        let used = timers.used;
+        if !used.phases.is_empty() || !used.steps.is_empty() || !used.down_nodes.is_empty() {
+            self.timers.insert(deployment.clone(), used);
         }
     }
 
     /// Records that a rollback was rejected, so that the rollout is paused instead.
-    pub(crate) fn record_rejected_rollback(
-        &mut self,
-        deployment: DeploymentName,
-        revision: Revision,
-        fault: Fault,
-    ) {
-        self.rejected_rollbacks.insert(deployment, (revision, fault));
+    pub(crate) fn record_rejected_rollback(&mut self, deployment: DeploymentName, from: Revision) {
+        self.rejected_rollbacks.insert(deployment, from);
     }
 
-    /// Returns the error with which a rollback from this revision was rejected.
-    pub(crate) fn rollback_rejection(
-        &self,
-        deployment: &DeploymentName,
-        revision: Revision,
-    ) -> Option<&Fault> {
-        let (rejected, fault) = self.rejected_rollbacks.get(deployment)?;
-        (*rejected == revision).then_some(fault)
+    /// Returns the revision from which a rollback was last rejected.
+    pub(crate) fn rejected_rollback(&self, deployment: &DeploymentName) -> Option<Revision> {
+        self.rejected_rollbacks.get(deployment).copied()
     }
 
     /// Drops the entries of a deleted deployment.
@@ -86,58 +94,43 @@ impl LocalState {
     }
 }
 
-impl Timers {
+impl VisitTimers {
     /// Returns the phase timer of an instance. It restarts when the phase or the restart count
     /// changes.
-    pub(crate) fn phase_timer(
-        &mut self,
-        before: &Timers,
-        instance: &Instance,
-        ignore_exits: bool,
-        now: Mono,
-    ) -> PhaseTimer {
+    pub(crate) fn phase_timer(&mut self, instance: &Instance, ignore_exits: bool) -> PhaseTimer {
         let phase = Phase::of(&instance.status);
         let restarts = instance.status.restarts;
-        let known = before.phases.get(&instance.id).copied();
-        let same = known
-            .filter(|phase_timer| phase_timer.phase == phase && phase_timer.restarts == restarts);
+        let known = self.previous.phases.get(&instance.id);
+        let since = match known {
+            Some(known) if known.phase == phase && known.restarts == restarts => known.since,
+            Some(_) | None => self.now,
+        };
         // A new leader cannot tell which exits the previous leader ignored.
-        let ignore_exits = ignore_exits || (known.is_none() && phase == Phase::Ready);
-        let ignored_exits = if ignore_exits {
+        let ignored_exits = if ignore_exits || (known.is_none() && phase == Phase::Ready) {
             exits(&instance.status)
         } else {
-            known.map_or(0, |it| it.ignored_exits)
+            known.map_or(0, |known| known.ignored_exits)
         };
-        let phase_timer =
-            PhaseTimer { phase, restarts, since: same.map_or(now, |it| it.since), ignored_exits };
-        self.phases.insert(instance.id.clone(), phase_timer);
-        phase_timer
+        let timer = PhaseTimer { phase, restarts, since, ignored_exits };
+        self.used.phases.insert(instance.id.clone(), timer);
+        timer
     }
 
     /// Returns the time at which this leader first saw the node down in this liveness epoch.
-    pub(crate) fn down_since(
-        &mut self,
-        before: &Timers,
-        node: &NodeId,
-        epoch: Option<u64>,
-        now: Mono,
-    ) -> Mono {
+    pub(crate) fn down_since(&mut self, node: &NodeId, epoch: Option<u64>) -> Mono {
         let key = (node.clone(), epoch);
-        let since = before.down_nodes.get(&key).copied().unwrap_or(now);
-        self.down_nodes.insert(key, since);
+        let since = self.previous.down_nodes.get(&key).copied().unwrap_or(self.now);
+        self.used.down_nodes.insert(key, since);
         since
     }
 
     /// Returns the time at which the rollout's `done` count last changed.
-    pub(crate) fn last_step(
-        &mut self,
-        before: &Timers,
-        service: &ServiceName,
-        done: u32,
-        now: Mono,
-    ) -> Mono {
-        let known = before.steps.get(service).copied().filter(|(known, _)| *known == done);
-        let (_, since) = *self.steps.entry(service.clone()).or_insert(known.unwrap_or((done, now)));
+    pub(crate) fn last_step(&mut self, service: &ServiceName, done: u32) -> Mono {
+        let since = match self.previous.steps.get(service) {
+            Some(&(known, since)) if known == done => since,
+            Some(_) | None => self.now,
+        };
+        self.used.steps.insert(service.clone(), (done, since));
         since
     }
 }

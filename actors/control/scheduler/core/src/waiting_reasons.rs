@@ -2,15 +2,32 @@
 
 use crate::address_filter::POOL_EXHAUSTED;
 use crate::capacity::ClusterCapacity;
+use crate::decisions::Decisions;
 use crate::filter::Reason;
-use crate::reconcile_service::Service;
+use crate::revisit::Revisit;
 use crate::select_node::Rejections;
+use crate::service::Service;
 use jaco_model::spec::{PlacementPolicy, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use std::collections::BTreeMap;
 
 /// Maximum number of nodes listed by name. The rest are counted per reason.
 const NODES_NAMED: usize = 50;
+
+/// Adds a step for each waiting reason of the service that has changed.
+pub(crate) fn store(service: &Service<'_>, decisions: &mut Decisions<'_>, revisit: &mut Revisit) {
+    for slot in &service.slots {
+        let reason = slot.waiting_reason.as_ref();
+        if reason.is_some() {
+            revisit.mark_contending();
+        }
+        let stored = slot.replica.and_then(|replica| replica.waiting.as_ref());
+        let is_cleared_by_placement = slot.placed && reason.is_none();
+        if stored != reason && !is_cleared_by_placement {
+            decisions.explain(&slot.id, reason.cloned());
+        }
+    }
+}
 
 /// Builds the reason for a slot that fits on no node.
 pub(crate) fn unplaced(
@@ -67,6 +84,12 @@ pub(crate) fn awaits_sibling(sibling: &ServiceName) -> Fault {
         format!("waits until {sibling}, which has the same image, serves its new version");
     let fault = Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", sibling);
     fault.with("hint", "update_config.parallelism: 0 does not wait")
+}
+
+/// Builds the reason for a slot or run that joins a namespace which it cannot reach yet.
+pub(crate) fn awaits_namespace_owner(owner: &ServiceName) -> Fault {
+    let message = format!("waits for {owner}, whose namespace it joins");
+    Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", owner)
 }
 
 fn code(spec: &ServiceSpec, rejections: &Rejections<'_>) -> ErrorCode {

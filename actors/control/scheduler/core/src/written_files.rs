@@ -14,13 +14,13 @@
 
 use crate::capacity::{ClusterCapacity, NodeIndex};
 use crate::filter::Reason;
-use crate::pass::Pass;
-use crate::reconcile_service::Service;
 use crate::select_node::NodeSelector;
+use crate::service::Service;
 use crate::volume_affinity::VolumeAffinity;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Slot, Volume};
 use jaco_model::spec::PortMode;
+use jaco_state::State;
 use std::collections::BTreeSet;
 
 /// Narrows the affinity of a slot's volumes to the nodes that have its written files.
@@ -35,7 +35,10 @@ pub(crate) fn narrow(
     let mut nodes: BTreeSet<NodeIndex> =
         copies.iter().filter_map(|copy| cluster.index_of(&copy.node)).collect();
     let Volume { key: path, name, .. } = first;
-    let mut reason = match cluster.index_of(&first.node).map(|it| &cluster.nodes()[it].node.name) {
+    let mut reason = match cluster
+        .index_of(&first.node)
+        .map(|node| &cluster.nodes()[node].node.name)
+    {
         Some(host) => Reason::with("volume_elsewhere", format!("{path} was written on {host}")),
         None => Reason::with(
             "volume_lost",
@@ -71,7 +74,8 @@ fn wanted_copies<'a>(
         fitting.max_by_key(|copy| (node(copy).is_some(), copy.created_at))
     };
     let home = selector.slot_nodes.get(slot).copied();
-    let is_unused = |copy: &Volume| !selector.slot_nodes.values().any(|it| node(copy) == Some(*it));
+    let is_unused =
+        |copy: &Volume| !selector.slot_nodes.values().any(|used| node(copy) == Some(*used));
     let own = newest(&|copy| home.is_some() && node(copy) == home)
         .or_else(|| newest(&|copy| copy.slot.as_ref() == Some(slot)));
     if own.is_some() || home.is_some() && !selector.is_alone {
@@ -83,23 +87,21 @@ fn wanted_copies<'a>(
     let spec = selector.spec;
     let can_share = spec.placement.max_per_node.is_none()
         && spec.ports.iter().all(|port| port.mode != PortMode::Host);
-    selector.written_files.iter().copied().filter(|_| can_share).collect()
+    if can_share { selector.written_files.clone() } else { Vec::new() }
 }
 
-impl<'a> Pass<'a> {
-    /// Returns the path of a written file that the service has on a node.
-    pub(crate) fn written_file_on(&self, service: &Service<'a>, node: &NodeId) -> Option<String> {
-        let copies = self.state.written_files_of(&service.deployment.name, service.spec);
-        copies.into_iter().find(|copy| copy.node == *node).map(|copy| copy.key.clone())
-    }
+/// Returns the path of a written file that the service has on a node.
+pub(crate) fn path_on(state: &State, service: &Service<'_>, node: &NodeId) -> Option<String> {
+    let copies = state.written_files_of(&service.deployment.name, service.spec);
+    copies.into_iter().find(|copy| copy.node == *node).map(|copy| copy.key.clone())
+}
 
-    /// Returns true if the old instance wrote to a file after its successor was placed elsewhere.
-    pub(crate) fn leaves_written_file(
-        &self,
-        service: &Service<'a>,
-        old: &Instance,
-        new: &Instance,
-    ) -> bool {
-        old.node != new.node && self.written_file_on(service, &old.node).is_some()
-    }
+/// Returns true if the old instance wrote to a file after its successor was placed elsewhere.
+pub(crate) fn is_left_behind(
+    state: &State,
+    service: &Service<'_>,
+    old: &Instance,
+    new: &Instance,
+) -> bool {
+    old.node != new.node && path_on(state, service, &old.node).is_some()
 }

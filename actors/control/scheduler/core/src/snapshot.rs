@@ -1,0 +1,26 @@
+//! The read-only input of a pass.
+
+use crate::Settings;
+use crate::allocations::Allocations;
+use crate::node_load::Pressure;
+use crate::proposal_timer;
+use jaco_kit_core::Now;
+use jaco_model::WallMs;
+use jaco_state::State;
+
+/// One version of the state, with the leader's local facts at the start of the pass.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Snapshot<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) settings: &'a Settings,
+    pub(crate) allocations: &'a Allocations,
+    pub(crate) pressure: &'a Pressure,
+    pub(crate) now: Now,
+}
+
+impl Snapshot<'_> {
+    /// Returns the timestamp that a command proposed by this pass would get.
+    pub(crate) fn timestamp(self) -> WallMs {
+        proposal_timer::timestamp(self.state, self.now)
+    }
+}
