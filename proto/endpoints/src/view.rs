@@ -10,31 +10,44 @@
 //! - A new request key must be omitted when unset, because such a daemon rejects it.
 
 mod certificate;
+mod cluster;
 mod deploy;
+mod deployment;
 mod image;
+mod log;
 mod node;
+mod operation;
 mod overview;
 mod recovery;
+mod replica;
 mod resource;
+mod route;
 mod run;
 mod status;
 mod token;
+mod volume;
 mod volume_backup;
 
 pub use certificate::CertificateView;
+pub use cluster::{
+    ChangeSettingsRequest, ChildView, ClusterView, FeatureView, InitRequest, InitView, JoinRequest,
+    JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, VersionView,
+};
 pub use deploy::{
-    AppliedView, ApplyRequest, DeletedView, DiffFile, DiffView, DocumentsRequest, PlanRequest,
-    Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason, RevisionView,
-    RollbackRequest, RollbackView, ScaleRequest, ScaledService, ScaledView, ServiceProgress,
-    SwitchRequest, SwitchedView,
+    AppliedView, ApplyRequest, DeletedView, DocumentsRequest, PlanRequest, Progress, ResolveImage,
+    RestartRequest, RestartedView, RestoredReason, RollbackRequest, RollbackView, ScaleRequest,
+    ScaledService, ScaledView, ServiceProgress, SwitchRequest, SwitchedView,
+};
+pub use deployment::{
+    DeploymentSummary, DeploymentView, DiffFile, DiffView, RevisionView, ServiceSummary,
 };
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
+pub use log::{LogItem, LogLine};
 pub use node::{
-    CapacityView, ChangeSettingsRequest, ChildView, ClusterView, DefectView, DrainNodeRequest,
-    FeatureView, InitRequest, InitView, JoinRequest, JoinTokenRequest, JoinTokenView, JoinView,
-    LabelNodeRequest, MeshNodeView, NodeView, NodesView, PortCheckView, QuorumView, RaisedView,
-    RemoveNodeRequest, RemovedNodeView, VersionView,
+    CapacityView, DefectView, DrainNodeRequest, LabelNodeRequest, MeshNodeView, NodeView,
+    NodesView, PortCheckView, RemoveNodeRequest, RemovedNodeView,
 };
+pub use operation::OperationView;
 pub use overview::{
     OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
 };
@@ -42,22 +55,20 @@ pub use recovery::{
     BackupImages, BackupRequest, BackupRow, BackupView, ResumedView, UploadBackupRequest,
     UploadedBackupView,
 };
+pub use replica::{DependencyView, PlacementView, ReplicaDetail, ReplicaRow, TransitionView};
 pub use resource::{
-    ClusterNetworkView, ContentRequest, ContentView, MountedFileView, ObjectRequest, ObjectView,
-    RemovedView, ResetKeysRequest, ResetKeysView, WrittenFileRow,
+    ClusterNetworkView, ContentRequest, ContentView, MountedFileView, NetworkView, ObjectRequest,
+    ObjectView, RemovedView, ResetKeysRequest, ResetKeysView, WrittenFileRow,
 };
+pub use route::{RouteEntry, RouteRow, RouteView, UpstreamRow};
 pub use run::{RunRequest, ScheduleRequest};
-pub use status::{
-    AdoptVolumeRequest, DependencyView, DeploymentRow, DeploymentSummary, DeploymentView, LogItem,
-    LogLine, NetworkView, PlacementView, RemovedVolumeView, ReplicaDetail, ReplicaRow, RolloutView,
-    RouteEntry, RouteRow, RouteView, ServiceSummary, StatusView, TransitionView, UpstreamRow,
-    VolumeView,
-};
+pub use status::{DeploymentRow, RolloutView, StatusView};
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
+pub use volume::{AdoptVolumeRequest, RemovedVolumeView, VolumeView};
 pub use volume_backup::{
-    AcknowledgedView, AddedTargetView, ExportView, ForgottenView, GroupRequest, OperationView,
-    PromoteRequest, PromotionPlanView, RestartPlanView, RestorePlanView, RestoreRequest,
-    TargetView, VolumeBackupView, VolumeBackupsView,
+    AcknowledgedView, AddedTargetView, ExportView, ForgottenView, GroupRequest, PromoteRequest,
+    PromotionPlanView, RestartPlanView, RestorePlanView, RestoreRequest, TargetView,
+    VolumeBackupView, VolumeBackupsView,
 };
 
 // The bodies that cores and drivers also build or read.

@@ -1,4 +1,4 @@
-//! Requests and responses for uploads, project files, secrets, configs and cluster-owned networks.
+//! Requests and responses for uploads, project files, secrets, configs and networks.
 
 use jaco_model::ContentId;
 use schemars::JsonSchema;
@@ -102,6 +102,24 @@ pub struct ResetKeysView {
     pub reset: bool,
     /// The content that is given up, such as `secret token` and `./site of shop`.
     pub lost: Vec<String>,
+}
+
+/// One line of `get networks`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NetworkView {
+    /// Name in the engine.
+    pub name: String,
+    pub deployment: String,
+    /// The node.
+    pub host: String,
+    /// The network's block on this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subnet: Option<String>,
+    /// Addresses in use.
+    pub used: u32,
+    /// Addresses that the block has for containers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u32>,
 }
 
 /// A cluster-owned network.

@@ -1,0 +1,139 @@
+//! Responses that describe a deployment, its services and its revisions.
+
+use super::MountedFileView;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// One line of `get deployments`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeploymentSummary {
+    pub name: String,
+    /// The current revision.
+    #[serde(default)]
+    pub revision: u64,
+    /// Legacy alias of `revision`.
+    pub applied_revision: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_revision: Option<u64>,
+    #[serde(default)]
+    pub state: String,
+    /// Legacy alias of `state`.
+    pub status: String,
+    /// Services by name.
+    pub services: Vec<String>,
+}
+
+/// Response to `get deployment`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeploymentView {
+    pub name: String,
+    /// The revision shown.
+    #[serde(default)]
+    pub revision: u64,
+    /// Legacy alias of `revision`.
+    pub applied_revision: u64,
+    /// The revision before the current one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_revision: Option<u64>,
+    #[serde(default)]
+    pub state: String,
+    /// Legacy alias of `state`.
+    pub status: String,
+    /// Services by name.
+    pub services: Vec<ServiceSummary>,
+    /// The overlay; empty without one.
+    pub jaco_yaml: String,
+    /// The compose document.
+    pub compose_yaml: String,
+    /// True if values that look secret were redacted.
+    pub env_masked: bool,
+    /// The uploaded files, secrets and configs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<MountedFileView>,
+    /// Client directory of the last apply.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub origin_directory: String,
+    /// `user@host` of the last apply.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub origin_user: String,
+    /// Git repository and subdirectory of the last apply.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub origin_repository: String,
+}
+
+/// One service in `get deployment`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceSummary {
+    pub name: String,
+    /// Desired replica count, including `jaco scale`. Always 0 for global services.
+    pub replicas: u32,
+    /// `spread`, `pack`, `hosts` or `global`.
+    pub placement: String,
+    /// The only allowed nodes.
+    pub hosts: Vec<String>,
+    /// Networks by compose key.
+    pub networks: Vec<String>,
+    /// Image reference.
+    pub image: String,
+    /// The digest that `image` was resolved to.
+    pub digest: String,
+    /// `replicated`, `global`, `replicated-job`, `global-job` or `scheduled`.
+    pub mode: String,
+}
+
+/// One line of `history`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RevisionView {
+    pub revision: u64,
+    /// RFC 3339.
+    pub applied_at: String,
+    /// The identity that applied the revision.
+    pub identity: String,
+    /// The local user behind that identity, as in the audit log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub os_user: Option<String>,
+    /// `active`, `superseded`, `failed` or `rolled_back`.
+    #[serde(default)]
+    pub state: String,
+    /// Legacy alias of `state`.
+    pub status: String,
+    /// For a rollback, the revision whose content was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<u64>,
+    /// The reason why its rollout failed: `code`, `message`, `instance`, `host` and other details.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failure: BTreeMap<String, String>,
+    /// Image digest by service.
+    #[serde(default)]
+    pub digests: BTreeMap<String, String>,
+    /// Legacy alias of `digests`.
+    pub images: BTreeMap<String, String>,
+    /// A short description of the changes.
+    pub summary: String,
+    /// Describes each external secret and config that the revision mounts in an earlier version.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_versions: Vec<String>,
+}
+
+/// Response to `diff`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiffView {
+    pub deployment: String,
+    /// The left side, such as `3`.
+    pub from: String,
+    /// The right side, such as `files`.
+    pub to: String,
+    pub differs: bool,
+    /// Unified diffs of the documents, then the mounted files that differ.
+    pub files: Vec<DiffFile>,
+}
+
+/// The diff of one document.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiffFile {
+    /// `compose.yaml`, `jaco.yaml`, or a mounted file such as `./nginx.conf` or `secret token`.
+    pub name: String,
+    /// Unified diff; empty when equal.
+    pub diff: String,
+}

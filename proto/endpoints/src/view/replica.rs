@@ -1,0 +1,110 @@
+//! Responses of `ps` and `get replica`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// One instance, or a waiting slot without an instance, in `status`, `ps` and `get replicas`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplicaRow {
+    /// Replica id.
+    pub id: String,
+    pub deployment: String,
+    pub service: String,
+    /// Index of the slot; omitted for global services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u32>,
+    pub state: String,
+    /// Time of the last transition, RFC 3339; empty for a waiting slot.
+    #[serde(default)]
+    pub since: String,
+    /// True if the instance receives traffic.
+    #[serde(default)]
+    pub ready: bool,
+    /// The node's hostname; empty for a waiting slot.
+    pub host: String,
+    /// Image reference.
+    #[serde(default)]
+    pub image: String,
+    #[serde(default)]
+    pub revision: u64,
+    /// Empty until the container is created.
+    pub container_id: String,
+    /// Restarts of the container.
+    pub restart_count: u32,
+    /// Error code that explains the state, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
+    /// Message of that error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// Details of that error.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub details: BTreeMap<String, String>,
+    /// Time of the container's latest start, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<String>,
+    /// Time of the last successful health check, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_health_at: Option<String>,
+    /// `<replica>.g<generation>`; empty for a waiting slot.
+    pub instance: String,
+    /// 0 for a waiting slot.
+    pub generation: u64,
+    /// Address on the first network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip: Option<String>,
+    /// Address by network key.
+    #[serde(default)]
+    pub ips: BTreeMap<String, String>,
+    /// Published ports, such as `8080->80/tcp`.
+    #[serde(default)]
+    pub ports: Vec<String>,
+}
+
+/// Response to `get replica`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplicaDetail {
+    #[serde(flatten)]
+    pub row: ReplicaRow,
+    /// The digest that the image was resolved to.
+    pub digest: String,
+    pub depends_on: Vec<DependencyView>,
+    pub placement: PlacementView,
+    /// Recent transitions, oldest first.
+    pub state_history: Vec<TransitionView>,
+    /// Finished instances of the slot, newest first.
+    pub past: Vec<ReplicaRow>,
+}
+
+/// One dependency of a replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DependencyView {
+    pub service: String,
+    pub condition: String,
+    pub satisfied: bool,
+    /// Current state of the dependency.
+    pub state: String,
+}
+
+/// The explanation of a replica's placement.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlacementView {
+    /// The reason for rejecting each node, by hostname.
+    pub rejected: BTreeMap<String, String>,
+}
+
+/// One transition in `get replica`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TransitionView {
+    /// RFC 3339.
+    pub ts: String,
+    pub from: String,
+    pub to: String,
+    /// Error code that explains the transition, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
+    /// Message of that error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}

@@ -1,0 +1,69 @@
+//! Requests and responses for volumes and their copies.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One line of `get volumes`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeView {
+    /// Name in the engine, unless `location` has another.
+    pub name: String,
+    /// The deployment that created the volume.
+    pub deployment: String,
+    /// The node that holds it.
+    pub host: String,
+    pub driver: String,
+    /// Replicas that mount it.
+    pub in_use_by: Vec<String>,
+    /// The volume was created outside JACO, which therefore never deletes its data.
+    #[serde(default)]
+    pub adopted: bool,
+    /// The node was removed from the cluster.
+    #[serde(default)]
+    pub lost: bool,
+    /// The number of this copy of the volume; 0 for the original.
+    #[serde(default)]
+    pub copy: u32,
+    /// `primary` for the copy that containers mount, `filling`, `retired` or `removing`.
+    #[serde(default)]
+    pub role: String,
+    /// The name in the engine, or the path, if it differs from `name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<String>,
+    /// The time of the backup that filled the copy, or at which it was retired. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_as_of: Option<String>,
+    /// The time of the newest backup that this cluster has made of a primary. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<String>,
+    /// Set for a retired copy that never expires, because no backup has some of its files: those
+    /// that are `excluded`, or were `written` after its retirement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsaved: Option<String>,
+}
+
+/// Body of `POST /v1/volumes/{name}/adopt`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AdoptVolumeRequest {
+    /// The node that has the data now.
+    pub node: String,
+    /// The removed node that had it, if several had a volume of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+}
+
+/// Response to `volume rm`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RemovedVolumeView {
+    /// Name in the engine.
+    pub name: String,
+    /// The node that held it.
+    pub host: String,
+    /// Only the record was removed, because the volume was adopted or its node was removed.
+    #[serde(default)]
+    pub data_kept: bool,
+    /// The number of the copy, if only that one is removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<u32>,
+}
