@@ -6,7 +6,7 @@ use super::docker::Docker;
 use super::manifest::{Checked, OsFiles};
 use super::output::notice;
 use super::{Failure, Globals};
-use jaco_endpoints::view::{DocumentsRequest, EngineImage, NodeView};
+use jaco_endpoints::view::{DocumentsRequest, EngineImage, NodeView, Suffrage};
 use jaco_endpoints::{GetCluster, ListNodes};
 use jaco_manifest::{BuildStep, plan_builds};
 use jaco_model::entity::Node;
@@ -91,7 +91,7 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
 /// Returns a node with the fields that placement constraints read.
 fn node_of(view: NodeView) -> Node {
     let mut node = Node::new("".into(), view.host.as_str().into(), 0);
-    node.voter = view.suffrage == "voter";
+    node.voter = view.suffrage == Suffrage::Voter;
     node.labels = view.labels;
     node.facts.platform = view.platform;
     node

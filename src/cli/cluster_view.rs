@@ -2,7 +2,7 @@
 
 use crate::prompt::{has_terminal, require_yes};
 use crate::{Globals, Outcome};
-use jaco_endpoints::view::{ClusterView, NodeView};
+use jaco_endpoints::view::{ClusterView, NodeCondition, NodeState, NodeView, Suffrage};
 use jaco_model::{ErrorCode, Fault};
 
 /// Finds the responding node, whose name differs from `host` if the host was renamed after joining.
@@ -29,8 +29,8 @@ fn count_reachable_voters(view: &ClusterView) -> u32 {
 }
 
 fn is_reachable_voter(node: &NodeView) -> bool {
-    let is_suspect = node.conditions.iter().any(|condition| condition == "suspect");
-    node.suffrage == "voter" && node.state != "down" && !is_suspect
+    let is_suspect = node.conditions.contains(&NodeCondition::Suspect);
+    node.suffrage == Suffrage::Voter && node.state != NodeState::Down && !is_suspect
 }
 
 fn is_unfit(node: &NodeView) -> bool {
@@ -73,8 +73,8 @@ mod tests {
         let costs = |quorum: Option<(u32, u32)>, suffrage: &str, state: &str| {
             let quorum =
                 quorum.map(|(voters, healthy)| QuorumView { voters, healthy, can_lose: 0 });
-            let (suffrage, state) = (suffrage.to_owned(), state.to_owned());
-            let node = NodeView { suffrage, state, ..NodeView::default() };
+            let node =
+                NodeView { suffrage: suffrage.into(), state: state.into(), ..NodeView::default() };
             restart_costs_majority(&ClusterView { quorum, ..ClusterView::default() }, &node)
         };
         assert!(costs(Some((3, 2)), "voter", "ready") && costs(Some((5, 3)), "voter", "ready"));
@@ -86,10 +86,10 @@ mod tests {
 
     #[test]
     fn an_unfit_voter_that_the_majority_needs_costs_it() {
-        let (suffrage, state) = ("voter".to_owned(), "ready".to_owned());
-        let fit = NodeView { suffrage, state, ..NodeView::default() };
+        let fit =
+            NodeView { suffrage: Suffrage::Voter, state: NodeState::Ready, ..NodeView::default() };
         let defect = DefectView {
-            condition: "starts_failing".to_owned(),
+            condition: NodeCondition::StartsFailing,
             message: String::new(),
             hint: String::new(),
             unfit: true,

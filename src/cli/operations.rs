@@ -5,13 +5,10 @@ use crate::output::{eprint_line, notice};
 use crate::reconnect::passing;
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::GetOperation;
-use jaco_endpoints::view::{OperationView, VolumeBackupView};
+use jaco_endpoints::view::{OperationKind, OperationView, VolumeBackupView};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-
-/// The kind of an operation that switches to a retired copy.
-const PROMOTION: &str = "promotion";
 
 /// The pause between two polls grows, because an operation takes from a second to hours.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -26,7 +23,7 @@ pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut Operati
     let outcome = client.until_interrupted(poll(globals, client, operation));
     outcome.unwrap_or_else(|| {
         let OperationView { kind, group, .. } = operation;
-        let verb = if kind == PROMOTION { "restore" } else { kind.as_str() };
+        let verb = if *kind == OperationKind::Promotion { "restore" } else { kind.as_str() };
         eprint_line(&format!(
             "The {kind} continues; end it with: jaco volume {verb} {group} --cancel"
         ));
@@ -71,7 +68,9 @@ fn update(operation: &mut OperationView, mut current: OperationView) {
 pub(crate) fn headline(operation: &OperationView) -> String {
     let OperationView { group, node, target, backup, .. } = operation;
     match backup {
-        _ if operation.kind == PROMOTION => format!("Promoting a copy of {group} on {node}"),
+        _ if operation.kind == OperationKind::Promotion => {
+            format!("Promoting a copy of {group} on {node}")
+        }
         Some(backup) => format!("Restoring {group} on {node} from {} in {target}", name(backup)),
         None => format!("Backing up {group} from {node} to {target}"),
     }
@@ -91,8 +90,11 @@ pub(crate) fn fault(operation: &OperationView) -> Option<Fault> {
     Some(match error.code.exit_code() {
         1 => Fault { message, ..error },
         _ => {
-            let code =
-                if kind == "backup" { ErrorCode::BackupFailed } else { ErrorCode::RestoreFailed };
+            let code = if *kind == OperationKind::Backup {
+                ErrorCode::BackupFailed
+            } else {
+                ErrorCode::RestoreFailed
+            };
             Fault { code, message, details: error.details }.with("reason", error.code)
         }
     })
@@ -104,8 +106,9 @@ mod tests {
 
     fn failed(code: ErrorCode) -> Fault {
         let error = Some(Fault::new(code, "why").with("hint", "what to do"));
-        let (kind, group) = ("backup".to_owned(), "shop/db".to_owned());
-        fault(&OperationView { kind, group, error, ..Default::default() }).unwrap()
+        let group = "shop/db".to_owned();
+        fault(&OperationView { kind: OperationKind::Backup, group, error, ..Default::default() })
+            .unwrap()
     }
 
     #[test]

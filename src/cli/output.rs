@@ -4,11 +4,13 @@ mod destination;
 mod file;
 pub(crate) mod screen;
 mod table;
+mod tone;
 mod width;
 
 pub(crate) use destination::{Destination, Stream};
 pub(crate) use file::OutputFile;
 pub(crate) use table::Table;
+pub(crate) use tone::{Tone, coloured, state};
 pub(crate) use width::wrap_message;
 
 use super::{Format, Globals};
@@ -145,22 +147,8 @@ pub(crate) fn pairs(map: &BTreeMap<String, String>, separator: &str) -> String {
 }
 
 /// Formats an enum value for tables: `rolled_back` becomes `ROLLED_BACK`.
-pub(crate) fn upper(word: &str) -> String {
-    word.to_uppercase()
-}
-
-/// Formats a state in capitals: green if healthy, red if failed, otherwise yellow.
-pub(crate) fn state(globals: &Globals, word: &str) -> String {
-    let text = upper(word);
-    if !globals.is_coloured() {
-        return text;
-    }
-    let colour = match word {
-        "running" | "active" | "ready" | "completed" | "succeeded" => 32,
-        "failed" | "degraded" | "lost" | "down" | "expired" | "paused" | "missed" => 31,
-        _ => 33,
-    };
-    format!("\u{1b}[{colour}m{text}\u{1b}[0m")
+pub(crate) fn upper(word: impl Display) -> String {
+    word.to_string().to_uppercase()
 }
 
 #[cfg(test)]

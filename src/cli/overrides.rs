@@ -1,7 +1,7 @@
 //! Describes what differs from the files because of `jaco scale` or `jaco stop`.
 
 use crate::{Globals, notice};
-use jaco_endpoints::view::{DeploymentRow, OverrideView};
+use jaco_endpoints::view::{DeploymentRow, DeploymentState, OverrideView};
 
 /// Prints the services that an apply starts, and the counts that it leaves overridden.
 pub(crate) fn announce(
@@ -22,10 +22,13 @@ pub(crate) fn announce(
 pub(crate) fn section(rows: &[DeploymentRow]) -> String {
     let mut text = String::new();
     for DeploymentRow { name, state, stopped, overrides, .. } in rows {
-        let targets = match state.as_str() {
-            "deleting" => continue,
-            "stopped" | "stopping" => vec![name.clone()],
-            _ => stopped.iter().map(|service| format!("{name}/{service}")).collect(),
+        if *state == DeploymentState::Deleting {
+            continue;
+        }
+        let targets = if state.is_stopped_or_stopping() {
+            vec![name.clone()]
+        } else {
+            stopped.iter().map(|service| format!("{name}/{service}")).collect()
         };
         text.extend(targets.iter().map(|it| format!("{it} is stopped; undo: jaco start {it}\n")));
         text.extend(overrides.iter().map(|it| scaled(name, it) + "\n"));
@@ -48,7 +51,7 @@ mod tests {
     fn each_override_names_the_command_that_ends_it() {
         let row = |name: &str, state: &str| DeploymentRow {
             name: name.to_owned(),
-            state: state.to_owned(),
+            state: state.into(),
             stopped: vec!["db".to_owned()],
             ..DeploymentRow::default()
         };

@@ -7,7 +7,7 @@ use super::output::screen::{Block, with_resizes};
 use super::output::{eprint_line, one_line, upper};
 use super::time::parse_duration_flag;
 use super::{Failure, Globals};
-use jaco_endpoints::view::{Progress, ServiceProgress, WaitFor, Warning};
+use jaco_endpoints::view::{DeploymentState, Progress, ServiceProgress, WaitFor, Warning};
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -18,7 +18,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct WaitResult {
     /// The deployment's status.
-    pub(crate) status: String,
+    pub(crate) status: DeploymentState,
     /// The revision whose content was restored.
     pub(crate) restored: Option<u64>,
     pub(crate) services: Vec<ServiceProgress>,

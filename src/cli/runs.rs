@@ -6,8 +6,7 @@ use crate::output::{eprint_line, notice, one_line};
 use crate::reconnect::passing;
 use crate::{Failure, Format, Globals};
 use jaco_endpoints::GetRun;
-use jaco_endpoints::view::RunView;
-use jaco_model::entity::RunState;
+use jaco_endpoints::view::{RunState, RunView};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -61,7 +60,7 @@ pub(crate) fn await_success(
     let limit = if limit.0 == 0 { Duration::MAX } else { Duration::from_millis(limit.0) };
     let wait = async {
         timeout(limit, follow(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
-        if run.state == RunState::Succeeded.as_str() {
+        if run.state == RunState::Succeeded {
             return Ok(None);
         }
         let mut fault = fault(run);

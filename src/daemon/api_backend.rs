@@ -13,14 +13,14 @@ use jaco_api::{
 use jaco_backup::{Backups, Parts};
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
-    UploadedBackupView, VersionView, WhyQuestion, WhyView,
+    JoinView, MeshPath, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, SupervisorName,
+    UploadBackupRequest, UploadedBackupView, VersionView, WhyQuestion, WhyView,
 };
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{
     Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, TakeInventory, Usages,
 };
-use jaco_kit::{Clock, Supervisor};
+use jaco_kit::{Branch, Clock, Supervisor};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
@@ -28,6 +28,7 @@ use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{BackupSchedule, BackupTarget, ClusterMeta, GroupKey, Instance};
 use jaco_model::spec::SecretText;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
+use jaco_netmesh_core::PathCondition;
 use jaco_peers::NodeFiles;
 use jaco_sessions::Work;
 use jaco_state::State;
@@ -238,7 +239,7 @@ impl Backend for DaemonBackend {
         let last_contact =
             |node: NodeId| Some((node.clone(), peers.as_ref()?.since_last_contact(&node)?));
         let mesh = self.channels.mesh.borrow();
-        let paths = mesh.paths.iter().map(|path| (path.node.clone(), path.condition.as_str()));
+        let paths = mesh.paths.iter().map(|path| (path.node.clone(), mesh_path(path.condition)));
         let paths = paths.collect();
         let ages = nodes.into_iter().filter_map(last_contact).collect();
         let HealthStatus { defects: own_defects, stall, .. } =
@@ -311,7 +312,7 @@ impl Backend for DaemonBackend {
         children
             .map(|child| ChildView {
                 name: child.name.to_owned(),
-                supervisor: child.branch.as_str().to_owned(),
+                supervisor: supervisor_name(child.branch),
                 running: child.is_running,
                 restarts: child.restarts,
                 failure: child.failure,
@@ -335,5 +336,22 @@ impl Backend for DaemonBackend {
             }
             _ => config::check_setting(key, value),
         }
+    }
+}
+
+fn mesh_path(condition: PathCondition) -> MeshPath {
+    match condition {
+        PathCondition::Ok => MeshPath::Ok,
+        PathCondition::OneWay => MeshPath::OneWay,
+        PathCondition::Dead => MeshPath::Dead,
+    }
+}
+
+fn supervisor_name(branch: Branch) -> SupervisorName {
+    match branch {
+        Branch::Root => SupervisorName::Root,
+        Branch::Control => SupervisorName::Control,
+        Branch::Node => SupervisorName::Node,
+        Branch::Network => SupervisorName::Network,
     }
 }

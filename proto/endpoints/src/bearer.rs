@@ -49,8 +49,8 @@ impl FromStr for BearerToken {
         if text.starts_with("JACO1-") {
             return Err(malformed("this is a join token, which is only for `jaco node join`"));
         }
-        let (ca_digest, secret) = match text.strip_prefix(PREFIX).and_then(|it| it.split_once('-'))
-        {
+        let parts = text.strip_prefix(PREFIX).and_then(|rest| rest.split_once('-'));
+        let (ca_digest, secret) = match parts {
             Some((digest, secret)) => (Some(decode(digest)?), secret),
             None => (None, text),
         };

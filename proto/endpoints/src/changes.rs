@@ -1,5 +1,6 @@
 //! The differences between two revisions, in a form that a `read` token may see.
 
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +19,18 @@ pub struct ChangesQuery {
 pub struct FieldChange {
     /// The path in the documents, such as `services.web.image`.
     pub field: String,
-    /// `added`, `removed` or `changed`.
-    pub change: String,
+    pub change: ChangeKind,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
+}
+
+open_enum! {
+    /// The way in which a field differs.
+    pub enum ChangeKind {
+        Added = "added",
+        Removed = "removed",
+        Changed = "changed",
+    }
 }

@@ -1,7 +1,7 @@
 //! The query and the reply of `GET /v1/events`.
 
-use jaco_model::Fault;
-use jaco_model::entity::ClusterEvent;
+use jaco_model::entity::{ClusterEvent, EventType};
+use jaco_model::{Fault, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
@@ -46,9 +46,8 @@ pub struct EventView {
     pub id: String,
     /// RFC 3339.
     pub ts: String,
-    /// `replica`, `rollout`, `deployment`, `node` or `certificate`.
     #[serde(rename = "type")]
-    pub kind: String,
+    pub kind: EventKind,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,7 +76,7 @@ impl From<&ClusterEvent> for EventView {
         EventView {
             id: event.id.to_string(),
             ts: event.ts.to_string(),
-            kind: event.kind.as_str().to_owned(),
+            kind: event.kind.into(),
             deployment: event.deployment.as_ref().map(ToString::to_string),
             service: event.service.as_ref().map(ToString::to_string),
             replica: event.replica.as_ref().map(ToString::to_string),
@@ -88,6 +87,31 @@ impl From<&ClusterEvent> for EventView {
             to: event.to.clone(),
             code: event.code.map(|code| code.to_string()),
             message: event.message.clone(),
+        }
+    }
+}
+
+open_enum! {
+    /// The kind of subject of an event.
+    pub enum EventKind {
+        Replica = "replica",
+        Rollout = "rollout",
+        Deployment = "deployment",
+        Node = "node",
+        Certificate = "certificate",
+        Run = "run",
+    }
+}
+
+impl From<EventType> for EventKind {
+    fn from(kind: EventType) -> EventKind {
+        match kind {
+            EventType::Replica => EventKind::Replica,
+            EventType::Rollout => EventKind::Rollout,
+            EventType::Deployment => EventKind::Deployment,
+            EventType::Node => EventKind::Node,
+            EventType::Certificate => EventKind::Certificate,
+            EventType::Run => EventKind::Run,
         }
     }
 }

@@ -143,7 +143,8 @@ impl Decoder {
             return Ok(None);
         };
         let header = u64::from_be_bytes(*header);
-        let (length, channel) = ((header >> 32) as usize, header as u32);
+        let length = (header >> 32) as usize;
+        let channel = header as u32;
         if length > FRAME_MAX {
             let fault = Fault::new(ErrorCode::LimitExceeded, "a frame of the session is too large");
             return Err(fault.with("limit", FRAME_MAX));
@@ -159,7 +160,8 @@ mod tests {
     use super::*;
 
     fn decode(bytes: &[u8], piece: usize) -> Result<Vec<Frame>, Fault> {
-        let (mut decoder, mut frames) = (Decoder::default(), Vec::new());
+        let mut decoder = Decoder::default();
+        let mut frames = Vec::new();
         for piece in bytes.chunks(piece) {
             decoder.buffer().extend_from_slice(piece);
             while let Some(frame) = decoder.frame()? {

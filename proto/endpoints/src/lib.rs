@@ -26,12 +26,12 @@ pub mod view;
 
 pub use access::{Access, Subject};
 pub use bearer::BearerToken;
-pub use changes::{ChangesQuery, FieldChange};
+pub use changes::{ChangeKind, ChangesQuery, FieldChange};
 pub use copy::{CopyRequest, CopySource, CopyTarget, PathKind, names_directory, no_such_directory};
 pub use endpoint::{Endpoint, Visit};
-pub use events::{EventPage, EventView, EventsQuery};
+pub use events::{EventKind, EventPage, EventView, EventsQuery};
 pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};
-pub use notify::{ChannelResult, ChannelTestRequest, ChannelTestView};
+pub use notify::{ChannelKind, ChannelResult, ChannelTestRequest, ChannelTestView};
 pub use query::*;
 pub use request::{Body, Chunk, Chunks, Request, bad_request};
 pub use route::{Method, Route};

@@ -1,6 +1,6 @@
 //! The request and the reply of a test of the alert channels.
 
-use jaco_model::Fault;
+use jaco_model::{Fault, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -28,10 +28,20 @@ pub struct ChannelTestView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChannelResult {
     pub name: String,
-    /// `webhook`, `slack`, `discord`, `ntfy` or `email`.
     #[serde(rename = "type")]
-    pub kind: String,
+    pub kind: ChannelKind,
     /// The reason why the message was not delivered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+}
+
+open_enum! {
+    /// The kind of an alert channel.
+    pub enum ChannelKind {
+        Webhook = "webhook",
+        Slack = "slack",
+        Discord = "discord",
+        Ntfy = "ntfy",
+        Email = "email",
+    }
 }

@@ -25,9 +25,8 @@ impl Request {
 
     /// Returns the path and the query.
     pub fn uri(&self) -> String {
-        let segments = self.route.path.split('/').map(|segment| match segment.starts_with('{') {
-            true => escape(&self.parameter),
-            false => segment.to_owned(),
+        let segments = self.route.path.split('/').map(|segment| {
+            if segment.starts_with('{') { escape(&self.parameter) } else { segment.to_owned() }
         });
         let path = Vec::from_iter(segments).join("/");
         if self.query.is_empty() { path } else { format!("{path}?{}", self.query) }
@@ -36,11 +35,12 @@ impl Request {
 
 /// Percent-encodes a path segment (RFC 3986).
 fn escape(text: &str) -> String {
-    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escape).collect()
+    text.bytes().map(escape_byte).collect()
+}
+
+fn escape_byte(byte: u8) -> String {
+    let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    if is_unreserved { char::from(byte).to_string() } else { format!("%{byte:02X}") }
 }
 
 pub(crate) fn encode_query<T: Serialize>(query: &T) -> String {
@@ -106,7 +106,8 @@ impl Body for Chunks {
     }
 
     fn decode(bytes: Vec<u8>) -> Result<Chunks, Fault> {
-        let (mut chunks, mut rest) = (Vec::new(), bytes.as_slice());
+        let mut chunks = Vec::new();
+        let mut rest = bytes.as_slice();
         while !rest.is_empty() {
             if chunks.len() == Chunks::MAX {
                 return Err(bad_request("body", &format!("it has over {} chunks", Chunks::MAX)));
@@ -127,7 +128,7 @@ impl Body for Chunks {
 pub fn bad_request(part: &str, error: &dyn Display) -> Fault {
     let error = error.to_string();
     if let Some((field, _)) =
-        error.strip_prefix("unknown field `").and_then(|it| it.split_once('`'))
+        error.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`'))
     {
         let message =
             format!("this daemon does not know the field `{field}` in the request {part}");

@@ -38,8 +38,15 @@ pub struct Route {
 }
 
 pub(crate) const fn get(path: &'static str, access: Access) -> Route {
-    let (method, media_type) = (Method::Get, "application/json");
-    Route { method, path, access, status: 200, media_type, is_slow: false, is_session: false }
+    Route {
+        method: Method::Get,
+        path,
+        access,
+        status: 200,
+        media_type: "application/json",
+        is_slow: false,
+        is_session: false,
+    }
 }
 
 pub(crate) const fn post(path: &'static str, access: Access) -> Route {

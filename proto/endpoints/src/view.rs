@@ -8,6 +8,8 @@
 //! - A new response key needs a default, because a daemon that has not been restarted since an
 //!   update does not send it.
 //! - A new request key must be omitted when unset, because such a daemon rejects it.
+//! - A response key with a fixed set of words has an [`open_enum!`](jaco_model::open_enum). Words
+//!   may be added but never renamed, and a client passes on those that it does not know.
 
 mod certificate;
 mod cluster;
@@ -16,6 +18,7 @@ mod deployment;
 mod image;
 mod log;
 mod node;
+mod node_condition;
 mod operation;
 mod overview;
 mod recovery;
@@ -28,10 +31,10 @@ mod token;
 mod volume;
 mod volume_backup;
 
-pub use certificate::CertificateView;
+pub use certificate::{CaEnvironment, CertificateState, CertificateStep, CertificateView};
 pub use cluster::{
     ChangeSettingsRequest, ChildView, ClusterView, FeatureView, InitRequest, InitView, JoinRequest,
-    JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, VersionView,
+    JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, SupervisorName, VersionView,
 };
 pub use deploy::{
     AppliedView, ApplyRequest, DeletedView, DocumentsRequest, PlanRequest, Progress, ResolveImage,
@@ -39,15 +42,17 @@ pub use deploy::{
     ScaledService, ScaledView, ServiceProgress, SwitchRequest, SwitchedView,
 };
 pub use deployment::{
-    DeploymentSummary, DeploymentView, DiffFile, DiffView, RevisionView, ServiceSummary,
+    DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,
+    RevisionState, RevisionView, ServiceMode, ServiceSummary,
 };
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
-pub use log::{LogItem, LogLine};
+pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{
-    CapacityView, DefectView, DrainNodeRequest, LabelNodeRequest, MeshNodeView, NodeView,
-    NodesView, PortCheckView, RemoveNodeRequest, RemovedNodeView,
+    CapacityView, DefectView, DrainNodeRequest, LabelNodeRequest, MeshKind, MeshNodeView, MeshPath,
+    NodeState, NodeView, NodesView, PortCheckView, RemoveNodeRequest, RemovedNodeView, Suffrage,
 };
-pub use operation::OperationView;
+pub use node_condition::NodeCondition;
+pub use operation::{OperationKind, OperationPhase, OperationView};
 pub use overview::{
     OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
 };
@@ -55,20 +60,23 @@ pub use recovery::{
     BackupImages, BackupRequest, BackupRow, BackupView, ResumedView, UploadBackupRequest,
     UploadedBackupView,
 };
-pub use replica::{DependencyView, PlacementView, ReplicaDetail, ReplicaRow, TransitionView};
+pub use replica::{
+    DependencyCondition, DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState,
+    TransitionView,
+};
 pub use resource::{
     ClusterNetworkView, ContentRequest, ContentView, MountedFileView, NetworkView, ObjectRequest,
     ObjectView, RemovedView, ResetKeysRequest, ResetKeysView, WrittenFileRow,
 };
-pub use route::{RouteEntry, RouteRow, RouteView, UpstreamRow};
+pub use route::{PathMatch, RouteEntry, RouteRow, RouteView, UpstreamRow};
 pub use run::{RunRequest, ScheduleRequest};
-pub use status::{DeploymentRow, RolloutView, StatusView};
+pub use status::{DeploymentRow, RolloutState, RolloutView, StatusView};
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
-pub use volume::{AdoptVolumeRequest, RemovedVolumeView, VolumeView};
+pub use volume::{AdoptVolumeRequest, CopyRole, RemovedVolumeView, UnsavedFiles, VolumeView};
 pub use volume_backup::{
-    AcknowledgedView, AddedTargetView, ExportView, ForgottenView, GroupRequest, PromoteRequest,
-    PromotionPlanView, RestartPlanView, RestorePlanView, RestoreRequest, TargetView,
-    VolumeBackupView, VolumeBackupsView,
+    AcknowledgedView, AddedTargetView, CaptureMethod, ExportView, ForgottenView, GroupRequest,
+    PromoteRequest, PromotionPlanView, RestartPlanView, RestorePlanView, RestoreRequest,
+    TargetView, VolumeBackupView, VolumeBackupsView,
 };
 
 // The bodies that cores and drivers also build or read.

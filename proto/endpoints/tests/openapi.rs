@@ -73,12 +73,14 @@ fn operations() -> Vec<(String, Value)> {
 }
 
 fn parameters_in<'a>(place: &'a str, operation: &'a Value) -> impl Iterator<Item = &'a Value> {
-    operation["parameters"].as_array().into_iter().flatten().filter(move |it| it["in"] == place)
+    let parameters = operation["parameters"].as_array().into_iter().flatten();
+    parameters.filter(move |parameter| parameter["in"] == place)
 }
 
 fn document() -> Value {
-    let settings =
-        || SchemaSettings::draft2020_12().with(|it| it.definitions_path = SCHEMAS.into());
+    let settings = || {
+        SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = SCHEMAS.into())
+    };
     let mut document = Document {
         requests: settings().for_deserialize().into_generator(),
         replies: settings().for_serialize().into_generator(),
@@ -90,7 +92,8 @@ fn document() -> Value {
     let mut schemas = document.replies.take_definitions(true);
     for (name, schema) in document.requests.take_definitions(true) {
         let of_reply = schemas.insert(name.clone(), schema.clone());
-        assert!(of_reply.is_none_or(|it| it == schema), "{name} differs in requests and replies");
+        let is_same = of_reply.is_none_or(|of_reply| of_reply == schema);
+        assert!(is_same, "{name} differs in requests and replies");
     }
     json!({
         "openapi": "3.1.0",
@@ -122,7 +125,10 @@ fn document() -> Value {
 
 /// Writes one line for each operation and schema, which keeps both the file and its diffs small.
 fn render(value: &Value, depth: usize) -> String {
-    let Some(map) = value.as_object().filter(|_| depth < 3) else { return value.to_string() };
+    if depth >= 3 {
+        return value.to_string();
+    }
+    let Some(map) = value.as_object() else { return value.to_string() };
     let indent = " ".repeat(depth);
     let entry = |(key, value)| format!("{indent} {}: {}", json!(key), render(value, depth + 1));
     format!("{{\n{}\n{indent}}}", Vec::from_iter(map.iter().map(entry)).join(",\n"))

@@ -6,24 +6,28 @@
 mod deploy;
 mod image;
 mod node;
+mod open_enum;
 mod overview;
 mod recovery;
 mod resource;
+mod route;
 mod run;
-mod status;
 mod volume_backup;
 mod why;
 
-pub use deploy::{ChangeView, OverrideView, PlanView, UnplacedView, WaitFor, Warning};
+pub use deploy::{
+    ChangeView, OverrideView, PlanView, ReplacementOrder, ReplicaAction, UnplacedView, WaitFor,
+    Warning,
+};
 pub use image::{EngineImage, Login};
 pub use node::{SettingView, SettingsView};
 pub use overview::{Problem, ProblemKind};
 pub use recovery::{RecoverRequest, RecoveryView, SurvivorView};
 pub use resource::{PathKind, ProjectFiles, VolumeChoice};
-pub use run::{RunView, ScheduleView};
-pub use status::RouteChange;
+pub use route::{RouteAction, RouteChange};
+pub use run::{RunState, RunTrigger, RunView, ScheduleView};
 pub use volume_backup::{AddTargetRequest, TargetLogin};
-pub use why::{WhyQuestion, WhyStep, WhyView};
+pub use why::{SubjectKind, WhyQuestion, WhyStep, WhyView};
 
 use crate::Fault;
 use schemars::JsonSchema;

@@ -230,7 +230,7 @@ mod tests {
         let node = |name: &str, status: &str| NodeView {
             hostname: name.to_owned(),
             address: format!("{name}:7001"),
-            status: status.to_owned(),
+            status: status.into(),
             ..NodeView::default()
         };
         ClusterView {

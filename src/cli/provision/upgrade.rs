@@ -12,7 +12,7 @@ use crate::output::{Table, notice};
 use crate::prompt::{has_terminal, require_yes};
 use crate::release::Binary;
 use crate::{Failure, Globals, Outcome};
-use jaco_endpoints::view::{ClusterView, NodeView};
+use jaco_endpoints::view::{ClusterView, NodeState, NodeView, Suffrage};
 use jaco_model::{ErrorCode, Fault};
 use jaco_release::Version;
 use members::Member;
@@ -190,8 +190,8 @@ fn costs_majority(view: &ClusterView, name: &str) -> bool {
 fn rank(view: &ClusterView, name: &str) -> u8 {
     match find(view, name) {
         _ if view.leader.as_deref() == Some(name) => 3,
-        Some(node) if node.state == "down" => 0,
-        Some(node) if node.suffrage == "voter" => 2,
+        Some(node) if node.state == NodeState::Down => 0,
+        Some(node) if node.suffrage == Suffrage::Voter => 2,
         _ => 1,
     }
 }
@@ -210,8 +210,8 @@ mod tests {
         ];
         let nodes = nodes.map(|(name, suffrage, state)| NodeView {
             hostname: name.to_owned(),
-            suffrage: suffrage.to_owned(),
-            state: state.to_owned(),
+            suffrage: suffrage.into(),
+            state: state.into(),
             ..NodeView::default()
         });
         let leader = Some("a".to_owned());

@@ -6,7 +6,9 @@ use crate::check::Check;
 use crate::client::Client;
 use crate::{Failure, Outcome};
 use jaco_endpoints::CheckPorts;
-use jaco_endpoints::view::{ClusterView, NodeView, PortCheckView};
+use jaco_endpoints::view::{
+    ClusterView, MeshPath, NodeCondition, NodeState, NodeView, PortCheckView,
+};
 use jaco_kit::Clock;
 use jaco_model::ErrorCode;
 use std::time::Duration;
@@ -86,7 +88,10 @@ fn run(
 
 /// Returns the members that are up, except `node`.
 fn others<'a>(cluster: &'a ClusterView, node: &'a str) -> impl Iterator<Item = &'a NodeView> {
-    cluster.nodes.iter().filter(move |it| it.hostname != node && it.status != "down")
+    cluster
+        .nodes
+        .iter()
+        .filter(move |other| other.hostname != node && other.status != NodeState::Down)
 }
 
 /// Lists the peer ports of the members that are up, except that of `node`.
@@ -132,7 +137,8 @@ fn peers(cluster: &ClusterView, node: &str, mesh_port: u16) -> Vec<Check> {
         )];
     }
     let silent = names(&|it| it.last_contact_seconds.is_none_or(|age| age > CONTACT_MAX_SECONDS));
-    let cut = names(&|it| it.wireguard.as_ref().and_then(|it| it.path.as_deref()) != Some("ok"));
+    let cut =
+        names(&|peer| peer.wireguard.as_ref().is_none_or(|mesh| mesh.path != Some(MeshPath::Ok)));
     let port = format!("{mesh_port}/udp");
     vec![
         match silent.is_empty() {
@@ -153,7 +159,9 @@ fn peers(cluster: &ClusterView, node: &str, mesh_port: u16) -> Vec<Check> {
 fn ready(cluster: &ClusterView, node: &str) -> Check {
     let hint = format!("jaco why node {node}");
     let own = cluster.nodes.iter().find(|it| it.hostname == node);
-    let (Some(own), Some(leader)) = (own.filter(|it| it.status == "ready"), &cluster.leader) else {
+    let (Some(own), Some(leader)) =
+        (own.filter(|own| own.status == NodeState::Ready), &cluster.leader)
+    else {
         return Check::fail("node", "is not ready", &hint);
     };
     if own.engine_version.is_empty() {
@@ -161,8 +169,9 @@ fn ready(cluster: &ClusterView, node: &str) -> Check {
         return Check::fail("engine", "the daemon cannot use Docker Engine", hint);
     }
     // A cluster has two nodes on the way to three, and needs no witness for that time.
-    let conditions = own.conditions.iter().filter(|it| *it != "witness_missing");
-    let conditions = conditions.map(String::as_str).collect::<Vec<_>>().join(", ");
+    let conditions =
+        own.conditions.iter().filter(|condition| **condition != NodeCondition::WitnessMissing);
+    let conditions = conditions.map(NodeCondition::as_str).collect::<Vec<_>>().join(", ");
     match conditions.is_empty() {
         true => Check::ok("node", format!("is ready; the leader is {leader}")),
         false => Check::warn("node", format!("is ready, but reports {conditions}"), &hint),
@@ -178,9 +187,9 @@ mod tests {
     fn each_peer_that_is_up_needs_contact_and_a_tunnel_in_both_directions() {
         let node = |name: &str, status: &str, last_contact_seconds, path: &str| NodeView {
             hostname: name.to_owned(),
-            status: status.to_owned(),
+            status: status.into(),
             last_contact_seconds,
-            wireguard: Some(MeshNodeView { path: Some(path.to_owned()), ..Default::default() }),
+            wireguard: Some(MeshNodeView { path: Some(path.into()), ..Default::default() }),
             ..NodeView::default()
         };
         let messages = |nodes: &[NodeView]| {

@@ -13,8 +13,8 @@ use crate::{
 };
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    AppliedView, ApplyRequest, OperationView, ReplicaRow, ResolveImage, RestartRequest,
-    RollbackView, WaitFor,
+    AppliedView, ApplyRequest, OperationView, ReplicaRow, ReplicaState, ResolveImage,
+    RestartRequest, RollbackView, WaitFor,
 };
 use jaco_endpoints::{ListReplicas, ListRoutes, ReplicasQuery, Restart};
 use jaco_model::entity::Origin;
@@ -194,7 +194,7 @@ fn recreate(
         before.iter().map(|row| row.instance.as_str()).filter(|it| !it.is_empty()).collect();
     let mut kept = replicas(client, name)?;
     // An instance that is draining has been replaced already.
-    kept.retain(|row| row.state != "draining" && old.contains(row.instance.as_str()));
+    kept.retain(|row| row.state != ReplicaState::Draining && old.contains(row.instance.as_str()));
     let services: BTreeSet<&str> = kept.iter().map(|row| row.service.as_str()).collect();
     if services.is_empty() {
         return Ok(());

@@ -17,7 +17,7 @@ use crate::cluster_view::way_back;
 use crate::output::{show, upper};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{ClusterView, NodeView};
+use jaco_endpoints::view::{ClusterView, NodeView, Suffrage};
 use jaco_endpoints::{GetCluster, RaiseLevel, ResumeCluster};
 use settings::{Get, Set};
 use std::net::IpAddr;
@@ -180,7 +180,8 @@ fn text(view: &ClusterView) -> String {
         let hint = fault.detail("hint").unwrap_or_default();
         text.push_str(&format!("Error: {} ({hint})\n", fault.message));
     }
-    let voters: Vec<_> = view.nodes.iter().filter(|node| node.suffrage == "voter").collect();
+    let voters: Vec<_> =
+        view.nodes.iter().filter(|node| node.suffrage == Suffrage::Voter).collect();
     // A two-node cluster has a single voter, so it cannot survive the loss of that node.
     if let ([voter], 2) = (&voters[..], view.nodes.len()) {
         text.push_str(&format!(
@@ -201,6 +202,6 @@ fn line(node: &NodeView) -> String {
     if !node.schedulable {
         words.push("CORDONED".to_owned());
     }
-    words.extend(node.conditions.iter().map(|condition| upper(condition)));
+    words.extend(node.conditions.iter().map(upper));
     format!("{}{address} [{}]", node.hostname, words.join(", "))
 }

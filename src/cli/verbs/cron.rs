@@ -1,7 +1,7 @@
 //! `jaco cron`: lists, runs, pauses and resumes schedules.
 
 use crate::client::Client;
-use crate::output::{Table, show, state};
+use crate::output::{Table, Tone, coloured, show, state};
 use crate::progress::parse_timeout;
 use crate::reconnect::or_too_old;
 use crate::{Failure, Format, Globals, Outcome, project, runs};
@@ -90,9 +90,9 @@ pub(super) fn table(globals: &Globals, rows: &[ScheduleView]) -> String {
         .column("EXPRESSION", |it| &it.expression)
         .column("TIMEZONE", |it| &it.timezone)
         .column("NEXT", |it| match it.next.first() {
-            _ if it.paused => state(globals, "paused"),
+            _ if it.paused => coloured(globals, "paused", Tone::Bad),
             Some(time) => time.clone(),
-            None => state(globals, "stopped"),
+            None => coloured(globals, "stopped", Tone::Neutral),
         })
         .optional("LAST", |it| it.last.as_ref().map(|run| state(globals, &run.state)))
         .optional("PROBLEM", |it| it.problem.as_ref().map(ToString::to_string))

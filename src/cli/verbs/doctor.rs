@@ -8,10 +8,11 @@ use crate::client::Client;
 use crate::output::{notice, show};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{CertificateView, ClusterView, DefectView, NodeView};
+use jaco_endpoints::view::{
+    CertificateState, CertificateView, ClusterView, DefectView, NodeCondition, NodeState, NodeView,
+};
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::ErrorCode;
-use jaco_model::entity::Node;
 use serde::Serialize;
 use std::time::Duration;
 
@@ -119,7 +120,9 @@ fn settled_cluster(client: &Client) -> Result<ClusterView, Failure> {
 
 /// Returns true if a new node has reported neither its engine nor the lack of one.
 fn is_unreported(node: &NodeView) -> bool {
-    node.status == "joining" && node.engine_version.is_empty() && node.conditions.is_empty()
+    node.status == NodeState::Joining
+        && node.engine_version.is_empty()
+        && node.conditions.is_empty()
 }
 
 /// Pool usage, in percent, at which the check warns.
@@ -160,10 +163,10 @@ fn certificate(row: &CertificateView) -> Option<Check> {
         (None, None) => return None,
     };
     let message = format!("{}: {message}", row.domain);
-    Some(match row.state == "expired" {
-        true => Check::fail("certificates", message, &hint),
-        false => Check::warn("certificates", message, &hint),
-    })
+    if row.state == CertificateState::Expired {
+        return Some(Check::fail("certificates", message, &hint));
+    }
+    Some(Check::warn("certificates", message, &hint))
 }
 
 /// Checks that the daemon has this binary's version. After an update it needs a restart.
@@ -182,12 +185,12 @@ fn version(client: &Client) -> Option<Check> {
 
 /// Warns if another process uses an ingress port of the node.
 fn ports(node: &NodeView) -> Option<Check> {
-    let is_taken = node.conditions.iter().any(|word| word == PORT_IN_USE);
-    let check = is_taken.then(|| {
-        let message = "an ingress port is in use by another process";
-        Check::warn("ports", message, "`jaco why node HOST` shows the port, `ss -ltnp` the process")
-    })?;
-    Some(check.on_host(&node.hostname))
+    if !node.conditions.contains(&NodeCondition::PortInUse) {
+        return None;
+    }
+    let message = "an ingress port is in use by another process";
+    let hint = "`jaco why node HOST` shows the port, `ss -ltnp` the process";
+    Some(Check::warn("ports", message, hint).on_host(&node.hostname))
 }
 
 /// Fails for each thing that a host cannot do.
@@ -196,22 +199,24 @@ fn defects(node: &NodeView) -> impl Iterator<Item = Check> {
     node.defects.iter().map(move |defect| check(defect).on_host(&node.hostname))
 }
 
-/// The node condition that `ports` reports; `engine` reports all others but the defects.
-const PORT_IN_USE: &str = "port_in_use";
+/// Returns true for a condition that [`ports`] or [`defects`] reports.
+fn has_own_check(node: &NodeView, condition: &NodeCondition) -> bool {
+    *condition == NodeCondition::PortInUse
+        || node.defects.iter().any(|defect| defect.condition == *condition)
+}
 
 /// Checks the engine and the conditions of one node.
 fn engine(node: &NodeView) -> Check {
-    let is_defect = |word: &String| node.defects.iter().any(|defect| defect.condition == *word);
-    let conditions = node.conditions.iter().filter(|word| *word != PORT_IN_USE && !is_defect(word));
-    let conditions: Vec<&str> = conditions.map(String::as_str).collect();
+    let mut conditions = node.conditions.clone();
+    conditions.retain(|condition| !has_own_check(node, condition));
     let check = match (node.engine_version.is_empty(), conditions.is_empty()) {
-        _ if node.status == "down" => {
+        _ if node.status == NodeState::Down => {
             Check::warn("engine", "unknown, because the node is down", "jaco node list")
         }
         _ if is_unreported(node) => {
             Check::warn("engine", "the node has not reported its engine yet", "jaco node list")
         }
-        _ if conditions.contains(&Node::OPEN_FILES_EXHAUSTED) => Check::fail(
+        _ if conditions.contains(&NodeCondition::OpenFilesExhausted) => Check::fail(
             "engine",
             "the daemon has run out of open files",
             "raise LimitNOFILE of jaco.service, and restart the daemon",
@@ -222,20 +227,29 @@ fn engine(node: &NodeView) -> Check {
             "is Docker running, and may the daemon use its socket?",
         ),
         (false, true) => Check::ok("engine", format!("Docker Engine {}", node.engine_version)),
-        (false, false) => Check::warn("engine", conditions.join(", "), remedy(conditions[0])),
+        (false, false) => {
+            let words = Vec::from_iter(conditions.iter().map(NodeCondition::as_str));
+            Check::warn("engine", words.join(", "), remedy(&conditions[0]))
+        }
     };
     check.on_host(&node.hostname)
 }
 
-fn remedy(condition: &str) -> &'static str {
+fn remedy(condition: &NodeCondition) -> &'static str {
     match condition {
-        "disk_pressure" => {
+        NodeCondition::DiskPressure => {
             "free space on Docker's disk; `du -xhd2 /var/lib/docker` shows the usage"
         }
-        "witness_missing" => "set `witness: [HOST:PORT]` in jacod.yaml to a third machine",
-        "iptables_failed" => "run `jaco install` there again; the daemon's log has the error",
-        "dns_port_in_use" => "bind the host's name server to specific addresses; see `ss -lunp`",
-        "pool_conflict" => "remove the route or address that the daemon's log names",
+        NodeCondition::WitnessMissing => {
+            "set `witness: [HOST:PORT]` in jacod.yaml to a third machine"
+        }
+        NodeCondition::IptablesFailed => {
+            "run `jaco install` there again; the daemon's log has the error"
+        }
+        NodeCondition::DnsPortInUse => {
+            "bind the host's name server to specific addresses; see `ss -lunp`"
+        }
+        NodeCondition::PoolConflict => "remove the route or address that the daemon's log names",
         _ => "see the daemon's log",
     }
 }
@@ -250,7 +264,7 @@ mod tests {
         let node = NodeView {
             hostname: "n1".to_owned(),
             engine_version: "28.5.1".to_owned(),
-            conditions: vec![PORT_IN_USE.to_owned()],
+            conditions: vec![NodeCondition::PortInUse],
             ..NodeView::default()
         };
         assert_eq!(engine(&node).result, Grade::Ok);
@@ -258,13 +272,13 @@ mod tests {
             ports(&node).map(|check| (check.id, check.result)),
             Some(("ports".into(), Grade::Warn))
         );
-        let well = NodeView { conditions: vec!["suspect".to_owned()], ..node };
+        let well = NodeView { conditions: vec![NodeCondition::Suspect], ..node };
         assert_eq!((engine(&well).result, ports(&well).is_none()), (Grade::Warn, true));
     }
 
     #[test]
     fn a_defect_fails_and_is_not_an_engine_problem() {
-        let condition = "packets_dropped".to_owned();
+        let condition = NodeCondition::PacketsDropped;
         let node = NodeView {
             engine_version: "28.5.1".to_owned(),
             conditions: vec![condition.clone()],
@@ -277,9 +291,9 @@ mod tests {
 
     #[test]
     fn an_engine_fails_only_once_its_node_says_so() {
-        let new = NodeView { status: "joining".to_owned(), ..NodeView::default() };
+        let new = NodeView { status: NodeState::Joining, ..NodeView::default() };
         assert_eq!(engine(&new).result, Grade::Warn);
-        let without = NodeView { conditions: vec!["engine_unavailable".to_owned()], ..new };
+        let without = NodeView { conditions: vec![NodeCondition::EngineUnavailable], ..new };
         assert_eq!(engine(&without).result, Grade::Fail);
     }
 
@@ -287,7 +301,7 @@ mod tests {
     fn a_certificate_is_reported_when_it_needs_action() {
         let row = |state: &str, alarm: Option<&str>| CertificateView {
             domain: "shop.test".to_owned(),
-            state: state.to_owned(),
+            state: state.into(),
             alarm: alarm.map(str::to_owned),
             ..CertificateView::default()
         };

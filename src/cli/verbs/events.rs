@@ -64,8 +64,10 @@ async fn follow(globals: &Globals, client: &Client, mut query: EventsQuery) -> O
         let cause = match connection.next(&mut pages).await {
             Ok(page) => {
                 page.gap.iter().for_each(|gap| warn(&gap.message));
-                for it in &page.events {
-                    show_item(globals, it, || line(&it.ts, &it.kind, &subject(it), &it.message));
+                for event in &page.events {
+                    let text =
+                        || line(&event.ts, event.kind.as_str(), &subject(event), &event.message);
+                    show_item(globals, event, text);
                 }
                 (query.after, query.since) = (Some(page.position), None);
                 is_stale &= page.stale.is_some();

@@ -7,6 +7,7 @@ use crate::client::Client;
 use crate::stdio::terminal_size;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::ReplicaState;
 use jaco_endpoints::{ExecRequest, ListReplicas, ReplicasQuery, SessionQuery};
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeSet;
@@ -137,7 +138,8 @@ pub(crate) fn with_exit_code(failure: Failure) -> Failure {
 pub(crate) fn replicas_of(client: &Client, target: &str) -> Result<BTreeSet<String>, Failure> {
     let query = ReplicasQuery { target: Some(target.to_owned()), ..Default::default() };
     let rows = client.call(ListReplicas { query })?.into_iter();
-    let replicas: BTreeSet<_> = rows.filter(|it| it.state != "completed").map(|it| it.id).collect();
+    let replicas: BTreeSet<_> =
+        rows.filter(|row| row.state != ReplicaState::Completed).map(|row| row.id).collect();
     if replicas.is_empty() {
         let message = format!("{target} has no running container");
         return Err(Fault::new(ErrorCode::NotFound, message).into());

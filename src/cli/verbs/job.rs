@@ -6,9 +6,8 @@ use crate::reconnect::or_too_old;
 use crate::time::{format_span, now};
 use crate::{Failure, Globals, Outcome, log_stream, project, runs};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::RunView;
+use jaco_endpoints::view::{RunState, RunView};
 use jaco_endpoints::{CancelRun, GetRun, ListRuns, LogsRequest, RunsQuery};
-use jaco_model::entity::RunState;
 use jaco_model::{ErrorCode, Fault};
 
 /// list the runs of jobs, schedules and `jaco run`, show their logs, and cancel them
@@ -175,7 +174,7 @@ fn cancel(globals: &Globals, client: &Client, id: String) -> Outcome {
         true => format!("{} has ended as {}\n", run.run, run.state),
         false => format!("Canceled {}\n", run.run),
     });
-    if run.state == RunState::Unknown.as_str() {
+    if run.state == RunState::Unknown {
         let host = run.host.as_deref().unwrap_or("its node");
         notice(globals, &format!("warning: {} may still run on {host}", run.run));
     }

@@ -8,8 +8,8 @@ use crate::upload;
 use crate::verbs::apply::resolve_image;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::VolumeChoice;
 use jaco_endpoints::view::{ChangeView, PlanRequest, PlanView, RouteChange, ScheduleView};
+use jaco_endpoints::view::{ReplicaAction, RouteAction, VolumeChoice};
 
 with_input_flags! {
     /// show what an apply would do
@@ -54,7 +54,7 @@ pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
     )?;
     show(globals, &plan, || text(&plan));
     let is_new = plan.to_revision != plan.from_revision;
-    let changes = plan.changes.iter().any(|change| change.action != "keep")
+    let changes = plan.changes.iter().any(|change| change.action != ReplicaAction::Keep)
         || (is_new && !plan.unplaced.is_empty());
     let downtime = plan.expected_downtime_seconds.is_none_or(|seconds| seconds > 0.0);
     let check_failed = (verb.exit_code && changes) || (verb.fail_if_downtime && downtime);
@@ -120,10 +120,10 @@ fn without_backup(groups: &[Vec<String>]) -> String {
 }
 
 fn route_line(RouteChange { action, domain, path, guards }: &RouteChange) -> String {
-    let sign = match action.as_str() {
-        "add" => '+',
-        "remove" => '-',
-        _ => '~',
+    let sign = match action {
+        RouteAction::Add => '+',
+        RouteAction::Remove => '-',
+        RouteAction::Change | RouteAction::Other(_) => '~',
     };
     let guards = if guards.is_empty() { "no guard".to_owned() } else { guards.join(", ") };
     format!("{sign} {domain}{path}  {guards}")
@@ -137,8 +137,10 @@ fn next_times(row: &ScheduleView) -> String {
 
 /// Formats one line per replica, then the replicas that cannot be placed, then a summary.
 fn replica_changes(plan: &PlanView) -> String {
-    let count = |action: &str| plan.changes.iter().filter(|c| c.action == action).count();
-    let moving = plan.changes.iter().any(|change| change.action != "keep");
+    let count = |action: ReplicaAction| {
+        plan.changes.iter().filter(|change| change.action == action).count()
+    };
+    let moving = plan.changes.iter().any(|change| change.action != ReplicaAction::Keep);
     if !moving && plan.unplaced.is_empty() {
         return match plan.to_revision {
             same if same == plan.from_revision => "No changes\n".to_owned(),
@@ -171,23 +173,23 @@ fn replica_changes(plan: &PlanView) -> String {
     }
     text.push_str(&format!(
         "Plan: {} to create, {} to recreate, {} to move, {} to remove, {} unchanged{}\n",
-        count("create"),
-        count("recreate"),
-        count("move"),
-        count("remove"),
-        count("keep"),
+        count(ReplicaAction::Create),
+        count(ReplicaAction::Recreate),
+        count(ReplicaAction::Move),
+        count(ReplicaAction::Remove),
+        count(ReplicaAction::Keep),
         downtime(plan.expected_downtime_seconds),
     ));
     text
 }
 
 fn line(change: &ChangeView) -> String {
-    let sign = match change.action.as_str() {
-        "create" => '+',
-        "recreate" => '~',
-        "move" => '>',
-        "remove" => '-',
-        _ => '=',
+    let sign = match change.action {
+        ReplicaAction::Create => '+',
+        ReplicaAction::Recreate => '~',
+        ReplicaAction::Move => '>',
+        ReplicaAction::Remove => '-',
+        ReplicaAction::Keep | ReplicaAction::Other(_) => '=',
     };
     let mut line = format!("{sign} {}  {}", change.replica, change.action);
     if let Some(host) = change.to_host.as_ref().or(change.host.as_ref()) {
@@ -199,7 +201,7 @@ fn line(change: &ChangeView) -> String {
     if !change.reasons.is_empty() {
         line.push_str(&format!("  {}", change.reasons.join(", ")));
     }
-    if matches!(change.action.as_str(), "recreate" | "move") {
+    if matches!(change.action, ReplicaAction::Recreate | ReplicaAction::Move) {
         line.push_str(&downtime(change.expected_downtime_seconds).replace(',', " "));
     }
     line

@@ -6,7 +6,7 @@ use crate::output::{Table, eprint_line, show, state};
 use crate::time::{format_elapsed, now};
 use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::ReplicaRow;
+use jaco_endpoints::view::{ReplicaRow, ReplicaState};
 use jaco_endpoints::{ListReplicas, ReplicasQuery};
 use std::collections::BTreeSet;
 
@@ -78,9 +78,18 @@ pub(super) fn row_name<'a>(
 
 /// Formats the container's uptime, or an empty string if it is not running.
 fn up(row: &ReplicaRow, now: u64) -> String {
-    let runs =
-        matches!(row.state.as_str(), "starting" | "running" | "degraded" | "updating" | "draining");
-    row.started_at.as_deref().filter(|_| runs).map(|at| format_elapsed(at, now)).unwrap_or_default()
+    let runs = matches!(
+        row.state,
+        ReplicaState::Starting
+            | ReplicaState::Running
+            | ReplicaState::Degraded
+            | ReplicaState::Updating
+            | ReplicaState::Draining
+    );
+    match &row.started_at {
+        Some(started_at) if runs => format_elapsed(started_at, now),
+        _ => String::new(),
+    }
 }
 
 #[cfg(test)]

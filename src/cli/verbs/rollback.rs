@@ -62,7 +62,7 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
     let headline =
         format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
     applied.warnings.iter().for_each(|warning| print_warning(globals, warning));
-    let is_stopped = matches!(applied.state.as_str(), "stopped" | "stopping");
+    let is_stopped = applied.state.is_stopped_or_stopping();
     if is_stopped {
         notify_stopped(globals, &applied.deployment);
     }

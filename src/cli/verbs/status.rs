@@ -7,7 +7,8 @@ use crate::stream::{for_each_item, read_items};
 use crate::{Format, Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    BackupRow, CertificateView, DeploymentRow, Problem, StatusView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentRow, DeploymentState, Problem, StatusView, Warning,
+    WrittenFileRow,
 };
 use jaco_endpoints::{GetStatus, StatusQuery};
 use std::collections::BTreeMap;
@@ -139,7 +140,7 @@ fn problems(rows: &[DeploymentRow]) -> String {
         let subject = row.details.get("replica").unwrap_or(&row.name);
         // A paused rollout is reported as a failed revision.
         let (code, message) = (row.code.as_ref()?, row.message.as_ref()?);
-        (row.state != "paused" || row.failure.is_empty())
+        (row.state != DeploymentState::Paused || row.failure.is_empty())
             .then(|| format!("{subject}: {code}: {}\n", one_line(message)))
     };
     let lines: String = rows.iter().filter_map(line).collect();

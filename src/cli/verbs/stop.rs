@@ -6,7 +6,7 @@ use crate::progress::{follow, parse_timeout, wait_for};
 use crate::reconnect::or_too_old;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{RunView, SwitchRequest, SwitchedView, WaitFor};
+use jaco_endpoints::view::{RunTrigger, RunView, SwitchRequest, SwitchedView, WaitFor};
 use jaco_endpoints::{ListRuns, RunsQuery, StartServices, StopServices};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,7 +146,7 @@ impl Direction {
 /// Returns the notice for a one-off run that outlasts a stop of `services`, or of all if it is empty.
 fn going_on(run: &RunView, services: &[String]) -> Option<String> {
     let (id, is_meant) = (&run.run, services.is_empty() || services.contains(&run.service));
-    (is_meant && !run.ended && run.trigger == "command")
+    (is_meant && !run.ended && run.trigger == RunTrigger::Command)
         .then(|| format!("The run {id} goes on; stop it with: jaco job cancel {id}"))
 }
 

@@ -70,7 +70,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
         wanted.query.goal = WaitFor::Healthy;
         ended = follow(globals, client, &wanted)?;
     }
-    report(globals, &target, awaited, ended.status, ended.error)
+    report(globals, &target, awaited, ended.status.as_str(), ended.error)
 }
 
 /// Returns the run that a target names. Other targets after `job/` are services of a deployment.
@@ -86,22 +86,22 @@ fn wait_for_run(globals: &Globals, client: &Client, verb: &Wait, id: &str) -> Ou
     let run = client.call(GetRun { id: id.to_owned() });
     let mut run = run.map_err(|failure| or_too_old(client, "know runs", failure))?;
     let error = runs::await_success(globals, client, &mut run, limit)?;
-    report(globals, &format!("job/{id}"), "completed", run.state, error)
+    report(globals, &format!("job/{id}"), "completed", run.state.as_str(), error)
 }
 
 fn report(
     globals: &Globals,
     target: &str,
     condition: &str,
-    state: String,
+    state: &str,
     error: Option<Fault>,
 ) -> Outcome {
     let response = WaitReport {
         target: target.to_owned(),
         condition: condition.to_owned(),
         reached: error.is_none(),
-        status: state.clone(),
-        state,
+        status: state.to_owned(),
+        state: state.to_owned(),
         code: error.as_ref().map(|fault| fault.code),
         message: error.as_ref().map(|fault| fault.message.clone()),
     };

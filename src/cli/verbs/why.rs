@@ -139,6 +139,7 @@ fn mark(globals: &Globals, link: &WhyStep, is_first: bool, is_waiting: bool) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::SubjectKind;
 
     /// Returns the parsed query as JSON, or the error message.
     fn parsed(line: &str) -> String {
@@ -203,7 +204,7 @@ mod tests {
         let view = WhyView {
             failure: [].into(),
             subject: "a to b".to_owned(),
-            kind: "path".to_owned(),
+            kind: SubjectKind::Path,
             ok: false,
             summary: "broken at source_mesh: as found".to_owned(),
             chain: vec![

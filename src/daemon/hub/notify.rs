@@ -4,6 +4,8 @@ use super::{Hub, StatusChannels};
 use crate::config::Channels;
 use futures_util::future::join_all;
 use jaco_api::{BoxFuture, ChannelDigests, ChannelResult};
+use jaco_config::{Channel, HookFormat};
+use jaco_endpoints::ChannelKind;
 use jaco_kit::task;
 use jaco_kit_core::OpId;
 use jaco_model::{Fault, WallMs};
@@ -48,7 +50,8 @@ impl StatusChannels {
         let mut tests: Vec<BoxFuture<ChannelResult>> = Vec::new();
         for (name, channel) in self.notify.borrow().iter() {
             if only.is_none_or(|only| only == name) {
-                let (name, kind) = (name.clone(), channel.kind().to_owned());
+                let name = name.clone();
+                let kind = channel_kind(channel);
                 let sent = jaco_notify::send(name.clone(), channel.clone(), message.clone());
                 tests.push(Box::pin(async {
                     ChannelResult { name, kind, error: sent.await.err() }
@@ -67,6 +70,18 @@ impl StatusChannels {
             cluster_id: cluster.cluster_id.to_string(),
             node: jaco_state::host_of(&state, &me),
         }
+    }
+}
+
+fn channel_kind(channel: &Channel) -> ChannelKind {
+    match channel {
+        Channel::Email(_) => ChannelKind::Email,
+        Channel::Hook(hook) => match hook.format {
+            HookFormat::Json => ChannelKind::Webhook,
+            HookFormat::Slack => ChannelKind::Slack,
+            HookFormat::Discord => ChannelKind::Discord,
+            HookFormat::Ntfy => ChannelKind::Ntfy,
+        },
     }
 }
 

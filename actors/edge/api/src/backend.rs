@@ -4,8 +4,8 @@ use futures_util::Stream;
 use jaco_endpoints::ChannelResult;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
-    UploadedBackupView, WhyQuestion, WhyView,
+    JoinView, MeshPath, ProjectFiles, RecoverRequest, RecoveryView, SettingsView,
+    UploadBackupRequest, UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
@@ -64,8 +64,8 @@ pub struct PeerReachability {
     pub suspects: BTreeSet<NodeId>,
     /// Time since the last contact with each peer.
     pub ages: BTreeMap<NodeId, Duration>,
-    /// State of the mesh path to each peer: `ok`, `one_way` or `dead`.
-    pub paths: BTreeMap<NodeId, &'static str>,
+    /// State of the mesh path to each peer.
+    pub paths: BTreeMap<NodeId, MeshPath>,
     /// The defects that this node has found in itself. The state may never list them.
     pub own_defects: jaco_model::entity::Defects,
     /// The reason why this node applies no entries, if it does not.

@@ -4,9 +4,8 @@ use crate::certificate_cache::CertificateCache;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found, rfc3339};
-use jaco_endpoints::view::CertificateView;
+use jaco_endpoints::view::{CaEnvironment, CertificateState, CertificateView};
 use jaco_endpoints::{GetCertificate, ListCertificates};
-use jaco_model::entity::CaKind;
 use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::{DeploymentSpec, TlsMode};
 use jaco_model::{DeploymentName, WallMs};
@@ -129,17 +128,17 @@ fn auto(
     let kind = row.order.filter(|_| issued.is_none()).or(issued.map(|one| one.environment));
     CertificateView {
         domain: row.domain.clone(),
-        environment: environment(kind).to_owned(),
+        environment: kind.map_or(CaEnvironment::Unknown, CaEnvironment::from),
         not_after: row.not_after.map(rfc3339),
         last_renewal_at: row.issued_at.map(rfc3339),
-        state: row.status(now).as_str().to_owned(),
+        state: certificate_state(row.status(now)),
         issuer: leaf.as_ref().map(|leaf| leaf.issuer.clone()),
         names: leaf.map(|leaf| leaf.names.clone()).unwrap_or_default(),
         not_before: row.not_before.map(rfc3339),
         source: "auto".to_owned(),
         served_by: None,
         deployments: Vec::new(),
-        step: Some(row.state.to_owned()),
+        step: Some(row.state.into()),
         failures: row.attempts,
         alarm: row.alarm(now).map(|alarm| alarm.to_string()),
         code: row.class.clone(),
@@ -161,24 +160,21 @@ fn custom(
     let read = read.unwrap_or_else(absent);
     let view = CertificateView {
         domain: domain.to_owned(),
-        environment: environment(None).to_owned(),
+        environment: CaEnvironment::Unknown,
         source: secret.to_owned(),
         ..CertificateView::default()
     };
     let leaf = match read {
         Ok(leaf) => leaf,
         Err(why) => {
-            let state = CertificateStatus::Failed.as_str().to_owned();
+            let state = CertificateState::Failed;
             let message = Some(why.clone());
             return CertificateView { state, message, last_error: Some(why), ..view };
         }
     };
-    let status = match leaf.not_after <= now {
-        true => CertificateStatus::Expired,
-        false => CertificateStatus::Active,
-    };
+    let is_expired = leaf.not_after <= now;
     CertificateView {
-        state: status.as_str().to_owned(),
+        state: if is_expired { CertificateState::Expired } else { CertificateState::Active },
         alarm: custom_certificate_alarm(leaf.not_after, now).map(|alarm| alarm.to_string()),
         not_after: Some(rfc3339(leaf.not_after)),
         not_before: Some(rfc3339(leaf.not_before)),
@@ -188,13 +184,14 @@ fn custom(
     }
 }
 
-/// The API's name for a kind of ACME CA.
-fn environment(kind: Option<CaKind>) -> &'static str {
-    match kind {
-        Some(CaKind::Production) => "prod",
-        Some(CaKind::Staging) => "staging",
-        Some(CaKind::Custom) => "custom",
-        None => "unknown",
+fn certificate_state(status: CertificateStatus) -> CertificateState {
+    match status {
+        CertificateStatus::Pending => CertificateState::Pending,
+        CertificateStatus::Staging => CertificateState::Staging,
+        CertificateStatus::Renewing => CertificateState::Renewing,
+        CertificateStatus::Failed => CertificateState::Failed,
+        CertificateStatus::Active => CertificateState::Active,
+        CertificateStatus::Expired => CertificateState::Expired,
     }
 }
 
@@ -204,7 +201,7 @@ mod tests {
     use crate::custom_certificate::custom_leaf;
     use jaco_fixtures as fixtures;
     use jaco_model::command::{ApplyDeployment, Command, Envelope};
-    use jaco_model::entity::{Certificate, ClusterMeta, IssuedCertificate};
+    use jaco_model::entity::{CaKind, Certificate, ClusterMeta, IssuedCertificate};
     use jaco_model::spec::{Challenge, RouteSpec, SecretText};
     use jaco_model::{ClusterId, Identity, RequestId};
 
@@ -231,14 +228,14 @@ mod tests {
         assert_eq!(view.not_after.as_deref(), Some("2024-10-04T00:00:00Z"));
         assert_eq!(view.alarm.as_deref(), Some("it expires in 10 days"));
         let late = custom(read(), "shop.test", "site-cert", WallMs(20_001 * DAY));
-        assert_eq!(late.state, "expired");
+        assert_eq!(late.state, CertificateState::Expired);
     }
 
     #[test]
     fn an_unparsable_custom_certificate_has_failed() {
         let read = custom_leaf("nonsense").map(Arc::new);
         let view = custom(Some(read), "shop.test", "site-cert", WallMs(0));
-        assert_eq!(view.state, "failed");
+        assert_eq!(view.state, CertificateState::Failed);
         assert!(view.last_error.unwrap().contains("no PEM block"), "{:?}", view.reason);
         assert!(!format!("{:?}", view.alarm).contains("nonsense"));
     }
@@ -313,7 +310,7 @@ mod tests {
         let rows = rows(&state(), None, &CertificateCache::default(), WallMs(DAY));
         let actual: Vec<_> = rows
             .iter()
-            .map(|row| (&*row.domain, &*row.state, row.served_by.as_deref(), &*row.names[0]))
+            .map(|row| (&*row.domain, row.state.as_str(), row.served_by.as_deref(), &*row.names[0]))
             .collect();
         let all = [
             ("*.shop.test", "active", None, "*.shop.test"),

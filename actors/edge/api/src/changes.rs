@@ -8,7 +8,7 @@ use crate::deployments::no_revision;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::target::find_deployment;
-use jaco_endpoints::{FieldChange, GetChanges};
+use jaco_endpoints::{ChangeKind, FieldChange, GetChanges};
 use jaco_manifest::node::{Node, Value};
 use jaco_model::Revision;
 use jaco_model::entity::RevisionRecord;
@@ -122,11 +122,11 @@ impl Fields {
             let (from, to) = (self.0.get(&field), later.0.get(&field));
             let change = match (from, to) {
                 _ if from == to => return None,
-                (None, _) => "added",
-                (_, None) => "removed",
-                _ => "changed",
+                (None, _) => ChangeKind::Added,
+                (_, None) => ChangeKind::Removed,
+                _ => ChangeKind::Changed,
             };
-            Some(FieldChange { field, change: change.to_owned(), from: shown(from), to: shown(to) })
+            Some(FieldChange { field, change, from: shown(from), to: shown(to) })
         });
         changes.collect()
     }

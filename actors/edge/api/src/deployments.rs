@@ -9,8 +9,8 @@ use crate::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
 use crate::volumes;
 use jaco_endpoints::view::{
-    AppliedView, DeletedView, DeploymentSummary, DeploymentView, PlanView, RevisionView,
-    ScaledService, ScaledView, ServiceSummary, Warning,
+    AppliedView, DeletedView, DeploymentState, DeploymentSummary, DeploymentView, PlanView,
+    RevisionView, ScaledService, ScaledView, ServiceMode, ServiceSummary, Warning,
 };
 use jaco_endpoints::{
     Apply, DeleteDeployment, GetDeployment, GetHistory, ListDeployments, Plan, Rollback, Scale,
@@ -18,9 +18,9 @@ use jaco_endpoints::{
 use jaco_model::access::Rights;
 use jaco_model::command::{self, Command, Reply};
 use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
-use jaco_model::spec::{PlacementPolicy, REPLICAS_MAX, ServiceMode, ServiceSpec};
+use jaco_model::spec::REPLICAS_MAX;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
-use jaco_state::{Candidate, State, check_guards_kept};
+use jaco_state::{Candidate, DeploymentStatus, State, check_guards_kept};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -47,8 +47,8 @@ impl Handle for ListDeployments {
             revision: deployment.revision.0,
             applied_revision: deployment.revision.0,
             previous_revision: deployment.previous.map(|revision| revision.0),
-            state: status_name(&state, &deployment.name),
-            status: status_name(&state, &deployment.name),
+            state: deployment_state(&state, &deployment.name),
+            status: deployment_state(&state, &deployment.name),
             services: state
                 .current(&deployment.name)
                 .map(|record| record.spec.services.keys().map(ToString::to_string).collect())
@@ -76,8 +76,8 @@ impl Handle for GetDeployment {
             revision: number.0,
             applied_revision: number.0,
             previous_revision: deployment.previous.map(|revision| revision.0),
-            state: status_name(&state, &deployment.name),
-            status: status_name(&state, &deployment.name),
+            state: deployment_state(&state, &deployment.name),
+            status: deployment_state(&state, &deployment.name),
             services: services(&state, deployment, record),
             jaco_yaml,
             compose_yaml,
@@ -239,7 +239,7 @@ pub(crate) fn applied(
         return Err(unexpected_reply());
     };
     let state = api.state()?;
-    let status = status_name(&state, deployment);
+    let status = deployment_state(&state, deployment);
     let elapsed_ms = api.now().0.saturating_sub(started.0);
     Ok(AppliedView {
         deployment: deployment.to_string(),
@@ -264,11 +264,24 @@ pub(crate) fn applied(
     })
 }
 
-/// The name of a deployment's status, or `deleted` if it does not exist.
-pub(crate) fn status_name(state: &State, name: &DeploymentName) -> String {
-    let deployment = state.deployments.get(name);
-    let status = deployment.map(|deployment| jaco_state::deployment_status(state, deployment));
-    status.map_or("deleted", |status| status.status.as_str()).to_owned()
+pub(crate) fn deployment_state(state: &State, name: &DeploymentName) -> DeploymentState {
+    match state.deployments.get(name) {
+        Some(deployment) => shown_state(jaco_state::deployment_status(state, deployment).status),
+        None => DeploymentState::Deleted,
+    }
+}
+
+pub(crate) fn shown_state(status: DeploymentStatus) -> DeploymentState {
+    match status {
+        DeploymentStatus::Pending => DeploymentState::Pending,
+        DeploymentStatus::Active => DeploymentState::Active,
+        DeploymentStatus::Updating => DeploymentState::Updating,
+        DeploymentStatus::Degraded => DeploymentState::Degraded,
+        DeploymentStatus::Paused => DeploymentState::Paused,
+        DeploymentStatus::Stopping => DeploymentState::Stopping,
+        DeploymentStatus::Stopped => DeploymentState::Stopped,
+        DeploymentStatus::Deleting => DeploymentState::Deleting,
+    }
 }
 
 /// Redacts secrets unless `reveal` is set. Also returns whether anything was redacted.
@@ -308,31 +321,15 @@ fn services(
         ServiceSummary {
             name: service.name.to_string(),
             replicas: state.wanted_replicas(deployment, service).unwrap_or_default(),
-            placement: match service.placement.policy {
-                PlacementPolicy::Spread => "spread",
-                PlacementPolicy::Pack => "pack",
-                PlacementPolicy::Hosts => "hosts",
-                PlacementPolicy::Global => "global",
-            }
-            .to_owned(),
+            placement: service.placement.policy.into(),
             hosts: service.placement.hosts.iter().map(ToString::to_string).collect(),
             networks: networks.map(|attachment| attachment.network.clone()).collect(),
             image: service.container.image.clone(),
             digest: image.map(|pin| pin.digest.clone()).unwrap_or_default(),
-            mode: mode_name(service).to_owned(),
+            mode: ServiceMode::from(service),
         }
     });
     services.collect()
-}
-
-pub(crate) fn mode_name(service: &ServiceSpec) -> &'static str {
-    match (&service.mode, service.job) {
-        _ if service.is_scheduled() => "scheduled",
-        (ServiceMode::Replicated { .. }, None) => "replicated",
-        (ServiceMode::Replicated { .. }, Some(_)) => "replicated-job",
-        (ServiceMode::Global, None) => "global",
-        (ServiceMode::Global, Some(_)) => "global-job",
-    }
 }
 
 fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
@@ -344,8 +341,8 @@ fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
         applied_at: rfc3339(record.applied_at),
         identity: record.identity.to_string(),
         os_user: record.os_user.clone().or_else(|| audited_user(state, record)),
-        state: record.status.as_str().to_owned(),
-        status: record.status.as_str().to_owned(),
+        state: record.status.into(),
+        status: record.status.into(),
         restored_from: record.restored_from.map(|revision| revision.0),
         failure: record.failure_details(),
         digests: digests.clone(),

@@ -5,7 +5,7 @@ use crate::overview::dashboard_setting;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use crate::states::States;
-use jaco_endpoints::view::{RouteEntry, RouteRow, RouteView, UpstreamRow};
+use jaco_endpoints::view::{PathMatch, RouteEntry, RouteRow, RouteView, UpstreamRow};
 use jaco_endpoints::{GetRoute, ListRoutes};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Desired, Instance, NodeStatus};
@@ -84,7 +84,7 @@ fn row(state: &State, spec: &DeploymentSpec, route: &RouteSpec) -> RouteRow {
     RouteRow {
         domain: route.domain.clone(),
         path: route.path.clone(),
-        path_match: route.options.path_match().to_owned(),
+        path_match: PathMatch::from(&route.options),
         deployment: spec.name.to_string(),
         service: route.target.as_ref().map(|target| target.service.to_string()).unwrap_or_default(),
         port: route.target.as_ref().map(|target| target.port).filter(|_| !spec.is_dashboard()),
@@ -103,7 +103,7 @@ fn entry(state: &State, spec: &DeploymentSpec, route: &RouteSpec, owner: &str) -
             replica: instance.id.replica.to_string(),
             ip: ip.clone(),
             address: ip,
-            state: jaco_state::assess_instance(state, instance).0.as_str().to_owned(),
+            state: jaco_state::assess_instance(state, instance).0.into(),
         }
     });
     RouteEntry {

@@ -5,8 +5,8 @@ use crate::context::{Api, Handle};
 use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
 use jaco_endpoints::view::{
-    CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeView, NodesView,
-    PortCheckView, RemovedNodeView,
+    CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeCondition,
+    NodeView, NodesView, PortCheckView, RemovedNodeView, Suffrage,
 };
 use jaco_endpoints::{
     CheckPorts, CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode,
@@ -178,12 +178,12 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         host: node.name.to_string(),
         hostname: node.name.to_string(),
         address: facts.address.clone(),
-        state: node.status.as_str().to_owned(),
-        status: node.status.as_str().to_owned(),
+        state: node.status.into(),
+        status: node.status.into(),
         conditions: conditions(state, node, contacts),
         defects: defects(node),
         schedulable: node.schedulable,
-        suffrage: if node.voter { "voter" } else { "nonvoter" }.to_owned(),
+        suffrage: if node.voter { Suffrage::Voter } else { Suffrage::Nonvoter },
         version: facts.version.clone(),
         engine_version: facts.engine_version.clone(),
         labels,
@@ -201,25 +201,36 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {
             ip: mesh_ip.clone(),
             address: mesh_ip,
-            kind: mesh.kind.as_str().to_owned(),
+            kind: mesh.kind.into(),
             mtu: mesh.mtu,
-            path: contacts.paths.get(&node.id).map(|path| (*path).to_owned()),
+            path: contacts.paths.get(&node.id).cloned(),
         }),
     }
 }
 
 /// Returns the conditions that a node reports, and those that the cluster knows of it.
-pub(crate) fn conditions(state: &State, node: &Node, contacts: &PeerReachability) -> Vec<String> {
-    let mut conditions = node.conditions().map(str::to_owned).collect::<Vec<_>>();
-    let flapping_until = node.steadiness.damped_until(state.cluster_time());
-    conditions.extend(flapping_until.map(|_| "flapping".to_owned()));
-    conditions.extend(node.drain.map(|_| {
+pub(crate) fn conditions(
+    state: &State,
+    node: &Node,
+    contacts: &PeerReachability,
+) -> Vec<NodeCondition> {
+    let mut conditions = Vec::from_iter(node.conditions().map(NodeCondition::from));
+    if node.steadiness.damped_until(state.cluster_time()).is_some() {
+        conditions.push(NodeCondition::Flapping);
+    }
+    if node.drain.is_some() {
         let is_empty = state.unfinished_on(&node.id).next().is_none();
-        if is_empty { "drained".to_owned() } else { "draining".to_owned() }
-    }));
-    conditions.extend(state.is_absent(node).then(|| "not_followed".to_owned()));
-    conditions.extend(node.leaving.map(|_| "leaving".to_owned()));
-    conditions.extend(contacts.suspects.contains(&node.id).then(|| "suspect".to_owned()));
+        conditions.push(if is_empty { NodeCondition::Drained } else { NodeCondition::Draining });
+    }
+    if state.is_absent(node) {
+        conditions.push(NodeCondition::NotFollowed);
+    }
+    if node.leaving.is_some() {
+        conditions.push(NodeCondition::Leaving);
+    }
+    if contacts.suspects.contains(&node.id) {
+        conditions.push(NodeCondition::Suspect);
+    }
     conditions
 }
 
@@ -227,7 +238,7 @@ fn defects(node: &Node) -> Vec<DefectView> {
     let view = |defect: &Defect| {
         let fault = node.defect_fault(*defect)?;
         Some(DefectView {
-            condition: defect.as_str().to_owned(),
+            condition: NodeCondition::from(*defect),
             hint: fault.detail("hint").unwrap_or_default().to_owned(),
             message: fault.message,
             unfit: defect.makes_unfit(),

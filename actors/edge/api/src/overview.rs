@@ -3,7 +3,6 @@
 use crate::backend::Membership;
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
-use crate::deployments::mode_name;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::states::States;
@@ -15,9 +14,10 @@ use actix_web::web::Bytes;
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::GetOverview;
 use jaco_endpoints::view::{
-    OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
+    NodeCondition, OperationKind, OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica,
+    OverviewService, OverviewView, ServiceMode,
 };
-use jaco_model::entity::{ClusterMeta, DataWork, Deployment, PartKind};
+use jaco_model::entity::{ClusterMeta, Deployment, PartKind};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
@@ -143,12 +143,14 @@ fn overview(api: &Api, state: Arc<State>) -> OverviewView {
     }
     let mut nodes = Vec::new();
     for node in state.nodes.values() {
-        let (name, status) = (node.name.to_string(), node.status.as_str().to_owned());
+        let name = node.name.to_string();
         let at = nodes.partition_point(|it: &OverviewNode| it.name < name);
         let is_leader = leader.as_ref() == Some(&node.id);
         let mut conditions = nodes::conditions(&state, node, &contacts);
-        conditions.extend((!node.schedulable && node.drain.is_none()).then(|| "cordoned".into()));
-        nodes.insert(at, OverviewNode { name, status, is_leader, conditions });
+        if !node.schedulable && node.drain.is_none() {
+            conditions.push(NodeCondition::Cordoned);
+        }
+        nodes.insert(at, OverviewNode { name, status: node.status.into(), is_leader, conditions });
     }
     OverviewView {
         cluster: state.cluster.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
@@ -166,15 +168,20 @@ fn deployment(state: &State, deployment: &Deployment) -> OverviewDeployment {
     let mut services = Vec::from_iter(specs.map(|spec| OverviewService {
         name: spec.name.to_string(),
         image: spec.container.image.clone(),
-        mode: mode_name(spec).to_owned(),
+        mode: ServiceMode::from(spec),
         replicas: Vec::new(),
     }));
     for row in replicas::rows(state, Some(&Target::Deployment(deployment.name.clone())), false) {
         let at = services.partition_point(|it| it.name < row.service);
         // A service that the current revision lacks is shown until its replicas are gone.
         if services.get(at).is_none_or(|it| it.name != row.service) {
-            let (name, image, mode) = (row.service, row.image, "replicated".to_owned());
-            services.insert(at, OverviewService { name, image, mode, replicas: Vec::new() });
+            let removed = OverviewService {
+                name: row.service,
+                image: row.image,
+                mode: ServiceMode::Replicated,
+                replicas: Vec::new(),
+            };
+            services.insert(at, removed);
         }
         services[at].replicas.push(OverviewReplica {
             id: row.id,
@@ -204,12 +211,8 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
         last_backup: last.map(|it| it.time.to_string()),
         last_size: last.map(|it| it.size),
         next_backup: state.next_backup(group).map(|it| it.to_string()),
-        operation: operation.map(|it| match it.work {
-            DataWork::Backup(_) => "backup".to_owned(),
-            DataWork::Restore(_) => "restore".to_owned(),
-            DataWork::Promote(_) => "promotion".to_owned(),
-        }),
-        phase: operation.map(|it| it.phase.as_str().to_owned()),
+        operation: operation.map(|operation| OperationKind::from(&operation.work)),
+        phase: operation.map(|operation| operation.phase.into()),
     }
 }
 

@@ -5,12 +5,13 @@ use crate::request::RequestContext;
 use crate::response::{ApiError, ApiResult, not_found, rfc3339, unexpected_reply};
 use crate::target::{Target, find_deployment};
 use jaco_endpoints::view::{
-    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, RestartedView, TransitionView,
+    DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState, RestartedView,
+    TransitionView,
 };
 use jaco_endpoints::{GetReplica, ListReplicas, ReplicasQuery, Restart};
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
-use jaco_model::spec::{Condition, PortSpec, Protocol};
+use jaco_model::spec::{PortSpec, Protocol};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{State, assess, assess_instance};
 use std::collections::BTreeMap;
@@ -82,7 +83,7 @@ fn matches(query: &ReplicasQuery, row: &ReplicaRow) -> bool {
     is(&query.deployment, &row.deployment)
         && is(&query.service, &row.service)
         && is(&query.node, &row.host)
-        && is(&query.state, &row.state)
+        && is(&query.state, row.state.as_str())
 }
 
 /// Lists the replicas of a target, sorted by deployment, service and slot.
@@ -130,16 +131,13 @@ fn dependencies(state: &State, replica: &Replica) -> Vec<DependencyView> {
     let dependencies = service.map(|service| service.depends_on.as_slice()).unwrap_or_default();
     let views = dependencies.iter().map(|dependency| {
         let met = jaco_state::dependency_met(state, &replica.deployment, dependency);
+        let unmet_state = met.as_ref().err().and_then(|fault| fault.detail("state"));
+        let unmet_state = unmet_state.map(ReplicaState::from);
         DependencyView {
             service: dependency.service.to_string(),
-            condition: match dependency.condition {
-                Condition::ServiceStarted => "service_started",
-                Condition::ServiceHealthy => "service_healthy",
-                Condition::ServiceCompletedSuccessfully => "service_completed_successfully",
-            }
-            .to_owned(),
+            condition: dependency.condition.into(),
             satisfied: met.is_ok(),
-            state: met.err().and_then(|f| f.detail("state").map(str::to_owned)).unwrap_or_default(),
+            state: unmet_state.unwrap_or_default(),
         }
     });
     views.collect()
@@ -169,7 +167,7 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
         deployment: instance.deployment.to_string(),
         service: instance.service.to_string(),
         index: index(&instance.slot),
-        state: shown.as_str().to_owned(),
+        state: shown.into(),
         since: rfc3339(status.since),
         ready: shown.is_ready(),
         host: jaco_state::host_of(state, &instance.node),
@@ -203,7 +201,7 @@ fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
         deployment: replica.deployment.to_string(),
         service: replica.service.to_string(),
         index: index(&replica.slot),
-        state: assessed.state.as_str().to_owned(),
+        state: assessed.state.into(),
         image: service.map(|service| service.container.image.clone()).unwrap_or_default(),
         revision: record.map_or(0, |record| record.number.0),
         code,
@@ -254,8 +252,8 @@ fn port(port: &PortSpec) -> Option<String> {
 fn transition(step: &Transition) -> TransitionView {
     TransitionView {
         ts: rfc3339(step.ts),
-        from: step.from.as_str().to_owned(),
-        to: step.to.as_str().to_owned(),
+        from: step.from.into(),
+        to: step.to.into(),
         code: step.fault.as_ref().map(|fault| fault.code.to_string()),
         message: step.fault.as_ref().map(|fault| fault.message.clone()),
     }

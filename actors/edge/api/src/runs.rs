@@ -8,7 +8,7 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, not_found, rfc3339, unexpected_reply};
 use crate::schedules::next_times;
 use crate::target::{find_deployment, find_service};
-use jaco_endpoints::view::RunView;
+use jaco_endpoints::view::{RunTrigger, RunView};
 use jaco_endpoints::{CancelRun, GetRun, ListRuns, RunsQuery};
 use jaco_model::command::{Command, Reply, RunChange};
 use jaco_model::entity::{Run, Trigger};
@@ -117,18 +117,17 @@ fn next_time(state: &State, run: &Run, now: WallMs) -> Option<String> {
 /// Leaves out the command and the environment, which a `read` token may not see.
 pub(crate) fn view(state: &State, run: &Run, next_at: Option<String>) -> RunView {
     let (shown, fault) = state.shown_run(run);
-    let (trigger, time) = match run.trigger {
-        Trigger::Revision => ("revision", None),
-        Trigger::Command => ("command", None),
-        Trigger::Schedule { time, .. } => ("schedule", time),
+    let time = match run.trigger {
+        Trigger::Revision | Trigger::Command => None,
+        Trigger::Schedule { time, .. } => time,
     };
     RunView {
         run: run.id.to_string(),
         deployment: run.deployment.to_string(),
         service: run.service.to_string(),
-        state: shown.as_str().to_owned(),
+        state: shown.into(),
         ended: run.state.has_ended(),
-        trigger: trigger.to_owned(),
+        trigger: RunTrigger::from(&run.trigger),
         schedule: run.schedule().map(|key| key.to_string()),
         scheduled_at: time.map(rfc3339),
         next_at,

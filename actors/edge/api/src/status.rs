@@ -2,6 +2,7 @@
 
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
+use crate::deployments::shown_state;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::stream::{POLL_EVERY, Watched};
@@ -102,8 +103,8 @@ pub(crate) fn deployment_row(state: &State, deployment: &Deployment) -> Deployme
         revision: deployment.revision.0,
         applied_revision: deployment.revision.0,
         previous_revision: deployment.previous.map(|revision| revision.0),
-        state: status.status.as_str().to_owned(),
-        status: status.status.as_str().to_owned(),
+        state: shown_state(status.status),
+        status: shown_state(status.status),
         code: details.remove("reason"),
         message: details.remove("message"),
         details,
@@ -127,7 +128,7 @@ fn rollout_view(state: &State, deployment: &Deployment) -> Option<RolloutView> {
     let first = active.first()?;
     let paused = active.iter().find(|rollout| rollout.state == RolloutState::Paused);
     Some(RolloutView {
-        state: paused.unwrap_or(first).state.as_str().to_owned(),
+        state: paused.unwrap_or(first).state.into(),
         step: active.iter().map(|rollout| rollout.done).sum(),
         total: active.iter().map(|rollout| rollout.total).sum(),
     })

@@ -2,7 +2,7 @@
 
 use crate::volume_backups::command;
 use crate::volumes::{PATH_DRIVER, select};
-use jaco_endpoints::view::{RemovedVolumeView, VolumeView};
+use jaco_endpoints::view::{RemovedVolumeView, UnsavedFiles, VolumeView};
 use jaco_model::command::{Command, DataChange};
 use jaco_model::entity::{CopyKey, Part, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
@@ -60,7 +60,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
         host: host_of(state, &copy.key.node),
         driver: if copy.is_folder() { PATH_DRIVER } else { "local" }.to_owned(),
         lost: !state.nodes.contains_key(&copy.key.node),
-        unsaved: state.unsaved_files_of(copy).map(|unsaved| unsaved.as_str().to_owned()),
+        unsaved: state.unsaved_files_of(copy).map(UnsavedFiles::from),
         last_backup: record.and_then(|it| Some(it.last_backup.as_ref()?.time.to_string())),
         ..VolumeView::default()
     };
@@ -71,7 +71,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
 pub(crate) fn with_copy(view: VolumeView, copy: &VolumeCopy) -> VolumeView {
     VolumeView {
         copy: copy.key.number,
-        role: copy.role.as_str().to_owned(),
+        role: copy.role.into(),
         location: Some(copy.location()).filter(|it| *it != copy.key.name),
         data_as_of: Some(copy.data_as_of.to_string()),
         ..view

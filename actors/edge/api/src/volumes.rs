@@ -7,11 +7,11 @@ use crate::nodes::find_node;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, not_found};
 use crate::volume_copies;
-use jaco_endpoints::view::{RemovedVolumeView, VolumeView};
+use jaco_endpoints::view::{CopyRole, RemovedVolumeView, VolumeView};
 use jaco_endpoints::{AdoptVolume, ListVolumes, RemoveVolume};
 use jaco_inspect::InventoryRequest;
 use jaco_model::command::Command;
-use jaco_model::entity::{Instance, Node, Role, Volume};
+use jaco_model::entity::{Instance, Node, Volume};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{LostData, State, host_of};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
             host: host_of(state, &lost.node),
             driver: PATH_DRIVER.to_owned(),
             lost: true,
-            role: Role::Primary.as_str().to_owned(),
+            role: CopyRole::Primary,
             ..VolumeView::default()
         };
         (lost.node, view)
@@ -115,7 +115,7 @@ pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
         in_use_by: users.map(|instance| instance.id.to_string()).chain(stopped).collect(),
         adopted: state.is_adopted(volume),
         lost: !state.nodes.contains_key(&volume.node),
-        role: Role::Primary.as_str().to_owned(),
+        role: CopyRole::Primary,
         ..VolumeView::default()
     };
     match state.primary_copy(&volume.name, &volume.node) {

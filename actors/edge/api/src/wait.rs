@@ -1,7 +1,7 @@
 //! `GET /v1/deployments/{name}/wait`: streams the progress of a change until it succeeds or fails.
 
 use crate::context::{Api, Handle};
-use crate::deployments::status_name;
+use crate::deployments::deployment_state;
 use crate::progress::service_progress;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
@@ -9,7 +9,7 @@ use crate::states::States;
 use crate::stream::{LineStream, POLL_EVERY};
 use crate::target::{find_deployment, find_service};
 use futures_util::{StreamExt, stream};
-use jaco_endpoints::view::{Progress, ServiceProgress, WaitFor, Warning};
+use jaco_endpoints::view::{DeploymentState, Progress, ServiceProgress, WaitFor, Warning};
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
 use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
@@ -111,7 +111,7 @@ impl Watcher {
         let Some(deployment) = state.deployments.get(&self.name) else {
             return Check::End(self.deleted());
         };
-        let status = status_name(state, &deployment.name);
+        let status = deployment_state(state, &deployment.name);
         let services = service_progress(&self.api, state, self.goal(), stale.as_ref());
         if stale.is_none() {
             if let Some(error) = self.failure(state, deployment) {
@@ -145,15 +145,27 @@ impl Watcher {
 
     /// The final line for a deployment that no longer exists.
     fn deleted(&self) -> Progress {
-        let (status, revision, services) = ("deleted".to_owned(), self.revision.0, Vec::new());
-        let (state, warnings, restored_revision) = (status.clone(), Vec::new(), None);
         if self.query.goal == WaitFor::Deleted {
-            return Progress::Reached { state, status, revision, services, warnings };
+            return Progress::Reached {
+                state: DeploymentState::Deleted,
+                status: DeploymentState::Deleted,
+                revision: self.revision.0,
+                services: Vec::new(),
+                warnings: Vec::new(),
+            };
         }
         let message = format!("deployment \"{}\" was deleted meanwhile", self.name);
         let error =
             Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", &self.name);
-        Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
+        Progress::Ended {
+            error,
+            state: DeploymentState::Deleted,
+            status: DeploymentState::Deleted,
+            revision: self.revision.0,
+            restored_revision: None,
+            services: Vec::new(),
+            warnings: Vec::new(),
+        }
     }
 
     fn ended(
@@ -166,7 +178,8 @@ impl Watcher {
         let rolled_back = error.code == ErrorCode::RolledBack;
         let restored_revision = rolled_back.then_some(deployment.revision.0);
         let warnings = if rolled_back { state.rollback_warnings(&self.name) } else { Vec::new() };
-        let (revision, status) = (deployment.revision.0, status_name(state, &self.name));
+        let revision = deployment.revision.0;
+        let status = deployment_state(state, &self.name);
         let state = status.clone();
         Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
     }

@@ -7,11 +7,11 @@ mod reader;
 pub use reader::{LogReader, LogSubject, OpenLog, Reach, gap};
 
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
-use jaco_endpoints::view::LogLine;
+use jaco_endpoints::view::{LogLine, OutputStream};
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault, ReplicaId, WallMs};
 use jaco_peers::rpc::{Empty, Items, Method, Rpc, StreamCall};
-use jaco_runtime::{DriverHandle, LogError, LogQuery};
+use jaco_runtime::{DriverHandle, LogError, LogQuery, LogSource};
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
 
@@ -141,7 +141,10 @@ fn view(line: jaco_runtime::LogLine, replica: &ReplicaId, host: &str) -> LogLine
         ts: rfc3339(line.ts_ns),
         replica: replica.to_string(),
         host: host.to_owned(),
-        stream: line.stream.as_str().to_owned(),
+        stream: match line.stream {
+            LogSource::Stdout => OutputStream::Stdout,
+            LogSource::Stderr => OutputStream::Stderr,
+        },
         line: line.line,
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{BackupRow, NodeView, Warning};
 use ipnet::Ipv4Net;
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,8 +163,7 @@ pub struct ClusterView {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChildView {
     pub name: String,
-    /// `root`, `control`, `node` or `network`.
-    pub supervisor: String,
+    pub supervisor: SupervisorName,
     /// False from a failure until the restart.
     pub running: bool,
     pub restarts: u64,
@@ -173,6 +173,16 @@ pub struct ChildView {
     /// For a core, the most inputs that have waited at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mailbox_peak: Option<u64>,
+}
+
+open_enum! {
+    /// A supervisor of the daemon.
+    pub enum SupervisorName {
+        Root = "root",
+        Control = "control",
+        Node = "node",
+        Network = "network",
+    }
 }
 
 /// Response to `cluster feature raise`.

@@ -1,6 +1,6 @@
 //! Requests and responses for changing deployments: apply, plan, rollback, scale, restart, delete.
 
-use super::{OperationView, OverrideView, ProjectFiles, VolumeView, Warning};
+use super::{DeploymentState, OperationView, OverrideView, ProjectFiles, VolumeView, Warning};
 use jaco_model::Fault;
 use jaco_model::entity::Origin;
 use jaco_model::spec::SecretText;
@@ -136,9 +136,9 @@ pub struct AppliedView {
     pub changed: bool,
     /// The deployment's state; the final one after a wait.
     #[serde(default)]
-    pub state: String,
+    pub state: DeploymentState,
     /// Legacy alias of `state`.
-    pub status: String,
+    pub status: DeploymentState,
     /// Set if the rollout failed and was rolled back.
     pub rollback: Option<RollbackView>,
     /// The revision whose content a rollback restored.
@@ -199,18 +199,18 @@ pub enum Progress {
     Step {
         /// The deployment's state.
         #[serde(default)]
-        state: String,
+        state: DeploymentState,
         /// Legacy alias of `state`.
-        status: String,
+        status: DeploymentState,
         services: Vec<ServiceProgress>,
     },
     /// The condition was reached.
     Reached {
         /// The deployment's state.
         #[serde(default)]
-        state: String,
+        state: DeploymentState,
         /// Legacy alias of `state`.
-        status: String,
+        status: DeploymentState,
         /// The current revision.
         revision: u64,
         services: Vec<ServiceProgress>,
@@ -224,9 +224,9 @@ pub enum Progress {
         error: Fault,
         /// The deployment's state.
         #[serde(default)]
-        state: String,
+        state: DeploymentState,
         /// Legacy alias of `state`.
-        status: String,
+        status: DeploymentState,
         /// The current revision.
         revision: u64,
         /// The revision whose content was restored.

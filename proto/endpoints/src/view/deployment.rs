@@ -1,6 +1,9 @@
 //! Responses that describe a deployment, its services and its revisions.
 
 use super::MountedFileView;
+use jaco_model::entity::RevisionStatus;
+use jaco_model::open_enum;
+use jaco_model::spec::{self, ServiceSpec};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -17,11 +20,36 @@ pub struct DeploymentSummary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_revision: Option<u64>,
     #[serde(default)]
-    pub state: String,
+    pub state: DeploymentState,
     /// Legacy alias of `state`.
-    pub status: String,
+    pub status: DeploymentState,
     /// Services by name.
     pub services: Vec<String>,
+}
+
+open_enum! {
+    /// The state of a deployment.
+    pub enum DeploymentState {
+        Pending = "pending",
+        Active = "active",
+        Updating = "updating",
+        /// Has lost a replica, or serves with fewer replicas than desired.
+        Degraded = "degraded",
+        /// A rollout has failed and waits for an operator.
+        Paused = "paused",
+        Stopping = "stopping",
+        Stopped = "stopped",
+        Deleting = "deleting",
+        /// Only in the response to a request that has outlasted the deployment.
+        Deleted = "deleted",
+    }
+}
+
+impl DeploymentState {
+    /// Returns true if `jaco stop` has stopped the whole deployment, or is about to.
+    pub fn is_stopped_or_stopping(&self) -> bool {
+        matches!(self, DeploymentState::Stopped | DeploymentState::Stopping)
+    }
 }
 
 /// Response to `get deployment`.
@@ -37,9 +65,9 @@ pub struct DeploymentView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_revision: Option<u64>,
     #[serde(default)]
-    pub state: String,
+    pub state: DeploymentState,
     /// Legacy alias of `state`.
-    pub status: String,
+    pub status: DeploymentState,
     /// Services by name.
     pub services: Vec<ServiceSummary>,
     /// The overlay; empty without one.
@@ -68,8 +96,7 @@ pub struct ServiceSummary {
     pub name: String,
     /// Desired replica count, including `jaco scale`. Always 0 for global services.
     pub replicas: u32,
-    /// `spread`, `pack`, `hosts` or `global`.
-    pub placement: String,
+    pub placement: PlacementPolicy,
     /// The only allowed nodes.
     pub hosts: Vec<String>,
     /// Networks by compose key.
@@ -78,8 +105,53 @@ pub struct ServiceSummary {
     pub image: String,
     /// The digest that `image` was resolved to.
     pub digest: String,
-    /// `replicated`, `global`, `replicated-job`, `global-job` or `scheduled`.
-    pub mode: String,
+    pub mode: ServiceMode,
+}
+
+open_enum! {
+    /// The rule that selects the nodes of a service.
+    pub enum PlacementPolicy {
+        Spread = "spread",
+        Pack = "pack",
+        Hosts = "hosts",
+        Global = "global",
+    }
+}
+
+impl From<spec::PlacementPolicy> for PlacementPolicy {
+    fn from(policy: spec::PlacementPolicy) -> PlacementPolicy {
+        match policy {
+            spec::PlacementPolicy::Spread => PlacementPolicy::Spread,
+            spec::PlacementPolicy::Pack => PlacementPolicy::Pack,
+            spec::PlacementPolicy::Hosts => PlacementPolicy::Hosts,
+            spec::PlacementPolicy::Global => PlacementPolicy::Global,
+        }
+    }
+}
+
+open_enum! {
+    /// The way in which a service runs.
+    pub enum ServiceMode {
+        Replicated = "replicated",
+        Global = "global",
+        ReplicatedJob = "replicated-job",
+        GlobalJob = "global-job",
+        Scheduled = "scheduled",
+    }
+}
+
+impl From<&ServiceSpec> for ServiceMode {
+    fn from(service: &ServiceSpec) -> ServiceMode {
+        if service.is_scheduled() {
+            return ServiceMode::Scheduled;
+        }
+        match (&service.mode, &service.job) {
+            (spec::ServiceMode::Replicated { .. }, None) => ServiceMode::Replicated,
+            (spec::ServiceMode::Replicated { .. }, Some(_)) => ServiceMode::ReplicatedJob,
+            (spec::ServiceMode::Global, None) => ServiceMode::Global,
+            (spec::ServiceMode::Global, Some(_)) => ServiceMode::GlobalJob,
+        }
+    }
 }
 
 /// One line of `history`.
@@ -93,11 +165,10 @@ pub struct RevisionView {
     /// The local user behind that identity, as in the audit log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub os_user: Option<String>,
-    /// `active`, `superseded`, `failed` or `rolled_back`.
     #[serde(default)]
-    pub state: String,
+    pub state: RevisionState,
     /// Legacy alias of `state`.
-    pub status: String,
+    pub status: RevisionState,
     /// For a rollback, the revision whose content was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<u64>,
@@ -114,6 +185,27 @@ pub struct RevisionView {
     /// Describes each external secret and config that the revision mounts in an earlier version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier_versions: Vec<String>,
+}
+
+open_enum! {
+    /// The state of a revision.
+    pub enum RevisionState {
+        Active = "active",
+        Superseded = "superseded",
+        Failed = "failed",
+        RolledBack = "rolled_back",
+    }
+}
+
+impl From<RevisionStatus> for RevisionState {
+    fn from(status: RevisionStatus) -> RevisionState {
+        match status {
+            RevisionStatus::Active => RevisionState::Active,
+            RevisionStatus::Superseded => RevisionState::Superseded,
+            RevisionStatus::Failed => RevisionState::Failed,
+            RevisionStatus::RolledBack => RevisionState::RolledBack,
+        }
+    }
 }
 
 /// Response to `diff`.

@@ -1,5 +1,7 @@
 //! The lines of `logs`.
 
+use super::ErrorBody;
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[serde(untagged)]
 pub enum LogItem {
     Log(LogLine),
-    Failed(super::ErrorBody),
+    Failed(ErrorBody),
 }
 
 /// One line of a container's log.
@@ -20,8 +22,15 @@ pub struct LogLine {
     pub replica: String,
     /// The node's hostname.
     pub host: String,
-    /// `stdout` or `stderr`.
-    pub stream: String,
+    pub stream: OutputStream,
     /// The text without the line terminator.
     pub line: String,
+}
+
+open_enum! {
+    /// The stream to which a container has written.
+    pub enum OutputStream {
+        Stdout = "stdout",
+        Stderr = "stderr",
+    }
 }

@@ -1,6 +1,8 @@
 //! Requests and responses for the nodes of the cluster.
 
-use jaco_model::entity::{Capacity, Platform};
+use super::NodeCondition;
+use jaco_model::entity::{self, Capacity, NodeStatus, Platform};
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,21 +79,19 @@ pub struct NodeView {
     pub hostname: String,
     /// `host:port` of the peer transport; empty if it is not listening.
     pub address: String,
-    /// `joining`, `ready` or `down`.
     #[serde(default)]
-    pub state: String,
+    pub state: NodeState,
     /// Legacy alias of `state`.
-    pub status: String,
+    pub status: NodeState,
     /// Active conditions, such as `disk_pressure`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub conditions: Vec<String>,
+    pub conditions: Vec<NodeCondition>,
     /// The conditions that name something the host cannot do, with cause and remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub defects: Vec<DefectView>,
     /// `false` while cordoned.
     pub schedulable: bool,
-    /// `voter`, `nonvoter` or `unknown`.
-    pub suffrage: String,
+    pub suffrage: Suffrage,
     /// The daemon's version.
     pub version: String,
     /// Docker Engine's version; empty while the engine is unreachable.
@@ -123,11 +123,39 @@ pub struct NodeView {
     pub wireguard: Option<MeshNodeView>,
 }
 
+open_enum! {
+    /// The state of a node.
+    pub enum NodeState {
+        Joining = "joining",
+        Ready = "ready",
+        Down = "down",
+    }
+}
+
+impl From<NodeStatus> for NodeState {
+    fn from(status: NodeStatus) -> NodeState {
+        match status {
+            NodeStatus::Joining => NodeState::Joining,
+            NodeStatus::Ready => NodeState::Ready,
+            NodeStatus::Down => NodeState::Down,
+        }
+    }
+}
+
+open_enum! {
+    /// The part that a node has in elections and commits.
+    pub enum Suffrage {
+        Voter = "voter",
+        Nonvoter = "nonvoter",
+        Unknown = "unknown",
+    }
+}
+
 /// Something that a host cannot do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DefectView {
     /// `disk_failing`, `log_stalled`, `starts_failing`, `packets_dropped` or `clock_skew`.
-    pub condition: String,
+    pub condition: NodeCondition,
     /// One sentence that names the host and the cause.
     pub message: String,
     /// The remedy.
@@ -144,14 +172,40 @@ pub struct MeshNodeView {
     pub ip: String,
     /// Legacy alias of `ip`.
     pub address: String,
-    /// `kernel` or `userspace`.
-    pub kind: String,
+    pub kind: MeshKind,
     /// MTU of the tunnel, in bytes.
     pub mtu: u16,
-    /// State of the path to and from the responding node: `ok`, `one_way` or `dead`. Omitted for
-    /// that node itself.
+    /// The path to and from the responding node. Omitted for that node itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub path: Option<String>,
+    pub path: Option<MeshPath>,
+}
+
+open_enum! {
+    /// The implementation of WireGuard on a node.
+    pub enum MeshKind {
+        Kernel = "kernel",
+        Userspace = "userspace",
+    }
+}
+
+impl From<entity::MeshKind> for MeshKind {
+    fn from(kind: entity::MeshKind) -> MeshKind {
+        match kind {
+            entity::MeshKind::Kernel => MeshKind::Kernel,
+            entity::MeshKind::Userspace => MeshKind::Userspace,
+        }
+    }
+}
+
+open_enum! {
+    /// The state of the path between two nodes through the mesh.
+    pub enum MeshPath {
+        Ok = "ok",
+        /// The peer's probes arrive, but the peer receives none.
+        OneWay = "one_way",
+        /// The peer's probes do not arrive.
+        Dead = "dead",
+    }
 }
 
 /// Node resources in the units of the API.

@@ -1,7 +1,8 @@
 //! The progress and result of a backup, restore or promotion.
 
 use super::{ForgottenView, VolumeBackupView, Warning};
-use jaco_model::Fault;
+use jaco_model::entity::{DataPhase, DataWork};
+use jaco_model::{Fault, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -11,15 +12,12 @@ pub struct OperationView {
     pub id: u64,
     /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
     pub group: String,
-    /// `backup`, `restore` or `promotion`.
-    pub kind: String,
+    pub kind: OperationKind,
     /// The node that performs it.
     pub node: String,
     /// Empty for a promotion.
     pub target: String,
-    /// `waiting`; `capturing`, `uploading` and `verifying` of a backup; `filling`, `stopping` and
-    /// `switched` of a restore; `succeeded` or `failed`.
-    pub phase: String,
+    pub phase: OperationPhase,
     /// True if the phase never changes again.
     pub ended: bool,
     /// The backup that is restored, or that was made.
@@ -35,4 +33,56 @@ pub struct OperationView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo: Option<String>,
     pub warnings: Vec<Warning>,
+}
+
+open_enum! {
+    /// The kind of an operation on a data group.
+    pub enum OperationKind {
+        Backup = "backup",
+        Restore = "restore",
+        /// A switch to a retired copy.
+        Promotion = "promotion",
+    }
+}
+
+impl From<&DataWork> for OperationKind {
+    fn from(work: &DataWork) -> OperationKind {
+        match work {
+            DataWork::Backup(_) => OperationKind::Backup,
+            DataWork::Restore(_) => OperationKind::Restore,
+            DataWork::Promote(_) => OperationKind::Promotion,
+        }
+    }
+}
+
+open_enum! {
+    /// The phase of an operation. Between `waiting` and its end, a backup is `capturing`,
+    /// `uploading` and `verifying`, and a restore is `filling`, `stopping` and `switched`.
+    pub enum OperationPhase {
+        Waiting = "waiting",
+        Capturing = "capturing",
+        Uploading = "uploading",
+        Verifying = "verifying",
+        Filling = "filling",
+        Stopping = "stopping",
+        Switched = "switched",
+        Succeeded = "succeeded",
+        Failed = "failed",
+    }
+}
+
+impl From<DataPhase> for OperationPhase {
+    fn from(phase: DataPhase) -> OperationPhase {
+        match phase {
+            DataPhase::Waiting => OperationPhase::Waiting,
+            DataPhase::Capturing => OperationPhase::Capturing,
+            DataPhase::Uploading => OperationPhase::Uploading,
+            DataPhase::Verifying => OperationPhase::Verifying,
+            DataPhase::Filling => OperationPhase::Filling,
+            DataPhase::Stopping => OperationPhase::Stopping,
+            DataPhase::Switched => OperationPhase::Switched,
+            DataPhase::Succeeded => OperationPhase::Succeeded,
+            DataPhase::Failed => OperationPhase::Failed,
+        }
+    }
 }

@@ -1,6 +1,9 @@
 //! The cluster at a glance, as the dashboard shows it.
 
-use super::{DeploymentRow, Problem, Warning};
+use super::{
+    DeploymentRow, NodeCondition, NodeState, OperationKind, OperationPhase, Problem, ReplicaState,
+    ServiceMode, Warning,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -51,12 +54,12 @@ pub struct OverviewGroup {
     /// RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_backup: Option<String>,
-    /// `backup` or `restore`, while one is in progress.
+    /// The operation that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub operation: Option<String>,
+    pub operation: Option<OperationKind>,
     /// The phase of that operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub phase: Option<String>,
+    pub phase: Option<OperationPhase>,
 }
 
 /// A service with its replicas.
@@ -64,8 +67,7 @@ pub struct OverviewGroup {
 pub struct OverviewService {
     pub name: String,
     pub image: String,
-    /// `replicated`, `global`, `replicated-job`, `global-job` or `scheduled`.
-    pub mode: String,
+    pub mode: ServiceMode,
     /// In the order of their slots. During a rollout a slot can have two instances.
     pub replicas: Vec<OverviewReplica>,
 }
@@ -78,7 +80,7 @@ pub struct OverviewReplica {
     /// 0 for a waiting slot.
     pub generation: u64,
     /// As in `ps`.
-    pub state: String,
+    pub state: ReplicaState,
     /// True if the instance receives traffic.
     pub ready: bool,
     /// The node's hostname; empty for a waiting slot.
@@ -94,9 +96,9 @@ pub struct OverviewReplica {
 pub struct OverviewNode {
     pub name: String,
     /// As in `node ls`.
-    pub status: String,
+    pub status: NodeState,
     pub is_leader: bool,
     /// As in `node ls`, such as `drained` or `suspect`, and `cordoned`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub conditions: Vec<String>,
+    pub conditions: Vec<NodeCondition>,
 }

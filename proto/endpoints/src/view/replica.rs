@@ -1,5 +1,8 @@
 //! Responses of `ps` and `get replica`.
 
+use jaco_model::entity::InstanceState;
+use jaco_model::open_enum;
+use jaco_model::spec::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,7 +17,7 @@ pub struct ReplicaRow {
     /// Index of the slot; omitted for global services.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u32>,
-    pub state: String,
+    pub state: ReplicaState,
     /// Time of the last transition, RFC 3339; empty for a waiting slot.
     #[serde(default)]
     pub since: String,
@@ -62,6 +65,41 @@ pub struct ReplicaRow {
     pub ports: Vec<String>,
 }
 
+open_enum! {
+    /// The state of a replica or of one of its instances.
+    pub enum ReplicaState {
+        Pending = "pending",
+        Pulling = "pulling",
+        Starting = "starting",
+        Running = "running",
+        Degraded = "degraded",
+        Updating = "updating",
+        Draining = "draining",
+        Completed = "completed",
+        Failed = "failed",
+        Lost = "lost",
+        Stopped = "stopped",
+    }
+}
+
+impl From<InstanceState> for ReplicaState {
+    fn from(state: InstanceState) -> ReplicaState {
+        match state {
+            InstanceState::Pending => ReplicaState::Pending,
+            InstanceState::Pulling => ReplicaState::Pulling,
+            InstanceState::Starting => ReplicaState::Starting,
+            InstanceState::Running => ReplicaState::Running,
+            InstanceState::Degraded => ReplicaState::Degraded,
+            InstanceState::Updating => ReplicaState::Updating,
+            InstanceState::Draining => ReplicaState::Draining,
+            InstanceState::Completed => ReplicaState::Completed,
+            InstanceState::Failed => ReplicaState::Failed,
+            InstanceState::Lost => ReplicaState::Lost,
+            InstanceState::Stopped => ReplicaState::Stopped,
+        }
+    }
+}
+
 /// Response to `get replica`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaDetail {
@@ -81,10 +119,32 @@ pub struct ReplicaDetail {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DependencyView {
     pub service: String,
-    pub condition: String,
+    pub condition: DependencyCondition,
     pub satisfied: bool,
-    /// Current state of the dependency.
-    pub state: String,
+    /// Current state of the dependency; `absent` if there is no such service, and empty if it is
+    /// satisfied.
+    pub state: ReplicaState,
+}
+
+open_enum! {
+    /// The condition of an entry of `depends_on`.
+    pub enum DependencyCondition {
+        ServiceStarted = "service_started",
+        ServiceHealthy = "service_healthy",
+        ServiceCompletedSuccessfully = "service_completed_successfully",
+    }
+}
+
+impl From<Condition> for DependencyCondition {
+    fn from(condition: Condition) -> DependencyCondition {
+        match condition {
+            Condition::ServiceStarted => DependencyCondition::ServiceStarted,
+            Condition::ServiceHealthy => DependencyCondition::ServiceHealthy,
+            Condition::ServiceCompletedSuccessfully => {
+                DependencyCondition::ServiceCompletedSuccessfully
+            }
+        }
+    }
 }
 
 /// The explanation of a replica's placement.
@@ -99,8 +159,8 @@ pub struct PlacementView {
 pub struct TransitionView {
     /// RFC 3339.
     pub ts: String,
-    pub from: String,
-    pub to: String,
+    pub from: ReplicaState,
+    pub to: ReplicaState,
     /// Error code that explains the transition, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,

@@ -1,5 +1,8 @@
 //! Responses for the routes of the ingress.
 
+use super::ReplicaState;
+use jaco_model::open_enum;
+use jaco_model::spec::RouteOptions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +13,8 @@ pub struct RouteRow {
     /// Path prefix; empty matches every path.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub path: String,
-    /// `segments`, `characters` or `exact`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub path_match: String,
+    #[serde(default, skip_serializing_if = "PathMatch::is_empty")]
+    pub path_match: PathMatch,
     pub deployment: String,
     /// The target service; empty if the proxy responds itself.
     pub service: String,
@@ -29,6 +31,27 @@ pub struct RouteRow {
     pub ready_replicas: usize,
     /// Replicas that should be receiving requests.
     pub total_replicas: usize,
+}
+
+open_enum! {
+    /// The way in which the path of a route is compared with that of a request.
+    pub enum PathMatch {
+        Segments = "segments",
+        Characters = "characters",
+        Exact = "exact",
+    }
+}
+
+impl From<&RouteOptions> for PathMatch {
+    fn from(options: &RouteOptions) -> PathMatch {
+        if options.matches_exactly {
+            PathMatch::Exact
+        } else if options.matches_characters {
+            PathMatch::Characters
+        } else {
+            PathMatch::Segments
+        }
+    }
 }
 
 /// Response to `get route`.
@@ -60,5 +83,5 @@ pub struct UpstreamRow {
     pub ip: String,
     /// Legacy alias of `ip`.
     pub address: String,
-    pub state: String,
+    pub state: ReplicaState,
 }

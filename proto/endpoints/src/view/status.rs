@@ -1,9 +1,10 @@
 //! The response of `status`, with its row for each deployment.
 
 use super::{
-    BackupRow, CertificateView, OverrideView, Problem, ReplicaRow, RouteRow, ScheduleView, Warning,
-    WrittenFileRow,
+    BackupRow, CertificateView, DeploymentState, OverrideView, Problem, ReplicaRow, RouteRow,
+    ScheduleView, Warning, WrittenFileRow,
 };
+use jaco_model::{entity, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -49,11 +50,10 @@ pub struct DeploymentRow {
     pub applied_revision: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_revision: Option<u64>,
-    /// `pending`, `active`, `updating`, `degraded`, `paused`, `stopping`, `stopped` or `deleting`.
     #[serde(default)]
-    pub state: String,
+    pub state: DeploymentState,
     /// Legacy alias of `state`.
-    pub status: String,
+    pub status: DeploymentState,
     /// Error code that explains the state, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
@@ -86,10 +86,31 @@ pub struct DeploymentRow {
 /// The progress of a rollout, summed over all services of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RolloutView {
-    /// `in_progress` or `paused`.
-    pub state: String,
+    /// Either in progress or paused.
+    pub state: RolloutState,
     /// Replicas replaced.
     pub step: u32,
     /// Replicas to replace.
     pub total: u32,
+}
+
+open_enum! {
+    /// The state of a rollout.
+    pub enum RolloutState {
+        InProgress = "in_progress",
+        Completed = "completed",
+        Paused = "paused",
+        Aborted = "aborted",
+    }
+}
+
+impl From<entity::RolloutState> for RolloutState {
+    fn from(state: entity::RolloutState) -> RolloutState {
+        match state {
+            entity::RolloutState::InProgress => RolloutState::InProgress,
+            entity::RolloutState::Completed => RolloutState::Completed,
+            entity::RolloutState::Paused => RolloutState::Paused,
+            entity::RolloutState::Aborted => RolloutState::Aborted,
+        }
+    }
 }

@@ -1,5 +1,7 @@
 //! Requests and responses for volumes and their copies.
 
+use jaco_model::entity::{Role, Unsaved};
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +26,8 @@ pub struct VolumeView {
     /// The number of this copy of the volume; 0 for the original.
     #[serde(default)]
     pub copy: u32,
-    /// `primary` for the copy that containers mount, `filling`, `retired` or `removing`.
     #[serde(default)]
-    pub role: String,
+    pub role: CopyRole,
     /// The name in the engine, or the path, if it differs from `name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
@@ -36,10 +37,48 @@ pub struct VolumeView {
     /// The time of the newest backup that this cluster has made of a primary. RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<String>,
-    /// Set for a retired copy that never expires, because no backup has some of its files: those
-    /// that are `excluded`, or were `written` after its retirement.
+    /// Set for a retired copy that never expires, because no backup has some of its files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unsaved: Option<String>,
+    pub unsaved: Option<UnsavedFiles>,
+}
+
+open_enum! {
+    /// The role of a copy of a volume. Containers mount the `primary`.
+    pub enum CopyRole {
+        Primary = "primary",
+        Filling = "filling",
+        Retired = "retired",
+        Removing = "removing",
+    }
+}
+
+impl From<Role> for CopyRole {
+    fn from(role: Role) -> CopyRole {
+        match role {
+            Role::Primary => CopyRole::Primary,
+            Role::Filling => CopyRole::Filling,
+            Role::Retired => CopyRole::Retired,
+            Role::Removing => CopyRole::Removing,
+        }
+    }
+}
+
+open_enum! {
+    /// The files of a retired copy that no backup has: those that are `excluded`, or were `written`
+    /// after its retirement.
+    pub enum UnsavedFiles {
+        Excluded = "excluded",
+        Written = "written",
+    }
+}
+
+impl From<Unsaved> for UnsavedFiles {
+    fn from(unsaved: Unsaved) -> UnsavedFiles {
+        match unsaved {
+            Unsaved::Excluded => UnsavedFiles::Excluded,
+            Unsaved::Written => UnsavedFiles::Written,
+        }
+    }
 }
 
 /// Body of `POST /v1/volumes/{name}/adopt`.

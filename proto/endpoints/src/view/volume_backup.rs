@@ -1,6 +1,7 @@
 //! Requests and responses for backup targets, and for backups and restores of volumes.
 
 use super::Warning;
+use jaco_model::open_enum;
 use jaco_model::spec::SecretText;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -141,8 +142,7 @@ pub struct VolumeBackupView {
     /// The time for which the services were paused or stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_ms: Option<u64>,
-    /// `pause`, `stop`, `live`, `tar`, or `dump` for a backup without files.
-    pub capture: String,
+    pub capture: CaptureMethod,
     /// The revision of the deployment that was backed up.
     pub revision: u64,
     /// True if it was read back from the target when it was made, and no damage to it is known.
@@ -160,6 +160,17 @@ pub struct VolumeBackupView {
     /// `no-prune`. Omitted unless this cluster backs the group up to the target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<Vec<String>>,
+}
+
+open_enum! {
+    /// The way in which a backup has read the files, or `dump` for a backup without files.
+    pub enum CaptureMethod {
+        Pause = "pause",
+        Stop = "stop",
+        Live = "live",
+        Tar = "tar",
+        Dump = "dump",
+    }
 }
 
 /// A backup that retention has removed.

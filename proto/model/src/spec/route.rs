@@ -182,15 +182,6 @@ impl RouteOptions {
         rest.is_empty() || is_below || self.matches_characters
     }
 
-    /// Returns the value of `path_match` in a manifest.
-    pub fn path_match(&self) -> &'static str {
-        match (self.matches_exactly, self.matches_characters) {
-            (true, _) => "exact",
-            (false, true) => "characters",
-            (false, false) => "segments",
-        }
-    }
-
     /// Names the options that can block a request before it reaches the service.
     pub fn guards(&self) -> impl Iterator<Item = &'static str> {
         let all = [

@@ -1,7 +1,7 @@
 //! The parts of a plan or an apply that the state machine and the scheduler build.
 
 use super::{RouteChange, ScheduleView};
-use crate::Fault;
+use crate::{Fault, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -80,17 +80,16 @@ pub struct PlanView {
 pub struct ChangeView {
     pub service: String,
     pub replica: String,
-    /// `create`, `recreate`, `move`, `keep` or `remove`.
-    pub action: String,
+    pub action: ReplicaAction,
     /// The current node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
     /// The planned node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_host: Option<String>,
-    /// `start-first` or `stop-first`, for replacements.
+    /// Set for a replacement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub order: Option<String>,
+    pub order: Option<ReplacementOrder>,
     /// Step number within the rollout.
     pub step: u32,
     /// Names of the changed fields; never their values.
@@ -98,6 +97,27 @@ pub struct ChangeView {
     /// Expected downtime of the replica; omitted when unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expected_downtime_seconds: Option<f64>,
+}
+
+open_enum! {
+    /// The effect of an apply on one replica.
+    pub enum ReplicaAction {
+        Create = "create",
+        /// A new instance on the same node.
+        Recreate = "recreate",
+        /// A new instance on another node.
+        Move = "move",
+        Keep = "keep",
+        Remove = "remove",
+    }
+}
+
+open_enum! {
+    /// The order in which the new instance of a replica starts and the old one stops.
+    pub enum ReplacementOrder {
+        StartFirst = "start-first",
+        StopFirst = "stop-first",
+    }
 }
 
 /// A replica that could not be placed.

@@ -1,6 +1,8 @@
 //! Requests and responses for runs and schedules.
 
 use super::Warning;
+use crate::entity::{self, Trigger};
+use crate::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
@@ -11,12 +13,10 @@ pub struct RunView {
     pub run: String,
     pub deployment: String,
     pub service: String,
-    /// `pending`, `running`, `succeeded`, `failed`, `unknown`, `skipped` or `missed`.
-    pub state: String,
+    pub state: RunState,
     /// True if the state never changes again.
     pub ended: bool,
-    /// `revision`, `command` or `schedule`.
-    pub trigger: String,
+    pub trigger: RunTrigger,
     /// The schedule that it belongs to, such as `shop/web/cleanup`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<String>,
@@ -51,6 +51,52 @@ pub struct RunView {
     /// Only in the response to a start, such as a dependency that is down.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+}
+
+open_enum! {
+    /// The state of a run.
+    pub enum RunState {
+        Pending = "pending",
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Unknown = "unknown",
+        Skipped = "skipped",
+        Missed = "missed",
+    }
+}
+
+impl From<entity::RunState> for RunState {
+    fn from(state: entity::RunState) -> RunState {
+        match state {
+            entity::RunState::Pending => RunState::Pending,
+            entity::RunState::Running => RunState::Running,
+            entity::RunState::Succeeded => RunState::Succeeded,
+            entity::RunState::Failed => RunState::Failed,
+            entity::RunState::Unknown => RunState::Unknown,
+            entity::RunState::Skipped => RunState::Skipped,
+            entity::RunState::Missed => RunState::Missed,
+        }
+    }
+}
+
+open_enum! {
+    /// The cause of a run.
+    pub enum RunTrigger {
+        Revision = "revision",
+        Command = "command",
+        Schedule = "schedule",
+    }
+}
+
+impl From<&Trigger> for RunTrigger {
+    fn from(trigger: &Trigger) -> RunTrigger {
+        match trigger {
+            Trigger::Revision => RunTrigger::Revision,
+            Trigger::Command => RunTrigger::Command,
+            Trigger::Schedule { .. } => RunTrigger::Schedule,
+        }
+    }
 }
 
 /// A schedule and its latest run.

@@ -1,5 +1,6 @@
 //! Request and response of `jaco why`.
 
+use crate::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -46,8 +47,7 @@ pub struct WhyQuestion {
 pub struct WhyView {
     /// The full name of the subject.
     pub subject: String,
-    /// `replica`, `deployment`, `node`, `name`, `path`, `route` or `cert`.
-    pub kind: String,
+    pub kind: SubjectKind,
     /// True if every step passed.
     pub ok: bool,
     /// The conclusion in one sentence.
@@ -60,6 +60,23 @@ pub struct WhyView {
     /// Advice for fixing the first failed step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
+}
+
+open_enum! {
+    /// The kind of subject that `jaco why` explains.
+    pub enum SubjectKind {
+        Replica = "replica",
+        Service = "service",
+        Run = "run",
+        Deployment = "deployment",
+        Node = "node",
+        /// A DNS name.
+        Name = "name",
+        /// The network path from a replica.
+        Path = "path",
+        Route = "route",
+        Cert = "cert",
+    }
 }
 
 /// One check in the causal chain.

@@ -1,7 +1,7 @@
 //! Compares the health of a node before and after a restart of its daemon.
 
 use crate::cluster_view::own_node;
-use jaco_endpoints::view::ClusterView;
+use jaco_endpoints::view::{ClusterView, MeshPath, NodeCondition, NodeState};
 
 /// A daemon's reply to the question for its cluster.
 #[derive(Clone, Debug, Default)]
@@ -64,20 +64,24 @@ impl Health {
             return Ok(());
         }
         require(&|view| view.leader.is_some(), "leader", "finds no leader")?;
-        let Some(old) = own_node(before, host).filter(|node| node.state == "ready") else {
+        let Some(old) = own_node(before, host).filter(|node| node.state == NodeState::Ready) else {
             return Ok(());
         };
         let new = now.nodes.iter().find(|node| node.hostname == old.hostname);
-        let Some(new) = new.filter(|node| node.state == "ready" && node.version == version) else {
+        let Some(new) =
+            new.filter(|node| node.state == NodeState::Ready && node.version == version)
+        else {
             return Err(Unmet::new("ready", "does not become a ready node"));
         };
-        let is_lost = |it: &&String| it.ends_with("_unavailable") && !old.conditions.contains(it);
+        let is_lost = |condition: &&NodeCondition| {
+            condition.is_unavailability() && !old.conditions.contains(condition)
+        };
         if let Some(condition) = new.conditions.iter().find(is_lost) {
             return Err(Unmet::new("conditions", format!("reports {condition}")));
         }
         let has_path = |view: &ClusterView| {
             let mut paths = view.nodes.iter().filter_map(|it| it.wireguard.as_ref()?.path.as_ref());
-            paths.any(|path| path == "ok")
+            paths.any(|path| *path == MeshPath::Ok)
         };
         require(&has_path, "mesh", "reaches no other node through the mesh")
     }
@@ -91,7 +95,7 @@ mod tests {
     fn healthy() -> ClusterView {
         let node = |name: &str| NodeView {
             hostname: name.to_owned(),
-            state: "ready".to_owned(),
+            state: NodeState::Ready,
             version: "v2".to_owned(),
             ..NodeView::default()
         };

@@ -14,7 +14,7 @@ use crate::{Failure, Globals, Outcome};
 use crate::{addresses, build, log_stream, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use embedded::Embedded;
-use jaco_endpoints::view::{AppliedView, ApplyRequest, LogLine, WaitFor};
+use jaco_endpoints::view::{AppliedView, ApplyRequest, LogLine, NodeState, WaitFor};
 use jaco_endpoints::{DeleteDeployment, GetCluster, GetHistory, LogsRequest};
 use jaco_model::{ErrorCode, Fault, Millis};
 use sha2::{Digest, Sha256};
@@ -222,7 +222,7 @@ async fn follow_logs(globals: &Globals, client: &Client, name: &str) -> Outcome 
 /// Waits up to 10 s for the node to be ready. The API is up before the engine is connected.
 fn wait_for_engine(client: &Client) -> Result<(), Failure> {
     for _ in 0..100 {
-        if client.call(GetCluster {})?.nodes.iter().any(|node| node.status == "ready") {
+        if client.call(GetCluster {})?.nodes.iter().any(|node| node.status == NodeState::Ready) {
             return Ok(());
         }
         client.pause(Duration::from_millis(100));

@@ -2,7 +2,7 @@
 
 use super::Check;
 use crate::client::Client;
-use jaco_endpoints::view::{BackupRow, ClusterView, Problem, TargetView};
+use jaco_endpoints::view::{BackupRow, ClusterView, NodeState, Problem, TargetView};
 use jaco_endpoints::{GetStatus, ListBackupTargets, StatusQuery};
 
 pub(super) fn checks(client: &Client, view: &ClusterView) -> Vec<Check> {
@@ -21,7 +21,9 @@ pub(super) fn checks(client: &Client, view: &ClusterView) -> Vec<Check> {
         let unused = targets.iter().filter(|target| !target.owned && target.used_by.is_empty());
         warnings.extend(unused.map(read_only));
     }
-    let is_down = |host: &str| view.nodes.iter().any(|it| it.host == host && it.status == "down");
+    let is_down = |host: &str| {
+        view.nodes.iter().any(|node| node.host == host && node.status == NodeState::Down)
+    };
     let mut checks =
         Vec::from_iter(view.backups.iter().map(|row| scheduled(row, is_down(&row.host))));
     if let Some(at) = &view.last_backup

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::output::{Table, show, state};
 use crate::{Globals, Outcome, time};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::CertificateView;
+use jaco_endpoints::view::{CertificateStep, CertificateView};
 use jaco_endpoints::{GetCertificate, ListCertificates};
 
 /// list ingress certificates
@@ -51,7 +51,10 @@ fn table(globals: &Globals, rows: &[CertificateView], now: u64) -> String {
 }
 
 fn details(globals: &Globals, view: &CertificateView, now: u64) -> String {
-    let step = view.step.as_deref().filter(|step| *step != "issued").unwrap_or_default();
+    let step = match &view.step {
+        None | Some(CertificateStep::Issued) => "",
+        Some(step) => step.as_str(),
+    };
     let error = match (&view.last_error, &view.reason) {
         (Some(error), Some(reason)) => format!("{reason}: {error}"),
         (error, _) => error.clone().unwrap_or_default(),
@@ -62,7 +65,7 @@ fn details(globals: &Globals, view: &CertificateView, now: u64) -> String {
         ("Step", step.to_owned()),
         ("Source", view.source.clone()),
         ("Served by", view.served_by.clone().unwrap_or_default()),
-        ("Environment", view.environment.clone()),
+        ("Environment", view.environment.to_string()),
         ("Issuer", view.issuer.clone().unwrap_or_default()),
         ("Names", view.names.join(", ")),
         ("Not before", view.not_before.clone().unwrap_or_default()),

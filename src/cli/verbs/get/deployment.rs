@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::output::{Table, notice, show, state};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{DeploymentView, ServiceSummary};
+use jaco_endpoints::view::{DeploymentView, ServiceMode, ServiceSummary};
 use jaco_endpoints::{DeploymentQuery, GetDeployment, ListDeployments};
 use jaco_model::ErrorCode;
 
@@ -96,8 +96,8 @@ fn text(globals: &Globals, view: &DeploymentView) -> String {
 
 /// Returns the replica count, or `global` for a service that runs on every node.
 fn replicas(service: &ServiceSummary) -> String {
-    match service.mode.as_str() {
-        "global" => "global".to_owned(),
+    match service.mode {
+        ServiceMode::Global => "global".to_owned(),
         _ => service.replicas.to_string(),
     }
 }

@@ -7,7 +7,9 @@ use crate::output::{eprint_line, notice, show};
 use crate::progress::parse_timeout;
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{ClusterView, JoinRequest, JoinTokenRequest, JoinView, NodeView};
+use jaco_endpoints::view::{
+    ClusterView, JoinRequest, JoinTokenRequest, JoinView, NodeState, NodeView, Suffrage,
+};
 use jaco_endpoints::{GetCluster, JoinCluster, RejoinCluster};
 use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -130,7 +132,7 @@ pub(in crate::verbs) fn finish(
             view.restarts_in.is_none() || client.call_once(GetCluster {}).is_ok_and(is_new);
         let found = is_current.then(|| members(&client).ok()).flatten();
         let me = found.into_iter().flatten().find(|node| node.hostname == view.hostname);
-        if let Some(me) = me.filter(|me| me.status == "ready") {
+        if let Some(me) = me.filter(|me| me.status == NodeState::Ready) {
             show_joined(globals, view, me);
             return Ok(());
         }
@@ -154,9 +156,9 @@ pub(in crate::verbs) struct Joined {
     host: String,
     hostname: String,
     cluster_id: String,
-    suffrage: String,
-    state: String,
-    status: String,
+    suffrage: Suffrage,
+    state: NodeState,
+    status: NodeState,
 }
 
 fn show_joined(globals: &Globals, view: JoinView, me: NodeView) {

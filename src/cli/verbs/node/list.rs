@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::{Table, pairs, show, state, upper};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::ListNodes;
-use jaco_endpoints::view::NodeView;
+use jaco_endpoints::view::{MeshPath, NodeView};
 use jaco_model::{ErrorCode, Fault};
 
 /// Fetches the nodes without retries, for callers that poll.
@@ -37,9 +37,10 @@ pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
 
 /// Formats the STATUS column: the status, the conditions and any mesh path problem.
 pub(super) fn status_cell(globals: &Globals, node: &NodeView) -> String {
-    let conditions = node.conditions.iter().map(|condition| upper(condition));
-    let path = node.wireguard.as_ref().and_then(|mesh| mesh.path.as_deref());
-    let path = path.filter(|path| *path != "ok").map(|path| format!("MESH_{}", upper(path)));
+    let conditions = node.conditions.iter().map(upper);
+    let path = node.wireguard.as_ref().and_then(|mesh| mesh.path.as_ref());
+    let path =
+        path.filter(|path| **path != MeshPath::Ok).map(|path| format!("MESH_{}", upper(path)));
     let words = std::iter::once(state(globals, &node.status)).chain(conditions).chain(path);
     words.collect::<Vec<_>>().join(",")
 }

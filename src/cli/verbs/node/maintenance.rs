@@ -6,7 +6,7 @@ use crate::output::{notice, pairs, show};
 use crate::time::parse_duration_flag;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{DrainNodeRequest, LabelNodeRequest, RestartRequest};
+use jaco_endpoints::view::{DrainNodeRequest, LabelNodeRequest, NodeCondition, RestartRequest};
 use jaco_endpoints::{
     CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,
 };
@@ -96,7 +96,10 @@ pub(super) fn drain(globals: &Globals, client: &Client, verb: &Drain) -> Outcome
         }
         client.pause(POLL_INTERVAL);
         node = member(client, host)?;
-        if !node.conditions.iter().any(|word| word.starts_with("drain")) {
+        let is_drain = |condition: &NodeCondition| {
+            matches!(condition, NodeCondition::Draining | NodeCondition::Drained)
+        };
+        if !node.conditions.iter().any(is_drain) {
             let fault =
                 Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"));
             return Err(fault.with("operation", "uncordon").into());

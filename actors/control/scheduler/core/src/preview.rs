@@ -12,7 +12,7 @@ use jaco_kit_core::{Mono, Now, Wall};
 use jaco_model::command::{ApplyDeployment, Command, Envelope, InstanceReport, Step, VolumeReport};
 use jaco_model::entity::{Desired, Instance, InstanceState, Node, NodeStatus};
 use jaco_model::spec::RestartCondition;
-use jaco_model::view::{ChangeView, PlanView, UnplacedView};
+use jaco_model::view::{ChangeView, PlanView, ReplacementOrder, ReplicaAction, UnplacedView};
 use jaco_model::{
     DeploymentName, ErrorCode, Fault, Identity, NodeId, NodeName, ReplicaId, RequestId, Revision,
     ServiceName, WallMs,
@@ -286,18 +286,19 @@ impl DryRun {
                 .as_ref()
                 .is_some_and(|old| is_down(&self.state, &old.node) && !is_down(before, &old.node));
         let action = match (&change.old_instance, &change.to) {
-            _ if change.removed => "remove",
-            (None, _) => "create",
-            (Some(_), None) if is_held_up => "recreate",
-            (Some(_), None) => "keep",
-            (Some(_), Some(_)) if change.to == host => "recreate",
-            (Some(_), Some(_)) => "move",
+            _ if change.removed => ReplicaAction::Remove,
+            (None, _) => ReplicaAction::Create,
+            (Some(_), None) if is_held_up => ReplicaAction::Recreate,
+            (Some(_), None) => ReplicaAction::Keep,
+            (Some(_), Some(_)) if change.to == host => ReplicaAction::Recreate,
+            (Some(_), Some(_)) => ReplicaAction::Move,
         };
         let key = (self.name.clone(), ServiceName::new(&change.service));
         let record = self.state.current(&self.name);
         let is_stop_first =
             change.retired_first || record.is_some_and(|record| record.is_stop_first(&key.1));
-        let order = if is_stop_first { "stop-first" } else { "start-first" };
+        let order =
+            if is_stop_first { ReplacementOrder::StopFirst } else { ReplacementOrder::StartFirst };
         // Downtime is zero unless the service had an outage, whose length cannot be predicted.
         let known = !(replaced && is_stop_first && self.had_outage.contains(&key.1)
             || self.is_renamed(before, &key.1)
@@ -305,10 +306,10 @@ impl DryRun {
         ChangeView {
             service: change.service.clone(),
             replica: replica.to_string(),
-            action: action.to_owned(),
             host: if change.old_instance.is_some() { host } else { change.to.clone() },
-            to_host: change.to.clone().filter(|_| action == "move"),
-            order: replaced.then(|| order.to_owned()),
+            to_host: if action == ReplicaAction::Move { change.to.clone() } else { None },
+            action,
+            order: replaced.then_some(order),
             step: if is_held_up { self.n_passes + 1 } else { change.step },
             reasons: if replaced || is_held_up {
                 self.reasons(before, &change)

@@ -345,7 +345,7 @@ impl Script {
             assert!(change.replica.contains(&format!("-{}-", change.service)), "{change:?}");
             let to = change.to_host.as_ref().map(|to| format!(" to {to}")).unwrap_or_default();
             let host = change.host.as_deref().unwrap_or("-");
-            let order = change.order.as_deref().unwrap_or("-");
+            let order = change.order.as_ref().map_or("-", |order| order.as_str());
             let why = change.reasons.join(", ");
             let downtime = change.expected_downtime_seconds.map_or("unknown", |_| "0s");
             let (step, action, replica) = (change.step, &change.action, &change.replica);

@@ -2,7 +2,7 @@
 //! before each start ([`jaco_state::ownership`]), and against data that is on different nodes.
 
 use super::existing_data::Found;
-use jaco_endpoints::view::{PlanView, Warning};
+use jaco_endpoints::view::{PlanView, ReplicaAction, Warning};
 use jaco_inspect::{Inventory, InventoryRequest};
 use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
@@ -116,7 +116,8 @@ impl Writers {
 
     /// Adds everything to a plan as warnings, and the waits as downtime of unknown length.
     pub(super) fn annotate(self, plan: &mut PlanView) {
-        for change in plan.changes.iter_mut().filter(|it| it.action != "keep") {
+        for change in plan.changes.iter_mut().filter(|change| change.action != ReplicaAction::Keep)
+        {
             if self.waiting.contains(&ServiceName::new(&change.service)) {
                 (change.expected_downtime_seconds, plan.expected_downtime_seconds) = (None, None);
             }

@@ -1,7 +1,7 @@
 //! Responses about an unfit node, and of one that applies no entries.
 
 use super::Server;
-use jaco_endpoints::view::Progress;
+use jaco_endpoints::view::{NodeCondition, Progress};
 use jaco_endpoints::{GetCluster, GetReadiness, Wait, WaitQuery};
 use jaco_model::ErrorCode;
 use jaco_model::command::Command;
@@ -15,7 +15,7 @@ async fn an_unfit_voter_is_not_healthy_and_a_wrong_clock_is() {
         server.daemon.commit(Command::SetDefects { node: "a".into(), defects }).unwrap();
         let view = server.call(GetCluster {}).await.unwrap();
         assert_eq!(view.quorum.map(|quorum| quorum.voters - quorum.healthy), Some(n_unhealthy));
-        assert_eq!(view.nodes[0].conditions, [defect.as_str()]);
+        assert_eq!(view.nodes[0].conditions, [NodeCondition::from(defect)]);
     }
 }
 

@@ -2,7 +2,8 @@
 
 use super::Server;
 use jaco_endpoints::view::{
-    ApplyRequest, DocumentsRequest, PlanRequest, Progress, RestartRequest, ScaleRequest,
+    ApplyRequest, CertificateState, DeploymentState, DocumentsRequest, PlanRequest, Progress,
+    RestartRequest, ScaleRequest,
 };
 use jaco_endpoints::{
     Apply, AuditQuery, DeleteDeployment, DeploymentQuery, GetCertificate, GetDeployment,
@@ -91,7 +92,7 @@ async fn replicas_are_listed_by_node_and_deleted_with_their_deployment() {
 
     let delete = DeleteDeployment { name: "shop".into(), query: Default::default() };
     assert_eq!(server.call(delete).await.unwrap().deployment, "shop");
-    assert_eq!(server.call(ListDeployments {}).await.unwrap()[0].state, "deleting");
+    assert_eq!(server.call(ListDeployments {}).await.unwrap()[0].state, DeploymentState::Deleting);
 }
 
 #[actix_web::test]
@@ -100,7 +101,10 @@ async fn a_domain_has_its_route_and_a_pending_certificate() {
     let domain = || "shop.example.com".to_owned();
     let view = server.call(GetRoute { domain: domain() }).await.unwrap();
     assert_eq!((view.routes[0].row.service.as_str(), view.routes[0].row.port), ("web", Some(80)));
-    assert_eq!(server.call(GetCertificate { domain: domain() }).await.unwrap().state, "pending");
+    assert_eq!(
+        server.call(GetCertificate { domain: domain() }).await.unwrap().state,
+        CertificateState::Pending
+    );
     assert_eq!(server.refusal(GetRoute { domain: "other".into() }).await, ErrorCode::NotFound);
 }
 

@@ -27,7 +27,7 @@ async fn the_mode_tells_jobs_from_lasting_services() {
     .await;
     let view = server.call(GetDeployment { name: "shop".into(), query: Default::default() }).await;
     assert_eq!(
-        Vec::from_iter(view.unwrap().services.into_iter().map(|it| it.mode)),
+        Vec::from_iter(view.unwrap().services.into_iter().map(|service| service.mode.to_string())),
         ["replicated-job", "global-job", "scheduled", "replicated", "replicated"]
     );
 }

@@ -4,7 +4,8 @@ use super::{Lines, Server, volume_backups};
 use crate::backend::Membership;
 use crate::testing::TestDaemon;
 use jaco_endpoints::view::{
-    ApplyRequest, DocumentsRequest, OverviewGroup, OverviewView, ProblemKind,
+    ApplyRequest, DocumentsRequest, NodeCondition, OperationKind, OperationPhase, OverviewGroup,
+    OverviewView, ProblemKind,
 };
 use jaco_endpoints::{Apply, BackUpVolumes, ChangesQuery, GetChanges, GetOverview, OverviewQuery};
 use jaco_fixtures as fixtures;
@@ -90,7 +91,7 @@ async fn a_lost_majority_is_the_only_problem_and_names_the_missing_nodes() {
     let problems = Vec::from_iter(view.problems.iter().map(|it| (it.kind, &*it.summary)));
     let summary = "a has no leader and accepts no changes: it cannot reach b";
     assert_eq!(problems, [(ProblemKind::NoLeader, summary)]);
-    assert_eq!(view.nodes[1].conditions, ["suspect", "cordoned"]);
+    assert_eq!(view.nodes[1].conditions, [NodeCondition::Suspect, NodeCondition::Cordoned]);
 }
 
 #[actix_web::test]
@@ -167,7 +168,8 @@ async fn each_data_group_has_its_last_backup_and_its_open_operation() {
     let (name, parts) = ("shop/cache".to_owned(), vec!["cache".to_owned()]);
     assert_eq!(cache, OverviewGroup { name, parts, ..Default::default() });
     assert_eq!((db.target.as_deref(), db.last_backup), (Some("offsite"), None));
-    assert_eq!((db.operation.as_deref(), db.phase.as_deref()), (Some("backup"), Some("waiting")));
+    assert_eq!(db.operation, Some(OperationKind::Backup));
+    assert_eq!(db.phase, Some(OperationPhase::Waiting));
 
     let (backup, maintenance) = (volume_backups::backup("cc44", 1_000), Default::default());
     let time = backup.time.to_string();

@@ -53,7 +53,7 @@ async fn a_restore_names_the_promotion_that_undoes_it() {
     assert_eq!(server.daemon.state(), before);
 
     let promotion = server.call(Promote { name: "shop".into(), body }).await.unwrap();
-    assert_eq!(promotion.kind, "promotion");
+    assert_eq!(promotion.kind, OperationKind::Promotion);
     finish(&server, "a", promotion.id);
     assert_eq!(undo(promotion.id).await.unwrap(), "jaco promote shop/db --copy 1");
     assert_eq!(undo(restore).await, None);

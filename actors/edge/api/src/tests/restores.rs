@@ -142,7 +142,7 @@ async fn a_restore_from_another_deployment_needs_both_scopes() {
     );
     let token = server.with_token("deploy:shop,deploy:prod");
     assert_eq!(token.call(plan(body.clone())).await.unwrap().from, "prod/db");
-    assert_eq!(token.call(restore()).await.unwrap().kind, "restore");
+    assert_eq!(token.call(restore()).await.unwrap().kind, OperationKind::Restore);
 }
 
 #[actix_web::test]

@@ -81,12 +81,12 @@ pub(super) fn finish(server: &Server, run: &str, exit_code: i64) {
 async fn a_run_starts_at_once_names_a_dependency_that_is_down_and_keeps_its_result() {
     let server = shop(SHOP).await;
     let run = server.call(start(of("web"))).await.unwrap();
-    assert_eq!((&*run.run, &*run.state, &*run.image), ("shop-web.run1", "pending", "web"));
+    assert_eq!((&*run.run, run.state.as_str(), &*run.image), ("shop-web.run1", "pending", "web"));
     assert_eq!(run.warnings[0].message, "the dependency shop/db is pending; a run starts none");
 
     finish(&server, &run.run, 3);
     let run = server.call(GetRun { id: run.run }).await.unwrap();
-    assert_eq!((&*run.state, run.ended, run.exit_code), ("failed", true, Some(3)));
+    assert_eq!((run.state.as_str(), run.ended, run.exit_code), ("failed", true, Some(3)));
     assert_eq!((run.host.as_deref(), run.warnings.len()), (Some("a"), 0));
 }
 
@@ -183,7 +183,7 @@ async fn a_canceled_run_has_failed_and_cannot_be_restarted() {
     let server = shop(SHOP).await;
     let id = server.call(start(of("web"))).await.unwrap().run;
     let run = server.call(CancelRun { id: id.clone() }).await.unwrap();
-    assert_eq!((&*run.state, run.code.as_deref()), ("failed", Some("run_canceled")));
+    assert_eq!((run.state.as_str(), run.code.as_deref()), ("failed", Some("run_canceled")));
     let body = RestartRequest { target: id, in_place: false };
     assert_eq!(server.refusal(Restart { body }).await, ErrorCode::Usage);
 }

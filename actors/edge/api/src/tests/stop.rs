@@ -2,7 +2,8 @@
 
 use super::Server;
 use jaco_endpoints::view::{
-    OverrideView, Progress, RestartRequest, ScaleRequest, SwitchRequest, WaitFor,
+    DeploymentState, OverrideView, Progress, ReplicaState, RestartRequest, ScaleRequest,
+    SwitchRequest, WaitFor,
 };
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
@@ -30,7 +31,7 @@ async fn a_stopped_deployment_keeps_its_count_and_route_until_an_apply_starts_it
     let view = server.call(GetStatus { query: StatusQuery::default() }).await.unwrap();
     let (shop, replica) = (&view.deployments[0], &view.replicas[0]);
     assert_eq!((shop.state.as_str(), shop.wanted, view.routes.len()), ("stopped", 1, 1));
-    assert_eq!(replica.state, "stopped");
+    assert_eq!(replica.state, ReplicaState::Stopped);
 
     let wait = async |goal| {
         let query = WaitQuery { goal, ..WaitQuery::default() };
@@ -51,7 +52,7 @@ async fn a_rollback_leaves_it_stopped_and_a_restart_starts_it() {
     server.apply("nginx:2").await;
     server.call(stop("shop", &[])).await.unwrap();
     let rolled = server.call(Rollback { name: "shop".into(), body: Default::default() }).await;
-    assert_eq!(rolled.unwrap().state, "stopped");
+    assert_eq!(rolled.unwrap().state, DeploymentState::Stopped);
 
     let restart =
         |target: &str| Restart { body: RestartRequest { target: target.into(), in_place: false } };

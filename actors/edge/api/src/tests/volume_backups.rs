@@ -193,7 +193,10 @@ async fn a_backup_is_followed_by_its_id_and_then_shown_with_its_volume() {
     assert_eq!(unconfigured.message, "shop/cache has no backup configured");
     server.key = Some(KEY);
     let started = server.call(back_up("db")).await.unwrap();
-    assert_eq!((&*started.node, &*started.phase, started.warnings.len()), ("a", "waiting", 0));
+    assert_eq!(
+        (&*started.node, started.phase.as_str(), started.warnings.len()),
+        ("a", "waiting", 0)
+    );
     assert_eq!(server.call(back_up("db")).await.unwrap(), started);
     server.key = None;
     let cancel = CancelRestore { name: "shop".into(), body: group("db") };

@@ -6,7 +6,7 @@ use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found, rfc3339, unexpected_reply};
-use jaco_endpoints::view::{ForgottenView, GroupRequest, OperationView, Warning};
+use jaco_endpoints::view::{ForgottenView, GroupRequest, OperationKind, OperationView, Warning};
 use jaco_endpoints::{CancelRestore, CancelVolumeBackup, GetOperation};
 use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork, GroupRecord};
@@ -14,10 +14,6 @@ use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, OUTPUT_DETAIL, State, host_of};
 use std::sync::Arc;
-
-const BACKUP: &str = "backup";
-const RESTORE: &str = "restore";
-const PROMOTION: &str = "promotion";
 
 impl Handle for GetOperation {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
@@ -42,13 +38,13 @@ impl Handle for GetOperation {
 
 impl Handle for CancelVolumeBackup {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
-        cancel(&api, request, &self.name, &self.body, BACKUP).await
+        cancel(&api, request, &self.name, &self.body, OperationKind::Backup).await
     }
 }
 
 impl Handle for CancelRestore {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
-        cancel(&api, request, &self.name, &self.body, RESTORE).await
+        cancel(&api, request, &self.name, &self.body, OperationKind::Restore).await
     }
 }
 
@@ -59,14 +55,14 @@ async fn cancel(
     request: RequestContext,
     deployment: &str,
     body: &GroupRequest,
-    wanted: &str,
+    wanted: OperationKind,
 ) -> ApiResult<OperationView> {
     let prepare = async {
         let state = api.read(true).await?;
         let group = groups::requested(&state, deployment, body)?.key;
         let operation = state.open_operation(&group).or(state.holding_restore(&group));
         let Some(operation) =
-            operation.filter(|found| found.replaces_data() == (wanted == RESTORE))
+            operation.filter(|found| found.replaces_data() == (wanted == OperationKind::Restore))
         else {
             let message = format!("no {wanted} of {group} is in progress");
             return Err(not_found("operation", &group.to_string(), message).into());
@@ -108,10 +104,10 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
     OperationView {
         id: operation.id,
         group: operation.group.to_string(),
-        kind: kind(operation).to_owned(),
+        kind: OperationKind::from(&operation.work),
         node: host_of(state, &operation.node),
         target: operation.target.clone(),
-        phase: operation.phase.as_str().to_owned(),
+        phase: operation.phase.into(),
         ended: operation.phase.has_ended(),
         backup: backup.map(backup_view),
         forgotten: forgotten.collect(),
@@ -173,14 +169,6 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
 /// Returns true for a restore that fills a group before its first start.
 pub(crate) fn is_first(operation: &DataOperation) -> bool {
     matches!(&operation.work, DataWork::Restore(work) if work.is_first)
-}
-
-fn kind(operation: &DataOperation) -> &'static str {
-    match operation.work {
-        DataWork::Backup(_) => BACKUP,
-        DataWork::Restore(_) => RESTORE,
-        DataWork::Promote(_) => PROMOTION,
-    }
 }
 
 fn unknown(id: &str) -> Fault {

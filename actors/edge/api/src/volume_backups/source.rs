@@ -132,7 +132,7 @@ pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
         size: backup.size,
         added: backup.added,
         paused_ms: backup.paused.map(|it| it.0),
-        capture: contents.capture.clone(),
+        capture: contents.capture.as_str().into(),
         revision: contents.revision,
         verified: backup.is_verified,
         image: contents.image.clone(),

@@ -21,7 +21,7 @@ pub(super) fn advance(cursor: Option<&LogCursor>, line: &LogLine) -> LogCursor {
 
 /// FNV-1a, which every version computes alike.
 pub(super) fn hash(line: &LogLine) -> u32 {
-    let bytes = line.stream.bytes().chain(line.line.bytes().take(HASHED_BYTES));
+    let bytes = line.stream.as_str().bytes().chain(line.line.bytes().take(HASHED_BYTES));
     bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 

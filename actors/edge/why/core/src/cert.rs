@@ -8,7 +8,7 @@ use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
 use jaco_model::entity::CaClockSkew;
 use jaco_model::spec::TlsMode;
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, WallMs};
 use jaco_state::{
     AcmeBudget, CertificateAlarm, CertificateRow, DeploymentRoute, Wildcards, acme_budget,
@@ -17,7 +17,7 @@ use jaco_state::{
 use std::collections::BTreeSet;
 
 pub(crate) fn explain(cx: Context<'_>, host: &str) -> WhyView {
-    let mut chain = Chain::new("cert", host.to_owned());
+    let mut chain = Chain::new(SubjectKind::Cert, host.to_owned());
     let routes = routes_of_host(cx.state, host);
     let Some((owner, first)) = domain_owner(&routes) else {
         dns_link(cx, &mut chain, host);

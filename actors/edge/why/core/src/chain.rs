@@ -1,6 +1,6 @@
 //! Builds an explanation as a chain of links. Each link is one check, and causes precede effects.
 
-use jaco_model::view::{WhyStep, WhyView};
+use jaco_model::view::{SubjectKind, WhyStep, WhyView};
 use jaco_model::{Fault, WallMs};
 
 const WAITING: &str = "waiting at";
@@ -54,9 +54,8 @@ pub(crate) fn broken<T>(
 }
 
 impl Chain {
-    pub(crate) fn new(kind: &str, subject: String) -> Chain {
-        let (kind, ok) = (kind.to_owned(), true);
-        Chain { view: WhyView { kind, subject, ok, ..WhyView::default() } }
+    pub(crate) fn new(kind: SubjectKind, subject: String) -> Chain {
+        Chain { view: WhyView { kind, subject, ok: true, ..WhyView::default() } }
     }
 
     /// Reopens an explanation whose only problem is work in progress.
@@ -149,7 +148,7 @@ mod tests {
 
     #[test]
     fn the_first_broken_link_is_the_answer() {
-        let mut chain = Chain::new("path", "a to b".to_owned());
+        let mut chain = Chain::new(SubjectKind::Path, "a to b".to_owned());
         assert!(chain.add("one", "state", Ok("fine".to_owned())));
         assert!(!chain.add("two", "state", Err(BrokenLink::new("x", "not so", "mend it"))));
         assert!(!chain.add("three", "n1", Err(BrokenLink::new("y", "nor this", "other"))));

@@ -6,14 +6,14 @@ use crate::checks::Context;
 use crate::replica::{broken_by, in_progress, stopped};
 use crate::{backup, job, route};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode};
 use jaco_state::{
     Assessment, DeploymentStatus, ServiceCount, assess, deployment_status, stopped_fault,
 };
 
 pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
-    let mut chain = Chain::new("deployment", name.to_string());
+    let mut chain = Chain::new(SubjectKind::Deployment, name.to_string());
     let (Some(deployment), Some(record)) = (cx.state.deployments.get(name), cx.state.current(name))
     else {
         return chain.end("");

@@ -4,7 +4,7 @@ use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use jaco_model::entity::{Replica, Run, RunState, ScheduleKey, Trigger};
 use jaco_model::spec::{Schedule, ServiceSpec};
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, RunId, ServiceName};
 use jaco_state::Verdict;
 
@@ -14,7 +14,7 @@ pub(crate) fn explain_service(
     deployment: &DeploymentName,
     service: &ServiceName,
 ) -> WhyView {
-    let mut chain = Chain::new("service", format!("{deployment}/{service}"));
+    let mut chain = Chain::new(SubjectKind::Service, format!("{deployment}/{service}"));
     let Some(record) = cx.state.current(deployment) else { return chain.end("") };
     let applied = format!("revision {} by {}", record.number, record.identity);
     chain.add_since("manifest", "state", Some(record.applied_at), Ok(applied));
@@ -30,7 +30,7 @@ pub(crate) fn explain_service(
 }
 
 pub(crate) fn explain_run(cx: Context<'_>, id: &RunId) -> WhyView {
-    let mut chain = Chain::new("run", id.to_string());
+    let mut chain = Chain::new(SubjectKind::Run, id.to_string());
     let Some(run) = cx.state.runs.get(id) else { return chain.end("") };
     let cause = match &run.trigger {
         Trigger::Revision => "an apply, rollback or restart",

@@ -15,7 +15,7 @@ use crate::subject::Slot;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Replica, Scope};
 use jaco_model::spec::NetworkMode;
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_state::{Preference, State, shown_instance, stopped_fault};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ pub(crate) fn requests(state: &State, name: &str, from: &Slot) -> BTreeMap<NodeI
 
 pub(crate) fn explain(cx: Context<'_>, name: &str, from: &Slot) -> WhyView {
     let subject = format!("{name} from {}", from.replica);
-    let mut chain = Chain::new("name", subject);
+    let mut chain = Chain::new(SubjectKind::Name, subject);
     container_link(cx, &mut chain, "asker", from);
     let Some(instance) = from.instance(cx.state) else { return chain.end("") };
     let endpoint = Endpoint::of(cx.state, instance);

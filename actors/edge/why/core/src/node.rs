@@ -8,7 +8,7 @@ use crate::facts::{Facts, FactsRequest};
 use crate::ingress::listener_link;
 use jaco_model::entity::{BackupSchedule, Defect, Node};
 use jaco_model::timetable::Timetable;
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, Millis, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ pub(crate) fn requests(id: &NodeId) -> BTreeMap<NodeId, FactsRequest> {
 
 pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     let host = cx.host(id);
-    let mut chain = Chain::new("node", host.clone());
+    let mut chain = Chain::new(SubjectKind::Node, host.clone());
     cx.node_link(&mut chain, "node", id);
     let Some(node) = cx.state.nodes.get(id) else { return chain.end("") };
     if cx.observed.suspects.contains(id) {

@@ -13,7 +13,7 @@ use crate::fixes::fix_for;
 use crate::subject::{Destination, Port, Slot};
 use jaco_model::entity::{Defect, Scope};
 use jaco_model::spec::NetworkMode;
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, NodeId};
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -140,7 +140,7 @@ pub(crate) fn explain(
     let suffix = port.map(|port| format!(":{}/{}", port.number, port.protocol));
     let suffix = suffix.unwrap_or_default();
     let subject = format!("{} to {end}{suffix}", from.replica);
-    let mut chain = Chain::new("path", subject);
+    let mut chain = Chain::new(SubjectKind::Path, subject);
     container_link(cx, &mut chain, "source", from);
     if let Destination::Slot(slot) = to {
         container_link(cx, &mut chain, "target", slot);

@@ -15,7 +15,7 @@ use crate::{cert, node};
 use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::spec::TlsMode;
-use jaco_model::view::{Problem, ProblemKind, WhyView};
+use jaco_model::view::{Problem, ProblemKind, SubjectKind, WhyView};
 use jaco_model::{DeploymentName, Fault, NodeId, WallMs};
 use jaco_state::{State, Wildcards, acme_domains, certificates, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -195,7 +195,7 @@ impl Search<'_> {
 
 /// Returns the [`sentence`] of one link.
 fn conclude(lead: &str, link: Link) -> WhyView {
-    let mut chain = Chain::new("", String::new());
+    let mut chain = Chain::new(SubjectKind::default(), String::new());
     chain.add("", "state", link);
     sentence(lead, chain.end(""))
 }

@@ -14,7 +14,7 @@ use crate::path::engine_link;
 use crate::subject::Slot;
 use crate::{backup, job};
 use jaco_model::entity::{Defect, Desired, Instance, InstanceState, Replica};
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, WallMs};
 use jaco_state::{State, Verdict, assess, assess_instance};
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ pub(crate) fn requests(state: &State, slot: &Slot) -> BTreeMap<NodeId, FactsRequ
 }
 
 pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
-    let mut chain = Chain::new("replica", slot.replica.to_string());
+    let mut chain = Chain::new(SubjectKind::Replica, slot.replica.to_string());
     let Some(replica) = cx.state.replicas.get(&slot.replica) else { return chain.end("") };
     let instance = slot.instance(cx.state);
     manifest(cx, &mut chain, replica, instance);

@@ -12,7 +12,7 @@ use crate::subject::domains;
 use jaco_model::entity::{Defect, Replica};
 use jaco_model::spec::{DeploymentSpec, ForwardAuth, RouteSpec};
 use jaco_model::suggest::closest;
-use jaco_model::view::WhyView;
+use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::{
     DeploymentRoute, Verdict, assess, domain_owner, route_of_path, routed_specs, routes_of_host,
@@ -21,7 +21,7 @@ use jaco_state::{
 
 pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     let shown = if path == "/" { host.to_owned() } else { format!("{host}{path}") };
-    let mut chain = Chain::new("route", shown);
+    let mut chain = Chain::new(SubjectKind::Route, shown);
     dns_link(cx, &mut chain, host);
     let routes = routes_of_host(cx.state, host);
     let tls = routes.first().map(|(_, route)| &route.tls);

@@ -8,7 +8,7 @@ use crate::cluster_view::own_node;
 use crate::host::install;
 use crate::{Failure, Globals};
 use jaco_daemon::config::Config;
-use jaco_endpoints::view::{ClusterView, NodeView, VolumeView};
+use jaco_endpoints::view::{ClusterView, NodeCondition, NodeState, NodeView, VolumeView};
 use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};
 use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -103,8 +103,12 @@ pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Fail
 }
 
 fn kind_of(view: &ClusterView, host: &str) -> Kind {
-    let has = |node: &NodeView, word: &str| node.conditions.iter().any(|known| known == word);
-    let stays = |node: &&NodeView| node.hostname != host && !has(node, "leaving");
+    let is_silent = |node: &&NodeView| {
+        node.status == NodeState::Down || node.conditions.contains(&NodeCondition::Suspect)
+    };
+    let stays = |node: &&NodeView| {
+        node.hostname != host && !node.conditions.contains(&NodeCondition::Leaving)
+    };
     let others: Vec<&NodeView> = view.nodes.iter().filter(stays).collect();
     let is_known = own_node(view, host).is_some_and(|own| own.hostname == host);
     let why = if others.is_empty() {
@@ -113,7 +117,7 @@ fn kind_of(view: &ClusterView, host: &str) -> Kind {
         format!("there is no node named {host}; was this host renamed?")
     } else if view.leader.is_none() {
         "the cluster has no leader".to_owned()
-    } else if others.iter().all(|node| node.status == "down" || has(node, "suspect")) {
+    } else if others.iter().all(is_silent) {
         "all other members are down".to_owned()
     } else {
         return Kind::Leave { others: others.iter().map(|node| node.hostname.clone()).collect() };
@@ -203,8 +207,8 @@ mod tests {
         let row = |(name, last_contact, word): &(&str, Option<u64>, &str)| NodeView {
             hostname: (*name).to_owned(),
             last_contact_seconds: *last_contact,
-            status: if *word == "down" { "down" } else { "ready" }.to_owned(),
-            conditions: vec![(*word).to_owned()],
+            status: if *word == "down" { NodeState::Down } else { NodeState::Ready },
+            conditions: vec![NodeCondition::from(*word)],
             ..NodeView::default()
         };
         let nodes = rows.iter().map(row).collect();

@@ -41,20 +41,6 @@ pub enum CertificateStatus {
     Expired,
 }
 
-impl CertificateStatus {
-    /// Returns the name used in the API.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            CertificateStatus::Pending => "pending",
-            CertificateStatus::Staging => "staging",
-            CertificateStatus::Renewing => "renewing",
-            CertificateStatus::Failed => "failed",
-            CertificateStatus::Active => "active",
-            CertificateStatus::Expired => "expired",
-        }
-    }
-}
-
 /// A warning about the expiry of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateAlarm {

@@ -5,7 +5,7 @@ use super::route::routed_specs;
 use crate::State;
 use jaco_model::entity::NodeStatus;
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
-use jaco_model::view::{RouteChange, Warning};
+use jaco_model::view::{RouteAction, RouteChange, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 
 /// The `reason` of a warning or error about a lost guard.
@@ -26,8 +26,8 @@ pub fn check_guards_kept(warnings: &[Warning]) -> Result<(), Fault> {
 /// Lists the routes that `after` adds, changes and removes.
 pub fn route_changes(before: Option<&DeploymentSpec>, after: &DeploymentSpec) -> Vec<RouteChange> {
     let before = before.map_or(&[][..], |spec| &spec.routes);
-    let change = |action: &str, route: &RouteSpec| RouteChange {
-        action: action.to_owned(),
+    let change = |action: RouteAction, route: &RouteSpec| RouteChange {
+        action,
         domain: route.domain.clone(),
         path: route.path.clone(),
         guards: route.options.guards().map(str::to_owned).collect(),
@@ -36,12 +36,12 @@ pub fn route_changes(before: Option<&DeploymentSpec>, after: &DeploymentSpec) ->
     for new in &after.routes {
         match before.iter().find(|old| has_same_address(old, new)) {
             Some(old) if old == new => {}
-            Some(_) => changes.push(change("change", new)),
-            None => changes.push(change("add", new)),
+            Some(_) => changes.push(change(RouteAction::Change, new)),
+            None => changes.push(change(RouteAction::Add, new)),
         }
     }
     let is_removed = |old: &&RouteSpec| !after.routes.iter().any(|new| has_same_address(old, new));
-    changes.extend(before.iter().filter(is_removed).map(|old| change("remove", old)));
+    changes.extend(before.iter().filter(is_removed).map(|old| change(RouteAction::Remove, old)));
     changes
 }
 

@@ -1,15 +1,24 @@
 //! The change of a route.
 
+use crate::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The planned change to one route.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteChange {
-    /// `add`, `change` or `remove`.
-    pub action: String,
+    pub action: RouteAction,
     pub domain: String,
     pub path: String,
     /// The guards after the change, or those of a removed route.
     pub guards: Vec<String>,
+}
+
+open_enum! {
+    /// The effect of an apply on one route.
+    pub enum RouteAction {
+        Add = "add",
+        Change = "change",
+        Remove = "remove",
+    }
 }
