@@ -10,9 +10,11 @@ use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixDatagram;
-use std::sync::mpsc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+
+/// Requests that wait for systemd: enough to empty a full store, fill it and empty it again.
+pub(crate) const STORE_REQUESTS_MAX: usize = 4_096;
 
 pub(crate) fn ready() {
     send("READY=1", None);
@@ -60,9 +62,9 @@ pub(crate) fn start_store_writer() -> io::Result<Option<mpsc::Sender<StoreReques
     if service_manager().is_none() {
         return Ok(None);
     }
-    let (requests, inbox) = mpsc::channel();
+    let (requests, mut inbox) = mpsc::channel(STORE_REQUESTS_MAX);
     task::thread(Branch::Root, "socket-store", move || {
-        for request in inbox {
+        while let Some(request) = inbox.blocking_recv() {
             match request {
                 StoreRequest::Add(name, socket) => {
                     send(&format!("FDSTORE=1\nFDPOLL=0\nFDNAME={name}"), Some(socket.as_fd()));

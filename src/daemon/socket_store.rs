@@ -12,7 +12,8 @@ use socket2::{Socket, Type};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use tokio::sync::mpsc;
 
 /// The unit's `FileDescriptorStoreMax=`.
 const STORED_MAX: usize = 1_024;
@@ -123,10 +124,11 @@ impl SocketStore {
         None
     }
 
-    /// Stores a socket, unless the store has it already or has `limit` sockets.
+    /// Stores a socket, unless the store has it already, has `limit` sockets or is behind.
     fn add(&self, key: Key, socket: &Socket, limit: usize) {
         let stored = &mut self.lock().stored;
-        if self.systemd.is_none() || stored.contains_key(&key) {
+        let Some(systemd) = &self.systemd else { return };
+        if stored.contains_key(&key) {
             return;
         }
         let address = key.1;
@@ -134,6 +136,10 @@ impl SocketStore {
             return self.full_warning.call_once(|| {
                 tracing::warn!(%address, "too many sockets: a restart closes this and later ones");
             });
+        }
+        // A lost removal would leave a port taken, so each stored socket keeps a place for its own.
+        if systemd.capacity() < stored.len() + 2 {
+            return tracing::warn!(%address, "systemd is behind: a restart closes this socket");
         }
         match socket.try_clone() {
             Ok(socket) => {
@@ -164,8 +170,8 @@ impl SocketStore {
 
     fn request(&self, request: StoreRequest) {
         if let Some(systemd) = &self.systemd {
-            // The receiver lives as long as this sender.
-            let _ = systemd.send(request);
+            // The receiver lives as long as this sender, and `add` keeps the queue from filling.
+            let _ = systemd.try_send(request);
         }
     }
 

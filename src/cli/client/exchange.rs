@@ -14,6 +14,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+/// Requests of a pipeline that await their responses. The next one is sent when one has arrived.
+const OUTSTANDING_MAX: usize = 1_024;
+
 /// A request and its idempotency key, which stays the same in every attempt on any server.
 pub(super) struct Call {
     pub(super) request: Request,
@@ -86,12 +89,13 @@ impl<'a> Exchange<'a> {
         calls: &mut dyn Iterator<Item = Result<Call, Failure>>,
     ) -> Result<Vec<Vec<u8>>, Failure> {
         let Connection { requests, responses, .. } = connection;
-        let (sent, mut outstanding) = mpsc::unbounded_channel();
+        let (sent, mut outstanding) = mpsc::channel(OUTSTANDING_MAX);
         let write = async move {
             for call in calls {
                 let Call { request, key, .. } = &call?;
                 // The reader reports a broken connection, or the response that explains it.
-                if sent.send(()).is_err() || requests.write(&[(request, *key)]).await.is_err() {
+                if sent.send(()).await.is_err() || requests.write(&[(request, *key)]).await.is_err()
+                {
                     break;
                 }
             }

@@ -32,7 +32,8 @@ fn relay(socket: &UnixStream) -> io::Result<()> {
     // `Stdout` would search the data for line ends.
     let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-    let (requests, (_running, ended)) = (socket.try_clone()?, mpsc::channel::<()>());
+    let requests = socket.try_clone()?;
+    let (_running, ended) = mpsc::sync_channel::<()>(0);
     std::thread::Builder::new().spawn(move || {
         copy(&mut &input, &mut &requests);
         // These fail only if the daemon has closed the connection already.

@@ -1,9 +1,11 @@
 //! Tests of the requests that the store sends to systemd.
 
 use super::*;
+use crate::sd_notify::STORE_REQUESTS_MAX;
 use jaco_dns::GatewayStore;
 use jaco_ingress::PortStore;
 use socket2::Domain;
+use std::cell::RefCell;
 use std::net::{TcpListener, UdpSocket};
 
 /// Returns a store and a function that lists its new requests as `+NAME` and `-NAME`.
@@ -11,12 +13,14 @@ fn start(
     http: &[SocketAddr],
     inherited: Vec<(String, Socket)>,
 ) -> (SocketStore, impl Fn() -> Vec<String> + use<>) {
-    let (systemd, inbox) = mpsc::channel();
+    let (systemd, inbox) = mpsc::channel(STORE_REQUESTS_MAX);
+    let inbox = RefCell::new(inbox);
     let describe = |request| match request {
         StoreRequest::Add(name, _) => format!("+{name}"),
         StoreRequest::Remove(name) => format!("-{name}"),
     };
-    let requests = move || inbox.try_iter().map(describe).collect();
+    let requests =
+        move || std::iter::from_fn(|| inbox.borrow_mut().try_recv().ok()).map(describe).collect();
     (SocketStore::new(http.to_vec(), Some(systemd), inherited), requests)
 }
 
@@ -115,4 +119,20 @@ fn a_port_range_leaves_room_for_dns() {
     assert_eq!(requests(), ["+http@10.0.0.1_53"]);
     let unit = include_str!("../../../dist/systemd/jaco.service");
     assert!(unit.contains(&format!("\nFileDescriptorStoreMax={STORED_MAX}\n")));
+}
+
+#[test]
+fn while_systemd_is_behind_no_socket_is_added_and_no_removal_is_lost() {
+    let (systemd, mut inbox) = mpsc::channel(5);
+    let store = SocketStore::new(Vec::new(), Some(systemd), Vec::new());
+    let keys = [1, 2, 3].map(|port| (Protocol::Udp, SocketAddr::from(([127, 0, 0, 1], port))));
+    for key in keys {
+        PortStore::open(&store, key, &unbound).unwrap();
+    }
+    for key in keys {
+        PortStore::close(&store, key);
+    }
+    let requests = std::iter::from_fn(|| inbox.try_recv().ok());
+    let are_additions = requests.map(|request| matches!(request, StoreRequest::Add(..)));
+    assert_eq!(are_additions.collect::<Vec<_>>(), [true, true, false, false]);
 }

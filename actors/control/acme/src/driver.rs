@@ -12,17 +12,20 @@ use instant_acme::{Error, ExternalAccountKey};
 use jaco_acme_core::{
     CaaRequest, Call, CallFailure, CallResponse, NameCheck, PreflightFailure, Record,
 };
-use jaco_kit::{Branch, Clock, task};
+use jaco_kit::{Branch, Clock, QueueFull, task};
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;
 use jaco_model::spec::{Challenge, DnsProvider, SecretText};
 use jaco_state::ReachProbe;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{self, error::TrySendError};
 
+/// Calls that wait for the thread. The core has a few dozen in flight.
+const QUEUED_MAX: usize = 1_024;
 /// Timeout of one call, including all of its requests.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of one name check.
@@ -62,10 +65,12 @@ struct Client {
 }
 
 /// A handle to the ACME thread. Dropping it stops the thread.
-#[derive(Debug)]
 pub struct AcmeDriver {
-    calls: UnboundedSender<(OpId, WallMs, Call)>,
+    calls: mpsc::Sender<(OpId, WallMs, Call)>,
+    deliver: Deliver,
 }
+
+type Deliver = Arc<dyn Fn(OpId, Result<CallResponse, CallFailure>) + Send + Sync>;
 
 impl AcmeDriver {
     /// Starts the thread. `deliver` receives the result of each call once, in any order.
@@ -76,12 +81,14 @@ impl AcmeDriver {
         config: Config,
         deliver: impl Fn(OpId, Result<CallResponse, CallFailure>) + Send + Sync + 'static,
     ) -> std::io::Result<AcmeDriver> {
-        let (calls, mut queue) = unbounded_channel::<(OpId, WallMs, Call)>();
-        let deliver = Arc::new(deliver);
+        let (calls, mut queue) = mpsc::channel(QUEUED_MAX);
+        let deliver: Deliver = Arc::new(deliver);
+        let driver = AcmeDriver { calls, deliver: deliver.clone() };
         let client = Arc::new(Client::new(config));
         let serve = async move {
             while let Some((op, at, call)) = queue.recv().await {
-                let (deliver, client) = (deliver.clone(), client.clone());
+                let deliver = deliver.clone();
+                let client = client.clone();
                 tokio::task::spawn_local(task::operation(async move {
                     let span = spans::start(&call);
                     let result = contain(client.perform(at, call)).await;
@@ -91,14 +98,25 @@ impl AcmeDriver {
             }
         };
         task::event_loop(Branch::Control, "acme-client", || serve)?;
-        Ok(AcmeDriver { calls })
+        Ok(driver)
     }
 
-    /// Starts a call at cluster time `at`. The result is passed to `deliver`.
+    /// Starts a call at cluster time `at`. The result is passed to `deliver`; it is a failure if
+    /// too many calls wait.
     pub fn start_call(&self, op: OpId, at: WallMs, call: Call) {
-        if self.calls.send((op, at, call)).is_err() {
-            tracing::error!(op = op.0, "acme thread has stopped");
+        match self.calls.try_send((op, at, call)) {
+            Ok(()) => {}
+            Err(TrySendError::Full(_)) => {
+                (self.deliver)(op, Err(transport_error(QueueFull.to_string())));
+            }
+            Err(TrySendError::Closed(_)) => tracing::error!(op = op.0, "acme thread has stopped"),
         }
+    }
+}
+
+impl fmt::Debug for AcmeDriver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AcmeDriver").finish_non_exhaustive()
     }
 }
 
@@ -313,8 +331,7 @@ fn classify_error(error: &Error, recorded: RecordedResponse) -> CallFailure {
         },
         other => {
             let detail = error_chain(other);
-            let is_fault = recorded.status >= 400;
-            let retry_after = recorded.retry_after.filter(|_| is_fault);
+            let retry_after = if recorded.status >= 400 { recorded.retry_after } else { None };
             CallFailure::Transport { detail, retry_after }
         }
     }
@@ -328,5 +345,25 @@ mod tests {
     async fn a_panic_fails_the_call_like_an_unreachable_ca() {
         let failure = contain(async { panic!("a bug in a response") }).await.unwrap_err();
         assert_eq!(failure, transport_error(task::Panicked.to_string()));
+    }
+
+    #[test]
+    fn a_call_that_finds_the_queue_full_fails_at_once() {
+        let (calls, queue) = mpsc::channel(1);
+        let (results, delivered) = std::sync::mpsc::channel();
+        let deliver: Deliver =
+            Arc::new(move |op, result| results.send((op, result.err())).unwrap());
+        let driver = AcmeDriver { calls, deliver };
+        let call = || Call::Preflight {
+            directory: "https://ca.example/directory".to_owned(),
+            account: "1".to_owned(),
+            domain: "shop.example".to_owned(),
+            challenge: Challenge::Http,
+        };
+        driver.start_call(OpId(1), WallMs(0), call());
+        driver.start_call(OpId(2), WallMs(0), call());
+        let refusal = (OpId(2), Some(transport_error(QueueFull.to_string())));
+        assert_eq!(delivered.try_iter().collect::<Vec<_>>(), [refusal]);
+        assert_eq!(queue.len(), 1);
     }
 }

@@ -8,20 +8,24 @@ use crate::upstreams::Upstreams;
 use crate::{sockets, tcp, udp};
 use arc_swap::ArcSwap;
 use jaco_dns_core::{Effect, Explanation, Input, Zones, explain};
-use jaco_kit::{Branch, Clock, Entropy, task};
+use jaco_kit::{Branch, Clock, DriverQueue, Entropy, task};
+use jaco_kit_core::OpId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 /// Maximum time that a stop waits for forwarded queries and TCP connections.
 const STOP_MAX: Duration = Duration::from_secs(1);
+
+/// Gateways and waiting commands together. A host has at most a few thousand bridges.
+const QUEUE_CAPACITY: usize = 16_384;
 
 /// Configuration of the responder.
 #[derive(Clone, Debug)]
@@ -53,7 +57,8 @@ pub struct Error(#[from] io::Error);
 /// A handle to the running responder. Dropping the last clone closes the sockets.
 #[derive(Clone)]
 pub struct DriverHandle {
-    commands: mpsc::UnboundedSender<Command>,
+    commands: DriverQueue<Ipv4Addr, Command>,
+    deliver: Deliver,
     zones: Arc<ArcSwap<Zones>>,
     counters: Arc<Counters>,
     upstreams: Arc<ArcSwap<Vec<UpstreamView>>>,
@@ -70,12 +75,21 @@ struct Gateways {
     taken: ArcSwap<BTreeSet<Ipv4Addr>>,
 }
 
-type Deliver = Box<dyn Fn(Input) + Send>;
+/// Passes results to the core, from the handles and from the thread.
+#[derive(Clone)]
+struct Deliver(Arc<Mutex<dyn Fn(Input) + Send>>);
+
+impl Deliver {
+    fn listening(&self, op: OpId, result: Result<(), String>) {
+        let deliver = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        deliver(Input::Listening { op, result });
+    }
+}
 
 /// A request that must run on the responder's thread.
 #[derive(Debug)]
 enum Command {
-    Listen { op: jaco_kit_core::OpId, bridge: String, gateway: Ipv4Addr },
+    Listen { op: OpId, bridge: String, gateway: Ipv4Addr },
     Unlisten { gateway: Ipv4Addr },
     Stop(oneshot::Sender<()>),
 }
@@ -89,40 +103,58 @@ impl DriverHandle {
         config: Config,
         deliver: impl Fn(Input) + Send + 'static,
     ) -> Result<DriverHandle, Error> {
-        let (commands, inbox) = mpsc::unbounded_channel();
-        let zones: Arc<ArcSwap<Zones>> = Arc::default();
-        let counters = Arc::new(Counters::default());
-        let upstreams: Arc<ArcSwap<Vec<UpstreamView>>> = Arc::default();
-        let listening = Listening::default();
+        let (commands, inbox) = DriverQueue::new(QUEUE_CAPACITY);
+        let handle = DriverHandle::new(commands, deliver);
         let seed = Entropy.seed()?;
-        let parts = (zones.clone(), counters.clone(), upstreams.clone(), listening.clone());
+        // The thread must not keep its own queue open.
+        let DriverHandle { commands: _, deliver, zones, counters, upstreams, listening } =
+            handle.clone();
         task::event_loop(Branch::Network, "dns-responder", move || {
-            let (zones, counters, view, listening) = parts;
             let Config { port, forwarders, resolv_conf, clock, store } = config;
-            let forwarder = Forwarder::new(Upstreams::new(forwarders, resolv_conf, clock), view);
+            let resolvers = Upstreams::new(forwarders, resolv_conf, clock);
+            let forwarder = Forwarder::new(resolvers, upstreams);
             let handler = QueryHandler::new(zones, clock, counters, forwarder, seed);
-            let (deliver, open) = (Box::new(deliver), BTreeMap::new());
+            let open = BTreeMap::new();
             Responder { handler, port, store, deliver, open, listening }.run(inbox)
         })?;
-        Ok(DriverHandle { commands, zones, counters, upstreams, listening })
+        Ok(handle)
+    }
+
+    fn new(
+        commands: DriverQueue<Ipv4Addr, Command>,
+        deliver: impl Fn(Input) + Send + 'static,
+    ) -> DriverHandle {
+        DriverHandle {
+            commands,
+            deliver: Deliver(Arc::new(Mutex::new(deliver))),
+            zones: Arc::default(),
+            counters: Arc::default(),
+            upstreams: Arc::default(),
+            listening: Listening::default(),
+        }
     }
 
     /// Performs an effect. New zones apply immediately; a `Listen` produces exactly one input.
     pub fn run(&self, effect: Effect) {
-        let command = match effect {
-            Effect::Serve(zones) => return self.zones.store(zones),
-            Effect::Listen { op, bridge, gateway } => Command::Listen { op, bridge, gateway },
-            Effect::Unlisten { gateway } => Command::Unlisten { gateway },
-        };
-        // The thread runs as long as any handle exists.
-        let _ = self.commands.send(command);
+        match effect {
+            Effect::Serve(zones) => self.zones.store(zones),
+            Effect::Listen { op, bridge, gateway } => {
+                match self.commands.reserve_opening(gateway) {
+                    Ok(opening) => opening.send(Command::Listen { op, bridge, gateway }),
+                    Err(full) => self.deliver.listening(op, Err(full.to_string())),
+                }
+            }
+            Effect::Unlisten { gateway } => {
+                self.commands.close(&gateway, Command::Unlisten { gateway });
+            }
+        }
     }
 
     /// Stops reading queries, which then queue in the stored sockets, and waits up to a second for
     /// the answers to earlier ones. Does nothing without a store.
     pub async fn stop(&self) {
         let (done, stopped) = oneshot::channel();
-        let _ = self.commands.send(Command::Stop(done));
+        self.commands.send(Command::Stop(done)).await;
         // An error means that the thread has already exited.
         let _ = stopped.await;
     }
@@ -178,15 +210,14 @@ struct Responder {
 }
 
 impl Responder {
-    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
+    async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
         while let Some(command) = inbox.recv().await {
             match command {
                 Command::Listen { op, bridge, gateway } => {
                     let result = self.listen(&bridge, gateway).await;
                     let kind = result.as_ref().err().map(io::Error::kind);
                     self.set_port_taken(gateway, kind == Some(io::ErrorKind::AddrInUse));
-                    let result = result.map_err(|error| error.to_string());
-                    (self.deliver)(Input::Listening { op, result });
+                    self.deliver.listening(op, result.map_err(|error| error.to_string()));
                 }
                 Command::Unlisten { gateway } => {
                     self.set_port_taken(gateway, false);
@@ -254,13 +285,37 @@ impl Responder {
 
     fn set_port_taken(&self, gateway: Ipv4Addr, is_taken: bool) {
         let mut taken = BTreeSet::clone(&self.listening.taken.load());
-        taken.remove(&gateway);
-        taken.extend(is_taken.then_some(gateway));
+        if is_taken {
+            taken.insert(gateway);
+        } else {
+            taken.remove(&gateway);
+        }
         self.listening.taken.store(Arc::new(taken));
     }
 
     /// Publishes the set of open gateways to the handles.
     fn publish_status(&self) {
         self.listening.open.store(Arc::new(self.open.keys().copied().collect()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_queue_fails_a_listen_and_still_takes_an_unlisten() {
+        let (commands, mut inbox) = DriverQueue::new(2);
+        let (inputs, delivered) = std::sync::mpsc::channel();
+        let handle = DriverHandle::new(commands, move |input| inputs.send(input).unwrap());
+        let gateway = Ipv4Addr::new(10, 0, 0, 1);
+        for op in [OpId(1), OpId(2)] {
+            handle.run(Effect::Listen { op, bridge: "br0".to_owned(), gateway });
+        }
+        handle.run(Effect::Unlisten { gateway });
+        let delivered: Vec<_> = delivered.try_iter().collect();
+        assert!(matches!(delivered[..], [Input::Listening { op: OpId(2), result: Err(_) }]));
+        assert!(matches!(inbox.try_recv(), Ok(Command::Listen { op: OpId(1), .. })));
+        assert!(matches!(inbox.try_recv(), Ok(Command::Unlisten { .. })));
     }
 }

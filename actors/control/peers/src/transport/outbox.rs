@@ -20,14 +20,16 @@ pub(super) struct Outgoing {
 pub(super) struct Outbox {
     permits: Arc<Semaphore>,
     capacity: u32,
-    frames: mpsc::UnboundedSender<Outgoing>,
+    frames: mpsc::Sender<Outgoing>,
 }
 
 impl Outbox {
-    /// Creates a queue of `capacity` bytes and returns both halves.
-    pub(super) fn new(capacity: u32) -> (Outbox, mpsc::UnboundedReceiver<Outgoing>) {
-        let (frames, outgoing) = mpsc::unbounded_channel();
-        let permits = Arc::new(Semaphore::new(capacity.try_into().unwrap_or(usize::MAX)));
+    /// Creates a queue of `capacity` bytes, with room for `small_frames` besides, and returns both
+    /// halves.
+    pub(super) fn new(capacity: u32, small_frames: usize) -> (Outbox, mpsc::Receiver<Outgoing>) {
+        let bytes = usize::try_from(capacity).unwrap_or(usize::MAX);
+        let (frames, outgoing) = mpsc::channel(bytes.div_ceil(FRAME_OVERHEAD) + small_frames);
+        let permits = Arc::new(Semaphore::new(bytes));
         (Outbox { permits, capacity, frames }, outgoing)
     }
 
@@ -45,13 +47,14 @@ impl Outbox {
         }
     }
 
-    /// Queues a cancellation or credit regardless of capacity; such frames are few and small.
+    /// Queues a cancellation or credit without charging its bytes. It is lost only if more of
+    /// them wait than [`Outbox::new`] was told.
     pub(super) fn push_small(&self, frame: Frame) {
         self.put(frame, None);
     }
 
     fn put(&self, frame: Frame, permits: Option<OwnedSemaphorePermit>) -> bool {
-        self.frames.send(Outgoing { frame, _permits: permits }).is_ok()
+        self.frames.try_send(Outgoing { frame, _permits: permits }).is_ok()
     }
 
     fn weight(&self, frame: &Frame) -> u32 {
@@ -78,7 +81,7 @@ mod tests {
 
     #[tokio::test]
     async fn capacity_is_acquired_and_released() {
-        let (outbox, mut written) = Outbox::new(10_000);
+        let (outbox, mut written) = Outbox::new(10_000, 1);
         assert!(outbox.try_push(item(7_000)));
         assert!(!outbox.try_push(item(7_000)));
         drop(written.recv().await);
@@ -86,5 +89,16 @@ mod tests {
         outbox.push_small(Frame::Cancel { id: 1 });
         drop(written);
         assert!(!outbox.try_push(item(1)));
+    }
+
+    #[test]
+    fn small_frames_have_their_own_room_which_is_bounded() {
+        let (outbox, written) = Outbox::new(10 * 1_024, 3);
+        while outbox.try_push(item(0)) {}
+        assert_eq!(written.len(), 10);
+        for id in 0..100 {
+            outbox.push_small(Frame::Cancel { id });
+        }
+        assert_eq!(written.len(), 13);
     }
 }

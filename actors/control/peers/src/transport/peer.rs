@@ -42,10 +42,7 @@ struct Tasks {
 
 impl Peer {
     /// Returns the peer and the request queue for its RPC task.
-    pub(super) fn new(
-        entry: &RosterEntry,
-        limits: &Limits,
-    ) -> (Peer, mpsc::UnboundedReceiver<Outgoing>) {
+    pub(super) fn new(entry: &RosterEntry, limits: &Limits) -> (Peer, mpsc::Receiver<Outgoing>) {
         let (calls, requests) = Calls::new(limits);
         let peer = Peer {
             node: entry.node.clone(),

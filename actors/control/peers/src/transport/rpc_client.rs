@@ -18,6 +18,10 @@ use crate::transport::stream::ItemSender;
 /// Credit is returned to the sender of a stream after this many consumed items.
 const CREDIT_BATCH: u32 = STREAM_WINDOW / 2;
 
+/// A request has at most one cancellation and the credit for one window waiting. Later requests
+/// wait behind those frames, so they add none.
+const SMALL_FRAMES_PER_CALL: usize = 1 + (STREAM_WINDOW / CREDIT_BATCH) as usize;
+
 /// Channel to the caller that waits for a response.
 #[derive(Debug)]
 enum Waiter {
@@ -62,8 +66,9 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    pub(super) fn new(limits: &Limits) -> (Calls, mpsc::UnboundedReceiver<Outgoing>) {
-        let (outbox, requests) = Outbox::new(limits.call_bytes);
+    pub(super) fn new(limits: &Limits) -> (Calls, mpsc::Receiver<Outgoing>) {
+        let (outbox, requests) =
+            Outbox::new(limits.call_bytes, limits.calls * SMALL_FRAMES_PER_CALL);
         let state = State { link: ConnectionState::Usable, next_id: 1, open: BTreeMap::new() };
         let permits = Arc::new(Semaphore::new(limits.calls));
         (Calls { state: Mutex::new(state), permits, reserved: limits.calls / 32, outbox }, requests)

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use jaco_wire::peer::{Frame, Purpose};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::mpsc::Receiver;
 use tokio::time::Instant;
 
 use crate::transport::dial::{Connection, dial};
@@ -17,11 +17,7 @@ use crate::transport::rpc_client::ConnectionState;
 use crate::transport::shared::Shared;
 
 /// Connects on demand. A connection failure fails all open requests.
-pub(super) async fn run(
-    shared: Arc<Shared>,
-    peer: Arc<Peer>,
-    mut requests: UnboundedReceiver<Outgoing>,
-) {
+pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>, mut requests: Receiver<Outgoing>) {
     let mut backoff = shared.backoff();
     while let Some(first) = requests.recv().await {
         if !is_request(&first.frame) {
@@ -60,7 +56,7 @@ async fn pump(
     peer: &Peer,
     connection: Connection,
     first: Outgoing,
-    requests: &mut UnboundedReceiver<Outgoing>,
+    requests: &mut Receiver<Outgoing>,
 ) -> Result<Infallible, ConnectionError> {
     let Connection { mut reader, mut writer, id } = connection;
     Err(tokio::select! {
@@ -74,7 +70,7 @@ async fn send<W: AsyncWrite + Unpin>(
     peer: &Peer,
     writer: &mut FrameWriter<W>,
     first: Outgoing,
-    requests: &mut UnboundedReceiver<Outgoing>,
+    requests: &mut Receiver<Outgoing>,
 ) -> ConnectionError {
     let is_wanted = |outgoing: &Outgoing| match &outgoing.frame {
         Frame::Call(request) | Frame::OpenStream(request) => peer.calls.mark_sent(request.id),

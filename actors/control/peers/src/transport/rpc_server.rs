@@ -59,7 +59,7 @@ pub(super) async fn serve(
     connection: &mut Connection,
 ) -> Result<(), ConnectionError> {
     let limits = &shared.config.limits;
-    let (outbox, mut responses) = Outbox::new(limits.call_bytes);
+    let (outbox, mut responses) = Outbox::new(limits.call_bytes, 0);
     let session = Arc::new(Session {
         shared: shared.clone(),
         from: connection.id.node_id.clone(),
@@ -75,7 +75,7 @@ pub(super) async fn serve(
 }
 
 async fn send<W: AsyncWrite + Unpin>(
-    responses: &mut mpsc::UnboundedReceiver<Outgoing>,
+    responses: &mut mpsc::Receiver<Outgoing>,
     writer: &mut FrameWriter<W>,
 ) -> Result<(), ConnectionError> {
     while let Some(outgoing) = responses.recv().await {

@@ -18,7 +18,7 @@ use crate::listen_error;
 use crate::tcp_socket;
 use arc_swap::ArcSwap;
 use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, Table, VirtualHost};
-use jaco_kit::Entropy;
+use jaco_kit::{DriverQueue, Entropy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -27,13 +27,16 @@ use std::os::fd::OwnedFd;
 use std::sync::atomic::AtomicU8;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
+
+/// Listening sockets and waiting commands of one worker together.
+const QUEUE_CAPACITY: usize = 1_024;
 
 /// A cloneable handle to a running proxy. Dropping the last clone closes the sockets.
 #[derive(Clone)]
 pub struct DriverHandle {
     shared: Arc<Shared>,
-    workers: Vec<mpsc::UnboundedSender<Command>>,
+    workers: Vec<DriverQueue<ListenKey, Command>>,
     /// Sockets in use; the workers have duplicates.
     open: Arc<Mutex<BTreeMap<ListenKey, TcpListener>>>,
     /// Inherited sockets that are not in use yet.
@@ -76,7 +79,7 @@ impl DriverHandle {
         let (sender, phase) = watch::channel(Phase::Serving);
         let mut workers = Vec::new();
         for _ in 0..count {
-            let (commands, inbox) = mpsc::unbounded_channel();
+            let (commands, inbox) = DriverQueue::new(QUEUE_CAPACITY);
             worker::start(shared.clone(), inbox, phase.clone(), Entropy.seed()?)?;
             workers.push(commands);
         }
@@ -105,7 +108,7 @@ impl DriverHandle {
             }
             Effect::Unlisten { key } if is_http(&key) => {
                 self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
-                self.broadcast(|| Command::Unlisten(key));
+                self.unlisten(key);
             }
             Effect::Listen { .. } | Effect::Unlisten { .. } | Effect::ReportListenErrors(_) => {}
         }
@@ -121,7 +124,9 @@ impl DriverHandle {
         if self.shared.health() == Health::Starting {
             self.shared.set_health(Health::Ready);
         }
-        self.broadcast(|| Command::TableChanged);
+        for worker in &self.workers {
+            worker.offer(Command::TableChanged);
+        }
     }
 
     fn listen(&self, key: ListenKey) -> io::Result<()> {
@@ -134,12 +139,13 @@ impl DriverHandle {
             Some(listener) => listener,
             None => tcp_socket::listen(key.address)?,
         };
-        // Duplicate before sending, so that a failure leaves no worker listening.
+        // Duplicate and reserve before sending, so that a failure leaves no worker listening.
         let clones: Vec<_> =
             self.workers.iter().map(|_| listener.try_clone()).collect::<Result<_, _>>()?;
-        for (worker, listener) in self.workers.iter().zip(clones) {
-            // A worker lives as long as a handle does.
-            let _ = worker.send(Command::Listen(key, listener));
+        let openings = self.workers.iter().map(|worker| worker.reserve_opening(key));
+        let openings: Vec<_> = openings.collect::<Result<_, _>>().map_err(io::Error::other)?;
+        for (opening, listener) in openings.into_iter().zip(clones) {
+            opening.send(Command::Listen(key, listener));
         }
         open.insert(key, listener);
         Ok(())
@@ -160,9 +166,9 @@ impl DriverHandle {
         Some(open.get(&key)?.try_clone().ok()?.into())
     }
 
-    fn broadcast(&self, command: impl Fn() -> Command) {
+    fn unlisten(&self, key: ListenKey) {
         for worker in &self.workers {
-            let _ = worker.send(command());
+            worker.close(&key, Command::Unlisten(key));
         }
     }
 

@@ -25,6 +25,8 @@ use tokio::task::{AbortHandle, JoinSet, spawn_local};
 pub(crate) enum Command {
     Listen(ListenKey, TcpListener),
     Unlisten(ListenKey),
+    /// Only wakes the worker, which looks at the table after every command. So a full queue may
+    /// drop it.
     TableChanged,
 }
 
@@ -34,7 +36,7 @@ const BACKLOG_DRAIN: (Duration, Duration) = (Duration::from_millis(10), Duration
 /// Spawns a worker thread with its own single-threaded runtime.
 pub(crate) fn start(
     shared: Arc<Shared>,
-    inbox: mpsc::UnboundedReceiver<Command>,
+    inbox: mpsc::Receiver<Command>,
     phase: watch::Receiver<Phase>,
     seed: u64,
 ) -> Result<(), Error> {
@@ -49,7 +51,7 @@ pub(crate) fn start(
     Ok(())
 }
 
-async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Command>) {
+async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<Command>) {
     let mut open: BTreeMap<ListenKey, AbortHandle> = BTreeMap::new();
     let mut accepting = JoinSet::new();
     let mut stopping = pin!(Phase::stopping(worker.phase.clone()));
@@ -58,23 +60,29 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::UnboundedReceiver<Command>) {
         tokio::select! {
             // Commands come first, so that listeners sent just before shutdown are drained too.
             biased;
-            command = inbox.recv() => match command {
-                None => return,
-                Some(Command::Listen(key, listener)) => {
-                    let accept = accept(worker.clone(), key.kind, listener);
-                    open.insert(key, accepting.spawn_local(task::essential(Branch::Network, "http-listener", accept)));
-                }
-                Some(Command::Unlisten(key)) => {
-                    if let Some(task) = open.remove(&key) {
-                        task.abort();
+            command = inbox.recv() => {
+                let Some(command) = command else { return };
+                match command {
+                    Command::Listen(key, listener) => {
+                        let accept = accept(worker.clone(), key.kind, listener);
+                        let task = accepting.spawn_local(task::essential(
+                            Branch::Network,
+                            "http-listener",
+                            accept,
+                        ));
+                        open.insert(key, task);
                     }
+                    Command::Unlisten(key) => {
+                        if let Some(task) = open.remove(&key) {
+                            task.abort();
+                        }
+                    }
+                    Command::TableChanged => {}
                 }
-                Some(Command::TableChanged) => {
-                    let table = worker.shared.table.load();
-                    worker.pool.prune(&table);
-                    worker.routes.prune(&table);
-                }
-            },
+                let table = worker.shared.table.load();
+                worker.pool.prune(&table);
+                worker.routes.prune(&table);
+            }
             _ = sweep.tick() => worker.pool.sweep(),
             () = stopping.as_mut() => break,
             Some(_) = accepting.join_next(), if !accepting.is_empty() => {}

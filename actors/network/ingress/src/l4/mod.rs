@@ -13,11 +13,12 @@ mod tcp;
 mod traffic;
 mod udp;
 
+use arc_swap::ArcSwap;
 use counters::Counters;
 pub use counters::PortCounts;
 use jaco_ingress_core::{ListenKey, ListenKind, SessionGroup, Table};
 use jaco_kit::descriptors::Purpose;
-use jaco_kit::{Branch, Entropy, task};
+use jaco_kit::{Branch, DriverQueue, Entropy, task};
 use jaco_model::spec::{PortSpec, Protocol};
 use listener::Listener;
 use node::NodePorts;
@@ -43,7 +44,8 @@ pub struct L4Error(#[from] io::Error);
 /// connections.
 #[derive(Clone, Debug)]
 pub struct L4 {
-    commands: mpsc::UnboundedSender<Command>,
+    commands: DriverQueue<ListenKey, Command>,
+    newest_table: Arc<ArcSwap<Table>>,
     counters: SharedCounters,
 }
 
@@ -61,6 +63,9 @@ impl PortStatsReader {
 
 type SharedCounters = Arc<Mutex<BTreeMap<ListenKey, Arc<Counters>>>>;
 type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+
+/// Open ports and waiting commands together: enough to open all ports of both protocols at once.
+const QUEUE_CAPACITY: usize = 4 << 16;
 
 /// Delay before a failed IPv6 bind is retried.
 const IPV6_RETRY: Duration = Duration::from_secs(30);
@@ -81,7 +86,9 @@ enum Command {
     Open(ListenKey, Done),
     Close(ListenKey),
     TakeOver(ListenKey, Handover),
-    Serve(Arc<Table>),
+    /// Only wakes the balancer, which looks at the table before every command. So a full queue may
+    /// drop it.
+    TableChanged,
     Settle(Duration, oneshot::Sender<()>),
     Stop(Duration, oneshot::Sender<()>),
 }
@@ -113,45 +120,58 @@ impl L4 {
     }
 
     fn spawn(max: u64, store: Option<Arc<dyn PortStore>>) -> Result<L4, L4Error> {
-        let (commands, inbox) = mpsc::unbounded_channel();
-        let counters = SharedCounters::default();
+        let (commands, inbox) = DriverQueue::new(QUEUE_CAPACITY);
+        let handle = L4 { commands, newest_table: Arc::default(), counters: Arc::default() };
         let seed = Entropy.seed()?;
-        let published = counters.clone();
+        let published = handle.counters.clone();
+        let newest_table = handle.newest_table.clone();
         task::event_loop(Branch::Network, "ingress-l4", move || {
-            let (node, table) = (Rc::new(NodePorts::new(max, store)), Arc::default());
-            let (open, released) = Default::default();
-            Balancer { seed, published, table, node, open, released }.run(inbox)
+            let balancer = Balancer {
+                seed,
+                published,
+                newest_table,
+                table: Arc::default(),
+                node: Rc::new(NodePorts::new(max, store)),
+                open: BTreeMap::new(),
+                released: BTreeMap::new(),
+            };
+            balancer.run(inbox)
         })?;
-        Ok(L4 { commands, counters })
+        Ok(handle)
     }
 
-    /// Opens a port unless it is already open. `done` runs on the balancer's thread and must not
-    /// block.
+    /// Opens a port unless it is already open. `done` must not block. It runs on the balancer's
+    /// thread, or at once with an error if the queue is full.
     pub fn open(&self, key: ListenKey, done: impl FnOnce(io::Result<()>) + Send + 'static) {
-        self.send(Command::Open(key, Box::new(done)));
+        match self.commands.reserve_opening(key) {
+            Ok(opening) => opening.send(Command::Open(key, Box::new(done))),
+            Err(full) => done(Err(io::Error::other(full))),
+        }
     }
 
-    /// Forwards a connection accepted by the HTTP proxy to a replica of this port.
+    /// Forwards a connection accepted by the HTTP proxy to a replica of this port. A full queue
+    /// closes it.
     pub(crate) fn take_over(&self, key: ListenKey, handover: Handover) {
-        self.send(Command::TakeOver(key, handover));
+        self.commands.offer(Command::TakeOver(key, handover));
     }
 
     /// Closes a port. TCP connections continue for the service's `drain_timeout`.
     pub fn close(&self, key: ListenKey) {
-        self.send(Command::Close(key));
+        self.commands.close(&key, Command::Close(key));
     }
 
     /// Replaces the table. Connections to removed replicas continue for the service's
     /// `drain_timeout`; UDP sessions move with their next datagram.
     pub fn serve(&self, table: Arc<Table>) {
-        self.send(Command::Serve(table));
+        self.newest_table.store(table);
+        self.commands.offer(Command::TableChanged);
     }
 
     /// Waits up to `within` until each TCP connection that is open now has ended or become idle. The
     /// ports stay open.
     pub async fn settle(&self, within: Duration) {
         let (done, settled) = oneshot::channel();
-        self.send(Command::Settle(within, done));
+        self.commands.send(Command::Settle(within, done)).await;
         // An error means that the thread has already exited.
         let _ = settled.await;
     }
@@ -161,7 +181,7 @@ impl L4 {
     /// without a store.
     pub async fn stop(&self, within: Duration) {
         let (done, stopped) = oneshot::channel();
-        self.send(Command::Stop(within, done));
+        self.commands.send(Command::Stop(within, done)).await;
         // An error means that the thread has already exited.
         let _ = stopped.await;
     }
@@ -175,11 +195,6 @@ impl L4 {
     pub fn stats_reader(&self) -> PortStatsReader {
         PortStatsReader(self.counters.clone())
     }
-
-    fn send(&self, command: Command) {
-        // The thread lives as long as a handle does.
-        let _ = self.commands.send(command);
-    }
 }
 
 fn default_limit() -> u64 {
@@ -190,6 +205,8 @@ fn default_limit() -> u64 {
 struct Balancer {
     seed: u64,
     published: SharedCounters,
+    newest_table: Arc<ArcSwap<Table>>,
+    /// The table that the listeners have.
     table: Arc<Table>,
     node: Rc<NodePorts>,
     /// Open listeners and the tasks that own their sockets.
@@ -199,8 +216,9 @@ struct Balancer {
 }
 
 impl Balancer {
-    async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Command>) {
+    async fn run(mut self, mut inbox: mpsc::Receiver<Command>) {
         while let Some(command) = inbox.recv().await {
+            self.apply_newest_table().await;
             match command {
                 Command::Open(key, done) => {
                     let free_at = self.released.remove(&key.address.port());
@@ -237,20 +255,22 @@ impl Balancer {
                     let _ = done.send(());
                     return;
                 }
-                Command::Serve(table) => {
-                    for (listener, _) in self.open.values() {
-                        listener.serve(table.clone());
-                    }
-                    // Fallback ports are opened on demand, so the core never closes them.
-                    let is_gone =
-                        |key: &ListenKey| key.is_fallback() && !table.ports.contains_key(key);
-                    while let Some(key) = self.open.keys().copied().find(is_gone) {
-                        self.close(key).await;
-                    }
-                    self.table = table;
-                }
+                Command::TableChanged => {}
             }
         }
+    }
+
+    async fn apply_newest_table(&mut self) {
+        let table = self.newest_table.load_full();
+        if Arc::ptr_eq(&table, &self.table) {
+            return;
+        }
+        for (listener, _) in self.open.values() {
+            listener.serve(table.clone());
+        }
+        // Fallback ports are opened on demand, so the core never closes them.
+        self.close_all(|key| key.is_fallback() && !table.ports.contains_key(key)).await;
+        self.table = table;
     }
 
     fn open(&mut self, key: ListenKey) -> io::Result<()> {
@@ -260,8 +280,8 @@ impl Balancer {
         let ListenKind::Port(protocol) = key.kind else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a published port"));
         };
-        let (table, node) = (self.table.clone(), self.node.clone());
-        let listener = Rc::new(Listener::new(key, table, self.seed, node));
+        let listener =
+            Rc::new(Listener::new(key, self.table.clone(), self.seed, self.node.clone()));
         let tasks = if key.is_fallback() {
             Vec::new()
         } else if key.address.ip() != IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
@@ -365,5 +385,28 @@ async fn serve_ipv6(listener: Rc<Listener>, protocol: Protocol) {
             is_logged = true;
         }
         tokio::time::sleep(IPV6_RETRY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_queue_fails_an_opening_and_keeps_the_closing_and_the_newest_table() {
+        let (commands, mut inbox) = DriverQueue::new(2);
+        let l4 = L4 { commands, newest_table: Arc::default(), counters: Arc::default() };
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 5432));
+        let key = ListenKey { kind: ListenKind::Port(Protocol::Tcp), address };
+        let (done, mut refused) = oneshot::channel();
+        let table = Arc::new(Table::default());
+        l4.open(key, drop);
+        l4.open(key, |result| done.send(result).unwrap());
+        l4.serve(table.clone());
+        l4.close(key);
+        assert!(refused.try_recv().unwrap().is_err());
+        assert!(Arc::ptr_eq(&l4.newest_table.load_full(), &table));
+        assert!(matches!(inbox.try_recv(), Ok(Command::Open(..))));
+        assert!(matches!(inbox.try_recv(), Ok(Command::Close(_))));
     }
 }
