@@ -98,7 +98,7 @@ pub async fn list_members(
     ListMembers { address, api_address }: ListMembers,
 ) -> Result<MemberList, Fault> {
     let list = member_list(&cluster, &node);
-    if cluster.view().record_move(&node, &address, &api_address).is_some()
+    if cluster.view().is_move(&node, &address, &api_address)
         && let Some(listed) = list.record_of(&node).cloned()
     {
         actix::spawn(task::operation(record_move(cluster, listed, address, api_address)));

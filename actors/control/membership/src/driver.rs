@@ -209,11 +209,9 @@ async fn new_address(Lookup { name, known, .. }: &Lookup) -> Option<String> {
     others.next().filter(|found| found != known)
 }
 
-/// The listed address may lead to this daemon too, if the host has several.
 async fn query_duplicate(listed: PeerRecord, roots: String, own_daemon: u64) -> Input {
-    let report = crate::lineage::query(&listed.node, &roots, &listed).await;
-    let is_other = report.is_some_and(|report| report.daemon != Some(own_daemon));
-    Input::DuplicateReported(is_other.then_some(listed))
+    let has_duplicate = crate::duplicate::another_answers(&listed, &roots, own_daemon).await;
+    Input::DuplicateReported(has_duplicate.then_some(listed))
 }
 
 async fn query_standing(

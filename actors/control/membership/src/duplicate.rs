@@ -4,7 +4,7 @@
 
 use crate::{Host, lineage};
 use jaco_membership_core::Fence;
-use jaco_membership_core::messages::PeerRecord;
+use jaco_membership_core::messages::{LineageReport, PeerRecord};
 use jaco_peers::NodeFiles;
 
 /// Fences a starting node that has a new address, if its original still runs at the old one.
@@ -20,7 +20,17 @@ pub async fn fence_if_duplicate(host: &Host) {
 
 /// Returns true if a daemon answers as the node of `record`, at the address of that record.
 pub(crate) async fn answers(record: &PeerRecord, roots: &str) -> bool {
-    lineage::query(&record.node, roots, record).await.is_some()
+    query(record, roots).await.is_some()
+}
+
+/// Like [`answers`], but not for the daemon `own_daemon`. The address may lead to that one too, if
+/// its host has several.
+pub(crate) async fn another_answers(record: &PeerRecord, roots: &str, own_daemon: u64) -> bool {
+    query(record, roots).await.is_some_and(|report| report.daemon != Some(own_daemon))
+}
+
+async fn query(record: &PeerRecord, roots: &str) -> Option<LineageReport> {
+    lineage::query(&record.node, roots, record).await
 }
 
 /// Returns this node's stored record and the cluster CA's certificate, if the node has peers and

@@ -55,20 +55,25 @@ impl View {
         MemberList { former_raft_ids, ..self.member_list(own_address) }
     }
 
-    /// On the leader, returns the command that records a member's addresses, if they are valid and
-    /// have changed.
+    /// Returns true on the leader if a member's addresses are valid and differ from the stored ones.
+    pub fn is_move(&self, member: &NodeId, address: &str, api_address: &str) -> bool {
+        let Some(node) = self.state.nodes.get(member) else { return false };
+        let is_same = node.facts.address == address && node.facts.api_address == api_address;
+        let is_short = address.len() <= ADDRESS_MAX && api_address.len() <= ADDRESS_MAX;
+        self.is_leader() && !is_same && is_short && !address.is_empty()
+    }
+
+    /// Returns the command that records a member's addresses, if they are [a move](Self::is_move).
     pub fn record_move(
         &self,
         member: &NodeId,
         address: &str,
         api_address: &str,
     ) -> Option<Command> {
-        let node = self.state.nodes.get(member).filter(|_| self.is_leader())?;
-        let is_same = node.facts.address == address && node.facts.api_address == api_address;
-        let is_short = address.len() <= ADDRESS_MAX && api_address.len() <= ADDRESS_MAX;
-        if is_same || !is_short || address.is_empty() {
+        if !self.is_move(member, address, api_address) {
             return None;
         }
+        let node = self.state.nodes.get(member)?;
         let (address, api_address) = (address.to_owned(), api_address.to_owned());
         let facts = Box::new(NodeFacts { address, api_address, ..node.facts.clone() });
         Some(Command::ReportNode { node: member.clone(), status: node.status, facts })
