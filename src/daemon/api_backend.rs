@@ -76,7 +76,8 @@ pub(crate) fn cluster(
     host: &Host,
     file: Option<PathBuf>,
 ) -> Cluster {
-    let (config, clock) = (&host.config, host.clock);
+    let config = &host.config;
+    let clock = host.clock;
     let public_api = host.extra_api_addresses().into_iter().find(|at| !at.ip().is_loopback());
     let version = VersionView {
         version: jaco_release::VERSION.to_owned(),
@@ -212,7 +213,8 @@ impl Backend for DaemonBackend {
         backup: &str,
         is_dump: bool,
     ) -> BoxFuture<Result<ByteStream, Fault>> {
-        let (target, backup) = (target.to_owned(), backup.to_owned());
+        let target = target.to_owned();
+        let backup = backup.to_owned();
         Box::pin(self.volumes.clone().export_backup(target, group.clone(), backup, is_dump))
     }
 
@@ -263,11 +265,13 @@ impl Backend for DaemonBackend {
         lookup: Lookup,
         caller: Arc<ProjectFiles>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>> {
-        let (images, deploys_all) = (self.images.clone(), rights.deploys_all());
+        let images = self.images.clone();
+        let deploys_all = rights.deploys_all();
         Box::pin(async move {
-            match deploys_all {
-                true => images.resolve(&deployment, lookup, &caller).await,
-                false => images.resolve_confined(&deployment, lookup, &caller).await,
+            if deploys_all {
+                images.resolve(&deployment, lookup, &caller).await
+            } else {
+                images.resolve_confined(&deployment, lookup, &caller).await
             }
         })
     }
@@ -281,9 +285,10 @@ impl Backend for DaemonBackend {
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
-        let (rpc, resolvers) = (self.channels.rpc.clone(), self.resolvers.clone());
-        let (suspects, now) =
-            (self.channels.suspects.borrow().clone(), WallMs(self.clock.wall().0));
+        let rpc = self.channels.rpc.clone();
+        let resolvers = self.resolvers.clone();
+        let suspects = self.channels.suspects.borrow().clone();
+        let now = WallMs(self.clock.wall().0);
         Box::pin(jaco_inspect::why(rpc, resolvers, state, suspects, now, question))
     }
 
@@ -332,7 +337,7 @@ impl Backend for DaemonBackend {
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault> {
         match key {
             ClusterMeta::RECOVERY_KEY => {
-                value.map_or(Ok(()), |it| jaco_backup::check_recipient(key, it))
+                value.map_or(Ok(()), |recipient| jaco_backup::check_recipient(key, recipient))
             }
             _ => config::check_setting(key, value),
         }

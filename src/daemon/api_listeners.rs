@@ -36,7 +36,9 @@ mod tests {
 
     #[test]
     fn a_wildcard_replaces_the_addresses_of_its_port_and_family() {
-        let parse = |text: &str| text.split(' ').map(|it| it.parse().unwrap()).collect::<Vec<_>>();
+        let parse = |text: &str| {
+            text.split(' ').map(|address| address.parse().unwrap()).collect::<Vec<_>>()
+        };
         let all = parse("10.0.0.5:7000 0.0.0.0:7000 10.0.0.5:7443 [fd00::1]:7000");
         let kept = distinct(&all.into_iter().collect());
         assert_eq!(kept, parse("0.0.0.0:7000 10.0.0.5:7443 [fd00::1]:7000"));

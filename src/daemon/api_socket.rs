@@ -61,7 +61,8 @@ fn check_directory(directory: &Path) -> Result<(), Error> {
     const STICKY: u32 = 0o1000;
     let mode = |path: &Path| path.metadata().map_or(0, |meta| meta.permissions().mode());
     let links = directory.ancestors().filter(|path| path.is_symlink());
-    let holder = links.filter_map(Path::parent).find(|it| mode(it) & WRITABLE_FOR_ALL != 0);
+    let holder =
+        links.filter_map(Path::parent).find(|directory| mode(directory) & WRITABLE_FOR_ALL != 0);
     let is_open = mode(directory) & (WRITABLE_FOR_ALL | STICKY) == WRITABLE_FOR_ALL;
     match holder.or(is_open.then_some(directory)) {
         Some(open) => Err(Error::Replaceable(open.display().to_string())),
@@ -139,7 +140,8 @@ mod tests {
     #[test]
     fn a_directory_that_any_user_can_change_or_redirect_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let (real, link) = (dir.path().join("real"), dir.path().join("link"));
+        let real = dir.path().join("real");
+        let link = dir.path().join("link");
         std::fs::create_dir(&real).unwrap();
         std::os::unix::fs::symlink(&real, &link).unwrap();
         for (above, own, path, is_safe) in [

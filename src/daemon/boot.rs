@@ -91,7 +91,8 @@ pub(crate) fn start(
     (store, loaded): Storage,
 ) -> Result<RunningMember, Error> {
     let StartOptions { host: local, supervisor, channels, sockets, .. } = *options;
-    let (config, opens_ports) = (&local.config, local.opens_ports);
+    let config = &local.config;
+    let opens_ports = local.opens_ports;
     let mailboxes = Mailboxes::default();
     let addresses = if opens_ports { local.addresses() } else { None };
 
@@ -137,7 +138,8 @@ pub(crate) fn start(
         ),
     };
     let hub = Hub::new(parts, mailboxes.clone());
-    let (requests, api) = (options.requests.clone(), options.api.clone());
+    let requests = options.requests.clone();
+    let api = options.api.clone();
     let deps = PeerServerDeps { shells: mailboxes, hub: requests, handlers, api };
     let mut running = RunningMember { hub: hub.clone(), peer_server: None, deps, marker };
     if let Some(addresses) = &addresses {
@@ -181,11 +183,14 @@ fn raft_config(host: &jaco_membership::Host, raft_id: u64) -> io::Result<jaco_ra
 
 /// Starts the tasks that report this host's load and addresses.
 fn start_samplers(hub: &Hub, config: &Config, cluster: ClusterId, addresses: Option<Addresses>) {
-    let (sampler, interval_ms) = (hub.clone(), config.sample_interval_ms());
+    let sampler = hub.clone();
+    let interval_ms = config.sample_interval_ms();
     let sample = move || sampler.clone().sample_load(cluster.clone(), interval_ms);
     actix::spawn(task::restarting(Branch::Node, "load-sampler", sample));
     let Some(addresses) = addresses.filter(Addresses::are_advertised) else { return };
-    let (hub, endpoint, port) = (hub.clone(), config.wireguard.endpoint.clone(), config.wg_port);
+    let hub = hub.clone();
+    let endpoint = config.wireguard.endpoint.clone();
+    let port = config.wg_port;
     let watch = move || hub.clone().watch_addresses(addresses.clone(), endpoint.clone(), port);
     actix::spawn(task::restarting(Branch::Node, "address-watch", watch));
 }

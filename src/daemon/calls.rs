@@ -21,24 +21,28 @@ pub(crate) fn table(
     table.on_hub(async |hub, from, Forward(entry)| hub.handle_forward(&from, &entry).await);
     table.on_hub(async |hub, _, ReadIndex| hub.handle_read_index().await);
     table.on_hub(async |hub, from, Removed| hub.handle_removal_notice(&from));
-    table.on_hub(async |hub, _, CollectFacts(it)| Ok(hub.fact_sources().collect(&it).await));
+    table.on_hub(async |hub, _, CollectFacts(request)| {
+        Ok(hub.fact_sources().collect(&request).await)
+    });
 
     table.on_hub(async |hub, _, call: Admit| jaco_membership::admit(hub, call).await);
     table.on_hub(jaco_membership::readmit);
     table.on_hub(jaco_membership::renew);
-    table.on_hub(async |hub, from, it: Renew| jaco_membership::renew(hub, from, it.into()).await);
+    table.on_hub(async |hub, from, call: Renew| {
+        jaco_membership::renew(hub, from, call.into()).await
+    });
     table.on_hub(jaco_membership::list_members);
     table.on_hub(async |hub, _, DescribeLog {}| hub.describe_log().await);
 
     let mut handlers = table.handlers;
     let host = (engine.clone(), channels.state.subscribe(), me.clone());
-    handlers.call(host, |(driver, states, me), _, it: TakeInventory| async move {
+    handlers.call(host, |(driver, states, me), _, call: TakeInventory| async move {
         let state = states.borrow().clone();
-        it.serve(driver.engine(), VolumeNames { state: &state, node: &me }).await
+        call.serve(driver.engine(), VolumeNames { state: &state, node: &me }).await
     });
-    handlers.stream(engine.clone(), |driver, _, it: ReadLogs, _| it.serve(driver));
-    handlers.call((), |(), _, it: MeasureUsage| it.serve());
-    handlers.call(channels.notify.subscribe(), |own, _, it: DigestChannels| it.serve(own));
+    handlers.stream(engine.clone(), |driver, _, call: ReadLogs, _| call.serve(driver));
+    handlers.call((), |(), _, call: MeasureUsage| call.serve());
+    handlers.call(channels.notify.subscribe(), |own, _, call: DigestChannels| call.serve(own));
     handlers.call(channels.state.subscribe(), |states, from, call: ReachContainers| {
         let state = states.borrow().clone();
         call.serve(state, from)

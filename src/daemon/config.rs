@@ -29,7 +29,7 @@ pub fn load(
 /// again when the cluster's setting is removed.
 pub(crate) fn disables_dashboard(file: Option<&Path>) -> bool {
     let own = load_with(file, &super::variables(), &Settings::new());
-    own.is_ok_and(|it| !it.config.dashboard.enabled)
+    own.is_ok_and(|loaded| !loaded.config.dashboard.enabled)
 }
 
 /// Returns the effective values on this node. Cluster settings override the file.

@@ -49,7 +49,8 @@ pub(crate) fn start(
     let volumes = Volumes::new(cluster.clone(), store.clone(), engine, &config.data_dir);
     let background = volumes.clone();
     actix::spawn(task::restarting(Branch::Node, "volumes", move || background.clone().run()));
-    let (member, targets) = (cluster.clone(), Arc::new(volumes.clone()));
+    let member = cluster.clone();
+    let targets = Arc::new(volumes.clone());
     let backups =
         Arc::new(Backups::new(host.clone(), member, store.clone(), images.clone(), targets));
     let background = backups.clone();

@@ -110,7 +110,8 @@ impl Inner {
     /// Publishes the membership and leader, but only after the first state has been published.
     fn publish_membership(&self) {
         if self.is_published {
-            let (node, leader) = (self.me.clone(), self.leader.clone());
+            let node = self.me.clone();
+            let leader = self.leader.clone();
             self.channels.membership.send_replace(Membership::Member { node, leader });
         }
     }
@@ -312,9 +313,10 @@ impl Hub {
             let mut inner = self.inner.borrow_mut();
             let call_id = inner.call_id();
             inner.pending_reads.insert(call_id, reply_tx);
-            match forwarded {
-                true => inner.member.read_forwarded(call_id),
-                false => inner.member.read(now, call_id),
+            if forwarded {
+                inner.member.read_forwarded(call_id)
+            } else {
+                inner.member.read(now, call_id)
             }
         };
         self.run(steps);
@@ -322,7 +324,8 @@ impl Hub {
 
     /// Attaches the peer transport.
     pub(crate) fn connect(&self, port: &jaco_membership::PeerPort) {
-        let (mut inner, peers) = (self.inner.borrow_mut(), port.peers.clone());
+        let mut inner = self.inner.borrow_mut();
+        let peers = port.peers.clone();
         inner.member.set_key(port.identity.id().key);
         inner.channels.peers.send_replace(Some(peers.clone()));
         inner.channels.rpc.set_transport(peers.clone());

@@ -61,7 +61,8 @@ pub(crate) fn start(config: &config::Metrics, data_dir: &Path) -> Result<(), Bui
 
 /// Counts all panics, including those that end only a connection.
 fn count_panics() {
-    let (panics, print) = (counter!("jaco_panics_total"), std::panic::take_hook());
+    let panics = counter!("jaco_panics_total");
+    let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         panics.increment(1);
         print(panic);

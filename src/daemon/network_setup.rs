@@ -151,12 +151,15 @@ impl NetworkSetup<'_> {
     /// Takes the inherited sockets at the proxy's addresses.
     fn proxy_sockets(&self) -> Vec<(ListenKey, TcpListener)> {
         let keys = &self.config.ingress;
+        if !keys.enabled {
+            return Vec::new();
+        }
         let http = keys.http_addr.iter().map(|at| (ListenKind::Http, *at));
         let https = keys.https_addr.iter().map(|at| (ListenKind::Https, *at));
         let take = |(kind, address)| {
             Some((ListenKey { kind, address }, self.sockets.take_for_proxy(address)?.into()))
         };
-        http.chain(https).filter(|_| keys.enabled).filter_map(take).collect()
+        http.chain(https).filter_map(take).collect()
     }
 
     fn certificates(&self, seed: u64) -> jaco_acme_core::Settings {
@@ -221,7 +224,10 @@ impl NetworkSetup<'_> {
             match jaco_netmesh::DriverHandle::spawn(config, hub.mailboxes().netmesh.sender()).await
             {
                 Ok(driver) => {
-                    hub.update_drivers(|it| (it.netmesh, it.port) = (Some(driver), settings.port));
+                    hub.update_drivers(|drivers| {
+                        drivers.netmesh = Some(driver);
+                        drivers.port = settings.port;
+                    });
                     cores.start_netmesh(settings);
                 }
                 Err(error) => {

@@ -168,10 +168,11 @@ fn entries_and_snapshots_are_written_as_they_were() {
                 assert_eq!(String::from_utf8_lossy(&again), String::from_utf8_lossy(&entry.data));
             }
         }
-        let (state, meta) = (initial_state(&loaded).unwrap(), &loaded.durable.snapshot);
+        let state = initial_state(&loaded).unwrap();
+        let meta = &loaded.durable.snapshot;
         let again = encode_state(&state, meta.at, &meta.members).unwrap();
-        let (again, stored) =
-            (decode_snapshot(&again).unwrap(), decode_snapshot(&loaded.snapshot).unwrap());
+        let again = decode_snapshot(&again).unwrap();
+        let stored = decode_snapshot(&loaded.snapshot).unwrap();
         assert_eq!(again.header, stored.header);
         assert!(again.sections == stored.sections, "a section differs");
     }

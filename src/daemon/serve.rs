@@ -118,7 +118,8 @@ async fn serve(
 ) -> Result<u8, Box<dyn Error>> {
     let InheritedSockets { api, network } =
         if options.signals { InheritedSockets::take() } else { InheritedSockets::default() };
-    let (http, systemd) = (config.ingress.http_addr.clone(), sd_notify::start_store_writer()?);
+    let http = config.ingress.http_addr.clone();
+    let systemd = sd_notify::start_store_writer()?;
     let mut signals = Signals::new()?;
     let (requests, inbox) = mpsc::channel(REQUESTS_MAX);
     let (peer_requests, peer_inbox) = HubHandle::new();
@@ -126,20 +127,21 @@ async fn serve(
     crate::traces::start(&config, &channels);
     channels.notify.send_replace(config.notify.clone());
     let engine = Arc::new(OnceLock::new());
-    let (version, opens_ports) = (jaco_release::VERSION, options.opens_ports);
-    let host = Host { config, version, opens_ports, clock: supervisor.clock() };
-    let (hub, clock) = (peer_requests.clone(), host.clock);
+    let opens_ports = options.opens_ports;
+    let host =
+        Host { config, version: jaco_release::VERSION, opens_ports, clock: supervisor.clock() };
+    let hub = peer_requests.clone();
+    let clock = host.clock;
     let cluster =
         ClusterHandle { channels: channels.clone(), requests: requests.clone(), hub, clock };
     let content = super::content::start(&host, &cluster, engine.clone());
     // The daemon of `jaco up` leaves no container behind.
     if options.signals {
-        let volumes = content.volumes.clone();
-        let keep = move || volumes.clone().keep_from_prunes();
-        actix::spawn(task::restarting(Branch::Node, "volume-keeper", keep));
+        start_volume_keeper(content.volumes.clone());
     }
     start_inspect_tasks(&cluster, engine.clone());
-    let (stop, ready) = (options.stop.take(), options.ready.take());
+    let stop = options.stop.take();
+    let ready = options.ready.take();
     let cluster =
         super::api_backend::cluster(cluster, content.clone(), &host, options.file.clone());
     let settings = host.node_dir().settings();
@@ -186,6 +188,11 @@ async fn serve(
     }
     tracing::info!("daemon has stopped");
     Ok(code)
+}
+
+fn start_volume_keeper(volumes: jaco_volumes::Volumes) {
+    let keep = move || volumes.clone().keep_from_prunes();
+    actix::spawn(task::restarting(Branch::Node, "volume-keeper", keep));
 }
 
 fn start_inspect_tasks(cluster: &ClusterHandle, engine: Arc<OnceLock<DriverHandle>>) {
@@ -315,7 +322,10 @@ impl Daemon {
     /// Returns the host's new address if it has lost the one that the member listens on.
     fn has_moved(&self, moved: &mut AddressWatcher) -> Option<String> {
         let options = &self.options;
-        let member = self.member().filter(|_| options.opens_ports && options.signals)?;
+        if !options.opens_ports || !options.signals {
+            return None;
+        }
+        let member = self.member()?;
         moved.check(&self.host, member.hub.driver().addresses())
     }
 

@@ -22,7 +22,10 @@ impl InheritedSockets {
     pub(crate) fn take() -> InheritedSockets {
         let number = |name| std::env::var(name).ok()?.parse::<usize>().ok();
         let is_ours = number("LISTEN_PID") == usize::try_from(std::process::id()).ok();
-        let Some(count) = number("LISTEN_FDS").filter(|_| is_ours) else {
+        if !is_ours {
+            return InheritedSockets::default();
+        }
+        let Some(count) = number("LISTEN_FDS") else {
             return InheritedSockets::default();
         };
         let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();

@@ -57,7 +57,8 @@ impl SocketStore {
 
     fn inherit(&self, name: String, socket: Socket) {
         // Socket units name theirs `http` or `https`.
-        let (is_stored, is_from_unit) = (name.contains('@'), matches!(&*name, "http" | "https"));
+        let is_stored = name.contains('@');
+        let is_from_unit = matches!(&*name, "http" | "https");
         let key = key_of(&socket).filter(|key| is_stored || is_from_unit && key.0 == Protocol::Tcp);
         let mut sockets = self.lock();
         match key.filter(|key| self.name(*key) == name) {
@@ -66,9 +67,11 @@ impl SocketStore {
             None if is_stored => self.request(StoreRequest::Remove(name.clone())),
             None => {}
         }
-        match key.filter(|_| socket.set_nonblocking(true).is_ok()) {
-            Some(key) => drop(sockets.unused.insert(key, socket)),
-            None => tracing::warn!(name, "ignoring an unknown inherited socket"),
+        match key {
+            Some(key) if socket.set_nonblocking(true).is_ok() => {
+                sockets.unused.insert(key, socket);
+            }
+            _ => tracing::warn!(name, "ignoring an unknown inherited socket"),
         }
     }
 
@@ -116,7 +119,7 @@ impl SocketStore {
     fn take(&self, key: Key, device: Option<&str>) -> Option<Socket> {
         let socket = self.lock().unused.remove(&key)?;
         // The kernel looks the name up by index, so this fails for a bridge that was recreated.
-        let is_on = |name: &str| socket.device().is_ok_and(|it| it == Some(name.into()));
+        let is_on = |name: &str| socket.device().is_ok_and(|bound| bound == Some(name.into()));
         if device.is_none_or(is_on) {
             return Some(socket);
         }

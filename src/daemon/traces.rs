@@ -36,7 +36,8 @@ pub(crate) fn start(config: &Config, channels: &StatusChannels) {
 }
 
 fn start_tracer(config: &Config, channels: StatusChannels) -> Result<Tracer, Error> {
-    let interval = std::env::var("OTEL_METRIC_EXPORT_INTERVAL").ok().and_then(|it| it.parse().ok());
+    let interval =
+        std::env::var("OTEL_METRIC_EXPORT_INTERVAL").ok().and_then(|text| text.parse().ok());
     let interval = interval.unwrap_or(METRICS_INTERVAL_MS).max(METRICS_INTERVAL_MIN_MS);
     let metrics = config.otlp.metrics.then(|| MetricsSource {
         render: Box::new(move || crate::metrics::text(&channels)),
@@ -47,7 +48,8 @@ fn start_tracer(config: &Config, channels: StatusChannels) -> Result<Tracer, Err
     }
     let collector = Collector::at(&config.otlp.endpoint)?;
     tracing::info!(collector = collector.address(), "traces are exported");
-    let (version, sample) = (jaco_release::VERSION, config.otlp.sample);
+    let version = jaco_release::VERSION;
+    let sample = config.otlp.sample;
     Tracer::start(Settings { collector, service: "jacod", version, sample, metrics })
 }
 

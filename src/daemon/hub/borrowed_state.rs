@@ -42,7 +42,8 @@ impl LendState {
 
 impl Hub {
     pub(super) fn borrow_state(&self, peer: &NodeId) {
-        let (hub, pieces) = (self.clone(), self.rpc().stream(peer, LendState));
+        let hub = self.clone();
+        let pieces = self.rpc().stream(peer, LendState);
         actix::spawn(task::operation(async move {
             let state = match tokio::time::timeout(TIMEOUT, receive(pieces)).await {
                 Ok(Ok(state)) => Some(Arc::new(state)),

@@ -8,7 +8,8 @@ impl Hub {
     /// Reads this host's clocks and reports them to the wiring. Publishes cluster time.
     pub(crate) fn now(&self) -> Now {
         let mut inner = self.inner.borrow_mut();
-        let (now, is_synchronised) = (inner.clock.now(), inner.kernel_clock.is_synchronised());
+        let now = inner.clock.now();
+        let is_synchronised = inner.kernel_clock.is_synchronised();
         inner.member.observe_local_clock(now, is_synchronised);
         inner.channels.time.send_replace(Some(inner.member.cluster_now(now)));
         now

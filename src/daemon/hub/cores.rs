@@ -88,7 +88,8 @@ impl Cores {
         NetworkSettings { firewall, ingress, acme }: NetworkSettings,
     ) -> io::Result<()> {
         use Branch::{Control, Network, Node};
-        let (to, seed) = (self.hub.mailboxes(), Entropy.seed()?);
+        let to = self.hub.mailboxes();
+        let seed = Entropy.seed()?;
         // The scheduler's settings arrive as an input.
         self.shell(Control, &to.scheduler)
             .observed_by(crate::metrics::record_pass)
@@ -104,7 +105,8 @@ impl Cores {
         self.start(Network, &to.firewall, move || {
             FirewallCore::new(me.clone(), firewall.clone(), Default::default(), seed)
         });
-        let (me, dns) = (host.node.clone(), self.dns.clone());
+        let me = host.node.clone();
+        let dns = self.dns.clone();
         self.start(Network, &to.dns, move || DnsCore::new(me.clone(), dns.clone()));
         self.start(Network, &to.ingress, move || IngressCore::new(ingress.clone()));
         self.start(Node, &to.runtime, move || {

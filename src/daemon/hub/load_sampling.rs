@@ -23,7 +23,7 @@ impl Hub {
             let Some(engine) = self.inner.borrow().engine.engine() else { continue };
             if let Some(input) = engine.sample_disk().await {
                 let inner = self.inner.borrow();
-                inner.channels.readings.send_modify(|it| it.note_disk(&input));
+                inner.channels.readings.send_modify(|readings| readings.note_disk(&input));
                 inner.shells.runtime.send(input);
             }
             let sample = sampler.sample(&engine, cluster.as_str(), interval_ms);
@@ -39,7 +39,8 @@ impl Hub {
     }
 
     pub(super) fn probe_witness(&self) {
-        let (hub, addresses) = (self.clone(), self.inner.borrow().witness.clone());
+        let hub = self.clone();
+        let addresses = self.inner.borrow().witness.clone();
         actix::spawn(task::operation(async move {
             let is_reached = witness::probe(&addresses).await;
             let input = jaco_liveness_core::Input::WitnessProbed { is_reached };

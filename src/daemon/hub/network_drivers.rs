@@ -45,7 +45,7 @@ impl Hub {
         let proxy = inner.drivers.ingress.as_ref().map(jaco_ingress::DriverHandle::stats_reader);
         let ports = inner.drivers.ports.as_ref().map(jaco_ingress::L4::stats_reader);
         inner.channels.meters.send_replace(Some((proxy, ports)));
-        inner.channels.readings.send_modify(|it| it.dns = inner.drivers.dns.clone());
+        inner.channels.readings.send_modify(|readings| readings.dns = inner.drivers.dns.clone());
     }
 
     /// Tells the ingress the port of the dashboard's server.
@@ -70,7 +70,8 @@ impl Hub {
 
     pub(crate) fn ingress_handles(&self) -> IngressHandles {
         let drivers = &self.inner.borrow().drivers;
-        let (ingress, ports) = (drivers.ingress.clone(), drivers.ports.clone());
+        let ingress = drivers.ingress.clone();
+        let ports = drivers.ports.clone();
         IngressHandles { ingress, ports, dns: drivers.dns.clone() }
     }
 
@@ -156,7 +157,8 @@ impl Inner {
                     unpublished.for_each(|key| l4.close(key));
                 }
                 Effect::Listen { op, key } if matches!(key.kind, ListenKind::Port(_)) => {
-                    let (op, mailbox) = (*op, self.shells.ingress.clone());
+                    let op = *op;
+                    let mailbox = self.shells.ingress.clone();
                     l4.open(*key, move |result| {
                         let result = result.map_err(|error| jaco_ingress::listen_error(&error));
                         mailbox.send(Input::Listening { op, result });
@@ -171,7 +173,8 @@ impl Inner {
             let before = self.channels.closed.borrow().clone();
             for (key, fault) in closed.iter().filter(|(key, fault)| before.get(key) != Some(fault))
             {
-                let (key, why) = (key.to_string(), &fault.message);
+                let key = key.to_string();
+                let why = &fault.message;
                 tracing::warn!(target: "ingress", key, why, "cannot listen on an address");
             }
             self.channels.closed.send_replace(closed.clone());

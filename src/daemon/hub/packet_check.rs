@@ -89,7 +89,8 @@ impl Hub {
     /// Returns the healthy peers to which the mesh carries packets, and those to which it does not.
     fn peers_by_mesh_path(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let inner = self.inner.borrow();
-        let (mut connected, mut cut_off) = (Vec::new(), Vec::new());
+        let mut connected = Vec::new();
+        let mut cut_off = Vec::new();
         for path in &inner.channels.mesh.borrow().paths {
             let peer = inner.member.state().nodes.get(&path.node);
             let is_ready = peer.is_some_and(|peer| peer.status == NodeStatus::Ready);
@@ -108,7 +109,8 @@ impl Hub {
 
     /// Returns some containers that answer this host.
     async fn live_targets(&self) -> Vec<SocketAddrV4> {
-        let (state, me) = (self.state(), self.inner.borrow().me.clone());
+        let state = self.state();
+        let me = self.inner.borrow().me.clone();
         let mut targets = Vec::new();
         for target in state.forwarding_targets(&me).take(TARGETS_MAX) {
             if answers_ping(target).await == Some(true) {

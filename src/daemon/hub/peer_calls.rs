@@ -19,7 +19,8 @@ impl Hub {
         from: &NodeId,
         data: &[u8],
     ) -> Result<ForwardReply, Fault> {
-        let (now, (reply_tx, outcome)) = (self.now(), oneshot::channel());
+        let now = self.now();
+        let (reply_tx, outcome) = oneshot::channel();
         let steps = {
             let mut inner = self.inner.borrow_mut();
             let call_id = inner.call_id();
@@ -106,7 +107,8 @@ impl Hub {
         request: C,
         then: impl FnOnce(&Hub, Result<C::Reply, Fault>) -> Vec<Step> + 'static,
     ) {
-        let (hub, reply) = (self.clone(), self.rpc().call(node, request));
+        let hub = self.clone();
+        let reply = self.rpc().call(node, request);
         actix::spawn(task::operation(async move { hub.run(then(&hub, reply.await)) }));
     }
 
@@ -130,7 +132,11 @@ impl Hub {
         let stopwatch = Stopwatch::start();
         self.call_then(&to.clone(), Ping(heartbeat), move |hub, reply| {
             let took = reply.is_ok().then(|| stopwatch.elapsed());
-            hub.inner.borrow().channels.readings.send_modify(|it| it.note_probe(&to, took));
+            hub.inner
+                .borrow()
+                .channels
+                .readings
+                .send_modify(|readings| readings.note_probe(&to, took));
             let input = match reply {
                 Ok(Ping(heartbeat)) => {
                     hub.observe_heartbeat(&to, &heartbeat);

@@ -23,14 +23,15 @@ impl Hub {
     pub(crate) async fn backup_source(&self) -> Source {
         let is_current = self.has_live_leader().await;
         let inner = self.inner.borrow();
-        let leader = inner.leader.clone().filter(|_| is_current);
+        let leader = if is_current { inner.leader.clone() } else { None };
         Source { state: self.state(), term: inner.member.applied_term(), leader }
     }
 
     /// Returns the parts of this member that a rescue examines.
     pub(crate) async fn running(&self) -> Result<Running, Fault> {
-        let (has_leader, (log_tx, log)) = (self.has_live_leader().await, oneshot::channel());
-        self.inner.borrow().disk.read(move |it| drop(log_tx.send(it)));
+        let has_leader = self.has_live_leader().await;
+        let (log_tx, log) = oneshot::channel();
+        self.inner.borrow().disk.read(move |log| drop(log_tx.send(log)));
         let log = log.await.map_err(|_| stopping())?.map_err(jaco_membership::Error::from)?;
         Ok(Running { log, has_leader, rpc: self.rpc() })
     }

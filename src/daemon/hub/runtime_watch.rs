@@ -22,7 +22,7 @@ impl Hub {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let children = supervisor.children();
             let is_failing =
-                children.iter().any(|it| it.name == RuntimeCore::NAME && !it.is_running);
+                children.iter().any(|child| child.name == RuntimeCore::NAME && !child.is_running);
             if std::mem::replace(&mut was_failing, is_failing)
                 && is_failing
                 && let Err(fault) = self.report_failing_runtime().await
@@ -35,7 +35,7 @@ impl Hub {
     async fn report_failing_runtime(&self) -> Result<(), Fault> {
         let me = self.inner.borrow().me.clone();
         let node = self.state().nodes.get(&me).cloned();
-        let Some(node) = node.filter(|it| !it.has_condition(Node::RUNTIME_FAILING)) else {
+        let Some(node) = node.filter(|node| !node.has_condition(Node::RUNTIME_FAILING)) else {
             return Ok(());
         };
         let mut facts = Box::new(node.facts.clone());

@@ -14,7 +14,10 @@ struct Entry {
 
 impl Entry {
     fn parse(line: &'static str) -> Option<Entry> {
-        let (kind, rest) = line.split_once(' ').filter(|_| !line.starts_with('#'))?;
+        if line.starts_with('#') {
+            return None;
+        }
+        let (kind, rest) = line.split_once(' ')?;
         let (series, help) = rest.split_once(' ')?;
         Some(Entry { kind, series, help })
     }
@@ -31,10 +34,11 @@ fn entries() -> Vec<Entry> {
 /// Replaces each `TYPE` line of a listed metric by its help text and its listed type. A counter of
 /// `metrics` is an integer, so one with a fraction is recorded as a gauge and gets its type here.
 pub(super) fn describe(text: &str) -> String {
-    let (entries, mut described) = (entries(), String::with_capacity(text.len()));
+    let entries = entries();
+    let mut described = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         let name = line.strip_prefix("# TYPE ").and_then(|rest| rest.split(' ').next());
-        match name.and_then(|name| entries.iter().find(|it| it.name() == name)) {
+        match name.and_then(|name| entries.iter().find(|entry| entry.name() == name)) {
             Some(entry) => {
                 write_help_line(&mut described, entry.name(), None, None, entry.help);
                 write_type_line(&mut described, entry.name(), None, None, entry.kind);
@@ -56,8 +60,8 @@ mod tests {
     /// Returns the code below `path`, without white space.
     fn code(path: &Path) -> String {
         match fs::read_dir(path) {
-            Ok(files) => files.map(|it| code(&it.unwrap().path())).collect(),
-            Err(_) if path.extension().is_some_and(|it| it == "rs") => {
+            Ok(files) => files.map(|file| code(&file.unwrap().path())).collect(),
+            Err(_) if path.extension().is_some_and(|extension| extension == "rs") => {
                 let text = fs::read_to_string(path).unwrap();
                 text.split("mod tests {").next().unwrap().split_whitespace().collect()
             }
@@ -67,12 +71,13 @@ mod tests {
 
     #[test]
     fn the_catalogue_lists_exactly_the_metrics_of_the_code() {
-        let code = ["actors", "src"].map(|it| code(&Path::new(ROOT).join(it))).concat();
+        let code =
+            ["actors", "src"].map(|directory| code(&Path::new(ROOT).join(directory))).concat();
         let entries = entries();
         for kind in ["counter", "gauge", "histogram"] {
             for call in code.split(&format!("{kind}!(")).skip(1) {
-                let name = call.strip_prefix('"').and_then(|it| it.split('"').next());
-                let entry = entries.iter().find(|it| Some(it.name()) == name);
+                let name = call.strip_prefix('"').and_then(|rest| rest.split('"').next());
+                let entry = entries.iter().find(|entry| Some(entry.name()) == name);
                 let entry = entry.unwrap_or_else(|| panic!("not in catalogue.txt: {call:.60}"));
                 let has_fraction = entry.name().ends_with("_seconds_total");
                 assert_eq!(kind, if has_fraction { "gauge" } else { entry.kind }, "{call:.60}");

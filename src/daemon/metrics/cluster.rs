@@ -34,7 +34,8 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
             gauge!("jaco_replicas_available", &labels).set(service.running);
             record_service(state, &key, &labels[0]);
         }
-        for group in state.groups_of(&deployment.name).iter().filter(|it| it.backup.is_some()) {
+        for group in state.groups_of(&deployment.name).iter().filter(|group| group.backup.is_some())
+        {
             record_backups(state, &group.key);
         }
     }
@@ -44,7 +45,8 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
 
 fn record_service(state: &State, key: &ServiceKey, service: &(&'static str, String)) {
     let with = |label, value: &str| [service.clone(), (label, value.to_owned())];
-    let in_state = |it: InstanceState| gauge!("jaco_replica_state", &with("state", it.as_str()));
+    let in_state =
+        |state: InstanceState| gauge!("jaco_replica_state", &with("state", state.as_str()));
     in_state(InstanceState::Running).set(0);
     for replica in state.replicas_of(key) {
         let assessed = assess(state, replica);
@@ -61,21 +63,22 @@ fn record_service(state: &State, key: &ServiceKey, service: &(&'static str, Stri
 fn record_backups(state: &State, group: &GroupKey) {
     let labels = [("group", group.to_string())];
     let record = state.data_groups.get(group);
-    let failures = record.and_then(|it| it.failures.as_ref()).map_or(0, |it| it.count);
+    let failures =
+        record.and_then(|record| record.failures.as_ref()).map_or(0, |failures| failures.count);
     gauge!("jaco_volume_backup_failures", &labels).set(failures);
-    let last = record.and_then(|it| it.last_backup.as_ref());
+    let last = record.and_then(|record| record.last_backup.as_ref());
     gauge!("jaco_volume_backup_timestamp_seconds", &labels)
-        .set(last.map_or(0.0, |it| seconds(it.time.0)));
+        .set(last.map_or(0.0, |backup| seconds(backup.time.0)));
     let Some(last) = last else { return };
     gauge!("jaco_volume_backup_size_bytes", &labels).set(last.size as f64);
     gauge!("jaco_volume_backup_added_bytes", &labels).set(last.added as f64);
     gauge!("jaco_volume_backup_pause_seconds", &labels)
-        .set(last.paused.map_or(0.0, |it| seconds(it.0)));
+        .set(last.paused.map_or(0.0, |paused| seconds(paused.0)));
 }
 
 fn record_successes(state: &State) {
     let mut latest: BTreeMap<String, u64> = BTreeMap::new();
-    for run in state.runs.values().filter(|it| it.trigger != Trigger::Command) {
+    for run in state.runs.values().filter(|run| run.trigger != Trigger::Command) {
         if let (RunState::Succeeded, Some(end)) = (run.state, run.finished_at) {
             let at = latest.entry(format!("{}/{}", run.deployment, run.service)).or_default();
             *at = end.0.max(*at);
@@ -87,7 +90,7 @@ fn record_successes(state: &State) {
 }
 
 fn record_totals(state: &State) {
-    let backed_up_at = state.cluster.as_ref().and_then(|it| it.backed_up_at);
+    let backed_up_at = state.cluster.as_ref().and_then(|cluster| cluster.backed_up_at);
     gauge!("jaco_backup_timestamp_seconds").set(backed_up_at.map_or(0.0, |at| seconds(at.0)));
     gauge!("jaco_feature_level").set(state.feature_level());
     let stored: u64 = state.images.values().map(|image| image.size).sum();

@@ -135,8 +135,9 @@ pub(crate) fn record_changes(
         }
     }
     if is_leader && !state.runs.ptr_eq(&before.runs) {
-        let had_ended = |run: &Run| before.runs.get(&run.id).is_some_and(|it| it.state.has_ended());
-        for run in state.runs.values().filter(|it| it.trigger != Trigger::Command) {
+        let had_ended =
+            |run: &Run| before.runs.get(&run.id).is_some_and(|earlier| earlier.state.has_ended());
+        for run in state.runs.values().filter(|run| run.trigger != Trigger::Command) {
             if run.state.has_ended() && !had_ended(run) {
                 counter!("jaco_job_runs_total", "result" => run.state.as_str()).increment(1);
             }

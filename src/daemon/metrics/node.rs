@@ -77,8 +77,8 @@ fn record_peers(channels: &StatusChannels, state: &State, readings: &Readings) {
             gauge!("jaco_peer_rtt_seconds", "peer" => peer()).set(*took);
         }
         let Some(path) = paths.iter().find(|path| path.node == node.id) else { continue };
-        let (receives, sends) =
-            (path.condition != PathCondition::Dead, path.condition == PathCondition::Ok);
+        let receives = path.condition != PathCondition::Dead;
+        let sends = path.condition == PathCondition::Ok;
         for (direction, is_up) in [("in", receives), ("out", sends)] {
             gauge!("jaco_mesh_path_up", "peer" => peer(), "direction" => direction)
                 .set(u8::from(is_up));

@@ -15,7 +15,8 @@ pub(super) fn record(state: &State, me: &NodeId) {
     containers.extend(own().filter_map(|instance| instance.status.container_id.clone()));
     let cgroups = if containers.is_empty() { None } else { Cgroup::find(&containers) };
     for instance in own() {
-        let (labels, status) = (labels(instance), &instance.status);
+        let labels = labels(instance);
+        let status = &instance.status;
         counter!("jaco_runtime_restarts_total", &labels).increment(status.restarts.into());
         let cgroup = status.container_id.as_ref().and_then(|id| cgroups.as_ref()?.get(id));
         let Some(used) = cgroup.and_then(Cgroup::counters) else { continue };

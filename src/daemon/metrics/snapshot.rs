@@ -27,8 +27,10 @@ pub(super) fn record_proxy(stats: &StatsSnapshot) {
 }
 
 fn record_requests(stats: &StatsSnapshot) {
-    let routes =
-        stats.routes.iter().map(|it| (it.domain.as_str(), it.service.as_str(), &it.requests));
+    let routes = stats
+        .routes
+        .iter()
+        .map(|route| (route.domain.as_str(), route.service.as_str(), &route.requests));
     for (domain, service, requests) in routes.chain([(UNROUTED_DOMAIN, "", &stats.unrouted)]) {
         for (method, code, count) in &requests.responses {
             let labels =
@@ -88,10 +90,11 @@ fn owners(state: &State) -> BTreeMap<u16, String> {
 }
 
 pub(super) fn record_certificates(state: &State) {
-    let (wildcards, wanted) = (Wildcards::of(state), acme_domains(state));
+    let wildcards = Wildcards::of(state);
+    let wanted = acme_domains(state);
     for certificate in state.certificates.values() {
-        if let Some(issued) =
-            certificate.issued.as_ref().filter(|_| certificate.unused_since.is_none())
+        if certificate.unused_since.is_none()
+            && let Some(issued) = &certificate.issued
         {
             let domain = certificate.domain.as_str();
             // A certificate superseded by a wildcard is not renewed; report the wildcard's expiry.
@@ -113,7 +116,8 @@ mod tests {
     use jaco_ingress::{RequestCounts, RouteStats};
 
     fn counts(answers: &[(&'static str, &str, u64)]) -> RequestCounts {
-        let answers = answers.iter().map(|(m, code, n)| (*m, (*code).to_owned(), *n));
+        let answers =
+            answers.iter().map(|(method, code, count)| (*method, (*code).to_owned(), *count));
         RequestCounts { responses: answers.collect(), ..RequestCounts::default() }
     }
 

@@ -65,10 +65,11 @@ impl Daemon {
         if self.member().is_none() {
             return self.sockets.release_unused(|_| true);
         }
-        let (sockets, mut membership) =
-            (self.sockets.clone(), self.channels.membership.subscribe());
+        let sockets = self.sockets.clone();
+        let mut membership = self.channels.membership.subscribe();
         actix::spawn(task::operation(async move {
-            if membership.wait_for(|it| *it != Membership::CatchingUp).await.is_ok() {
+            if membership.wait_for(|membership| *membership != Membership::CatchingUp).await.is_ok()
+            {
                 tokio::time::sleep(SOCKETS_TIMEOUT).await;
                 sockets.release_unused(|_| true);
             }
@@ -111,10 +112,14 @@ impl Daemon {
     /// Creates the cluster CA for a single-node cluster that was initialised without one, as soon
     /// as this node is the leader.
     fn ensure_cluster_ca(&self, member: &boot::RunningMember) {
-        let (hub, requests) = (member.hub.clone(), self.requests.clone());
+        let hub = member.hub.clone();
+        let requests = self.requests.clone();
         let mut membership = self.channels.membership.subscribe();
         actix::spawn(task::essential(Branch::Control, "cluster-ca", async move {
-            let is_leader = |it: &Membership| matches!(it, Membership::Member { node, leader } if leader.as_ref() == Some(node));
+            let is_leader = |membership: &Membership| match membership {
+                Membership::Member { node, leader } => leader.as_ref() == Some(node),
+                _ => false,
+            };
             if membership.wait_for(is_leader).await.is_err() || hub.state().nodes.len() != 1 {
                 return;
             }
@@ -187,8 +192,9 @@ impl Daemon {
     /// Runs `node rejoin`, or with `discard`, `cluster recover --discard`.
     pub(super) fn rejoin(&mut self, discard: bool, reply_tx: JoinReply) {
         match self.life.begin_rejoin() {
-            Ok(()) => self
-                .spawn_join(reply_tx, async move |it| jaco_membership::rejoin(it, discard).await),
+            Ok(()) => self.spawn_join(reply_tx, async move |host| {
+                jaco_membership::rejoin(host, discard).await
+            }),
             Err(fault) => drop(reply_tx.send(Err(fault))),
         }
     }
@@ -199,7 +205,8 @@ impl Daemon {
         reply_tx: JoinReply,
         join: impl AsyncFnOnce(&Host) -> Result<(Storage, JoinView), Fault> + 'static,
     ) {
-        let (host, requests) = (self.host.clone(), self.requests.clone());
+        let host = self.host.clone();
+        let requests = self.requests.clone();
         actix::spawn(task::operation(async move {
             let joined = join(&host).await;
             // Sending fails only if the daemon is stopping.

@@ -44,8 +44,9 @@ impl Daemon {
         if let Some(Err(fault)) = hub.is_none().then(|| self.life.begin_rejoin()) {
             return drop(reply_tx.send(Err(fault)));
         }
-        let (host, exit, requests) =
-            (self.host.clone(), self.channels.exit.clone(), self.requests.clone());
+        let host = self.host.clone();
+        let exit = self.channels.exit.clone();
+        let requests = self.requests.clone();
         actix::spawn(task::operation(async move {
             let outcome = match &hub {
                 Some(hub) => {
@@ -56,7 +57,7 @@ impl Daemon {
                 }
                 None => jaco_membership::recover(&host, None, &request).await,
             };
-            if outcome.as_ref().is_ok_and(|it| it.recovered) {
+            if outcome.as_ref().is_ok_and(|view| view.recovered) {
                 tracing::warn!(
                     "this node rescues the cluster; exiting to restart as its only voter"
                 );
@@ -74,7 +75,8 @@ impl Daemon {
         if refusal.code != ErrorCode::ClusterAlreadyInitialized && !self.is_rejoining() {
             return drop(reply_tx.send(Err(refusal)));
         }
-        let (host, exit) = (self.host.clone(), self.channels.exit.clone());
+        let host = self.host.clone();
+        let exit = self.channels.exit.clone();
         let hub = self.member().map(|member| member.hub.clone());
         actix::spawn(task::operation(async move {
             let has_leader = async {

@@ -16,7 +16,8 @@ impl Daemon {
                     let (sender, outcome) = oneshot::channel();
                     hub.submit(&envelope, sender);
                     actix::spawn(task::operation(async move {
-                        let result = outcome.await.map_or_else(|_| Err(stopping()), |it| it.1);
+                        let result =
+                            outcome.await.map_or_else(|_| Err(stopping()), |(_, result)| result);
                         drop(reply_tx.send(result));
                     }));
                 }

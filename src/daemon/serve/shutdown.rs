@@ -25,7 +25,7 @@ impl Daemon {
     pub(super) async fn stop_serving(&mut self, code: u8, api: &ServerHandle) {
         let began = tokio::time::Instant::now();
         let within = Duration::from_millis(self.host.config.ingress.stop_timeout);
-        let member = self.member().filter(|_| code == 0);
+        let member = if code == 0 { self.member() } else { None };
         let ingress = member.map(|member| member.hub.ingress_handles());
         let volumes = self.content.volumes.close();
         tokio::join!(self.hand_over(code), self.drain(ingress.as_ref(), within), volumes);
@@ -40,7 +40,10 @@ impl Daemon {
 
     /// Announces the stop and transfers leadership. Does nothing unless the exit code is 0.
     async fn hand_over(&self, code: u8) {
-        let Some(member) = self.member().filter(|_| code == 0) else { return };
+        if code != 0 {
+            return;
+        }
+        let Some(member) = self.member() else { return };
         if let Some(host_stops) = sd_notify::is_host_stopping().await {
             member.hub.announce_stop(host_stops);
         }
@@ -50,7 +53,10 @@ impl Daemon {
         }
         member.hub.transfer_leadership();
         let mut membership = self.channels.membership.subscribe();
-        let led_by_another = |it: &Membership| matches!(it, Membership::Member { node, leader: Some(leader) } if leader != node);
+        let led_by_another = |membership: &Membership| match membership {
+            Membership::Member { node, leader: Some(leader) } => leader != node,
+            _ => false,
+        };
         let handed =
             tokio::time::timeout(TRANSFER_TIMEOUT, membership.wait_for(led_by_another)).await;
         if handed.is_err() {

@@ -58,7 +58,8 @@ fn only_the_proxy_has_names_that_earlier_versions_keep() {
 
 #[test]
 fn an_inherited_socket_is_used_or_released() {
-    let ((key, used), (_, unused)) = (stored("https", tcp()), stored("http", udp()));
+    let (key, used) = stored("https", tcp());
+    let (_, unused) = stored("http", udp());
     let names = [format!("-{}", unused.0), format!("-{}", used.0)];
     let (store, requests) = start(&[], vec![used, unused, ("other".to_owned(), tcp().into())]);
     assert_eq!(key_of(&PortStore::open(&store, key, &unbound).unwrap()), Some(key));

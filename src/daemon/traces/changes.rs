@@ -126,7 +126,7 @@ impl ChangeTraces {
             identity: envelope.identity.clone(),
             request_id: envelope.request_id,
         });
-        let trace_id = envelope.trace.map(|it| u128::from_be_bytes(it.trace_id));
+        let trace_id = envelope.trace.map(|trace| u128::from_be_bytes(trace.trace_id));
         self.unpublished.extend(trace_id.map(|id| (entry.index, id)));
         let (restarted, run) = match &entry.result {
             // A rollout in progress stays in the trace of the change that began it.
@@ -148,7 +148,8 @@ impl ChangeTraces {
         }
         self.causes.remove(|cause| cause.deployment == *deployment && cause.run == run);
         let Some(parent) = parent else { return };
-        let (deployment, complete_at) = (deployment.clone(), Some(now.plus(QUIET)));
+        let deployment = deployment.clone();
+        let complete_at = Some(now.plus(QUIET));
         let cause = Cause { deployment, run, parent, applied_nanos: self.batch_nanos, complete_at };
         self.causes.insert(cause, now.plus(CAUSE_LIFETIME));
     }
@@ -169,8 +170,8 @@ impl ChangeTraces {
     fn scheduled(&mut self, now: Mono, entry: &AppliedEntry, steps: &[Step], state: &State) {
         let mut decided: Vec<(Topic<'_>, Option<Parent>)> = Vec::new();
         for (service, instance) in steps.iter().filter_map(|step| subject_of(step, state)) {
-            let topic = (service, instance.and_then(|it| commanded_run(it, state)));
-            let known = decided.iter().find(|(key, _)| *key == topic).map(|it| it.1.clone());
+            let topic = (service, instance.and_then(|instance| commanded_run(instance, state)));
+            let known = decided.iter().find(|(key, _)| *key == topic).map(|(_, span)| span.clone());
             let decision = known.unwrap_or_else(|| {
                 let decision = self.record_decision(now, entry, &topic, state);
                 decided.push((topic, decision.clone()));
@@ -221,7 +222,7 @@ impl ChangeTraces {
 }
 
 fn is_rolling(state: &State, deployment: &DeploymentName) -> bool {
-    let mut rollouts = state.rollouts.values().filter(|it| it.deployment == *deployment);
+    let mut rollouts = state.rollouts.values().filter(|rollout| rollout.deployment == *deployment);
     rollouts.any(|rollout| rollout.state == RolloutState::InProgress)
 }
 

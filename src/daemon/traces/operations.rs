@@ -38,14 +38,16 @@ impl Operations {
     /// Makes `parent` the parent of the instance's next operations.
     pub(super) fn follow(&self, now: Mono, instance: &Arc<Instance>, parent: Parent) {
         let mut subjects = self.subjects();
-        let known = subjects.remove(|it| it.instance.id == instance.id).and_then(|it| it.container);
+        let known = subjects
+            .remove(|subject| subject.instance.id == instance.id)
+            .and_then(|subject| subject.container);
         let container = known.or_else(|| instance.status.container_id.clone());
         let subject = Subject { instance: instance.clone(), container, parent };
         subjects.insert(subject, now.plus(SUBJECT_LIFETIME));
     }
 
     pub(super) fn forget(&self, instance: &InstanceId) {
-        self.subjects().remove(|it| it.instance.id == *instance);
+        self.subjects().remove(|subject| subject.instance.id == *instance);
     }
 
     /// Starts the span of an effect, and returns the function that ends it with the result.
@@ -55,7 +57,7 @@ impl Operations {
         Some(Box::new(move |result| {
             if let Input::Created { result: Ok((container, _)), .. } = result
                 && let Some(subject) =
-                    operations.subjects().live(now).find(|it| it.instance.id == id)
+                    operations.subjects().live(now).find(|subject| subject.instance.id == id)
             {
                 subject.container = Some(container.clone());
             }
@@ -68,7 +70,8 @@ impl Operations {
     pub(super) fn start_span(&self, now: Mono, effect: &Effect) -> Option<(Span, InstanceId)> {
         let (op, target) = describe(effect)?;
         let mut subjects = self.subjects();
-        let Subject { instance, parent, .. } = subjects.live(now).find(|it| target.is(it))?;
+        let Subject { instance, parent, .. } =
+            subjects.live(now).find(|subject| target.is(subject))?;
         let service = (instance.deployment.clone(), instance.service.clone());
         let mut span = parent.child(&self.tracer, (SpanType::Runtime, op), &service);
         span.set_instance(&instance.id);
@@ -96,7 +99,8 @@ impl Target<'_> {
             Target::Container(id) => container.as_ref() == Some(id),
             Target::Labels(labels) => {
                 let owner = labels.get(Label::Deployment.key());
-                container.is_none() && owner.is_some_and(|it| it == instance.deployment.as_str())
+                container.is_none()
+                    && owner.is_some_and(|owner| owner == instance.deployment.as_str())
             }
         }
     }

@@ -44,6 +44,6 @@ mod tests {
         let mut recent = Recent::default();
         (0..5_000).for_each(|number| recent.insert(number, Mono(number)));
         assert_eq!(recent.live(Mono(0)).count(), ENTRIES_MAX);
-        assert_eq!(Vec::from_iter(recent.live(Mono(4_997)).map(|it| *it)), [4_999, 4_998]);
+        assert_eq!(Vec::from_iter(recent.live(Mono(4_997)).map(|value| *value)), [4_999, 4_998]);
     }
 }

@@ -165,7 +165,9 @@ fn the_log_gets_the_trace_of_a_change_once() {
 #[test]
 fn a_container_is_known_from_its_creation() {
     let mut member = Member::new();
-    let (pull, op, container) = (member.place(0), OpId(2), "0f3a".to_owned());
+    let pull = member.place(0);
+    let op = OpId(2);
+    let container = "0f3a".to_owned();
     let start = Effect::Start {
         op,
         container: container.clone(),

@@ -216,7 +216,8 @@ async fn challenge(
         let proof = challenge.key_authorization();
         let record = is_dns.then(|| proof.dns_value());
         let key_authorisation = proof.as_str().to_owned();
-        let (url, token) = (challenge.url.clone(), challenge.token.clone());
+        let url = challenge.url.clone();
+        let token = challenge.token.clone();
         return Ok(CallResponse::Challenge { url, token, key_authorisation, record });
     }
     // A previous leader may already have started the validation.

@@ -36,9 +36,10 @@ pub enum Resolvers {
 impl Resolvers {
     /// Uses the configured resolvers, or the host's if the list is empty.
     pub fn configured_or_system(configured: Vec<SocketAddr>) -> Resolvers {
-        match configured.is_empty() {
-            true => Resolvers::File(PathBuf::from(RESOLV_CONF)),
-            false => Resolvers::Listed(configured),
+        if configured.is_empty() {
+            Resolvers::File(PathBuf::from(RESOLV_CONF))
+        } else {
+            Resolvers::Listed(configured)
         }
     }
 
@@ -80,8 +81,8 @@ impl Resolvers {
         let host = name(host)?;
         let results =
             tokio::join!(self.query(&host, RecordType::A), self.query(&host, RecordType::AAAA));
-        let (ipv4, ipv6) =
-            (results.0.map(|a| addresses_in(&a)), results.1.map(|a| addresses_in(&a)));
+        let ipv4 = results.0.map(|answer| addresses_in(&answer));
+        let ipv6 = results.1.map(|answer| addresses_in(&answer));
         let found: BTreeSet<IpAddr> =
             [&ipv4, &ipv6].into_iter().flatten().flatten().copied().collect();
         if found.is_empty() { ipv4.and(ipv6).map(|_| found) } else { Ok(found) }
@@ -90,7 +91,8 @@ impl Resolvers {
     /// Returns the addresses to connect to: IPv4, or IPv6 if there are none.
     pub(super) async fn addresses(&self, host: &Name) -> Result<Vec<IpAddr>, LookupError> {
         let ipv4 = self.query(host, RecordType::A).await.map(|answer| addresses_in(&answer));
-        let is_found = |it: &Result<Vec<_>, _>| it.as_ref().is_ok_and(|found| !found.is_empty());
+        let is_found =
+            |result: &Result<Vec<_>, _>| result.as_ref().is_ok_and(|found| !found.is_empty());
         if is_found(&ipv4) {
             return ipv4;
         }

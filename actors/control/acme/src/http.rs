@@ -73,7 +73,8 @@ impl HttpClient for Session {
             let (parts, body) = response.into_parts();
             let body = Limited::new(body, BODY_MAX).collect().await.map_err(Error::Other)?;
             let parsed = parse_response(&parts.headers, parts.status.as_u16(), body.to_bytes(), at);
-            let (body, clock) = (parsed.body.clone(), parsed.clock);
+            let body = parsed.body.clone();
+            let clock = parsed.clock;
             if let Ok(mut recorded) = recorded.lock() {
                 *recorded = parsed;
             }

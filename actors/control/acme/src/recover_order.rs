@@ -62,8 +62,10 @@ async fn fetch(session: &Session, account: &Account, url: &str) -> Result<Option
         Err(error) => return Err(error),
     }
     let recorded = session.last_response();
-    let is_there = (200..300).contains(&recorded.status);
-    Ok(serde_json::from_slice(&recorded.body).ok().filter(|_| is_there))
+    if !(200..300).contains(&recorded.status) {
+        return Ok(None);
+    }
+    Ok(serde_json::from_slice(&recorded.body).ok())
 }
 
 #[cfg(test)]

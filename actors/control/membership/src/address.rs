@@ -130,7 +130,10 @@ pub(crate) fn source_ip_for(peer: &str) -> Option<IpAddr> {
 pub async fn connect(address: &str) -> Result<IpAddr, String> {
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address));
     let stream = stream.await.map_err(|_| "no answer".to_owned())?;
-    stream.and_then(|it| it.local_addr()).map(|at| at.ip()).map_err(|error| error.to_string())
+    stream
+        .and_then(|stream| stream.local_addr())
+        .map(|at| at.ip())
+        .map_err(|error| error.to_string())
 }
 
 /// Returns the addresses of this host that other hosts might reach.

@@ -15,7 +15,8 @@ impl AddressWatcher {
     /// host has no usable address.
     pub fn check(&mut self, host: &Host, used: Option<&Addresses>) -> Option<String> {
         let is_lost = !used.is_some_and(Addresses::are_assigned);
-        self.record(is_lost.then(|| host.resolve().ok()).flatten(), used)
+        let found = if is_lost { host.resolve().ok() } else { None };
+        self.record(found, used)
     }
 
     fn record(&mut self, found: Option<Addresses>, used: Option<&Addresses>) -> Option<String> {
@@ -37,7 +38,8 @@ mod tests {
 
     #[test]
     fn a_host_has_moved_once_two_checks_agree() {
-        let (old, new) = (at("192.0.2.1"), at("192.0.2.2"));
+        let old = at("192.0.2.1");
+        let new = at("192.0.2.2");
         let mut moved = AddressWatcher::default();
         assert_eq!(moved.record(Some(new.clone()), Some(&old)), None);
         assert_eq!(moved.record(None, Some(&old)), None, "the address went again");

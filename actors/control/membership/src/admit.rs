@@ -24,19 +24,22 @@ pub async fn admit(cluster: impl Cluster, call: Admit) -> Result<Raw, Fault> {
     let request: AdmitRequest = serde_json::from_slice(&call.0).map_err(|error| {
         Fault::new(ErrorCode::ParseFailed, format!("cannot decode the join request: {error}"))
     })?;
-    let (view, driver) = (cluster.view(), cluster.driver());
+    let view = cluster.view();
+    let driver = cluster.driver();
     if !view.is_leader() {
         return driver.rpc.call(&view.leader.ok_or_else(no_leader)?, call).await;
     }
     admission::check_request(&request, &view.state, driver.host.now(), driver.host.version)?;
-    let csr = hex::decode(&request.csr).ok().filter(|_| request.csr.len() <= CSR_MAX);
-    let csr = csr.ok_or_else(|| bad_request("csr"))?;
+    if request.csr.len() > CSR_MAX {
+        return Err(bad_request("csr"));
+    }
+    let csr = hex::decode(&request.csr).map_err(|_| bad_request("csr"))?;
     let key_digest = pki::csr_key_digest(&csr).map_err(|_| bad_request("csr"))?;
     let secret_hash = check_token(&cluster, &request.secret).await?;
 
     let state = cluster.view().state;
-    let (id, raft_id) =
-        (new_node_id().map_err(random_error)?, new_raft_id().map_err(random_error)?);
+    let id = new_node_id().map_err(random_error)?;
+    let raft_id = new_raft_id().map_err(random_error)?;
     let node = admission::new_node(&request, &state, id, raft_id)?;
     let command = Command::JoinNode(Box::new(JoinNode { secret_hash, key_digest, node }));
     let reply = propose_as_leader(&cluster, command).await;
@@ -47,7 +50,8 @@ pub async fn admit(cluster: impl Cluster, call: Admit) -> Result<Raw, Fault> {
 
     let certificate = sign(&cluster, &csr, &node, &request.names).await?;
     let (cluster_id, epoch, cluster_ca) = cluster_ca(&cluster.view().state)?;
-    let (cluster_id, ca) = (cluster_id.to_string(), cluster_ca.cert_pem);
+    let cluster_id = cluster_id.to_string();
+    let ca = cluster_ca.cert_pem;
     let peers = member_list(&cluster, &node).peers;
     let lineage = cluster.view().state.lineage().id;
     let reply = AdmitReply { cluster_id, epoch, lineage, node, raft_id, ca, certificate, peers };
@@ -81,8 +85,8 @@ pub async fn readmit(
 ) -> Result<RejoinReply, Fault> {
     let raft_id = new_raft_id().map_err(random_error)?;
     let at_rescue =
-        cluster.view().state.last_recovery().and_then(|it| it.absent.get(&node).copied());
-    let old_raft_id = at_rescue.filter(|_| follows).unwrap_or(old_raft_id);
+        cluster.view().state.last_recovery().and_then(|rescue| rescue.absent.get(&node).copied());
+    let old_raft_id = if follows { at_rescue.unwrap_or(old_raft_id) } else { old_raft_id };
     let command = Command::RejoinNode { node: node.clone(), old_raft_id, raft_id };
     let Reply::Joined { raft_id, .. } = propose_as_leader(&cluster, command).await? else {
         return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the rejoin command"));

@@ -39,6 +39,7 @@ pub(crate) fn no_leader() -> Fault {
 /// Wraps a command in an envelope with the `system` identity.
 pub fn system_envelope(command: Command) -> Result<Envelope, Fault> {
     let request_id = RequestId(Entropy.id().map_err(random_error)?);
-    let (at, identity) = (WallMs(Clock::new().wall().0), Identity::from("system"));
+    let at = WallMs(Clock::new().wall().0);
+    let identity = Identity::from("system");
     Ok(Envelope { request_id, identity, ..Envelope::offline(at, command) })
 }

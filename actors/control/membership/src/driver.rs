@@ -126,7 +126,8 @@ impl Driver {
                 self.exit.send_replace(Some(Exit::Removed));
             }
             (Effect::QueryLineage(peer), Some(port)) => {
-                let (me, roots) = (port.me.clone(), port.roots.clone());
+                let me = port.me.clone();
+                let roots = port.roots.clone();
                 self.start_operation(async move {
                     let report = crate::lineage::query(&me, &roots, &peer).await;
                     Input::LineageReported(peer.node, report)
@@ -176,7 +177,8 @@ impl Driver {
         with_names: bool,
         port: PeerPort,
     ) -> Result<Certificate, Fault> {
-        let (data_dir, wanted_names) = (&self.host.config.data_dir, port.certificate.wanted_names);
+        let data_dir = &self.host.config.data_dir;
+        let wanted_names = port.certificate.wanted_names;
         let old = NodeFiles::read(data_dir).map_err(internal)?;
         let old = old.ok_or_else(|| Fault::new(ErrorCode::StorageFailed, "node.crt is missing"))?;
         let csr = NodeKey::from_pem(&old.key).map_err(internal)?.csr_der;
@@ -223,7 +225,10 @@ async fn query_standing(
     let pins = Pins { ca: spki_digest(&roots).ok()?, key };
     let body = serde_json::to_vec(&StandingRequest { node }).ok()?;
     let (status, bytes) = join_call(&address, &pins, STANDING_PATH, body).await.ok()?;
-    serde_json::from_slice(&bytes).ok().filter(|_| status == 200)
+    if status != 200 {
+        return None;
+    }
+    serde_json::from_slice(&bytes).ok()
 }
 
 fn log(notice: Notice) {

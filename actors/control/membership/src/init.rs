@@ -32,9 +32,10 @@ pub fn create_cluster(
     name: Option<String>,
     in_use: &BTreeSet<InUse>,
 ) -> Result<(Storage, InitView), Error> {
-    let (config, hostname) = (&host.config, node_name(&host.config));
-    let (cluster_id, now) =
-        (ClusterId::from_bytes(ClusterId::generate(Entropy.bytes()?)), host.now());
+    let config = &host.config;
+    let hostname = node_name(&host.config);
+    let cluster_id = ClusterId::from_bytes(ClusterId::generate(Entropy.bytes()?));
+    let now = host.now();
     let (pool, pool_reason) = choose_pool(config.ipam_pool, config.has_ipam_pool, in_use)?;
     let name = name.unwrap_or_else(|| hostname.to_string());
     let ca = host.opens_ports.then(|| ClusterCa::create(&cluster_id, now)).transpose();
@@ -67,7 +68,8 @@ pub fn create_cluster(
         files.write(&config.data_dir)?;
     }
     let storage = Store::bootstrap(Arc::new(HostDisk), &config.data_dir, &marker, file)?;
-    let (cluster_id, node) = (cluster_id.to_string(), hostname.to_string());
+    let cluster_id = cluster_id.to_string();
+    let node = hostname.to_string();
     Ok((storage, InitView { cluster_id, name, node, pool: Some(pool), pool_reason }))
 }
 
@@ -80,7 +82,7 @@ fn choose_pool(
 ) -> Result<(Ipv4Net, Option<String>), Error> {
     let overlap = |pool| jaco_netmesh_core::overlaps(pool, in_use).next();
     let Some(other) = overlap(pool) else { return Ok((pool, None)) };
-    let best = jaco_netmesh_core::free_pool(in_use).filter(|_| !is_chosen).unwrap_or(pool);
+    let best = if is_chosen { pool } else { jaco_netmesh_core::free_pool(in_use).unwrap_or(pool) };
     if let Some(other) = jaco_netmesh_core::conflict(best, in_use) {
         return Err(Error::Pool { pool, other: other.clone() });
     }
@@ -129,10 +131,12 @@ fn certify(
     node: &mut Node,
 ) -> Result<NodeFiles, jaco_peers::Error> {
     let names = Vec::from_iter(certificate_names(&State::default(), &node.id, &host.names()));
-    let (ca, key) = (ClusterCa::from_pem(&trust.certificate, &trust.key)?, NodeKey::create()?);
+    let ca = ClusterCa::from_pem(&trust.certificate, &trust.key)?;
+    let key = NodeKey::create()?;
     let signed =
         ca.sign_node(&key.csr_der, cluster, &node.id, &names, host.now(), NODE_LIFETIME)?;
-    (node.serials, node.key) = (vec![signed.serial], Some(csr_key_digest(&key.csr_der)?));
+    node.serials = vec![signed.serial];
+    node.key = Some(csr_key_digest(&key.csr_der)?);
     Ok(NodeFiles { roots: ca.cert_pem, certificate: signed.cert_pem, key: key.key_pem })
 }
 

@@ -65,7 +65,8 @@ pub async fn return_to(
 async fn has_gone_on_without(host: &Host, request: &JoinRequest) -> Option<bool> {
     let marker = Marker::load(&HostDisk, &host.config.data_dir).ok()??;
     let ca = pki::spki_digest(&NodeFiles::read(&host.config.data_dir).ok()??.roots).ok()?;
-    let (me, own) = (NodeId::new(marker.node_id.clone()), lineage::of(&marker));
+    let me = NodeId::new(marker.node_id.clone());
+    let own = lineage::of(&marker);
     let report = lineage::query_at(&me, &request.peer, &Pins { ca, key: None }).await?;
     let is_other = ![own, Lineage::FIRST].contains(&report.lineage());
     Some(is_other && report.standing != Standing::Member)
@@ -130,7 +131,8 @@ async fn request_admission(
 ) -> Result<AdmitReply, Fault> {
     let body = serde_json::to_vec(admission).map_err(internal)?;
     let pins = Pins { ca: token.digest, key: None };
-    let (mut tries, mut lost) = (0, 0);
+    let mut tries = 0;
+    let mut lost = 0;
     loop {
         let response = join_call(peer, &pins, ADMIT_PATH, body.clone()).await;
         let is_lost =

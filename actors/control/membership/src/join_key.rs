@@ -33,7 +33,8 @@ pub(crate) fn load_or_create(node_dir: &NodeDir, token: &JoinToken) -> Result<No
         return Ok(NodeKey { key_pem: stored.key_pem.into(), csr_der: stored.csr_der });
     }
     let key = NodeKey::create().map_err(internal)?;
-    let (key_pem, csr_der) = (key.key_pem.to_string(), key.csr_der.clone());
+    let key_pem = key.key_pem.to_string();
+    let csr_der = key.csr_der.clone();
     let mut stored = StoredKey { secret_hash, key_pem, csr_der };
     let bytes = Zeroizing::new(serde_json::to_vec(&stored).map_err(internal)?);
     stored.key_pem.zeroize();
@@ -59,8 +60,8 @@ mod tests {
     fn the_same_token_gets_the_same_key_until_the_node_is_a_member() {
         let dir = tempfile::tempdir().unwrap();
         let node_dir = NodeDir::of(dir.path());
-        let (one, other) =
-            (JoinToken::create([1; 32]).unwrap(), JoinToken::create([1; 32]).unwrap());
+        let one = JoinToken::create([1; 32]).unwrap();
+        let other = JoinToken::create([1; 32]).unwrap();
         let first = load_or_create(&node_dir, &one).unwrap();
         let path = node_dir.0.join(FILE);
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);

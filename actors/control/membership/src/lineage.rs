@@ -21,7 +21,7 @@ pub(crate) fn of(marker: &Marker) -> Lineage {
 /// Returns a member's report. `roots` is the cluster CA's certificate.
 pub(crate) async fn query(me: &NodeId, roots: &str, peer: &PeerRecord) -> Option<LineageReport> {
     let pins = Pins { ca: spki_digest(roots).ok()?, key: peer.key.clone() };
-    query_at(me, &peer.api_address, &pins).await.filter(|it| it.node == peer.node)
+    query_at(me, &peer.api_address, &pins).await.filter(|report| report.node == peer.node)
 }
 
 /// Returns the report of whichever node of this cluster CA is at `address`.
@@ -29,7 +29,10 @@ pub(crate) async fn query_at(me: &NodeId, address: &str, pins: &Pins) -> Option<
     let body = serde_json::to_vec(&StandingRequest { node: me.clone() }).ok()?;
     let response = tokio::time::timeout(TIMEOUT, join_call(address, pins, LINEAGE_PATH, body));
     let (status, bytes) = response.await.ok()?.ok()?;
-    serde_json::from_slice(&bytes).ok().filter(|_| status == 200)
+    if status != 200 {
+        return None;
+    }
+    serde_json::from_slice(&bytes).ok()
 }
 
 /// Returns the reports of the peers that respond, the highest lineage last.
@@ -40,6 +43,6 @@ pub(crate) async fn query_all(
     let me = NodeId::new(marker.node_id.clone());
     let reports = join_all(peers.iter().map(|peer| query(&me, roots, peer))).await;
     let mut reports: Vec<_> = reports.into_iter().flatten().collect();
-    reports.sort_by_key(|it| (rank(it.recoveries.last()), it.has_leader));
+    reports.sort_by_key(|report| (rank(report.recoveries.last()), report.has_leader));
     reports
 }

@@ -64,7 +64,10 @@ fn advise_rejoin(host: &Host, text: String) -> Option<Fault> {
         return Some(Fault::new(ErrorCode::StorageFailed, text));
     }
     // `jaco up` exits on the first error, so the user could not run a rejoin there.
-    let at = newest_snapshot(host).filter(|_| host.opens_ports && is_single_node(host))?;
+    if !host.opens_ports || !is_single_node(host) {
+        return None;
+    }
+    let at = newest_snapshot(host)?;
     let message = format!(
         "{text}; `jaco node rejoin` restores the state of {at}: later changes are lost, and \
          containers created since then are removed"
@@ -103,7 +106,8 @@ mod tests {
         let data_dir = dir.path().join("data");
         let variables = [("JACO_DATA_DIR".to_owned(), data_dir.display().to_string())].into();
         let loaded = jaco_config::load_with(Some("/dev/null".as_ref()), &variables, &[].into());
-        let (config, clock) = (loaded.unwrap().config, jaco_kit::Clock::new());
+        let config = loaded.unwrap().config;
+        let clock = jaco_kit::Clock::new();
         let version = concat!("v", env!("CARGO_PKG_VERSION"));
         let standalone = Host { config, version, opens_ports: false, clock };
         let host = Host { opens_ports: true, ..standalone.clone() };

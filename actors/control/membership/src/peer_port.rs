@@ -37,7 +37,8 @@ impl PeerPort {
         addresses: Addresses,
         handler: Arc<dyn Handler>,
     ) -> Result<PeerPort, jaco_peers::Error> {
-        let (me, identity) = (NodeId::new(marker.node_id.clone()), files.identity()?);
+        let me = NodeId::new(marker.node_id.clone());
+        let identity = files.identity()?;
         let lineage = crate::lineage::of(marker);
         let certificate = describe(&files, host.names())?;
         // Older versions wrote the file for root only.
@@ -87,9 +88,11 @@ pub(crate) fn describe(
     files: &NodeFiles,
     wanted_names: BTreeSet<String>,
 ) -> Result<Certificate, jaco_peers::Error> {
-    let (identity, names) = (files.identity()?, host_names(&files.certificate)?);
+    let identity = files.identity()?;
+    let names = host_names(&files.certificate)?;
     let Validity { not_before, not_after } = identity.validity();
-    let (validity, serial) = (not_before..=not_after, identity.id().serial);
+    let validity = not_before..=not_after;
+    let serial = identity.id().serial;
     Ok(Certificate { validity, serial, names, wanted_names })
 }
 

@@ -41,7 +41,8 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
     let files = NodeFiles::read(&host.config.data_dir)
         .map_err(internal)?
         .ok_or_else(|| failed("this node's certificate is missing"))?;
-    let (node_dir, reader) = (host.node_dir(), host.clone());
+    let node_dir = host.node_dir();
+    let reader = host.clone();
     let log = tokio::task::spawn_blocking(move || rescue::replay_stored(&reader).ok());
     let log = log.await.map_err(internal)?.map(|(_, log)| log);
     let known = known_peers(host, &marker, log.as_ref());
@@ -57,7 +58,7 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
         check_follow(own, report, &discarded, discard)?;
     }
     let follows = successor.is_some();
-    let next = successor.map_or(lineage::of(&marker), |it| it.lineage());
+    let next = successor.map_or(lineage::of(&marker), |report| report.lineage());
     let marker = Marker { epoch: next.epoch, lineage: next.id, ..marker };
     let roots = files.roots.clone();
     let ask = async |peers: &Peers| {
@@ -85,8 +86,10 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
 /// has the addresses of their join APIs.
 fn known_peers(host: &Host, marker: &Marker, log: Option<&Replayed>) -> Vec<PeerRecord> {
     let mut known = host.node_dir().peers();
-    for logged in log.iter().flat_map(|it| it.state.nodes.values()).map(|it| PeerRecord::of(it)) {
-        match known.iter_mut().find(|it| it.node == logged.node) {
+    for logged in
+        log.iter().flat_map(|log| log.state.nodes.values()).map(|node| PeerRecord::of(node))
+    {
+        match known.iter_mut().find(|peer| peer.node == logged.node) {
             Some(stored) if stored.api_address.is_empty() => {
                 stored.api_address = logged.api_address
             }
@@ -108,7 +111,7 @@ async fn find_successor(
     let empty = State::default();
     let state = log.map_or(&empty, |log| &log.state);
     let mut highest = lineage::query_all((marker, roots), known).await.into_iter().rev();
-    let successor = highest.find(|it| is_superseded(lineage::of(marker), state, it));
+    let successor = highest.find(|report| is_superseded(lineage::of(marker), state, report));
     // A crash may have kept the fence of a node that has followed.
     let has_followed = state.cluster.is_none();
     match host.node_dir().fenced() {
@@ -201,8 +204,9 @@ async fn add_newcomers(
 ) -> Result<(), Fault> {
     let own = host.require_addresses()?;
     let Some(mut list) = list_members(host, peers, peer).await? else { return Ok(()) };
-    list.peers
-        .retain(|new| new.address != own.public_peer && known.iter().all(|it| it.node != new.node));
+    list.peers.retain(|new| {
+        new.address != own.public_peer && known.iter().all(|peer| peer.node != new.node)
+    });
     known.append(&mut list.peers);
     peers.set_roster(stale_roster(known.clone()));
     Ok(())

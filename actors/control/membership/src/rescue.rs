@@ -40,7 +40,7 @@ pub async fn recover(
         let message = "this node's log does not have the cluster's state yet";
         return Err(Fault::new(ErrorCode::StorageFailed, message).with("hint", ELSEWHERE));
     }
-    let others = contact_others(host, &marker, &log, running.map(|it| it.rpc)).await?;
+    let others = contact_others(host, &marker, &log, running.map(|running| running.rpc)).await?;
     let survey = Survey { state: &log.state, own, uncommitted: log.uncommitted(), others };
     let view = survey.view()?;
     if request.confirm.is_none() {
@@ -51,7 +51,8 @@ pub async fn recover(
         Some(Fence::Diverged(_) | Fence::OldCopy(_) | Fence::Duplicate(_)) | None => None,
     };
     let next = new_lineage(survey.confirm(request, yielded_to)?).map_err(random_error)?;
-    let (raft_id, created_at_ms) = (new_raft_id().map_err(random_error)?, host.now().0);
+    let raft_id = new_raft_id().map_err(random_error)?;
+    let created_at_ms = host.now().0;
     let marker = Marker { epoch: next.epoch, lineage: next.id, raft_id, created_at_ms, ..marker };
     let kind = Kind::Rescue { reachable: survey.reachable() };
     Transition { marker, kind }.prepare(host).map_err(storage_failed)?;
@@ -73,12 +74,14 @@ async fn read_log(
     host: &Host,
     running: Option<&Running>,
 ) -> Result<(Marker, Replayed, LogReport), Fault> {
-    let (host, loaded) = (host.clone(), running.map(|it| it.log.clone()));
-    let has_leader = running.is_some_and(|it| it.has_leader);
+    let host = host.clone();
+    let loaded = running.map(|running| running.log.clone());
+    let has_leader = running.is_some_and(|running| running.has_leader);
     let read = move || {
         let replayed = loaded.map_or_else(|| replay_stored(&host), replay);
-        let (marker, log) = replayed.map_err(|it| storage_failed(it).with("hint", ELSEWHERE))?;
-        let content = Local::open(&host.config.data_dir, &log.state).map(|it| it.complete());
+        let (marker, log) =
+            replayed.map_err(|error| storage_failed(error).with("hint", ELSEWHERE))?;
+        let content = Local::open(&host.config.data_dir, &log.state).map(|local| local.complete());
         let report = LogReport {
             log: log.describe(&NodeId::new(marker.node_id.clone()), lineage::of(&marker)),
             has_leader,
@@ -106,12 +109,16 @@ async fn contact_others(
     log: &Replayed,
     rpc: Option<Rpc>,
 ) -> Result<BTreeMap<NodeId, Contact>, Fault> {
-    let others = log.state.nodes.values().filter(|it| it.id.as_str() != marker.node_id);
+    let others = log.state.nodes.values().filter(|node| node.id.as_str() != marker.node_id);
     let others: Vec<PeerRecord> = others.map(|node| PeerRecord::of(node)).collect();
     let files = NodeFiles::read(&host.config.data_dir).map_err(internal)?;
-    let Some(files) = files.filter(|_| !others.is_empty()) else { return Ok(BTreeMap::new()) };
+    let Some(files) = files else { return Ok(BTreeMap::new()) };
+    if others.is_empty() {
+        return Ok(BTreeMap::new());
+    }
     let reports = lineage::query_all((marker, &files.roots), &others).await;
-    let ask_all = async |rpc: Rpc| join_all(others.iter().map(|it| contact(&rpc, &it.node))).await;
+    let ask_all =
+        async |rpc: Rpc| join_all(others.iter().map(|peer| contact(&rpc, &peer.node))).await;
     let contacts = match rpc {
         Some(rpc) => ask_all(rpc).await,
         None => {
@@ -121,7 +128,8 @@ async fn contact_others(
             with_temporary_port(host, (marker, files), others.clone(), ask).await?
         }
     };
-    let mut contacts: BTreeMap<_, _> = others.into_iter().map(|it| it.node).zip(contacts).collect();
+    let mut contacts: BTreeMap<_, _> =
+        others.into_iter().map(|peer| peer.node).zip(contacts).collect();
     for report in &reports {
         if let Some(contact) = contacts.get_mut(&report.node) {
             contact.add_report(lineage::of(marker), &log.state, report);

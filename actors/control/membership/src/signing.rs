@@ -25,7 +25,12 @@ pub async fn renew(
     let key = pki::csr_key_digest(&csr).map_err(|_| bad_request("csr"))?;
     let state = cluster.view().state;
     // Members that are down would not learn of another key, and would reject the node.
-    if state.nodes.get(&node).and_then(|it| it.key.as_ref()).is_some_and(|listed| *listed != key) {
+    if state
+        .nodes
+        .get(&node)
+        .and_then(|member| member.key.as_ref())
+        .is_some_and(|listed| *listed != key)
+    {
         return Err(Fault::new(ErrorCode::Forbidden, "a member cannot change its key"));
     }
     Ok(Raw(sign(&cluster, &csr, &node, &names).await?.into_bytes()))
@@ -38,14 +43,16 @@ pub(crate) async fn sign(
     node: &NodeId,
     names: &BTreeSet<String>,
 ) -> Result<String, Fault> {
-    let (state, now) = (cluster.view().state, cluster.driver().host.now());
+    let state = cluster.view().state;
+    let now = cluster.driver().host.now();
     let (id, _, cluster_ca) = cluster_ca(&state)?;
     let names = Vec::from_iter(certificate_names(&state, node, names));
     let signed =
         cluster_ca.sign_node(csr, &id, node, &names, now, NODE_LIFETIME).map_err(internal)?;
     let key = pki::csr_key_digest(csr).map_err(internal)?;
     let key = (state.feature_level() >= level::MEMBER_KEYS).then_some(key);
-    let (node, serial) = (node.clone(), signed.serial);
+    let node = node.clone();
+    let serial = signed.serial;
     propose_as_leader(cluster, Command::RecordCertificate { node, serial, key }).await?;
     Ok(signed.cert_pem)
 }
@@ -59,8 +66,9 @@ pub async fn create_cluster_ca(cluster: &impl Cluster) -> Result<NodeFiles, Faul
     propose_as_leader(cluster, Command::EstablishTrust(trust)).await?;
     // A node without a peer port comes here at every start, and a member keeps its key.
     let old = NodeFiles::read(&cluster.driver().host.config.data_dir).ok().flatten();
-    let key =
-        old.map_or_else(NodeKey::create, |it| NodeKey::from_pem(&it.key)).map_err(internal)?;
+    let key = old
+        .map_or_else(NodeKey::create, |files| NodeKey::from_pem(&files.key))
+        .map_err(internal)?;
     let names = cluster.driver().host.names();
     let certificate = sign(cluster, &key.csr_der, &view.me, &names).await?;
     let (_, _, cluster_ca) = cluster_ca(&cluster.view().state)?;

@@ -40,17 +40,19 @@ pub(crate) enum Kind {
 impl Transition {
     /// Stores the transition for the daemon's user, which may not be the caller.
     pub(crate) fn prepare(&self, host: &Host) -> io::Result<()> {
-        let (directory, bytes) = (host.node_dir().0, Zeroizing::new(serde_json::to_vec(self)?));
+        let directory = host.node_dir().0;
+        let bytes = Zeroizing::new(serde_json::to_vec(self)?);
         let owner = fs::metadata(&directory)?.uid();
-        jaco_kit::write_atomic_with(&directory.join(FILE), &bytes, |it| {
-            chown(it, Some(owner), None)
+        jaco_kit::write_atomic_with(&directory.join(FILE), &bytes, |file| {
+            chown(file, Some(owner), None)
         })
     }
 }
 
 /// Carries out the prepared transition, if there is one.
 pub(crate) fn complete(host: &Host) -> Result<(), Error> {
-    let (node_dir, data_dir) = (host.node_dir(), &host.config.data_dir);
+    let node_dir = host.node_dir();
+    let data_dir = &host.config.data_dir;
     let path = node_dir.0.join(FILE);
     let bytes = match fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -65,7 +67,8 @@ pub(crate) fn complete(host: &Host) -> Result<(), Error> {
                 return Ok(fs::remove_file(path)?);
             }
             Kind::Rescue { reachable } => {
-                let (me, now) = ((NodeId::new(marker.node_id.clone()), marker.raft_id), host.now());
+                let me = (NodeId::new(marker.node_id.clone()), marker.raft_id);
+                let now = host.now();
                 let (_, log) = rescue::replay_stored(host)?;
                 Some(log.rescue(me, lineage::of(&marker), reachable, now).map_err(Error::Rescue)?)
             }

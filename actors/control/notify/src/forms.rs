@@ -29,20 +29,21 @@ pub(crate) fn encode(format: HookFormat, message: &Message) -> Form {
 /// Every key is always present, so that a receiver's template works for each message.
 fn plain(message: &Message) -> Value {
     let alert = message.alert.as_ref();
-    let ended = alert.and_then(|it| it.ended);
-    let since = alert.map_or(message.at, |it| it.since);
+    let ended = alert.and_then(|alert| alert.ended);
+    let command = if ended.is_none() { alert.map(|alert| &alert.command) } else { None };
+    let since = alert.map_or(message.at, |alert| alert.since);
     json!({
         "incident": message.incident(),
         "status": message.status().as_str(),
         "cluster": message.origin.cluster,
         "sender": message.origin.node,
         "title": message.title(),
-        "kind": alert.map(|it| it.kind),
-        "subject": alert.map(|it| &it.subject),
-        "deployment": alert.and_then(|it| it.deployment.as_ref()),
-        "summary": alert.map_or_else(|| message.body(), |it| it.summary.clone()),
-        "hint": alert.and_then(|it| it.hint.as_ref()),
-        "command": alert.filter(|_| ended.is_none()).map(|it| &it.command),
+        "kind": alert.map(|alert| alert.kind),
+        "subject": alert.map(|alert| &alert.subject),
+        "deployment": alert.and_then(|alert| alert.deployment.as_ref()),
+        "summary": alert.map_or_else(|| message.body(), |alert| alert.summary.clone()),
+        "hint": alert.and_then(|alert| alert.hint.as_ref()),
+    "command": command,
         "since": since.to_string(),
         "ended": ended.map(|at| at.to_string()),
         "duration_seconds": ended.map(|at| at.0.saturating_sub(since.0) / 1_000),
@@ -100,8 +101,9 @@ fn ntfy(message: &Message) -> Form {
 
 /// Applies RFC 2047 to text that is not ASCII, or that would be taken for encoded.
 fn encoded_word(text: String) -> String {
-    match text.is_ascii() && !text.contains("=?") {
-        true => text,
-        false => format!("=?UTF-8?B?{}?=", BASE64_STANDARD.encode(text)),
+    if text.is_ascii() && !text.contains("=?") {
+        text
+    } else {
+        format!("=?UTF-8?B?{}?=", BASE64_STANDARD.encode(text))
     }
 }

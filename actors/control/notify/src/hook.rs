@@ -62,8 +62,9 @@ impl Post {
 fn parse_url(text: &str) -> Result<Uri, &'static str> {
     let is_http = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https"));
     let url = text.parse().ok().filter(is_http).ok_or("the URL is not an https or http URL")?;
-    match url.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-        true => Err("the URL has a user name; put an Authorization header in headers_file instead"),
-        false => Ok(url),
+    if url.authority().is_some_and(|authority| authority.as_str().contains('@')) {
+        Err("the URL has a user name; put an Authorization header in headers_file instead")
+    } else {
+        Ok(url)
     }
 }

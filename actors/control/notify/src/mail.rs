@@ -10,7 +10,8 @@ use std::time::{Duration, UNIX_EPOCH};
 /// incident is a reply to its beginning.
 pub(crate) fn compose(email: &Email, message: &Message) -> Result<lettre::Message, String> {
     let from = mailbox(Some("JACO"), &email.from)?;
-    let (incident, domain) = (message.incident(), from.email.domain().to_owned());
+    let incident = message.incident();
+    let domain = from.email.domain().to_owned();
     let id = |status: Status| format!("<{incident}.{}@{domain}>", status.as_str());
     // RFC 3834: no vacation notice is sent in reply.
     let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");

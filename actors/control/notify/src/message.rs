@@ -95,13 +95,15 @@ impl Message {
         let Some(alert) = &self.alert else {
             return "This channel works. `jaco notify test` sent this message.".to_owned();
         };
-        let (since, summary) = (alert.since, line(&alert.summary, SUMMARY_MAX));
+        let since = alert.since;
+        let summary = line(&alert.summary, SUMMARY_MAX);
         if let Some(ended) = alert.ended {
             let lasted = Millis::secs(ended.0.saturating_sub(since.0) / 1_000);
             return format!("{summary}\nLasted: {lasted}, from {since} to {ended}");
         }
         let hint = alert.hint.as_ref().map(|hint| format!("Hint: {}\n", line(hint, HINT_MAX)));
-        let (hint, command) = (hint.unwrap_or_default(), line(&alert.command, COMMAND_MAX));
+        let hint = hint.unwrap_or_default();
+        let command = line(&alert.command, COMMAND_MAX);
         format!("{summary}\n{hint}Since: {since}\nMore: {command}")
     }
 }

@@ -55,7 +55,8 @@ fn all_forms(message: &Message) -> String {
 fn an_incident_begins_and_ends() {
     golden::check("testdata/firing.txt", &all_forms(&Message::alert(origin("node-1"), alert())));
     // Another leader sends the end.
-    let (summary, ended) = ("shop/web serves again".into(), Some(WallMs(SINCE.0 + 3_725_400)));
+    let summary = "shop/web serves again".into();
+    let ended = Some(WallMs(SINCE.0 + 3_725_400));
     let ended = Alert { summary, hint: None, ended, ..alert() };
     golden::check("testdata/resolved.txt", &all_forms(&Message::alert(origin("node-2"), ended)));
 }
@@ -79,7 +80,10 @@ fn text_of_users_stays_text() {
 fn the_longest_message_fits_every_receiver() {
     for filler in ["*", "&", "é", "😀"] {
         let long = || filler.repeat(10_000);
-        let (subject, summary, hint, command) = (long(), long(), Some(long()), long());
+        let subject = long();
+        let summary = long();
+        let hint = Some(long());
+        let command = long();
         let alert = Alert { subject, summary, hint, command, ..alert() };
         let message = Message::alert(origin("node-1"), alert);
         let length = |format, pointer| {

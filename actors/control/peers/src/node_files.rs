@@ -155,7 +155,8 @@ mod tests {
     use crate::pki::{ClusterCa, NODE_LIFETIME, NodeKey};
 
     fn issue(ca: &ClusterCa) -> NodeFiles {
-        let (cluster, node) = (ClusterId::from("c"), NodeId::from("n"));
+        let cluster = ClusterId::from("c");
+        let node = NodeId::from("n");
         let key = NodeKey::create().unwrap();
         let now = WallMs(1_790_000_000_000);
         let signed = ca.sign_node(&key.csr_der, &cluster, &node, &[], now, NODE_LIFETIME);
@@ -190,7 +191,8 @@ mod tests {
     #[test]
     fn a_crash_between_any_two_steps_leaves_one_whole_identity() {
         let ca = ca();
-        let (old, new) = (issue(&ca), issue(&ca));
+        let old = issue(&ca);
+        let new = issue(&ca);
         for crash in 0..=NodeFiles::steps().len() {
             let dir = tempfile::tempdir().unwrap();
             old.write(dir.path()).unwrap();
@@ -213,7 +215,8 @@ mod tests {
     #[test]
     fn a_mismatched_key_is_not_written() {
         let ca = ca();
-        let (one, other) = (issue(&ca), issue(&ca));
+        let one = issue(&ca);
+        let other = issue(&ca);
         let dir = tempfile::tempdir().unwrap();
         let mixed = NodeFiles { key: other.key, ..one };
         assert!(matches!(mixed.write(dir.path()), Err(Error::Pki(jaco_pki::Error::Key { .. }))));

@@ -67,8 +67,8 @@ pub(crate) fn finish_replace(
     if !exists(disk, &staging_dir(data_dir))? {
         return Ok(());
     }
-    let (raft, backup) =
-        (raft_dir(data_dir), data_dir.join(format!("raft.before-{}", marker.raft_id)));
+    let raft = raft_dir(data_dir);
+    let backup = data_dir.join(format!("raft.before-{}", marker.raft_id));
     if exists(disk, &raft)? {
         disk.rename(&raft, &backup).map_err(Error::io("rename to", &backup))?;
         sync_parent(disk, &backup)?;
@@ -138,7 +138,8 @@ fn prepare(
 
 /// Renames the staging directory of a committed bootstrap, unless that is already done.
 pub(crate) fn rename_staging_dir(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
-    let (from, to) = (staging_dir(data_dir), raft_dir(data_dir));
+    let from = staging_dir(data_dir);
+    let to = raft_dir(data_dir);
     if exists(disk, &to)? || !exists(disk, &from)? {
         return Ok(());
     }

@@ -65,7 +65,8 @@ impl Value for Position {
 
 impl Value for Members {
     fn encode(&self) -> Vec<u8> {
-        let (voters, learners) = (self.voters.clone(), self.learners.clone());
+        let voters = self.voters.clone();
+        let learners = self.learners.clone();
         ConfState { voters, learners, ..ConfState::default() }.encode_to_vec()
     }
 

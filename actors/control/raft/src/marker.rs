@@ -75,7 +75,8 @@ impl Marker {
         if let Ok(Versioned { format }) = serde_json::from_slice(&bytes)
             && format > FORMAT
         {
-            let (found, supported) = (format.into(), FORMAT.into());
+            let found = format.into();
+            let supported = FORMAT.into();
             return Err(Error::NeedsNewer { path, found, supported });
         }
         let stored: Stored = serde_json::from_slice(&bytes)

@@ -59,7 +59,8 @@ fn every_crash_point_of_a_recovery_is_one_of_the_member() {
     let disk = SimDisk::default();
     scenario.run(&disk).1.unwrap();
     let mut replay = Replay::default();
-    let (mut n_points, mut n_disks) = (0, 0);
+    let mut n_points = 0;
+    let mut n_disks = 0;
     for (at, op) in disk.ops().iter().enumerate() {
         replay.push(op);
         if at % 3 != 0 {
@@ -87,7 +88,9 @@ fn the_check_detects_an_ignored_sync() {
     let syncs = disk.ops().iter().filter(|op| is_sync(op)).count();
     let mut n_found = 0;
     for ignored in 0..syncs {
-        let (mut replay, mut seen, mut is_found) = (Replay::default(), 0, false);
+        let mut replay = Replay::default();
+        let mut seen = 0;
+        let mut is_found = false;
         for op in disk.ops() {
             let is_ignored = is_sync(&op) && seen == ignored;
             seen += usize::from(is_sync(&op));
@@ -180,7 +183,8 @@ fn a_flipped_bit_in_any_file_is_named_or_harmless() {
     scenario.run(&disk).1.unwrap();
     let image = disk.image();
     let n_batches = Some(scenario.batches.len());
-    let (mut n_named, mut n_harmless) = (0, 0);
+    let mut n_named = 0;
+    let mut n_harmless = 0;
     for path in image.paths() {
         let content = image.clone().file_mut(&path).clone();
         let used: Vec<usize> = (0..content.len()).filter(|at| content[*at] != 0).collect();

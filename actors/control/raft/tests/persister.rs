@@ -60,7 +60,9 @@ fn run(store: Store, mut core: RaftCore, commands: &[&[u8]], total: usize) -> Ve
             }
         }
         let is_leader = core.status().role == Role::Leader;
-        effects = match todo.next().filter(|_| is_leader) {
+        let next = todo.next();
+        let proposal = if is_leader { next } else { None };
+        effects = match proposal {
             Some((data, op)) => {
                 let data = data.to_vec();
                 core.step(Now::default(), Input::Propose { op: OpId(op), data })

@@ -80,10 +80,14 @@ impl Read for Entries {
                 && file.limit() > 0
             {
                 let shrunk = || io::Error::other("it has changed while it was read; try again");
-                let read = file.read(buffer).and_then(|n| (n > 0).then_some(n).ok_or_else(shrunk));
+                let read = match file.read(buffer) {
+                    Ok(0) => Err(shrunk()),
+                    read => read,
+                };
                 return read.map_err(naming(source));
             }
-            let mut builder = Builder::new(vec![0; self.body.take().map_or(0, |it| it.padding)]);
+            let mut builder =
+                Builder::new(vec![0; self.body.take().map_or(0, |body| body.padding)]);
             for entry in self.walk.advance()? {
                 self.body = append(&mut builder, &entry).map_err(naming(&entry.source))?;
             }
@@ -107,7 +111,8 @@ fn append(builder: &mut Builder<Vec<u8>>, entry: &Entry) -> io::Result<Option<Bo
         builder.append_data(&mut header(EntryType::Directory), name, io::empty())?;
         return Ok(None);
     }
-    let (file, mut header) = (File::open(source)?, header(EntryType::Regular));
+    let file = File::open(source)?;
+    let mut header = header(EntryType::Regular);
     let size = file.metadata()?.len();
     header.set_size(size);
     builder.append_data(&mut header, name, io::empty())?;
@@ -131,13 +136,15 @@ mod tests {
     use std::fs;
 
     fn packed(root: &Path, path: &str, patterns: &[&str]) -> io::Result<Vec<u8>> {
-        let (mut bytes, excludes) = (Vec::new(), Excludes::new(patterns.iter().copied())?);
+        let mut bytes = Vec::new();
+        let excludes = Excludes::new(patterns.iter().copied())?;
         pack(root, path.as_ref(), excludes)?.read_to_end(&mut bytes).map(|_| bytes)
     }
 
     fn files(archive: &[u8]) -> Vec<(String, Vec<u8>)> {
         let file = |entry: io::Result<tar::Entry<'_, &[u8]>>| {
-            let (mut entry, mut bytes) = (entry.unwrap(), Vec::new());
+            let mut entry = entry.unwrap();
+            let mut bytes = Vec::new();
             entry.read_to_end(&mut bytes).unwrap();
             (entry.path().unwrap().display().to_string(), bytes)
         };
@@ -157,16 +164,18 @@ mod tests {
         let patterns = ["**/*.log", "./site/cache/", "site/logs", "!site/logs/b.log", "*.txt"];
         let names = files(&packed(root.path(), "site", &patterns).unwrap());
         assert_eq!(
-            Vec::from_iter(names.into_iter().map(|it| it.0)).join(" "),
+            Vec::from_iter(names.into_iter().map(|entry| entry.0)).join(" "),
             "mount mount/a.txt mount/link mount/logs mount/logs/b.log mount/own mount/own/a.txt"
         );
     }
 
     #[test]
     fn files_of_every_size_and_long_names_come_back_whenever_they_were_written() {
-        let (root, mut expected) = (tempfile::tempdir().unwrap(), vec![(TOP.to_owned(), vec![])]);
+        let root = tempfile::tempdir().unwrap();
+        let mut expected = vec![(TOP.to_owned(), vec![])];
         for (index, size) in [0, 1, 511, 512, 513, 100_000, 7].into_iter().enumerate() {
-            let (name, bytes) = (index.to_string().repeat(1 + index * 40), vec![index as u8; size]);
+            let name = index.to_string().repeat(1 + index * 40);
+            let bytes = vec![index as u8; size];
             fs::write(root.path().join(&name), &bytes).unwrap();
             expected.push((format!("{TOP}/{name}"), bytes));
         }
@@ -180,7 +189,7 @@ mod tests {
     #[test]
     fn a_path_that_is_too_large_or_shrinks_is_an_error() {
         let root = tempfile::tempdir().unwrap();
-        let [first, second] = ["a", "b"].map(|it| File::create(root.path().join(it)).unwrap());
+        let [first, second] = ["a", "b"].map(|name| File::create(root.path().join(name)).unwrap());
         first.set_len(200 << 20).and(second.set_len(57 << 20)).unwrap();
         let error = pack(root.path(), "".as_ref(), Excludes::default()).err().unwrap();
         assert!(error.to_string().starts_with("more than 256 MiB"), "{error}");

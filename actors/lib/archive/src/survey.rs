@@ -32,15 +32,18 @@ pub fn survey(
     now: WallMs,
 ) -> io::Result<Survey> {
     let mut walk = Walk::new(directory, path, crate::TOP, excludes)?;
-    let (mut dangling, mut hasher, mut count, mut newest) =
-        (Vec::new(), blake3::Hasher::new(), 0, 0);
+    let mut dangling = Vec::new();
+    let mut hasher = blake3::Hasher::new();
+    let mut count = 0;
+    let mut newest = 0;
     while let entries @ [_, ..] = walk.advance()?.as_slice() {
         for entry @ Entry { source, found, in_project, .. } in entries {
             if found.is_symlink() && source.metadata().is_err() {
                 dangling.push(in_project.clone());
             }
             describe(entry, &mut hasher);
-            (count, newest) = (count + 1, found.ctime().max(found.mtime()).max(newest));
+            count = count + 1;
+            newest = found.ctime().max(found.mtime()).max(newest);
         }
     }
     let is_settled = newest < (now.0 / 1_000).cast_signed() - TICK_SECONDS;
@@ -91,14 +94,16 @@ mod tests {
     #[test]
     fn a_fingerprint_changes_with_excludes_and_with_a_write_that_keeps_size_and_time() {
         let project = project(ENTRIES_MIN + 1);
-        let (root, path) = (project.path(), project.path().join("7"));
-        let (first, before) = (fingerprint(root, &[], LATER), path.metadata().unwrap());
+        let root = project.path();
+        let path = project.path().join("7");
+        let first = fingerprint(root, &[], LATER);
+        let before = path.metadata().unwrap();
         fs::read(&path).unwrap();
         assert_eq!(fingerprint(root, &[], LATER), first);
         assert_ne!(fingerprint(root, &["1"], LATER), fingerprint(root, &["2"], LATER));
 
         // The kernel's clock for files advances only every few milliseconds.
-        let changed_at = |it: &fs::Metadata| (it.ctime(), it.ctime_nsec());
+        let changed_at = |metadata: &fs::Metadata| (metadata.ctime(), metadata.ctime_nsec());
         while changed_at(&path.metadata().unwrap()) == changed_at(&before) {
             fs::write(&path, "b").unwrap();
             File::open(&path).unwrap().set_modified(before.modified().unwrap()).unwrap();

@@ -24,7 +24,7 @@ impl Excludes {
     fn contains(&self, path: &Path) -> bool {
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
         let last = self.0.iter().rfind(|(pattern, _)| {
-            path.ancestors().any(|it| pattern.matches_path_with(it, options))
+            path.ancestors().any(|ancestor| pattern.matches_path_with(ancestor, options))
         });
         last.is_some_and(|(_, excludes)| *excludes)
     }
@@ -80,7 +80,7 @@ impl Walk {
             let is_top = entry.name.iter().count() == 1;
             let is_excluded = !is_top && self.excludes.contains(&entry.in_project);
             let found = &entry.found;
-            self.held_back.retain(|it| entry.name.starts_with(&it.name));
+            self.held_back.retain(|parent| entry.name.starts_with(&parent.name));
             if found.is_dir() && (!is_excluded || self.excludes.has_exceptions()) {
                 self.stack.extend(children(&entry)?.into_iter().rev());
             } else if is_excluded {
@@ -102,10 +102,12 @@ fn children(parent: &Entry) -> io::Result<Vec<Entry>> {
     let mut children = Vec::new();
     for child in fs::read_dir(&parent.source).map_err(naming(&parent.source))? {
         let child = child.map_err(naming(&parent.source))?;
-        let (leaf, source) = (child.file_name(), child.path());
+        let leaf = child.file_name();
+        let source = child.path();
         // This follows no link, and looks up only the last part of the path.
         let found = child.metadata().map_err(naming(&source))?;
-        let (name, in_project) = (parent.name.join(&leaf), parent.in_project.join(&leaf));
+        let name = parent.name.join(&leaf);
+        let in_project = parent.in_project.join(&leaf);
         children.push(Entry { source, name, found, in_project });
     }
     children.sort_by(|a, b| a.name.as_os_str().cmp(b.name.as_os_str()));

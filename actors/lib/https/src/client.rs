@@ -73,8 +73,5 @@ fn read_roots(path: &Path) -> Result<RootCertStore, String> {
         let certificate = certificate.map_err(|error| format!("{shown}: {error}"))?;
         roots.add(certificate).map_err(|error| format!("{shown}: {error}"))?;
     }
-    match roots.is_empty() {
-        true => Err(format!("there is no certificate in {shown}")),
-        false => Ok(roots),
-    }
+    if roots.is_empty() { Err(format!("there is no certificate in {shown}")) } else { Ok(roots) }
 }

@@ -8,5 +8,6 @@ pub fn is_distrust(error: &(dyn Error + 'static)) -> bool {
     // The source of an I/O error skips the error that it wraps.
     let wrapped = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
     matches!(error.downcast_ref(), Some(rustls::Error::InvalidCertificate(_)))
-        || wrapped.map_or_else(|| error.source().is_some_and(is_distrust), |it| is_distrust(it))
+        || wrapped
+            .map_or_else(|| error.source().is_some_and(is_distrust), |inner| is_distrust(inner))
 }

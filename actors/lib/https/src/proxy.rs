@@ -25,8 +25,12 @@ impl Connector {
     fn proxy_for(&self, url: &Uri) -> Option<Intercept> {
         let host = url.host()?.trim_matches(['[', ']']);
         // To a proxy, these name its own machine.
-        let is_local = host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
-        self.0.intercept(url).filter(|_| url.scheme_str() == Some("https") && !is_local)
+        let is_local =
+            host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+        if is_local || url.scheme_str() != Some("https") {
+            return None;
+        }
+        self.0.intercept(url)
     }
 }
 
@@ -91,7 +95,8 @@ mod tests {
         let mut connector = through(&format!("http://me:hush@{}", listener.local_addr().unwrap()));
         for (status, opens) in [("200 OK", true), ("407 Proxy Authentication Required", false)] {
             let proxy = async {
-                let (mut socket, mut head) = (listener.accept().await.unwrap().0, Vec::new());
+                let mut socket = listener.accept().await.unwrap().0;
+                let mut head = Vec::new();
                 while !head.ends_with(b"\r\n\r\n") {
                     head.push(socket.read_u8().await.unwrap());
                 }
@@ -103,8 +108,10 @@ mod tests {
             assert!(head.starts_with("CONNECT ca.example.com:443 "), "{head}");
             assert!(head.contains("Proxy-Authorization: Basic bWU6aHVzaA=="), "{head}");
             assert_eq!(opened.is_ok(), opens);
-            let error = opened.err().map(|it| it.to_string());
-            assert!(error.is_none_or(|it| it.starts_with("HTTPS_PROXY") && !it.contains("hush")));
+            let error = opened.err().map(|error| error.to_string());
+            assert!(error.is_none_or(
+                |message| message.starts_with("HTTPS_PROXY") && !message.contains("hush")
+            ));
         }
     }
 }

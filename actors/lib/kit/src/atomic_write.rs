@@ -39,7 +39,8 @@ mod tests {
     #[test]
     fn a_file_is_replaced_and_no_temporary_file_remains() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, occupied) = (directory.path().join("key"), directory.path().join("occupied"));
+        let file = directory.path().join("key");
+        let occupied = directory.path().join("occupied");
         fs::write(&file, "old and public").unwrap();
         write_atomic(&file, b"new").unwrap();
         assert_eq!(fs::read(&file).unwrap(), b"new");

@@ -74,7 +74,8 @@ impl Children {
 
     /// Returns each event loop of a branch once, because thousands of listeners may share one.
     pub(crate) fn runtimes(&self, branch: Branch) -> Vec<(&'static str, Handle)> {
-        let (children, mut seen) = (self.lock(), HashSet::new());
+        let children = self.lock();
+        let mut seen = HashSet::new();
         let own = children.values().filter(|entry| entry.status.branch == branch);
         own.filter_map(|entry| {
             let (runtime, thread) = entry.runtime.as_ref()?;
@@ -121,7 +122,7 @@ impl Child {
             failure: None,
             mailbox: None,
         };
-        let runtime = Handle::try_current().ok().map(|it| (it, thread::current().id()));
+        let runtime = Handle::try_current().ok().map(|handle| (handle, thread::current().id()));
         let mut children = supervisor.children.lock();
         let id = children.last_key_value().map_or(0, |(id, _)| id + 1);
         children.insert(id, Entry { status, count_mailbox, runtime });
@@ -142,7 +143,8 @@ impl Child {
     pub(crate) fn await_restart(&self, message: String) -> impl Future<Output = ()> + use<> {
         self.record_failure(message);
         let reply = self.supervisor.of(self.branch).send(RequestRestart { name: self.name });
-        let (supervisor, id) = (self.supervisor.clone(), self.id);
+        let supervisor = self.supervisor.clone();
+        let id = self.id;
         async move {
             if reply.await.is_err() || supervisor.is_shutting_down() {
                 return std::future::pending().await;
@@ -155,7 +157,8 @@ impl Child {
     }
 
     fn record_failure(&self, mut message: String) {
-        let (branch, child) = (self.branch.as_str(), self.name);
+        let branch = self.branch.as_str();
+        let child = self.name;
         tracing::error!(branch, child, error = message, "a child failed");
         message.truncate(message.floor_char_boundary(FAILURE_MAX));
         self.supervisor.children.update(self.id, |status| {

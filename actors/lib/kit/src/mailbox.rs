@@ -33,7 +33,10 @@ impl<I: Queued> Mailbox<I> {
         let mut shared = self.lock();
         let was_empty = shared.inbox.is_empty();
         let is_queued = shared.inbox.push(input);
-        if let Some(shell) = shared.shell.as_ref().filter(|_| is_queued && was_empty) {
+        if is_queued
+            && was_empty
+            && let Some(shell) = &shared.shell
+        {
             shell.do_send(Drain);
         }
         is_queued

@@ -173,7 +173,8 @@ where
         self.core = None;
         self.mailbox.close();
         self.arm_timer(ctx, None);
-        let (core, inputs) = (self.child.name(), self.recorder.take());
+        let core = self.child.name();
+        let inputs = self.recorder.take();
         tracing::error!(core, inputs, "last inputs of a failed core");
         if self.factory.is_none() {
             return self.child.escalate(message, exit_code);

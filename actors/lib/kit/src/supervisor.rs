@@ -46,7 +46,8 @@ pub struct Supervisor {
 impl Supervisor {
     /// Starts the tree in the actix system of this thread, and makes it the thread's current one.
     pub fn new(clock: Clock) -> Supervisor {
-        let (children, (exit, exit_code)) = (Children::default(), watch::channel(None));
+        let children = Children::default();
+        let (exit, exit_code) = watch::channel(None);
         let actor = |branch, parent, branches| SupervisorActor {
             branch,
             parent,
@@ -56,8 +57,10 @@ impl Supervisor {
             clock,
         };
         let root = Context::<SupervisorActor>::new();
-        let [control, node, network] = [Branch::Control, Branch::Node, Branch::Network]
-            .map(|it| actor(it, Parent::Root(root.address().recipient()), Vec::new()).start());
+        let [control, node, network] =
+            [Branch::Control, Branch::Node, Branch::Network].map(|branch| {
+                actor(branch, Parent::Root(root.address().recipient()), Vec::new()).start()
+            });
         let branches = vec![control.clone(), node.clone(), network.clone()];
         let root = root.run(actor(Branch::Root, Parent::Process(exit), branches));
         let actors = Arc::new([root, control, node, network]);
@@ -202,7 +205,8 @@ impl Handler<CheckHealth> for SupervisorActor {
     type Result = ResponseFuture<Result<(), String>>;
 
     fn handle(&mut self, _: CheckHealth, _: &mut Context<Self>) -> Self::Result {
-        let (runtimes, branches) = (self.children.runtimes(self.branch), self.branches.clone());
+        let runtimes = self.children.runtimes(self.branch);
+        let branches = self.branches.clone();
         Box::pin(async move {
             for (name, runtime) in runtimes {
                 // An event loop that has ended cancels the task, which also counts as a response.

@@ -32,9 +32,10 @@ pub fn essential(
     name: &'static str,
     task: impl Future<Output = ()>,
 ) -> impl Future<Output = ()> {
-    let (supervisor, task) = (Supervisor::current(), catch_async(task));
+    let supervisor = Supervisor::current();
+    let task = catch_async(task);
     async move {
-        let child = supervisor.map(|it| Child::new(&it, branch, name, None));
+        let child = supervisor.map(|supervisor| Child::new(&supervisor, branch, name, None));
         if let (Err(message), Some(child)) = (task.await, &child) {
             child.escalate(message, EXIT_PANIC);
         }
@@ -49,7 +50,7 @@ pub fn restarting<F: Future<Output = ()>>(
 ) -> impl Future<Output = ()> {
     let supervisor = Supervisor::current();
     async move {
-        let child = supervisor.map(|it| Child::new(&it, branch, name, None));
+        let child = supervisor.map(|supervisor| Child::new(&supervisor, branch, name, None));
         while let (Err(message), Some(child)) = (catch_async(async { start().await }).await, &child)
         {
             child.await_restart(message).await;
@@ -68,7 +69,8 @@ pub fn thread(
 ) -> io::Result<JoinHandle<()>> {
     let supervisor = Supervisor::current();
     std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-        let child = supervisor.as_ref().map(|it| Child::new(it, branch, name, None));
+        let child =
+            supervisor.as_ref().map(|supervisor| Child::new(supervisor, branch, name, None));
         Supervisor::set_current(supervisor);
         if let (Err(message), Some(child)) = (catch(run), &child) {
             child.escalate(message, EXIT_PANIC);
@@ -93,7 +95,8 @@ pub fn event_loop<F: Future<Output = ()>>(
 /// Wraps a short task whose result a core waits for. Without the result, the core would wait
 /// forever.
 pub fn operation(task: impl Future<Output = ()>) -> impl Future<Output = ()> {
-    let (supervisor, task) = (Supervisor::current(), catch_async(task));
+    let supervisor = Supervisor::current();
+    let task = catch_async(task);
     async move {
         if let (Err(message), Some(supervisor)) = (task.await, &supervisor) {
             Child::new(supervisor, Branch::Root, "operation", None).escalate(message, EXIT_PANIC);

@@ -164,7 +164,8 @@ async fn queued_inputs_are_one_batch_and_the_timer_fires_once() {
 async fn a_core_that_panics_anywhere_is_rebuilt_and_its_sibling_loses_nothing() {
     for place in ["new", "step", "wake", "deadline", "perform"] {
         let supervisor = Supervisor::new(Clock::new());
-        let [broken, sibling] = ["broken", "sibling"].map(|it| Probe::restarting(&supervisor, it));
+        let [broken, sibling] =
+            ["broken", "sibling"].map(|name| Probe::restarting(&supervisor, name));
         broken.bug.0.set(place);
         broken.send(&[Input::State(1), Input::Leads]);
         sibling.send(&[Input::Result(1)]);
@@ -204,7 +205,8 @@ async fn a_flood_is_dropped_and_an_overflow_restarts_the_core() {
 #[actix::test]
 async fn a_failure_of_an_essential_core_ends_the_daemon() {
     for (place, exit_code, is_healthy) in [("step", 70, false), ("", 74, true)] {
-        let (supervisor, raft) = (Supervisor::new(Clock::new()), Probe::default());
+        let supervisor = Supervisor::new(Clock::new());
+        let raft = Probe::default();
         raft.shell(&supervisor, "raft").run_essential(Echo::new(&raft.bug));
         raft.bug.0.set(place);
         raft.send(&[Input::Break]);
@@ -282,10 +284,12 @@ fn an_isolated_task_is_stored_in_place_and_only_once() {
 #[actix::test]
 async fn a_restarting_task_begins_again_and_leaves_the_tree_when_it_returns() {
     let supervisor = Supervisor::new(Clock::new());
-    let (runs, may_end) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(false)));
+    let runs = Rc::new(Cell::new(0));
+    let may_end = Rc::new(Cell::new(false));
     let ends = may_end.clone();
     let sampler = actix::spawn(task::restarting(Branch::Node, "sampler", move || {
-        let (run, ends) = (runs.replace(runs.get() + 1), ends.clone());
+        let run = runs.replace(runs.get() + 1);
+        let ends = ends.clone();
         async move {
             task::blocking(move || assert!(run > 0, "a bug in the first run")).await;
             until(|| ends.get()).await;
@@ -303,7 +307,8 @@ async fn a_restarting_task_begins_again_and_leaves_the_tree_when_it_returns() {
 #[actix::test]
 async fn a_blocked_event_loop_fails_the_health_check() {
     let supervisor = Supervisor::new(Clock::new());
-    let ((release, released), (block, blocked)) = (mpsc::channel::<()>(), mpsc::channel());
+    let (release, released) = mpsc::channel::<()>();
+    let (block, blocked) = mpsc::channel();
     task::event_loop(Branch::Network, "dns", || async move {
         block.send(()).unwrap();
         released.recv().unwrap_err();

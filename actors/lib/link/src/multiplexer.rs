@@ -83,22 +83,25 @@ impl Multiplexer {
     /// Passes a frame to its channel. Ignores other frames, and those of closed channels.
     pub fn deliver(&self, frame: Frame) {
         match frame {
-            Frame::Data(channel, bytes) => self.update(channel, |it| {
-                it.is_reset |= it.data.len() + bytes.len() > WINDOW;
-                match it.data.is_empty() {
-                    _ if it.is_reset => {}
-                    true => it.data = bytes,
-                    false => it.data.extend_from_slice(&bytes),
+            Frame::Data(channel, bytes) => self.update(channel, |state| {
+                state.is_reset |= state.data.len() + bytes.len() > WINDOW;
+                if state.is_reset {
+                    return;
+                }
+                if state.data.is_empty() {
+                    state.data = bytes;
+                } else {
+                    state.data.extend_from_slice(&bytes);
                 }
             }),
-            Frame::Control(Control::Credit { channel, bytes }) => self.update(channel, |it| {
-                it.in_flight = it.in_flight.saturating_sub(bytes as usize);
+            Frame::Control(Control::Credit { channel, bytes }) => self.update(channel, |state| {
+                state.in_flight = state.in_flight.saturating_sub(bytes as usize);
             }),
             Frame::Control(Control::End { channel }) => {
-                self.update(channel, |it| it.is_whole = true);
+                self.update(channel, |state| state.is_whole = true);
             }
             Frame::Control(Control::Reset { channel, .. }) => {
-                self.update(channel, |it| it.is_reset = true);
+                self.update(channel, |state| state.is_reset = true);
             }
             Frame::Control(_) => {}
         }
@@ -113,7 +116,9 @@ impl Multiplexer {
 
 impl Drop for Multiplexer {
     fn drop(&mut self) {
-        self.channels.keys().for_each(|channel| self.update(*channel, |it| it.is_reset = true));
+        self.channels
+            .keys()
+            .for_each(|channel| self.update(*channel, |state| state.is_reset = true));
     }
 }
 

@@ -74,7 +74,7 @@ pub fn host_names(pem: &str) -> Result<BTreeSet<String>, Error> {
     let shared = dns_name(&PeerId::from_der(&first)?.cluster_id);
     let certificate = parse(&first)?;
     let extension = certificate.subject_alternative_name().ok().flatten();
-    let names = extension.iter().flat_map(|it| &it.value.general_names);
+    let names = extension.iter().flat_map(|extension| &extension.value.general_names);
     let text = |name: &GeneralName<'_>| match *name {
         GeneralName::DNSName(name) if name != shared => Some(name.to_owned()),
         GeneralName::IPAddress(bytes) => {

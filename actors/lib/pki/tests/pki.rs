@@ -71,7 +71,8 @@ fn certificates_have_the_profile_and_name_their_node() {
 
 #[test]
 fn a_renewed_certificate_has_the_same_key_and_the_given_names() {
-    let (ca, first) = (ca(), NodeKey::create().unwrap());
+    let ca = ca();
+    let first = NodeKey::create().unwrap();
     let again = NodeKey::from_pem(&first.key_pem).unwrap();
     let names = ["192.0.2.1", "2001:db8::1", "node-1"].map(String::from);
     let signed = ca.sign_node(&again.csr_der, &cluster(), &node(), &names, NOW, NODE_LIFETIME);
@@ -97,7 +98,8 @@ fn the_root_is_a_ca_for_ten_years() {
 
 #[test]
 fn a_stored_root_is_checked() {
-    let (one, other) = (ca(), ca());
+    let one = ca();
+    let other = ca();
     assert_ne!(spki_digest(&one.cert_pem).unwrap(), spki_digest(&other.cert_pem).unwrap());
     assert!(ClusterCa::from_pem(&one.cert_pem, &one.key_pem).is_ok());
     assert!(ClusterCa::from_pem(&one.cert_pem, &other.key_pem).is_err());
@@ -161,7 +163,8 @@ fn names_and_times_that_do_not_fit_are_rejected() {
 
 #[test]
 fn retries_of_one_key_have_one_digest() {
-    let (one, other) = (NodeKey::create().unwrap(), NodeKey::create().unwrap());
+    let one = NodeKey::create().unwrap();
+    let other = NodeKey::create().unwrap();
     let digest = csr_key_digest(&one.csr_der).unwrap();
     assert_eq!((digest.len(), csr_key_digest(&one.csr_der).unwrap()), (64, digest.clone()));
     assert_ne!(csr_key_digest(&other.csr_der).unwrap(), digest);
@@ -172,7 +175,8 @@ fn retries_of_one_key_have_one_digest() {
 #[test]
 fn damaged_tokens_are_distinguished() {
     let text = JoinToken { digest: [1; 32], secret: [2; 16] }.to_string();
-    let (digest, secret) = (&text[6..58], &text[59..]);
+    let digest = &text[6..58];
+    let secret = &text[59..];
     assert_eq!((digest.len(), secret.len()), (52, 26));
     for (bad, why) in [
         (String::new(), BadToken::Shape),

@@ -34,23 +34,24 @@ pub(crate) fn pieces(image: &Image, received: &Received) -> io::Result<Vec<Piece
     let layers: Vec<&Blob> = layers.collect::<Option<_>>().ok_or_else(other)?;
     let config = blob(&manifest["config"]).ok_or_else(other)?;
     let is_same = if image.is_classic {
-        config.digest == image.id && layers.iter().map(|it| &it.digest).eq(&image.layers)
+        config.digest == image.id && layers.iter().map(|layer| &layer.digest).eq(&image.layers)
     } else {
         tagged == image.id
     };
     if !is_same {
         return Err(other());
     }
-    let (mut writer, mut written) = (Writer::default(), BTreeSet::new());
+    let mut writer = Writer::default();
+    let mut written = BTreeSet::new();
     // The other blobs belong to attestations and to further platforms.
     let blobs = layers.iter().copied().chain([config]).chain(received.blobs.values());
-    for blob in blobs.filter(|it| written.insert(&it.digest)) {
+    for blob in blobs.filter(|blob| written.insert(&blob.digest)) {
         writer.add_blob(blob)?;
     }
     if !image.is_classic {
         writer.add_layout(received, tagged)?;
     }
-    let layers = Vec::from_iter(layers.iter().map(|it| path(&it.digest)));
+    let layers = Vec::from_iter(layers.iter().map(|layer| path(&layer.digest)));
     let listed = json!([{ "Config": path(&config.digest), "RepoTags": null, "Layers": layers }]);
     writer.add_file("manifest.json", listed.to_string().as_bytes())?;
     Ok(writer.finish())
@@ -60,7 +61,7 @@ pub(crate) fn pieces(image: &Image, received: &Received) -> io::Result<Vec<Piece
 fn manifest_of(received: &Received, digest: &str, arch: &str) -> Option<Value> {
     let parsed: Value = serde_json::from_slice(&received.manifests.get(digest)?.1).ok()?;
     let Some(listed) = parsed["manifests"].as_array() else { return Some(parsed) };
-    let entry = listed.iter().find(|it| it["platform"]["architecture"] == arch)?;
+    let entry = listed.iter().find(|entry| entry["platform"]["architecture"] == arch)?;
     manifest_of(received, entry["digest"].as_str()?, arch)
 }
 

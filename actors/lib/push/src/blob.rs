@@ -65,7 +65,9 @@ pub(crate) fn add(
     let send = |batch| {
         store.blocking_send(StoreRequest::Add(batch)).map_err(|_| io::ErrorKind::BrokenPipe)
     };
-    let (mut ids, mut batch, mut size) = (Vec::new(), Batch::new(), 0);
+    let mut ids = Vec::new();
+    let mut batch = Batch::new();
+    let mut size = 0;
     for chunk in jaco_archive::chunks(content) {
         let chunk = chunk?;
         let id = jaco_archive::chunk_id(&chunk);

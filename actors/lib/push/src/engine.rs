@@ -60,7 +60,8 @@ impl Engine<'_> {
 
     async fn exchange(&self, method: &str, path: &str, headers: &str) -> io::Result<String> {
         let request = format!("{method} {path} HTTP/1.0\r\nContent-Length: 0\r\n{headers}\r\n");
-        let (mut stream, mut response) = (UnixStream::connect(self.socket).await?, String::new());
+        let mut stream = UnixStream::connect(self.socket).await?;
+        let mut response = String::new();
         stream.write_all(request.as_bytes()).await?;
         stream.read_to_string(&mut response).await?;
         let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
@@ -90,7 +91,12 @@ pub(crate) fn pushable(info: &Value, image: &Value) -> Result<Image, &'static st
         return Err("the image was loaded or pulled");
     }
     // The engine would push one platform, which has another id than the index.
-    if image["Manifests"].as_array().into_iter().flatten().any(|it| it["Available"] == false) {
+    if image["Manifests"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|manifest| manifest["Available"] == false)
+    {
         return Err("the engine has only a part of the image");
     }
     Ok(Image {

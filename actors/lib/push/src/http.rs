@@ -25,7 +25,8 @@ pub(crate) struct Request {
 impl Request {
     /// Returns `None` for anything but a request, such as the TLS handshake that engines try first.
     pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Option<Request> {
-        let (mut buffer, mut filled) = (vec![0; HEAD_MAX], 0);
+        let mut buffer = vec![0; HEAD_MAX];
+        let mut filled = 0;
         loop {
             filled += stream.read(&mut buffer[filled..]).await.ok().filter(|count| *count > 0)?;
             let mut headers = [httparse::EMPTY_HEADER; 32];
@@ -34,8 +35,9 @@ impl Request {
                 continue;
             };
             let header = |name: &str| {
-                let found = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-                String::from_utf8_lossy(found.map_or(&[][..], |it| it.value)).into_owned()
+                let found =
+                    head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
+                String::from_utf8_lossy(found.map_or(&[][..], |header| header.value)).into_owned()
             };
             let is_chunked = header("transfer-encoding") == "chunked";
             return Some(Request {

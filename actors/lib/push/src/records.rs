@@ -32,7 +32,12 @@ impl Records {
     pub(crate) fn prune(&self) {
         let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
         let mut files: BinaryHeap<_> = entries
-            .map(|it| Reverse((it.metadata().and_then(|it| it.modified()).ok(), it.path())))
+            .map(|entry| {
+                Reverse((
+                    entry.metadata().and_then(|metadata| metadata.modified()).ok(),
+                    entry.path(),
+                ))
+            })
             .collect();
         while files.len() > RECORDS_MAX
             && let Some(Reverse((_, oldest))) = files.pop()
@@ -43,6 +48,6 @@ impl Records {
 
     fn path(&self, digest: &str) -> Option<PathBuf> {
         let name = digest.strip_prefix("sha256:")?;
-        name.bytes().all(|it| it.is_ascii_hexdigit()).then(|| self.0.join(name))
+        name.bytes().all(|byte| byte.is_ascii_hexdigit()).then(|| self.0.join(name))
     }
 }

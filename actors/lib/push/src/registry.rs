@@ -92,7 +92,7 @@ impl Registry {
 
     async fn connection(self: Arc<Self>, mut stream: TcpStream) -> io::Result<()> {
         let request = timeout(HEAD_TIMEOUT, Request::read(&mut stream)).await.ok().flatten();
-        let Some(request) = request.filter(|it| self.admits(it)) else {
+        let Some(request) = request.filter(|request| self.admits(request)) else {
             let refusal = response(401, 0, "Www-Authenticate: Basic realm=\"jaco\"\r\n");
             // A stranger's broken connection must not end the push.
             let _ = stream.write_all(refusal.as_bytes()).await;
@@ -103,7 +103,8 @@ impl Registry {
             Some(0) => None,
             _ => self.uploads.acquire().await.ok(),
         };
-        let (registry, stream) = (self.clone(), stream.into_std()?);
+        let registry = self.clone();
+        let stream = stream.into_std()?;
         stream.set_nonblocking(false)?;
         stream.set_read_timeout(Some(STALL_TIMEOUT))?;
         spawn_blocking(move || {
@@ -150,7 +151,8 @@ impl Registry {
             ("PUT", "manifests") => {
                 let mut text = Vec::new();
                 body.take(MANIFEST_MAX).read_to_end(&mut text)?;
-                let (digest, mut received) = (blob::digest(&text), self.received());
+                let digest = blob::digest(&text);
+                let mut received = self.received();
                 received.manifests.insert(digest.clone(), (request.content_type.clone(), text));
                 if name == "latest" {
                     received.tagged = Some(digest.clone());

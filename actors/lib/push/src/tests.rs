@@ -41,7 +41,8 @@ fn with_registry<T: Send>(
 
 /// Returns the status of the response.
 fn send(registry: &Registry, method: &str, path: &str, mut body: &[u8]) -> io::Result<String> {
-    let (method, target) = (method.to_owned(), format!("/v2/jaco/{path}"));
+    let method = method.to_owned();
+    let target = format!("/v2/jaco/{path}");
     let request = Request { method, target, length: Some(body.len() as u64), ..Request::default() };
     Ok(registry.answer(&request, &mut body)?[9..12].to_owned())
 }
@@ -54,7 +55,8 @@ fn gzip(text: &str) -> Vec<u8> {
 
 /// Pushes an image. Returns it, and the number of blobs that had to be sent.
 fn push(registry: &Registry, is_classic: bool, layers: &[&str]) -> (Image, usize) {
-    let (config, mut sent) = (layers.join("+").into_bytes(), 0);
+    let config = layers.join("+").into_bytes();
+    let mut sent = 0;
     let mut upload = |bytes: &[u8]| {
         let digest = digest(bytes);
         if send(registry, "HEAD", &format!("blobs/{digest}"), b"").unwrap() == "404" {
@@ -67,7 +69,7 @@ fn push(registry: &Registry, is_classic: bool, layers: &[&str]) -> (Image, usize
         }
         json!({ "digest": digest })
     };
-    let listed = Vec::from_iter(layers.iter().map(|it| upload(&gzip(it))));
+    let listed = Vec::from_iter(layers.iter().map(|layer| upload(&gzip(layer))));
     let mut top = json!({ "layers": listed, "config": upload(&config) }).to_string().into_bytes();
     if !is_classic {
         send(registry, "PUT", &format!("manifests/{}", digest(&top)), &top).unwrap();
@@ -76,7 +78,7 @@ fn push(registry: &Registry, is_classic: bool, layers: &[&str]) -> (Image, usize
     }
     send(registry, "PUT", "manifests/latest", &top).unwrap();
     let id = digest(if is_classic { &config } else { &top });
-    let layers = layers.iter().map(|it| digest(it.as_bytes())).collect();
+    let layers = layers.iter().map(|layer| digest(layer.as_bytes())).collect();
     (Image { id, arch: "amd64".to_owned(), layers, is_classic }, sent)
 }
 
@@ -88,7 +90,8 @@ fn files(pieces: Vec<Piece>, chunks: &Chunks) -> BTreeMap<String, Vec<u8>> {
     let archive = Vec::from_iter(pieces.into_iter().flat_map(bytes));
     let mut files = BTreeMap::new();
     for entry in tar::Archive::new(archive.as_slice()).entries().unwrap() {
-        let (mut entry, mut content) = (entry.unwrap(), Vec::new());
+        let mut entry = entry.unwrap();
+        let mut content = Vec::new();
         entry.read_to_end(&mut content).unwrap();
         assert!(files.insert(entry.path().unwrap().display().to_string(), content).is_none());
     }
@@ -98,7 +101,8 @@ fn files(pieces: Vec<Piece>, chunks: &Chunks) -> BTreeMap<String, Vec<u8>> {
 #[test]
 fn only_layers_that_the_store_lacks_are_sent_and_the_archive_has_all() {
     // The second store finds the records of the first.
-    let (records, mut chunks) = (tempfile::tempdir().unwrap(), Chunks::new());
+    let records = tempfile::tempdir().unwrap();
+    let mut chunks = Chunks::new();
     for is_classic in [true, false] {
         let stored = |text: &str| if is_classic { text.as_bytes().to_vec() } else { gzip(text) };
         for (top, loses_base, expected) in [("1", false, 3), ("2", false, 2), ("2", true, 1)] {
@@ -151,7 +155,7 @@ fn only_a_request_with_the_password_is_admitted() {
         ("\x16\x03\x01".to_owned(), None),
     ] {
         let request = Request::read(&mut text.as_bytes()).now_or_never().unwrap();
-        assert_eq!(request.map(|it| registry.admits(&it)), expected, "{text}");
+        assert_eq!(request.map(|request| registry.admits(&request)), expected, "{text}");
     }
 }
 
@@ -185,7 +189,7 @@ fn an_image_is_pushed_only_where_that_is_safe_and_pays() {
         let tagged = json!({ "LastTagTime": "2026-01-02T03:04:05.678+01:00" });
         let mut both = json!({ "Size": 500_000_000, "RepoTags": ["app:1"], "Metadata": tagged });
         both[field] = value;
-        assert_eq!(pushable(&both, &both).ok().map(|it| it.is_classic), is_classic, "{both}");
+        assert_eq!(pushable(&both, &both).ok().map(|image| image.is_classic), is_classic, "{both}");
     }
 }
 

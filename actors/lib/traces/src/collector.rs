@@ -72,8 +72,11 @@ impl Collector {
         let scheme = if endpoint.contains("://") { "" } else { "http://" };
         let uri: Uri = [scheme, endpoint].concat().parse().map_err(|_| Error::Endpoint)?;
         let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
-        let host = uri.authority().filter(|it| is_http && !it.as_str().contains('@'));
-        let host = host.filter(|_| uri.query().is_none()).ok_or(Error::Endpoint)?;
+        if !is_http || uri.query().is_some() {
+            return Err(Error::Endpoint);
+        }
+        let host = uri.authority().filter(|host| !host.as_str().contains('@'));
+        let host = host.ok_or(Error::Endpoint)?;
         let mut headers = HeaderMap::new();
         headers.insert(HOST, HeaderValue::from_str(host.as_str()).map_err(|_| Error::Endpoint)?);
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));

@@ -50,7 +50,8 @@ struct Exporter {
 
 impl Exporter {
     async fn export_spans(&self) {
-        let (queue, mut is_failing) = (self.tracer.queue(), false);
+        let queue = self.tracer.queue();
+        let mut is_failing = false;
         loop {
             let body = self.encode_spans(queue.next_batch().await);
             loop {

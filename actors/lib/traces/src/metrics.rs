@@ -23,14 +23,17 @@ struct Sample<'a> {
 
 /// Returns the families that have samples. Counters and histograms count from `start_nanos`.
 pub(crate) fn convert(text: &str, start_nanos: u64, now_nanos: u64) -> Vec<Metric> {
-    let (mut metrics, mut help, mut family) = (Vec::new(), ("", ""), None);
+    let mut metrics = Vec::new();
+    let mut help = ("", "");
+    let mut family = None;
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             help = rest.split_once(' ').unwrap_or_default();
         } else if let Some(rest) = line.strip_prefix("# TYPE ") {
             let (name, kind) = rest.split_once(' ').unwrap_or_default();
             let description = if help.0 == name { help.1 } else { "" }.to_owned();
-            let (name, data) = (name.to_owned(), empty_data(kind));
+            let name = name.to_owned();
+            let data = empty_data(kind);
             family = Some(Metric { name, description, data, ..Default::default() });
         } else if let Some(sample) = parse(line) {
             metrics.extend(family.take());
@@ -100,7 +103,10 @@ fn add(data: &mut Data, suffix: &str, sample: Sample<'_>, start_nanos: u64, now_
 
 /// Parses `name{label="value",…} number`.
 fn parse(line: &str) -> Option<Sample<'_>> {
-    let (series, value) = line.rsplit_once(' ').filter(|_| !line.starts_with('#'))?;
+    if line.starts_with('#') {
+        return None;
+    }
+    let (series, value) = line.rsplit_once(' ')?;
     let (name, mut labels) = series.split_once('{').unwrap_or((series, ""));
     let mut sample =
         Sample { name, attributes: Vec::new(), bound: None, value: value.parse().ok()? };
@@ -117,11 +123,14 @@ fn parse(line: &str) -> Option<Sample<'_>> {
 
 /// Returns the text before the closing quote, and the rest.
 fn unquote(quoted: &str) -> Option<(String, &str)> {
-    let (mut text, mut chars) = (String::new(), quoted.chars());
+    let mut text = String::new();
+    let mut chars = quoted.chars();
     loop {
         match chars.next()? {
             '"' => return Some((text, chars.as_str())),
-            '\\' => text.push(chars.next().map(|it| if it == 'n' { '\n' } else { it })?),
+            '\\' => {
+                text.push(chars.next().map(|escaped| if escaped == 'n' { '\n' } else { escaped })?)
+            }
             other => text.push(other),
         }
     }

@@ -47,7 +47,8 @@ struct Inner {
 
 impl Queue {
     pub(crate) fn push(&self, span: Span, is_traffic: bool) {
-        let (bytes, mut inner) = (memory_of(&span), self.lock());
+        let bytes = memory_of(&span);
+        let mut inner = self.lock();
         let before = inner.bytes;
         if before + bytes > if is_traffic { TRAFFIC_BYTES_MAX } else { BYTES_MAX } {
             inner.dropped += 1;
@@ -76,7 +77,8 @@ impl Queue {
     }
 
     pub(crate) fn take_batch(&self) -> Vec<Span> {
-        let (mut inner, mut batch) = (self.lock(), Vec::new());
+        let mut inner = self.lock();
+        let mut batch = Vec::new();
         let rest = inner.bytes.saturating_sub(BATCH_BYTES);
         while inner.bytes > rest
             && let Some((span, bytes)) = inner.spans.pop_front()
@@ -91,7 +93,8 @@ impl Queue {
     /// Records the outcome of an attempt to send the last batch.
     pub(crate) fn report(&self, failure: Option<String>) {
         let mut inner = self.lock();
-        (inner.is_sending, inner.failure) = (false, failure);
+        inner.is_sending = false;
+        inner.failure = failure;
         self.reported.notify_all();
     }
 
@@ -108,12 +111,14 @@ impl Queue {
         let mut inner = self.lock();
         inner.is_flushing = true;
         self.filled.notify_one();
-        let is_busy = |it: &mut Inner| it.failure.is_none() && (it.is_sending || it.bytes > 0);
+        let is_busy =
+            |inner: &mut Inner| inner.failure.is_none() && (inner.is_sending || inner.bytes > 0);
         let waited = self.reported.wait_timeout_while(inner, limit, is_busy);
         let (inner, wait) = waited.unwrap_or_else(PoisonError::into_inner);
-        match wait.timed_out() {
-            true => Err(format!("no response within {} ms", limit.as_millis())),
-            false => inner.failure.clone().map_or(Ok(()), Err),
+        if wait.timed_out() {
+            Err(format!("no response within {} ms", limit.as_millis()))
+        } else {
+            inner.failure.clone().map_or(Ok(()), Err)
         }
     }
 

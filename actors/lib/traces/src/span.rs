@@ -35,7 +35,7 @@ impl Span {
         let message = otlp::Span {
             name: [prefix, shortened(detail)].concat(),
             kind: span_type.kind().into(),
-            parent_span_id: parent.map(|it| it.span_id.to_vec()).unwrap_or_default(),
+            parent_span_id: parent.map(|parent| parent.span_id.to_vec()).unwrap_or_default(),
             start_time_unix_nano: Clock::wall_nanos(),
             ..Default::default()
         };
@@ -95,7 +95,7 @@ impl Span {
 
     fn put(&mut self, attribute: KeyValue) {
         let attributes = &mut self.0.message.attributes;
-        match attributes.iter_mut().find(|it| it.key == attribute.key) {
+        match attributes.iter_mut().find(|known| known.key == attribute.key) {
             Some(old) => *old = attribute,
             None => attributes.push(attribute),
         }

@@ -82,7 +82,9 @@ fn a_child_names_its_parent_and_a_failure_its_code() {
     assert_eq!((&*parent.name, &*child.name), ("cli.apply", "raft.commit"));
     assert_eq!((&child.trace_id, &child.parent_span_id), (&parent.trace_id, &parent.span_id));
     assert!(parent.parent_span_id.is_empty() && parent.span_id != child.span_id);
-    assert!(parent.status.is_none() && child.status.as_ref().is_some_and(|it| it.code == 2));
+    assert!(
+        parent.status.is_none() && child.status.as_ref().is_some_and(|status| status.code == 2)
+    );
     assert_eq!(child.attributes, [crate::span::text_attribute("error.type", "no_leader")]);
 }
 
@@ -98,7 +100,8 @@ fn the_configured_share_is_sampled() {
 
 #[test]
 fn a_flush_does_not_wait_for_a_failing_collector() {
-    let (tracer, forever) = (Tracer::new(1.0, 1), Duration::from_secs(3_600));
+    let tracer = Tracer::new(1.0, 1);
+    let forever = Duration::from_secs(3_600);
     assert_eq!(tracer.flush(forever), Ok(()));
     drop(tracer.span(SpanType::Commit, "", None));
     assert_eq!(tracer.flush(Duration::ZERO), Err("no response within 0 ms".to_owned()));

@@ -51,8 +51,12 @@ impl Tracer {
 
     /// Returns a tracer whose spans stay in its queue.
     pub fn new(sample: f64, seed: u64) -> Tracer {
-        let (queue, member) = Default::default();
-        Tracer(Arc::new(Shared { queue, sample, random: AtomicU64::new(seed), member }))
+        Tracer(Arc::new(Shared {
+            queue: Queue::default(),
+            sample,
+            random: AtomicU64::new(seed),
+            member: OnceLock::new(),
+        }))
     }
 
     /// Makes this the daemon's tracer. Only the first call has an effect.
@@ -82,7 +86,7 @@ impl Tracer {
     pub fn span(&self, span_type: SpanType, detail: &str, parent: Option<TraceContext>) -> Span {
         let new_trace = || u128::from(self.random()) << 64 | u128::from(self.random());
         let context = TraceContext {
-            trace_id: parent.map_or_else(|| new_trace().to_be_bytes(), |it| it.trace_id),
+            trace_id: parent.map_or_else(|| new_trace().to_be_bytes(), |parent| parent.trace_id),
             span_id: self.random().max(1).to_be_bytes(),
             is_sampled: true,
         };

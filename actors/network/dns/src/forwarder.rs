@@ -54,10 +54,11 @@ impl Forwarder {
     /// Adds or removes an address on which this responder listens.
     pub(crate) fn set_listening(&self, address: SocketAddr, is_listening: bool) {
         let mut own = self.own.borrow_mut();
-        match is_listening {
-            true => own.insert(address),
-            false => own.remove(&address),
-        };
+        if is_listening {
+            own.insert(address);
+        } else {
+            own.remove(&address);
+        }
     }
 
     fn own(&self) -> Vec<SocketAddr> {

@@ -31,9 +31,8 @@ pub(crate) async fn serve(handler: Rc<QueryHandler>, listener: TcpListener) {
     loop {
         // Reap finished tasks, which the set would otherwise keep.
         while connections.try_join_next().is_some() {}
-        let accept = poll_fn(|context| match handler.is_stopping.get() {
-            true => Poll::Pending,
-            false => listener.poll_accept(context),
+        let accept = poll_fn(|context| {
+            if handler.is_stopping.get() { Poll::Pending } else { listener.poll_accept(context) }
         });
         let (stream, peer) = match accept.await {
             Ok(accepted) => accepted,
@@ -120,7 +119,8 @@ async fn read_queries(
                 }
             }
             Outcome::Forward(forward) => {
-                let (handler, answers) = (handler.clone(), answers.clone());
+                let handler = handler.clone();
+                let answers = answers.clone();
                 tokio::task::spawn_local(task::isolated("dns-forward", async move {
                     let answer = handler.forwarder.resolve(&handler, forward).await;
                     // The connection may have closed in the meantime.

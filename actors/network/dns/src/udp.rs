@@ -79,7 +79,8 @@ impl Batch {
         let Batch { packets, receive_headers, received, .. } = self;
         let result = socket.try_io(Interest::READABLE, || {
             let mut slices = packets.each_mut().map(|packet| [IoSliceMut::new(packet)]);
-            let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
+            let fd = socket.as_raw_fd();
+            let flags = MsgFlags::MSG_DONTWAIT;
             let messages = recvmmsg(fd, receive_headers, slices.iter_mut(), flags, None)?;
             // A packet without a sender gets port 0 and is skipped later.
             let no_sender = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
@@ -102,7 +103,8 @@ impl Batch {
     fn answer(&mut self, handler: &Rc<QueryHandler>, socket: &Rc<UdpSocket>) {
         self.clients.clear();
         for (packet, (length, peer)) in self.packets.iter().zip(&self.received) {
-            let (peer, client) = (SocketAddr::V4(*peer), SockaddrIn::from(*peer));
+            let client = SockaddrIn::from(*peer);
+            let peer = SocketAddr::V4(*peer);
             let Some(source) = client_address(peer) else { continue };
             let out = &mut self.answers[self.clients.len()];
             // The listener is essential, so a panic must cost only the query that has caused it.
@@ -112,7 +114,8 @@ impl Batch {
                 Outcome::Ignore => {}
                 Outcome::Answered => self.clients.push(Some(client)),
                 Outcome::Forward(forward) => {
-                    let (handler, socket) = (handler.clone(), Rc::downgrade(socket));
+                    let handler = handler.clone();
+                    let socket = Rc::downgrade(socket);
                     let in_flight = handler.in_flight.subscribe();
                     tokio::task::spawn_local(task::isolated("dns-forward", async move {
                         let answer = handler.forwarder.resolve(&handler, forward).await;
@@ -133,8 +136,10 @@ impl Batch {
         let slices = self.answers.each_ref().map(|answer| [IoSlice::new(answer)]);
         let mut sent = 0;
         while sent < self.clients.len() {
-            let (slices, clients) = (&slices[sent..self.clients.len()], &self.clients[sent..]);
-            let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
+            let slices = &slices[sent..self.clients.len()];
+            let clients = &self.clients[sent..];
+            let fd = socket.as_raw_fd();
+            let flags = MsgFlags::MSG_DONTWAIT;
             match sendmmsg(fd, &mut self.send_headers, slices, clients, [], flags) {
                 Ok(results) => sent += results.count().max(1),
                 Err(Errno::EAGAIN) => return,

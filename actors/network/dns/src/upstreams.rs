@@ -68,9 +68,10 @@ impl Upstreams {
         let is_usable = |upstream: &&SocketAddr| {
             check_upstream(**upstream, zones, own).is_ok() && !loops.contains(upstream)
         };
-        let usable: Arc<[SocketAddr]> = match list.iter().all(|upstream| is_usable(&upstream)) {
-            true => list.clone(),
-            false => list.iter().filter(is_usable).copied().collect(),
+        let usable: Arc<[SocketAddr]> = if list.iter().all(|upstream| is_usable(&upstream)) {
+            list.clone()
+        } else {
+            list.iter().filter(is_usable).copied().collect()
         };
         if wanted.is_none() {
             self.warn(&list, &usable);
@@ -160,9 +161,10 @@ impl Upstreams {
 
     /// Returns the default resolvers as last read, each with true if it loops.
     pub(crate) fn known(&self) -> Vec<(SocketAddr, bool)> {
-        let list = match self.configured.is_empty() {
-            true => self.from_file.borrow().clone(),
-            false => self.configured.clone(),
+        let list = if self.configured.is_empty() {
+            self.from_file.borrow().clone()
+        } else {
+            self.configured.clone()
         };
         let loops = self.loops.borrow();
         list.iter().map(|upstream| (*upstream, loops.contains(upstream))).collect()

@@ -52,7 +52,8 @@ pub(crate) fn delete_matching(socket: &mut Socket, filters: &[FlowFilter]) -> Re
 /// Converts a conntrack entry. The server address comes from the reply tuple, because DNAT may have
 /// changed the original destination.
 fn flow(entry: &[u8]) -> Option<Flow> {
-    let (original, reply) = (find(entry, ORIGINAL)?, find(entry, REPLY)?);
+    let original = find(entry, ORIGINAL)?;
+    let reply = find(entry, REPLY)?;
     let address = |tuple, end| -> Option<Ipv4Addr> {
         let octets: [u8; 4] = find(find(tuple, TUPLE_ADDRESSES)?, end)?.try_into().ok()?;
         Some(octets.into())
@@ -60,10 +61,11 @@ fn flow(entry: &[u8]) -> Option<Flow> {
     let port = find(original, TUPLE_PROTOCOL).and_then(|tuple| find(tuple, DESTINATION_PORT));
     let port = port.and_then(|bytes| bytes.try_into().ok()).map(u16::from_be_bytes);
     let status = find(entry, STATUS).and_then(number).unwrap_or(0);
-    let redirected_from =
-        address(original, DESTINATION).filter(|_| status & STATUS_REDIRECTED != 0);
+    let is_redirected = status & STATUS_REDIRECTED != 0;
+    let redirected_from = if is_redirected { address(original, DESTINATION) } else { None };
     let masqueraded = status & STATUS_MASQUERADED != 0;
-    let (source, destination) = (address(original, SOURCE)?, address(reply, SOURCE)?);
+    let source = address(original, SOURCE)?;
+    let destination = address(reply, SOURCE)?;
     Some(Flow { source, destination, port, redirected_from, masqueraded })
 }
 

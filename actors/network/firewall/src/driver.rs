@@ -125,7 +125,8 @@ fn log_report(report: &Report) {
             tracing::error!(target: "firewall", difference, "firewall self-test failed");
         }
         Report::Reconciled { difference, by, took, count } => {
-            let (by, ms) = (by.as_deref().unwrap_or("unknown"), took.as_millis());
+            let by = by.as_deref().unwrap_or("unknown");
+            let ms = took.as_millis();
             tracing::warn!(
                 target: "firewall", difference, by, ms, count,
                 "the firewall had been changed and was repaired"

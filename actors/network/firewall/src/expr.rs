@@ -134,7 +134,7 @@ fn fill(data: &mut Body, expr: &Expr) {
         Expr::Verdict(verdict) => {
             let code = u32::from(*verdict == Verdict::Accept);
             data.number(1, REGISTER_VERDICT);
-            data.nest(2, |inner| _ = inner.nest(VERDICT, |v| _ = v.number(CODE, code)));
+            data.nest(2, |inner| _ = inner.nest(VERDICT, |verdict| _ = verdict.number(CODE, code)));
         }
     }
 }
@@ -222,7 +222,8 @@ fn decode(name: &str, data: &[u8]) -> Option<Expr> {
 fn read_payload(fields: &mut AttributeReader<'_>) -> Option<Expr> {
     // A source register (attribute 5) distinguishes a store from a load.
     let Some(source) = fields.number(5) else {
-        let (to, base) = (decode_register(fields.number(1)?)?, base_key(fields.number(2)?)?);
+        let to = decode_register(fields.number(1)?)?;
+        let base = base_key(fields.number(2)?)?;
         return Some(Expr::Payload { to, base, offset: fields.number(3)?, len: fields.number(4)? });
     };
     STORE_DSCP.into_iter().try_for_each(|(attribute, value)| fields.expect(attribute, value))?;
@@ -405,7 +406,9 @@ mod tests {
         }));
         assert!(foreign("immediate", &|data| {
             data.number(1, 0).nest(2, |inner| {
-                inner.nest(VERDICT, |v| _ = v.number(CODE, (-3_i32).cast_unsigned()).text(2, "x"));
+                inner.nest(VERDICT, |verdict| {
+                    _ = verdict.number(CODE, (-3_i32).cast_unsigned()).text(2, "x")
+                });
             });
         }));
     }

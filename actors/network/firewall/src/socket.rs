@@ -97,7 +97,8 @@ impl Socket {
             begin.body.number(batch::GENERATION, generation);
         }
         begin.write(first, &mut bytes);
-        let (mut names, mut sequence) = (Vec::new(), first);
+        let mut names = Vec::new();
+        let mut sequence = first;
         let last = batch.parts.len();
         for (position, (name, mut message)) in (1..).zip(batch.parts) {
             sequence = sequence.wrapping_add(1);
@@ -198,7 +199,8 @@ impl Socket {
     ) -> Result<Vec<Vec<u8>>, Error> {
         let mut body = Body::default();
         fill(&mut body);
-        let (kind, flags) = (subsystem << 8 | operation, flags | flag::REQUEST);
+        let kind = subsystem << 8 | operation;
+        let flags = flags | flag::REQUEST;
         let mut bytes = Vec::new();
         let sequence = self.reserve(1);
         Message { kind, flags, family, resource: 0, body }.write(sequence, &mut bytes);

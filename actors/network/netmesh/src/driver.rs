@@ -114,19 +114,20 @@ impl DriverHandle {
             Effect::PublishStatus(_) => {}
             Effect::Observe { op, towards } => {
                 self.runtime.spawn(task::operation(async move {
-                    let result = inner.observe(&towards).await.map_err(|e| e.fault("observe"));
+                    let result =
+                        inner.observe(&towards).await.map_err(|error| error.fault("observe"));
                     (inner.deliver)(Input::Observed { op, result });
                 }));
             }
             Effect::Apply { op, changes } => {
                 self.runtime.spawn(task::operation(async move {
-                    let result = inner.apply(changes).await.map_err(|e| e.fault("apply"));
+                    let result = inner.apply(changes).await.map_err(|error| error.fault("apply"));
                     (inner.deliver)(Input::Applied { op, result });
                 }));
             }
             Effect::Listen { op, address } => {
                 self.runtime.spawn(task::operation(async move {
-                    let result = inner.listen(address).await.map_err(|e| e.fault("listen"));
+                    let result = inner.listen(address).await.map_err(|error| error.fault("listen"));
                     (inner.deliver)(Input::Listening { op, result });
                 }));
             }

@@ -39,7 +39,8 @@ pub(crate) struct Kernel {
 impl Kernel {
     pub(crate) fn new(config: &Config, key: PublicKey) -> Kernel {
         let old_helper = Userspace::new(config, key);
-        let (interface, data_dir) = (config.interface.clone(), config.data_dir.clone());
+        let interface = config.interface.clone();
+        let data_dir = config.data_dir.clone();
         Kernel { interface, data_dir, key, old_helper }
     }
 

@@ -18,8 +18,12 @@ pub(crate) fn read_all(interface: &str) -> BTreeMap<Sysctl, u32> {
 
 /// Sets the required value, ignoring interfaces that no longer exist.
 pub(crate) fn set(sysctl: Sysctl, interface: &str) -> Result<(), Error> {
-    let bridges = strict_bridges().filter(|_| sysctl == Sysctl::ReversePath);
-    bridges.chain([interface.to_owned()]).try_for_each(|interface| {
+    let mut interfaces = Vec::new();
+    if sysctl == Sysctl::ReversePath {
+        interfaces.extend(strict_bridges());
+    }
+    interfaces.push(interface.to_owned());
+    interfaces.into_iter().try_for_each(|interface| {
         match std::fs::write(file(sysctl, &interface), sysctl.desired().to_string()) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             other => other.map_err(Error::io("set a sysctl")),

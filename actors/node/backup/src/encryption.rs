@@ -50,7 +50,9 @@ impl Identities {
 
 impl std::fmt::Debug for Identities {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list().entries(self.0.iter().map(|it| it.to_public().to_string())).finish()
+        f.debug_list()
+            .entries(self.0.iter().map(|identity| identity.to_public().to_string()))
+            .finish()
     }
 }
 
@@ -65,7 +67,7 @@ pub(crate) fn encrypt(
         return write(output);
     }
     let list = KeyList(RefCell::new(recipients.iter().map(ToString::to_string).collect()));
-    let all = recipients.iter().chain(unlisted).map(|it| it as &dyn age::Recipient);
+    let all = recipients.iter().chain(unlisted).map(|recipient| recipient as &dyn age::Recipient);
     let encryptor = Encryptor::with_recipients(all.chain([&list as _]));
     let mut writer = encryptor.map_err(|_| io::Error::other("no key"))?.wrap_output(output)?;
     write(&mut writer)?;
@@ -88,7 +90,8 @@ pub(crate) fn decrypt<'a>(
     Decryptor::new_buffered(head.as_slice()).map_err(|_| damaged())?;
     let decryptor = Decryptor::new(Cursor::new(head).chain(input)).map_err(|_| damaged())?;
     let list = KeyList(RefCell::default());
-    let all = identities.0.iter().map(|it| it as &dyn age::Identity).chain([&list as _]);
+    let all =
+        identities.0.iter().map(|identity| identity as &dyn age::Identity).chain([&list as _]);
     match decryptor.decrypt(all) {
         Ok(reader) => Ok(Box::new(reader)),
         Err(DecryptError::NoMatchingKeys) => Err(wrong_key(&list.0.take(), identities)),
@@ -98,12 +101,13 @@ pub(crate) fn decrypt<'a>(
 
 fn wrong_key(listed: &[String], given: &Identities) -> Fault {
     let keys: Vec<_> =
-        listed.iter().filter(|it| it.parse::<Recipient>().is_ok()).cloned().collect();
+        listed.iter().filter(|key| key.parse::<Recipient>().is_ok()).cloned().collect();
     let keys = if keys.is_empty() { "another key".to_owned() } else { keys.join(" and ") };
-    let given: Vec<_> = given.0.iter().map(|it| it.to_public().to_string()).collect();
-    let message = match given.is_empty() {
-        true => format!("the backup is encrypted to {keys}"),
-        false => format!("the backup is encrypted to {keys}, not to {}", given.join(" or ")),
+    let given: Vec<_> = given.0.iter().map(|identity| identity.to_public().to_string()).collect();
+    let message = if given.is_empty() {
+        format!("the backup is encrypted to {keys}")
+    } else {
+        format!("the backup is encrypted to {keys}, not to {}", given.join(" or "))
     };
     let hint = "pass the file with the private key as --key-file; without one, only a running \
                 cluster can make another backup: `jaco cluster recovery-key rotate`, `jaco backup`";

@@ -27,9 +27,7 @@ use std::path::{Component, Path, PathBuf};
 /// Extracts a backup into `target`, which must be absent or empty.
 pub fn extract(input: impl Read, identities: &Identities, target: &Path) -> Result<Report, Fault> {
     let target = &std::path::absolute(target).map_err(failed_at(target))?;
-    if fs::read_dir(target)
-        .map_or(target.symlink_metadata().is_ok(), |mut entries| entries.next().is_some())
-    {
+    if is_occupied(target) {
         let message = format!("{} exists and is no empty directory", target.display());
         return Err(Fault::new(ErrorCode::AlreadyExists, message));
     }
@@ -40,12 +38,16 @@ pub fn extract(input: impl Read, identities: &Identities, target: &Path) -> Resu
     let ids = (&opened.head.cluster.cluster_id, &NodeId::new(""));
     let (store, _) = Local::create(&staging.path, ids, &opened.keys, 0)?;
     let (head, unpacked) = opened.unpack(Some(&store))?;
-    let (root, state) = (staging.path.join("projects"), &head.state);
+    let root = staging.path.join("projects");
+    let state = &head.state;
     create_directory(&root).map_err(failed_at(&root))?;
     let mut output = Output { root, target, state, store, unpacked, steps: Vec::new() };
     output.write_external_values()?;
-    for deployment in state.deployments.values().filter(|it| it.deleting.is_none()) {
-        state.current(&deployment.name).map(|record| output.write_project(record)).transpose()?;
+    for deployment in state.deployments.values().filter(|deployment| deployment.deleting.is_none())
+    {
+        if let Some(record) = state.current(&deployment.name) {
+            output.write_project(record)?;
+        }
         for (service, scale) in &deployment.scale {
             output.step(&[
                 "jaco",
@@ -72,7 +74,8 @@ impl Output<'_> {
     fn write_external_values(&mut self) -> Result<(), Fault> {
         let state = self.state;
         for (number, object) in state.objects.values().enumerate() {
-            let (key, kind) = (&object.key, object.key.kind.as_str());
+            let key = &object.key;
+            let kind = object.key.kind.as_str();
             let path = value_path(
                 key.deployment.as_ref(),
                 &format!("external-{kind}-{number}"),
@@ -80,11 +83,11 @@ impl Output<'_> {
             );
             let Some(file) = self.copy(&object.content, &path)? else { continue };
             let mut words = vec!["jaco", kind, "create", &key.name, &file];
-            words.extend(key.deployment.iter().flat_map(|it| ["--deployment", it.as_str()]));
+            words.extend(key.deployment.iter().flat_map(|name| ["--deployment", name.as_str()]));
             self.step(&words);
         }
         // The login of one deployment came with its apply, and comes with the next one.
-        let shared = state.credentials.values().filter(|it| it.key.deployment.is_none());
+        let shared = state.credentials.values().filter(|login| login.key.deployment.is_none());
         for (number, login) in shared.enumerate() {
             let path = value_path(None, &format!("password-{number}"), &login.key.registry);
             let Some(file) = self.copy(&login.content, &path)? else { continue };
@@ -102,8 +105,9 @@ impl Output<'_> {
         let spec = &*record.spec;
         let paths = project_paths(spec)?;
         // A project that mounts `../x` lies deep enough for that to stay in its own directory.
-        let climbs =
-            |path: &Path| path.components().filter(|it| *it == Component::ParentDir).count();
+        let climbs = |path: &Path| {
+            path.components().filter(|component| *component == Component::ParentDir).count()
+        };
         let depth = paths.keys().map(|path| climbs(path)).max().unwrap_or_default();
         let project = Path::new(spec.name.as_str()).join("project/".repeat(depth));
         self.unpack_paths(&project, &paths)?;
@@ -157,7 +161,7 @@ impl Output<'_> {
 
     /// Creates a directory, unless a link from an archive is on the way to it.
     fn create_unlinked(&self, path: &Path) -> Result<(), Fault> {
-        if path.ancestors().take_while(|it| *it != self.root).any(Path::is_symlink) {
+        if path.ancestors().take_while(|ancestor| *ancestor != self.root).any(Path::is_symlink) {
             let path = path.strip_prefix(&self.root).unwrap_or(path).display();
             return Err(invalid("path", format!("{path} leads through a link in the backup")));
         }
@@ -174,21 +178,12 @@ impl Output<'_> {
     ) -> Result<(), Fault> {
         let section = format!("{kind}s");
         let declared = compose.get(&section).map(Node::entries).unwrap_or_default().to_vec();
-        let from_client = |it: &Node| it.get("file").or(it.get("environment")).is_some();
-        for (number, entry) in declared.iter().filter(|it| from_client(&it.value)).enumerate() {
+        let from_client =
+            |definition: &Node| definition.get("file").or(definition.get("environment")).is_some();
+        for (number, entry) in declared.iter().filter(|entry| from_client(&entry.value)).enumerate()
+        {
             let path = value_path(Some(&spec.name), &format!("{kind}-{number}"), &entry.key);
-            let mounted = spec.files().find(|file| {
-                matches!(&file.source, FileSource::Object(it) if it.kind == kind && it.name == entry.key && !it.external)
-            });
-            let of_route = spec.secrets.get(&entry.key).filter(|_| kind == ObjectKind::Secret);
-            if let Some(value) = of_route {
-                self.write(&path, value.reveal().as_bytes())?;
-            } else if mounted
-                .map(|it| self.copy(&it.content, &path))
-                .transpose()?
-                .flatten()
-                .is_none()
-            {
+            if !self.write_value(spec, kind, &entry.key, &path)? {
                 self.note(spec, &format!("the backup has no file for the {kind} {}", entry.key));
                 continue;
             }
@@ -201,12 +196,39 @@ impl Output<'_> {
         Ok(())
     }
 
+    /// Writes the secret or config `name`. Returns false if the backup lacks it.
+    fn write_value(
+        &self,
+        spec: &DeploymentSpec,
+        kind: ObjectKind,
+        name: &str,
+        path: &Path,
+    ) -> Result<bool, Fault> {
+        if kind == ObjectKind::Secret
+            && let Some(of_route) = spec.secrets.get(name)
+        {
+            self.write(path, of_route.reveal().as_bytes())?;
+            return Ok(true);
+        }
+        let mounted = spec.files().find(|file| match &file.source {
+            FileSource::Object(object) => {
+                object.kind == kind && object.name == name && !object.external
+            }
+            FileSource::Project(_) => false,
+        });
+        let Some(mounted) = mounted else { return Ok(false) };
+        Ok(self.copy(&mounted.content, path)?.is_some())
+    }
+
     /// Writes the versions of the cluster's secrets and configs that a rollback has brought back.
     fn write_earlier_values(&mut self, spec: &DeploymentSpec) -> Result<(), Fault> {
-        let mounted = spec.files().filter_map(|it| Some((&it.content, it.source.external()?)));
+        let mounted =
+            spec.files().filter_map(|file| Some((&file.content, file.source.external()?)));
         for (number, (content, wanted)) in BTreeMap::from_iter(mounted).into_iter().enumerate() {
-            let (kind, name) = (wanted.kind, &wanted.name);
-            let newest = self.state.resolve_object(&spec.name, wanted).map(|it| &it.content);
+            let kind = wanted.kind;
+            let name = &wanted.name;
+            let newest =
+                self.state.resolve_object(&spec.name, wanted).map(|object| &object.content);
             let path = value_path(Some(&spec.name), &format!("earlier-{kind}-{number}"), name);
             if newest != Some(content)
                 && let Some(file) = self.copy(content, &path)?
@@ -221,12 +243,12 @@ impl Output<'_> {
     }
 
     fn write_image(&mut self, pin: &ImagePin) -> Result<(), Fault> {
-        let exported = self.unpacked.images.iter().find(|it| it.digest == pin.digest);
+        let exported = self.unpacked.images.iter().find(|image| image.digest == pin.digest);
         let image = exported.or(self.state.images.get(&pin.digest).map(AsRef::as_ref));
         let path = Path::new("_images").join(format!("{}.tar", file_name(&pin.digest)));
         if !self.root.join(&path).is_file() {
-            let file = image.map(|it| self.copy(&it.content, &path)).transpose()?.flatten();
-            let Some(file) = file else { return Ok(()) };
+            let Some(image) = image else { return Ok(()) };
+            let Some(file) = self.copy(&image.content, &path)? else { return Ok(()) };
             self.step(&["docker", "load", "-i", &file]);
         }
         self.step(&["docker", "tag", &pin.digest, &pin.reference]);
@@ -236,7 +258,7 @@ impl Output<'_> {
     /// Writes some content, if the backup has it, and returns its final path.
     fn copy(&self, id: &ContentId, path: &Path) -> Result<Option<String>, Fault> {
         let Unpacked { content, images } = &self.unpacked;
-        if !content.contains(id) && images.iter().all(|it| it.content != *id) {
+        if !content.contains(id) && images.iter().all(|image| image.content != *id) {
             return Ok(None);
         }
         self.write(path, self.store.reader(id)?).map(|()| Some(self.shown(path)))
@@ -275,30 +297,41 @@ impl Output<'_> {
     }
 }
 
+/// Returns true unless the path is absent or an empty directory.
+fn is_occupied(path: &Path) -> bool {
+    match fs::read_dir(path) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(_) => path.symlink_metadata().is_ok(),
+    }
+}
+
 /// Returns the mounted project paths, after checking that none leaves the deployment's directory.
 fn project_paths(spec: &DeploymentSpec) -> Result<BTreeMap<PathBuf, &ContentId>, Fault> {
-    let paths =
-        spec.files().filter_map(|it| Some((PathBuf::from(it.source.project_path()?), &it.content)));
+    let paths = spec
+        .files()
+        .filter_map(|file| Some((PathBuf::from(file.source.project_path()?), &file.content)));
     let paths: BTreeMap<_, _> = paths.collect();
-    let name = Path::new(spec.name.as_str());
-    let absolute = paths.keys().find(|it| it.is_absolute()).map(PathBuf::as_path);
-    match absolute.or((!is_deployment_name(spec.name.as_str())).then_some(name)) {
-        Some(path) => Err(invalid(
-            "path",
-            format!("the backup has the path {path:?}, which leaves its directory"),
-        )),
-        None => Ok(paths),
+    if let Some(absolute) = paths.keys().find(|path| path.is_absolute()) {
+        return Err(leaves_directory(absolute));
     }
+    if !is_deployment_name(spec.name.as_str()) {
+        return Err(leaves_directory(Path::new(spec.name.as_str())));
+    }
+    Ok(paths)
+}
+
+fn leaves_directory(path: &Path) -> Fault {
+    invalid("path", format!("the backup has the path {path:?}, which leaves its directory"))
 }
 
 /// Returns the path of a value. `prefix` has a number, because two names may become the same.
 fn value_path(deployment: Option<&DeploymentName>, prefix: &str, name: &str) -> PathBuf {
-    let owner = deployment.map_or("_all".to_owned(), |it| file_name(it.as_str()));
+    let owner = deployment.map_or("_all".to_owned(), |name| file_name(name.as_str()));
     Path::new("_values").join(owner).join(format!("{prefix}-{}", file_name(name)))
 }
 
 fn file_name(text: &str) -> String {
-    text.replace(|it: char| !it.is_ascii_alphanumeric() && it != '_', "-")
+    text.replace(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_', "-")
 }
 
 fn create_directory(path: &Path) -> io::Result<()> {
@@ -319,12 +352,11 @@ fn text(text: &str) -> Value {
 fn remove(node: &mut Node, path: &[&str], keys: &[&str]) {
     let Value::Map(entries) = &mut node.value else { return };
     match path.split_first() {
-        None => entries.retain(|it| !keys.contains(&it.key.as_str())),
+        None => entries.retain(|entry| !keys.contains(&entry.key.as_str())),
         Some((key, rest)) => {
-            entries
-                .iter_mut()
-                .filter(|it| it.key == *key)
-                .for_each(|it| remove(&mut it.value, rest, keys));
+            for entry in entries.iter_mut().filter(|entry| entry.key == *key) {
+                remove(&mut entry.value, rest, keys);
+            }
         }
     }
 }
@@ -334,7 +366,9 @@ fn escape_variables(node: &mut Node) {
     match &mut node.value {
         Value::Scalar { text, .. } => *text = text.replace('$', "$$"),
         Value::List(items) => items.iter_mut().for_each(escape_variables),
-        Value::Map(entries) => entries.iter_mut().for_each(|it| escape_variables(&mut it.value)),
+        Value::Map(entries) => {
+            entries.iter_mut().for_each(|entry| escape_variables(&mut entry.value))
+        }
         Value::Null => {}
     }
 }

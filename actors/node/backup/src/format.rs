@@ -149,13 +149,17 @@ impl<'a> Reader<'a> {
     ) -> Result<T, Fault> {
         let mut file = Hashed { inner: self.input.by_ref().take(*size), hasher: Sha256::new() };
         let outcome = consume(&mut file);
-        // A failed read shows in `error` below.
-        let rest = outcome.is_ok().then(|| io::copy(&mut file, &mut io::sink()));
-        let is_cut = rest.is_some() && file.inner.limit() > 0;
+        let mut is_cut = false;
+        if outcome.is_ok() {
+            // A failed read shows in `error` below.
+            let _ = io::copy(&mut file, &mut io::sink());
+            is_cut = file.inner.limit() > 0;
+        }
         self.sums += &sum_line(name, file.hasher);
         if let Some(error) = self.input.error.take() {
             return Err(damaged(error));
-        } else if is_cut {
+        }
+        if is_cut {
             return Err(damaged(io::ErrorKind::UnexpectedEof.into()));
         }
         let value = outcome?;

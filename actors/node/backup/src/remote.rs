@@ -93,12 +93,17 @@ async fn forget(
         let is_obsolete = if !files.contains(MANIFEST) {
             name < abandoned
         } else if let Some(Manifest { label: other, .. }) = read_manifest(store, &name).await? {
-            let is_own = (&other.cluster_id, &other.host) == (&label.cluster_id, &label.host);
-            let mut is_displaced = || !(kept.len() < keep && kept.insert(other.due));
-            is_own
-                && other.due.is_some()
-                && name != newest
-                && (!other.is_complete || label.is_complete && is_displaced())
+            let is_own = other.cluster_id == label.cluster_id && other.host == label.host;
+            if !is_own || other.due.is_none() || name == newest {
+                false
+            } else if !other.is_complete {
+                true
+            } else if label.is_complete {
+                let is_kept = kept.len() < keep && kept.insert(other.due);
+                !is_kept
+            } else {
+                false
+            }
         } else {
             false
         };

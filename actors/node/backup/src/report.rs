@@ -62,21 +62,24 @@ impl Report {
 
     /// Describes the restore that has turned the backup's state into `state`.
     pub(crate) fn of_restore(head: &Head, state: &State, now: WallMs) -> Report {
-        let waiting = state.lost_data().into_iter().map(|it| WaitingData {
-            host: host_of(state, &it.node),
-            deployment: it.deployment.to_string(),
-            name: it.name,
+        let waiting = state.lost_data().into_iter().map(|lost| WaitingData {
+            host: host_of(state, &lost.node),
+            deployment: lost.deployment.to_string(),
+            name: lost.name,
         });
         let current = state.deployments.keys().filter_map(|name| state.current(name));
         let anonymous = current.flat_map(|record| {
-            record.with_anonymous_volumes.iter().map(|it| format!("{}/{it}", record.spec.name))
+            record
+                .with_anonymous_volumes
+                .iter()
+                .map(|service| format!("{}/{service}", record.spec.name))
         });
-        let tokens = state.tokens.values().filter(|it| it.is_live(now));
+        let tokens = state.tokens.values().filter(|token| token.is_live(now));
         Report {
             epoch: state.lineage().epoch,
             waiting: waiting.collect(),
             starts_empty: anonymous.collect(),
-            tokens: tokens.map(|it| it.identity.to_string()).collect(),
+            tokens: tokens.map(|token| token.identity.to_string()).collect(),
             settings: Vec::from_iter(settings(head)),
             take_over: head.state.take_over_commands(),
             ..Report::of(head)
@@ -90,10 +93,9 @@ fn settings(Head { state, cluster, .. }: &Head) -> BTreeSet<String> {
     for account in state.acme_accounts.values() {
         let directory = &account.directory;
         if !directory.contains(".letsencrypt.org/") {
-            settings.extend(
-                (!cluster.settings.contains_key("acme_ca"))
-                    .then(|| format!("acme_ca: {directory}")),
-            );
+            if !cluster.settings.contains_key("acme_ca") {
+                settings.insert(format!("acme_ca: {directory}"));
+            }
             settings.insert(format!("the account binding for {directory}, if that CA needs one"));
         }
     }

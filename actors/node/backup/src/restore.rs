@@ -51,12 +51,13 @@ pub fn restore(
         first_member(host, &cluster.cluster_id, lineage, cluster.trust.as_ref())?;
     let owner = create_data_dir(data_dir, options.owner).map_err(failed_at(data_dir))?;
     let staging = Staging::new(data_dir.join("restore.new"))?;
-    let generation = state.keyring().map_or(0, |it| it.generation);
+    let generation = state.keyring().map_or(0, |keyring| keyring.generation);
     let (store, keyring) =
         Local::create(&staging.path, (&cluster.cluster_id, &node.id), &opened.keys, generation)?;
     let (head, Unpacked { content, images }) = opened.unpack(Some(&store))?;
 
-    let (mut state, now) = (head.state.clone(), WallMs(host.clock.wall().0));
+    let mut state = head.state.clone();
+    let now = WallMs(host.clock.wall().0);
     let RestoreOptions { paused, revoke_tokens, .. } = *options;
     let recovery = recovery(&head, lineage);
     let restore = Restore { node, recovery, keyring, content, images, paused, revoke_tokens };
@@ -66,7 +67,9 @@ pub fn restore(
     let snapshot = jaco_wiring::first_snapshot(&state, term, marker.raft_id).map_err(internal)?;
     let store = Store::bootstrap(Arc::new(HostDisk), &staging.path, &marker, snapshot);
     drop(store.map_err(jaco_membership::Error::from)?);
-    files.map(|it| it.write(&staging.path)).transpose().map_err(internal)?;
+    if let Some(files) = files {
+        files.write(&staging.path).map_err(internal)?;
+    }
     NodeDir::of(&staging.path).store_settings(&head.cluster.settings);
 
     check_vacant(data_dir)?;
@@ -85,7 +88,8 @@ fn check_vacant(data_dir: &Path) -> Result<(), Fault> {
     if !NodeDir::of(data_dir).has_marker() && !has_log {
         return Ok(());
     }
-    let (data_dir, code) = (data_dir.display(), ErrorCode::ClusterAlreadyInitialized);
+    let data_dir = data_dir.display();
+    let code = ErrorCode::ClusterAlreadyInitialized;
     let hint = format!(
         "restore on another host, or stop the daemon and move {data_dir}/node and {data_dir}/raft \
          away; `jaco restore --extract` brings single deployments back"
@@ -104,9 +108,11 @@ fn check_pool(head: &Head, in_use: &BTreeSet<InUse>) -> Result<(), Fault> {
 fn create_data_dir(data_dir: &Path, owner: Option<(u32, u32)>) -> io::Result<(u32, u32)> {
     if !data_dir.try_exists()? {
         DirBuilder::new().recursive(true).mode(0o711).create(data_dir)?;
-        owner.map(|owner| give(data_dir, owner)).transpose()?;
+        if let Some(owner) = owner {
+            give(data_dir, owner)?;
+        }
     }
-    fs::metadata(data_dir).map(|it| (it.uid(), it.gid()))
+    fs::metadata(data_dir).map(|metadata| (metadata.uid(), metadata.gid()))
 }
 
 fn give(path: &Path, owner @ (user, group): (u32, u32)) -> io::Result<()> {
@@ -119,7 +125,8 @@ fn give(path: &Path, owner @ (user, group): (u32, u32)) -> io::Result<()> {
 /// Moves the staged files into the data directory. The log arrives as `raft.new`, which counts only
 /// with a marker, and which the daemon renames.
 fn commit(staging: &Staging, data_dir: &Path, owner: (u32, u32), raft_id: u64) -> io::Result<()> {
-    let (from, marker) = (&staging.path, staging.path.join("id"));
+    let from = &staging.path;
+    let marker = staging.path.join("id");
     fs::rename(from.join("node/id"), &marker)?;
     fs::rename(from.join("raft"), from.join("raft.new"))?;
     fs::read_dir(from)?.try_for_each(|entry| give(&entry?.path(), owner))?;

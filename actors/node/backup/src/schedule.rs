@@ -2,7 +2,7 @@
 
 use crate::encryption::Identities;
 use crate::remote::Label;
-use crate::take::{Backups, PART, Parts};
+use crate::take::{Backups, PART, Parts, Prepared};
 use crate::{failed_at, internal};
 use age::x25519::Identity;
 use croner::Cron;
@@ -65,7 +65,8 @@ impl Backups {
             Err(fault) => return self.publish(&last, Some(fault)),
         };
         let mut due = first_due(&cron, &last, self.now());
-        let (daemon, mut checks) = (Arc::new(()), tokio::time::interval(CHECK_EVERY));
+        let daemon = Arc::new(());
+        let mut checks = tokio::time::interval(CHECK_EVERY);
         checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             checks.tick().await;
@@ -74,7 +75,7 @@ impl Backups {
             let may_run = obstacle.is_none() && self.member.me().is_some() && !state.is_paused();
             // The file is still written, so a target that is only read stops no backup.
             let obstacle = obstacle.or_else(|| self.unwritable_target(&state));
-            self.publish(&last, obstacle.filter(|_| state.cluster.is_some()));
+            self.publish(&last, if state.cluster.is_some() { obstacle } else { None });
             // A clock that was set back must not suspend the backups.
             due = due.min(next_after(&cron, self.now()));
             if !may_run || self.now() < due {
@@ -97,7 +98,10 @@ impl Backups {
     fn unwritable_target(&self, state: &State) -> Option<Fault> {
         let fault = state.check_target_writable(&self.host.config.backup.to).err()?;
         let message = format!("backup.to: {}; {}", fault.message, fault.detail("hint")?);
-        (fault.code == ErrorCode::TargetNotOwned).then(|| Fault::new(fault.code, message))
+        if fault.code != ErrorCode::TargetNotOwned {
+            return None;
+        }
+        Some(Fault::new(fault.code, message))
     }
 
     pub(crate) fn now(&self) -> WallMs {
@@ -106,19 +110,20 @@ impl Backups {
 
     /// Publishes the last outcome, or the reason why no backup can be taken.
     fn publish(&self, last: &BackupSchedule, obstacle: Option<Fault>) {
-        let failure = obstacle.map(|it| it.message).or_else(|| last.failure.clone());
-        let before = self
-            .schedule
-            .send_replace(Some(BackupSchedule { failure: failure.clone(), ..last.clone() }));
-        if let Some(error) =
-            failure.filter(|it| before.and_then(|it| it.failure).as_ref() != Some(it))
+        let failure = obstacle.map(|fault| fault.message).or_else(|| last.failure.clone());
+        let schedule = BackupSchedule { failure: failure.clone(), ..last.clone() };
+        let before = self.schedule.send_replace(Some(schedule));
+        let earlier_failure = before.and_then(|schedule| schedule.failure);
+        if failure != earlier_failure
+            && let Some(error) = failure
         {
             tracing::error!(error, "scheduled backups fail");
         }
     }
 
     fn store_status(&self, last: &BackupSchedule) {
-        let (path, bytes) = (self.host.config.data_dir.join(STATUS), serde_json::to_vec(last));
+        let path = self.host.config.data_dir.join(STATUS);
+        let bytes = serde_json::to_vec(last);
         if let Err(error) = jaco_kit::write_atomic(&path, &bytes.unwrap_or_default()) {
             tracing::warn!(%error, "cannot store the outcome of the last backup");
         }
@@ -128,14 +133,13 @@ impl Backups {
     async fn report(&self) {
         loop {
             tokio::time::sleep(REPORT_EVERY).await;
-            let (state, schedule) = (self.member.states().borrow().clone(), self.schedule());
+            let state = self.member.states().borrow().clone();
+            let schedule = self.schedule();
             let Some(node) = self.member.me().and_then(|me| state.nodes.get(&me)) else { continue };
             if state.feature_level() >= level::RECOVERY && node.backups != schedule {
+                let report = Command::ReportBackups { node: node.id.clone(), schedule };
                 // The next round repeats it.
-                let _ = self
-                    .member
-                    .propose(Command::ReportBackups { node: node.id.clone(), schedule })
-                    .await;
+                let _ = self.member.propose(report).await;
             }
         }
     }
@@ -144,28 +148,22 @@ impl Backups {
     /// `backup.command`. The file is named after the time at which it was due, so that a repeated
     /// attempt displaces no earlier one.
     async fn take_scheduled(&self, due: WallMs, daemon: Weak<()>) -> Result<(), Fault> {
-        let (config, source) = (&self.host.config, self.member.source().await?);
+        let config = &self.host.config;
+        let source = self.member.source().await?;
         let recipients = self.required_recipients(&source.state, Vec::new())?;
         let prepared = self.prepare(source, recipients, BackupImages::Needed).await?;
-        let (meta, directory) = (prepared.meta.clone(), self.directory()?);
+        let meta = prepared.meta.clone();
+        let directory = self.directory()?;
         let label = self.label(&prepared, Some(due));
         jaco_content::check_space(&directory, meta.content_bytes)?;
         let cluster = meta.cluster_id.split('-').next().unwrap_or_default();
         let prefix = format!("jaco-{cluster}-{}_", label.host);
         let time = if meta.missing.is_empty() { &file_time(due) } else { INCOMPLETE };
         let path = directory.join(format!("{prefix}{time}{EXTENSION}"));
-        // This node has no private key, so the file gets one that is dropped after the check.
-        let (partial, key) = (directory.join(format!(".{prefix}partial")), Identity::generate());
-        let written = async {
-            write(prepared.stream(Some(key.to_public())), &partial).await?;
-            let file = File::open(&partial).map_err(failed_at(&partial))?;
-            task::blocking(move || crate::check(While(daemon, file), &Identities(vec![key])))
-                .await?;
-            let renamed =
-                fs::rename(&partial, &path).and_then(|()| File::open(&directory)?.sync_all());
-            renamed.map_err(failed_at(&path))
-        };
-        written.await.inspect_err(|_| _ = fs::remove_file(&partial))?;
+        let partial = directory.join(format!(".{prefix}partial"));
+        let written = write_checked(prepared, &partial, daemon).await;
+        let stored = written.and_then(|()| rename_durably(&partial, &path, &directory));
+        stored.inspect_err(|_| _ = fs::remove_file(&partial))?;
         tracing::info!(path = %path.display(), "a backup was written");
         prune(&directory, &prefix, (&path, config.backup.keep)).map_err(failed_at(&directory))?;
         // Each makes its own copy, so the failure of one does not stop the other.
@@ -176,20 +174,10 @@ impl Backups {
         let outcome = uploaded.and(run_command(&config.backup.command, &path).await);
         let complete = outcome.is_ok() && meta.missing.is_empty();
         self.record(meta.snapshot_index, complete).await;
-        match meta.missing.as_slice() {
-            [] => outcome,
-            [first, rest @ ..] => {
-                let more = if rest.is_empty() {
-                    String::new()
-                } else {
-                    format!(" and {} more", rest.len())
-                };
-                Err(Fault::new(
-                    ErrorCode::BackupIncomplete,
-                    format!("the backup lacks {first}{more}"),
-                ))
-            }
+        if let [first, rest @ ..] = meta.missing.as_slice() {
+            return Err(incomplete(first, rest.len()));
         }
+        outcome
     }
 
     /// Copies a file to the target of `backup.to`, and removes the oldest backups there.
@@ -206,8 +194,10 @@ impl Backups {
 
     fn directory(&self) -> Result<PathBuf, Fault> {
         let config = &self.host.config;
-        let own = Some(config.backup.dir.as_path()).filter(|it| !it.as_os_str().is_empty());
-        let directory = config.data_dir.join(own.unwrap_or("backups".as_ref()));
+        let configured = config.backup.dir.as_path();
+        let is_configured = !configured.as_os_str().is_empty();
+        let directory =
+            config.data_dir.join(if is_configured { configured } else { Path::new("backups") });
         let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         created.map_err(failed_at(&directory))?;
         Ok(directory)
@@ -215,13 +205,20 @@ impl Backups {
 
     /// Audits a backup, if the cluster can write.
     async fn record(&self, index: u64, complete: bool) {
-        let is_known = self.member.states().borrow().feature_level() >= level::RECOVERY;
-        let Some(node) = self.member.me().filter(|_| is_known) else { return };
+        if self.member.states().borrow().feature_level() < level::RECOVERY {
+            return;
+        }
+        let Some(node) = self.member.me() else { return };
         let command = Command::RecordBackup { node, index, encrypted: true, complete };
         if let Err(fault) = self.member.propose(command).await {
             tracing::warn!(%fault, "the backup is not in the audit log");
         }
     }
+}
+
+fn incomplete(first_missing: &str, others: usize) -> Fault {
+    let more = if others == 0 { String::new() } else { format!(" and {others} more") };
+    Fault::new(ErrorCode::BackupIncomplete, format!("the backup lacks {first_missing}{more}"))
 }
 
 /// Parses a cron expression that has a next time.
@@ -260,7 +257,26 @@ fn search(from: WallMs, find: impl Fn(&DateTime) -> Option<DateTime>) -> Option<
 
 /// Formats a time for a file name, such as `20260131T023000Z`.
 pub(crate) fn file_time(time: WallMs) -> String {
-    time.to_string().chars().take(19).filter(|it| !"-:".contains(*it)).chain(['Z']).collect()
+    time.to_string()
+        .chars()
+        .take(19)
+        .filter(|letter| !"-:".contains(*letter))
+        .chain(['Z'])
+        .collect()
+}
+
+/// Writes a backup and reads it back.
+async fn write_checked(prepared: Prepared, path: &Path, daemon: Weak<()>) -> Result<(), Fault> {
+    // This node has no private key, so the file gets one that is dropped after the check.
+    let key = Identity::generate();
+    write(prepared.stream(Some(key.to_public())), path).await?;
+    let file = File::open(path).map_err(failed_at(path))?;
+    task::blocking(move || crate::check(While(daemon, file), &Identities(vec![key]))).await?;
+    Ok(())
+}
+
+fn rename_durably(from: &Path, to: &Path, directory: &Path) -> Result<(), Fault> {
+    fs::rename(from, to).and_then(|()| File::open(directory)?.sync_all()).map_err(failed_at(to))
 }
 
 async fn write(mut parts: Parts, path: &Path) -> Result<(), Fault> {
@@ -292,9 +308,9 @@ fn prune(directory: &Path, prefix: &str, (newest, keep): (&Path, usize)) -> io::
         return Ok(());
     }
     let is_own = |path: &PathBuf| {
-        let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
-        let time = name.strip_prefix(prefix).and_then(|it| it.strip_suffix(EXTENSION));
-        time.is_some_and(|it| it.len() == file_time(WallMs(0)).len()) && path != newest
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        let time = name.strip_prefix(prefix).and_then(|name| name.strip_suffix(EXTENSION));
+        time.is_some_and(|time| time.len() == file_time(WallMs(0)).len()) && path != newest
     };
     let paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
     let mut paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
@@ -302,7 +318,10 @@ fn prune(directory: &Path, prefix: &str, (newest, keep): (&Path, usize)) -> io::
     paths.retain(is_own);
     paths.sort();
     paths.truncate((paths.len() + 1).saturating_sub(keep));
-    paths.iter().chain(has_incomplete.then_some(&incomplete)).try_for_each(fs::remove_file)
+    if has_incomplete {
+        paths.push(incomplete);
+    }
+    paths.iter().try_for_each(fs::remove_file)
 }
 
 /// Runs `backup.command`. Its output goes to the daemon's log, and not into the replicated state.
@@ -324,7 +343,10 @@ struct While(Weak<()>, File);
 
 impl Read for While {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.upgrade().ok_or(io::ErrorKind::BrokenPipe).map(|_| self.1.read(buffer))?
+        if self.0.strong_count() == 0 {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
+        self.1.read(buffer)
     }
 }
 
@@ -336,7 +358,8 @@ mod tests {
 
     #[test]
     fn a_missed_or_failed_backup_is_due_at_the_start() {
-        let (now, at_two) = (WallMs(10 * DAY), 2 * 3_600_000);
+        let now = WallMs(10 * DAY);
+        let at_two = 2 * 3_600_000;
         let cron = parse("0 2 * * *", now).unwrap();
         let due = |succeeded_at, failure| {
             first_due(&cron, &BackupSchedule { cron: String::new(), succeeded_at, failure }, now).0
@@ -372,8 +395,8 @@ mod tests {
         let others = ["notes.txt".to_owned(), name("kept"), times[1].replace("-a_", "-b_")];
         let remaining = |newest: &String| {
             prune(directory.path(), "jaco-c-a_", (&directory.path().join(newest), 2)).unwrap();
-            let names = fs::read_dir(&directory).unwrap().map(|it| it.unwrap().file_name());
-            names.map(|it| it.into_string().unwrap()).collect::<std::collections::BTreeSet<_>>()
+            let names = fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name());
+            names.map(|name| name.into_string().unwrap()).collect::<std::collections::BTreeSet<_>>()
         };
         for name in times.iter().chain(&others).chain([&name(INCOMPLETE)]) {
             fs::write(directory.path().join(name), "").unwrap();

@@ -94,7 +94,8 @@ impl Backups {
         images: Arc<Images>,
         targets: Arc<dyn Targets>,
     ) -> Backups {
-        let (permits, schedule) = (Arc::new(Semaphore::new(RUNNING_MAX)), watch::Sender::new(None));
+        let permits = Arc::new(Semaphore::new(RUNNING_MAX));
+        let schedule = watch::Sender::new(None);
         Backups { host, member: Box::new(member), store, images, targets, permits, schedule }
     }
 
@@ -111,11 +112,13 @@ impl Backups {
     /// Takes a backup for a caller of the API, and stores it in a target.
     pub async fn upload(&self, request: UploadBackupRequest) -> Result<UploadedBackupView, Fault> {
         let UploadBackupRequest { target, recipients, images } = request;
-        let (_permit, source) = (self.permit()?, self.member.source().await?);
+        let _permit = self.permit()?;
+        let source = self.member.source().await?;
         let recipients = self.required_recipients(&source.state, recipients)?;
         let destination = self.destination(&target).await?;
         let prepared = self.prepare(source, recipients, images).await?;
-        let (backup, label) = (prepared.view(), self.label(&prepared, None));
+        let backup = prepared.view();
+        let label = self.label(&prepared, None);
         let (name, bytes) = destination.upload(prepared.stream(None), &label, self.now()).await?;
         Ok(UploadedBackupView { name, bytes, backup })
     }
@@ -130,7 +133,7 @@ impl Backups {
     pub(crate) async fn destination(&self, target: &str) -> Result<Destination, Fault> {
         let store = self.targets.open(target, true).await?;
         let state = self.member.states().borrow().clone();
-        let may_delete = state.backup_targets.get(target).is_some_and(|it| it.prune);
+        let may_delete = state.backup_targets.get(target).is_some_and(|target| target.prune);
         Ok(Destination { store, may_delete })
     }
 
@@ -170,19 +173,21 @@ impl Backups {
         let refuse = |message: String| {
             Err(Fault::new(ErrorCode::ValidationFailed, message).with("field", "recipients"))
         };
-        match (request.plaintext, request.recipients.is_empty()) {
-            (true, true) => return Ok(Vec::new()),
-            (true, false) => {
+        if request.plaintext {
+            if !request.recipients.is_empty() {
                 return refuse("--plaintext and --recipient exclude each other".into());
             }
-            (false, _) => {}
+            return Ok(Vec::new());
         }
         let field = ClusterMeta::RECOVERY_KEY;
-        let own =
-            state.cluster.iter().filter_map(|it| it.settings.get(field)).map(|it| (it, field));
+        let own = state
+            .cluster
+            .iter()
+            .filter_map(|cluster| cluster.settings.get(field))
+            .map(|key| (key, field));
         let configured =
-            self.host.config.backup.recipients.iter().map(|it| (it, "backup.recipients"));
-        let requested = request.recipients.iter().map(|it| (it, "recipient"));
+            self.host.config.backup.recipients.iter().map(|key| (key, "backup.recipients"));
+        let requested = request.recipients.iter().map(|key| (key, "recipient"));
         let all: BTreeMap<_, _> = own.chain(configured).chain(requested).collect();
         if all.len() > RECIPIENTS_MAX {
             return refuse(format!("a backup can have at most {RECIPIENTS_MAX} recipients"));
@@ -196,24 +201,30 @@ impl Backups {
         recipients: Vec<Recipient>,
         images: BackupImages,
     ) -> Result<Prepared, Fault> {
-        let (state, local) = (source.state.clone(), self.store.local().await);
-        let (mut content, mut lacking) = (BTreeMap::new(), BTreeSet::new());
+        let state = source.state.clone();
+        let local = self.store.local().await;
+        let mut content = BTreeMap::new();
+        let mut lacking = BTreeSet::new();
         for (id, is_required) in wanted_content(&state, images) {
             let size = if local.is_some() { self.verify(id).await? } else { None };
-            content.extend(size.map(|size| (id.clone(), size)));
-            lacking.extend((size.is_none() && is_required).then_some(id));
+            if let Some(size) = size {
+                content.insert(id.clone(), size);
+            } else if is_required {
+                lacking.insert(id);
+            }
         }
-        let (mut meta, mut exports) = (self.describe(&source), Vec::new());
+        let mut meta = self.describe(&source);
+        let mut exports = Vec::new();
         for pin in wanted_pins(&state, images) {
             let stored = state.images.get(&pin.digest);
-            if stored.is_some_and(|it| content.contains_key(&it.content)) {
+            if stored.is_some_and(|stored| content.contains_key(&stored.content)) {
                 continue;
             }
             if let Some((image, file)) = self.export(&pin).await? {
                 meta.content_bytes += file.metadata().map_err(internal)?.len();
-                meta.images.push(stored.map_or(image, |it| StoredImage::clone(it)));
+                meta.images.push(stored.map_or(image, |stored| StoredImage::clone(stored)));
                 exports.push(file);
-                lacking.retain(|id| stored.is_none_or(|it| it.content != **id));
+                lacking.retain(|id| stored.is_none_or(|stored| stored.content != **id));
             } else if stored.is_none() {
                 meta.missing.push(format!("image {}", pin.reference));
             }
@@ -228,7 +239,7 @@ impl Backups {
     fn describe(&self, Source { state, term, leader }: &Source) -> Meta {
         Meta {
             schema_version: format::SCHEMA,
-            cluster_id: state.cluster.iter().map(|it| it.cluster_id.as_str()).collect(),
+            cluster_id: state.cluster.iter().map(|cluster| cluster.cluster_id.as_str()).collect(),
             epoch: state.lineage().epoch,
             snapshot_index: state.applied_index,
             snapshot_term: *term,
@@ -276,19 +287,21 @@ impl Backups {
 /// a rollback needs, and which `cluster reset-keys` may have given up.
 fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, bool> {
     let used: BTreeSet<_> = current_pins(state).map(|pin| pin.digest).collect();
-    let stored = state.images.values().filter(|it| match images {
+    let stored = state.images.values().filter(|image| match images {
         BackupImages::None => false,
-        BackupImages::Needed => used.contains(&it.digest) || it.pushed && !it.references.is_empty(),
+        BackupImages::Needed => {
+            used.contains(&image.digest) || image.pushed && !image.references.is_empty()
+        }
         BackupImages::All => true,
     });
-    let earlier = state.revisions.values().flat_map(|it| it.spec.files());
+    let earlier = state.revisions.values().flat_map(|record| record.spec.files());
     let current = state.deployments.keys().filter_map(|name| state.current(name));
-    let required = (current.flat_map(|it| it.spec.files()).map(|it| &it.content))
-        .chain(state.objects.values().map(|it| &it.content))
-        .chain(state.credentials.values().map(|it| &it.content))
-        .chain(state.backup_targets.values().map(|it| &it.secret))
-        .chain(stored.map(|it| &it.content));
-    earlier.map(|it| (&it.content, false)).chain(required.map(|id| (id, true))).collect()
+    let required = (current.flat_map(|record| record.spec.files()).map(|file| &file.content))
+        .chain(state.objects.values().map(|object| &object.content))
+        .chain(state.credentials.values().map(|credential| &credential.content))
+        .chain(state.backup_targets.values().map(|target| &target.secret))
+        .chain(stored.map(|image| &image.content));
+    earlier.map(|file| (&file.content, false)).chain(required.map(|id| (id, true))).collect()
 }
 
 /// Returns the images that must come from an engine unless the store has them.
@@ -304,7 +317,7 @@ fn wanted_pins(state: &State, images: BackupImages) -> Vec<ImagePin> {
 /// Returns the images of the current revisions, with a pin for each architecture.
 fn current_pins(state: &State) -> impl Iterator<Item = ImagePin> {
     let current = state.deployments.keys().filter_map(|name| state.current(name));
-    current.flat_map(|it| it.images.values()).flat_map(|pin| {
+    current.flat_map(|record| record.images.values()).flat_map(|pin| {
         let plain = pin.for_arch("");
         pin.digests().map(move |digest| ImagePin { digest: digest.clone(), ..plain.clone() })
     })
@@ -327,14 +340,12 @@ impl Prepared {
     /// further key that opens it.
     pub(crate) fn stream(self, unlisted: Option<Recipient>) -> Parts {
         let (sender, mut parts) = mpsc::channel(4);
-        let writer = tokio::spawn(task::awaited(
-            "backup-writer",
-            task::blocking(move || {
-                let mut output = BufWriter::with_capacity(PART, Channel(sender));
-                encrypt(&mut output, (&self.recipients, unlisted.as_ref()), |it| self.write(it))?;
-                output.flush()
-            }),
-        ));
+        let write = move || {
+            let mut output = BufWriter::with_capacity(PART, Channel(sender));
+            encrypt(&mut output, (&self.recipients, unlisted.as_ref()), |plain| self.write(plain))?;
+            output.flush()
+        };
+        let writer = tokio::spawn(task::awaited("backup-writer", task::blocking(write)));
         let failure = stream::once(writer).filter_map(async |outcome| {
             let error = outcome.unwrap_or_else(|panic| Err(io::Error::other(panic))).err()?;
             tracing::warn!(%error, "a backup was not finished");
@@ -351,8 +362,8 @@ impl Prepared {
         let at = Position { index: state.applied_index, term: *term };
         let snapshot = jaco_wiring::encode_state(state, at, &Members::default());
         writer.add_bytes(format::STATE, &snapshot.map_err(io::Error::other)?)?;
-        writer
-            .add_bytes(format::KEYS, &self.local.as_ref().map(Local::keys).unwrap_or_default())?;
+        let keys = self.local.as_ref().map(Local::keys).unwrap_or_default();
+        writer.add_bytes(format::KEYS, &keys)?;
         if let Some(local) = &self.local {
             for (id, size) in &self.content {
                 let reader = local.reader(id).map_err(io::Error::other)?;

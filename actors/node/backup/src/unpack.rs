@@ -55,8 +55,9 @@ impl<'a> Opened<'a> {
         let meta = Meta::parse(&reader.read_whole(format::META, META_MAX)?)?;
         let entry = reader.require(format::STATE, STATE_MAX)?;
         let state = decode_state(&meta, &reader.read(&entry, read_snapshot)?)?;
-        let cluster = state.cluster.clone().filter(|it| {
-            it.cluster_id.as_str() == meta.cluster_id && state.applied_index == meta.snapshot_index
+        let cluster = state.cluster.clone().filter(|cluster| {
+            cluster.cluster_id.as_str() == meta.cluster_id
+                && state.applied_index == meta.snapshot_index
         });
         let other = || invalid("altered", "meta.json describes another state than state.snap");
         let cluster = Arc::unwrap_or_clone(cluster.ok_or_else(other)?);
@@ -67,27 +68,31 @@ impl<'a> Opened<'a> {
     /// Reads the rest into `store`, or only verifies it.
     pub(crate) fn unpack(self, store: Option<&Local>) -> Result<(Head, Unpacked), Fault> {
         let Opened { mut reader, head, .. } = self;
-        let (mut unpacked, mut room) = (Unpacked::default(), head.meta.content_bytes);
-        let (mut unseen, mut images) = (head.state.live_content(), head.meta.images.iter());
+        let mut unpacked = Unpacked::default();
+        let mut room = head.meta.content_bytes;
+        let mut unseen = head.state.live_content();
+        let mut images = head.meta.images.iter();
         let last = loop {
             let entry = reader.next_entry()?;
             let (name, size) = &entry;
             let id = name.strip_prefix(format::CONTENT).map(ContentId::new);
             let is_image = *name == format::image_name(unpacked.images.len());
-            let image = is_image.then(|| images.next()).flatten();
+            let image = if is_image { images.next() } else { None };
             if name == format::SUMS && images.len() == 0 {
                 break entry;
-            } else if image.is_none() && !id.as_ref().is_some_and(|id| unseen.remove(id)) {
+            }
+            let is_expected = image.is_some() || id.as_ref().is_some_and(|id| unseen.remove(id));
+            if !is_expected {
                 return Err(format::unexpected(name, "only content that its state names"));
             }
             room = room.checked_sub(*size).ok_or_else(|| format::too_large(name, room))?;
-            let added =
-                reader.read(&entry, |file| Ok(store.map(|it| it.add(file)).transpose()?))?;
+            let added = reader
+                .read(&entry, |file| Ok(store.map(|store| store.add(file)).transpose()?))?;
             if id.as_ref().zip(added.as_ref()).is_some_and(|(id, added)| id != added) {
                 return Err(format::altered(name));
             }
             let content = added.unwrap_or(ContentId::new(""));
-            unpacked.images.extend(image.map(|it| StoredImage { content, ..it.clone() }));
+            unpacked.images.extend(image.map(|image| StoredImage { content, ..image.clone() }));
             unpacked.content.extend(id);
         };
         reader.finish(&last)?;

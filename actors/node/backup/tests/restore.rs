@@ -26,7 +26,8 @@ fn released() -> Vec<u8> {
 fn host(data_dir: &Path) -> Host {
     let variables = [("JACO_DATA_DIR".to_owned(), data_dir.display().to_string())].into();
     let loaded = jaco_config::load_with(Some("/dev/null".as_ref()), &variables, &[].into());
-    let (config, clock) = (loaded.unwrap().config, jaco_kit::Clock::new());
+    let config = loaded.unwrap().config;
+    let clock = jaco_kit::Clock::new();
     Host { config, version: concat!("v", env!("CARGO_PKG_VERSION")), opens_ports: false, clock }
 }
 
@@ -36,7 +37,8 @@ fn restore_into(data_dir: &Path, backup: &[u8]) -> Result<Report, Fault> {
 
 /// Returns the error, after checking that all three commands give it and leave nothing behind.
 fn refusal(backup: &[u8]) -> Fault {
-    let (directory, keys) = (tempfile::tempdir().unwrap(), Identities::default());
+    let directory = tempfile::tempdir().unwrap();
+    let keys = Identities::default();
     let fault = check(backup, &keys).unwrap_err();
     assert_eq!(restore_into(directory.path(), backup).unwrap_err().code, fault.code);
     assert_eq!(extract(backup, &keys, &directory.path().join("out")).unwrap_err().code, fault.code);
@@ -46,9 +48,11 @@ fn refusal(backup: &[u8]) -> Fault {
 
 /// Returns the released backup with changed files. With `sums`, `SHA256SUMS` follows the change.
 fn repacked(sums: bool, change: impl FnOnce(&mut Files)) -> Vec<u8> {
-    let (bytes, mut files) = (released(), Files::new());
+    let bytes = released();
+    let mut files = Files::new();
     for entry in tar::Archive::new(GzDecoder::new(&bytes[..])).entries().unwrap() {
-        let (mut entry, mut content) = (entry.unwrap(), Vec::new());
+        let mut entry = entry.unwrap();
+        let mut content = Vec::new();
         entry.read_to_end(&mut content).unwrap();
         files.push((entry.path().unwrap().display().to_string(), content));
     }
@@ -135,15 +139,15 @@ fn each_bad_archive_is_refused_with_its_cause() {
     for (backup, reason, words) in [
         (Vec::new(), "foreign", "no backup"),
         (b"services: {}\n".to_vec(), "foreign", "no backup"),
-        (repacked(true, |it| it[0] = file("notes.txt")), "foreign", "notes.txt"),
-        (repacked(true, |it| it[0] = file("meta.json")), "foreign", "no backup of JACO"),
-        (repacked(true, |it| it[1].1 = vec![0; 8 << 20]), "foreign", "no snapshot"),
-        (repacked(true, |it| it.push(file("content/../../x"))), "foreign", "../x"),
-        (repacked(true, |it| it.push(file("/etc/passwd"))), "foreign", "/etc/passwd"),
-        (repacked(true, |it| it.push(it[3].clone())), "foreign", "content/"),
-        (repacked(true, |it| it[3].1 = vec![0; 8 << 20]), "too_large", "inflates"),
-        (repacked(false, |it| it[3].1[0] ^= 1), "altered", "content/"),
-        (repacked(false, |it| _ = it.pop()), "altered", "other files"),
+        (repacked(true, |files| files[0] = file("notes.txt")), "foreign", "notes.txt"),
+        (repacked(true, |files| files[0] = file("meta.json")), "foreign", "no backup of JACO"),
+        (repacked(true, |files| files[1].1 = vec![0; 8 << 20]), "foreign", "no snapshot"),
+        (repacked(true, |files| files.push(file("content/../../x"))), "foreign", "../x"),
+        (repacked(true, |files| files.push(file("/etc/passwd"))), "foreign", "/etc/passwd"),
+        (repacked(true, |files| files.push(files[3].clone())), "foreign", "content/"),
+        (repacked(true, |files| files[3].1 = vec![0; 8 << 20]), "too_large", "inflates"),
+        (repacked(false, |files| files[3].1[0] ^= 1), "altered", "content/"),
+        (repacked(false, |files| _ = files.pop()), "altered", "other files"),
         (with_meta("cluster_id", json!("another")), "altered", "another state"),
         ([released(), released()].concat(), "altered", "goes on"),
     ] {

@@ -73,7 +73,8 @@ fn explain_chown(error: io::Error) -> io::Error {
 
 /// Returns the BLAKE3 of some bytes, in hex.
 pub(crate) fn digest(mut bytes: impl Read) -> io::Result<String> {
-    let (mut hasher, mut buffer) = (blake3::Hasher::new(), [0; 16 << 10]);
+    let mut hasher = blake3::Hasher::new();
+    let mut buffer = [0; 16 << 10];
     while let count @ 1.. = bytes.read(&mut buffer)? {
         hasher.update(&buffer[..count]);
     }
@@ -94,10 +95,12 @@ pub(crate) fn has_same_files<R: Read>(one: R, other: R) -> io::Result<bool> {
         let kind = entry.header().entry_type();
         // The mode of a link has no effect, and differs between systems.
         let mode = if kind.is_symlink() { 0 } else { entry.header().mode()? & !GROUP_WRITE };
-        let (name, link) = (entry.path_bytes().to_vec(), entry.link_name_bytes().map(Vec::from));
+        let name = entry.path_bytes().to_vec();
+        let link = entry.link_name_bytes().map(Vec::from);
         Ok((name, kind, mode, link, digest(entry)?))
     };
-    let (mut one, mut other) = (tar::Archive::new(one), tar::Archive::new(other));
+    let mut one = tar::Archive::new(one);
+    let mut other = tar::Archive::new(other);
     let mut others = other.entries()?.map(describe);
     for entry in one.entries()?.map(describe) {
         if Some(entry?) != others.next().transpose()? {
@@ -120,11 +123,18 @@ pub(crate) fn unpack(
 /// Unpacks the archive of a project path as `target`, which does not exist yet. Root keeps the
 /// owners; another caller becomes the owner.
 pub fn unpack_as_caller(archive: impl Read, target: &Path) -> io::Result<()> {
-    let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
-    unpack_with(archive, target, None, &|it, kind| {
-        let it = if uid == 0 { it } else { Attributes { uid, gid, ..it } };
+    let uid = rustix::process::geteuid().as_raw();
+    let gid = rustix::process::getegid().as_raw();
+    unpack_with(archive, target, None, &|mut attributes, kind| {
+        if uid != 0 {
+            attributes.uid = uid;
+            attributes.gid = gid;
+        }
         // Users of the host can reach this copy, and whoever may deploy has chosen its programs.
-        Attributes { mode: if kind.is_file() { it.mode & !SET_IDS } else { it.mode }, ..it }
+        if kind.is_file() {
+            attributes.mode &= !SET_IDS;
+        }
+        attributes
     })
 }
 
@@ -134,25 +144,30 @@ fn unpack_with(
     time: Option<WallMs>,
     adjust: &dyn Fn(Attributes, EntryType) -> Attributes,
 ) -> io::Result<()> {
-    let (mut directories, mut unsynced) = (BTreeMap::new(), Unsynced::new());
+    let mut directories = BTreeMap::new();
+    let mut unsynced = Unsynced::new();
     let mut finish = |file: File, path: &Path, attributes: Attributes| {
         attributes.apply(&file, path, time).and_then(|()| unsynced.add(file))
     };
     for entry in tar::Archive::new(archive).entries()? {
         let mut entry = entry?;
-        let (name, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
+        let name = entry.path()?.into_owned();
+        let kind = entry.header().entry_type();
         let refused =
             || io::Error::other(format!("{} does not belong into the archive", name.display()));
         let inside = name.strip_prefix(TOP).map_err(|_| refused())?;
         let path: PathBuf = target.components().chain(inside.components()).collect();
         // Each entry lies in a directory of this archive, so none is written through a link.
-        let is_inside = path.parent().is_some_and(|it| directories.contains_key(it.as_os_str()));
+        let is_inside =
+            path.parent().is_some_and(|parent| directories.contains_key(parent.as_os_str()));
         let is_plain = inside.components().all(|part| matches!(part, Component::Normal(_)));
         if !is_plain || !(is_inside || path == target && !kind.is_symlink()) {
             return Err(refused());
         }
-        let (header, id) = (entry.header(), |id: u64| u32::try_from(id).map_err(|_| refused()));
-        let (uid, gid) = (id(header.uid()?)?, id(header.gid()?)?);
+        let header = entry.header();
+        let id = |id: u64| u32::try_from(id).map_err(|_| refused());
+        let uid = id(header.uid()?)?;
+        let gid = id(header.gid()?)?;
         let attributes = adjust(Attributes { uid, gid, mode: header.mode()? }, kind);
         // Each of these fails if the name is taken, also by a link.
         match kind {
@@ -221,7 +236,7 @@ mod tests {
     fn project() -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for directory in
-            ["site", "site/own", "site/cache", "site/logs"].map(|it| root.path().join(it))
+            ["site", "site/own", "site/cache", "site/logs"].map(|name| root.path().join(name))
         {
             fs::create_dir(&directory).unwrap();
             for name in ["a.txt", "b.log"] {
@@ -254,7 +269,8 @@ mod tests {
     fn a_tree_comes_back_with_owners_modes_and_links_and_its_archive_never_changes() {
         let root = project();
         let packed = |path: &str| packed(root.path(), path);
-        let (archive, copy) = (packed("site"), root.path().join("copy"));
+        let archive = packed("site");
+        let copy = root.path().join("copy");
         // Other bytes would replace every container that mounts a file.
         assert_eq!(
             blake3::hash(&archive).to_string(),
@@ -272,10 +288,11 @@ mod tests {
         for number in 0..2 * crate::unsynced::SINGLE_SYNCS_MAX {
             fs::write(root.path().join(format!("site/own/{number}")), number.to_string()).unwrap();
         }
-        let (archive, copy) = (packed(root.path(), "site"), root.path().join("copy"));
+        let archive = packed(root.path(), "site");
+        let copy = root.path().join("copy");
         as_daemon(|| unpack(&archive[..], &copy, IdShift::default(), Some(WallMs(7_500))).unwrap());
         assert!(packed(root.path(), "copy") == archive);
-        for found in ["", "own", "own/99"].map(|it| copy.join(it).metadata().unwrap()) {
+        for found in ["", "own", "own/99"].map(|name| copy.join(name).metadata().unwrap()) {
             assert_eq!((found.mtime(), found.mtime_nsec()), (7, 0));
         }
     }
@@ -310,12 +327,13 @@ mod tests {
 
     #[test]
     fn owners_are_shifted_once() {
-        let (root, shift) = (project(), IdShift { uid: 100_000, gid: 200_000 });
+        let root = project();
+        let shift = IdShift { uid: 100_000, gid: 200_000 };
         let archive = packed(root.path(), "site");
         as_daemon(|| unpack(archive.as_slice(), &root.path().join("copy"), shift, None).unwrap());
-        for tree in ["copy", "site"].map(|it| root.path().join(it)) {
+        for tree in ["copy", "site"].map(|name| root.path().join(name)) {
             as_daemon(|| shift_owners(&tree, shift).unwrap());
-            for found in [&tree, &tree.join("own/a.txt")].map(|it| it.metadata().unwrap()) {
+            for found in [&tree, &tree.join("own/a.txt")].map(|path| path.metadata().unwrap()) {
                 assert_eq!((found.uid(), found.gid()), (100_070, 200_071));
             }
         }
@@ -366,7 +384,8 @@ mod tests {
                 builder.append_data(&mut top, "mount", io::empty()).unwrap();
             }
             builder.append_link(&mut header(kind), name, "..").unwrap();
-            let (archive, copy) = (builder.into_inner().unwrap(), root.path().join("copy"));
+            let archive = builder.into_inner().unwrap();
+            let copy = root.path().join("copy");
             let error = unpack(archive.as_slice(), &copy, IdShift::default(), None).unwrap_err();
             assert_eq!(error.to_string(), format!("{name} does not belong into the archive"));
         }
@@ -377,14 +396,16 @@ mod tests {
         use EntryType::{Directory, Regular, Symlink};
         let out = (Regular, "mount/up/out");
         for entries in [&[out][..], &[(Directory, "mount/up"), out], &[(Regular, "mount/up")]] {
-            let (root, mut builder) = (tempfile::tempdir().unwrap(), tar::Builder::new(Vec::new()));
+            let root = tempfile::tempdir().unwrap();
+            let mut builder = tar::Builder::new(Vec::new());
             let link = if entries.ends_with(&[out]) { ".." } else { "../out" };
             builder.append_data(&mut header(Directory), "mount", io::empty()).unwrap();
             builder.append_link(&mut header(Symlink), "mount/up", link).unwrap();
             for (kind, name) in entries {
                 builder.append_data(&mut header(*kind), name, io::empty()).unwrap();
             }
-            let (archive, copy) = (builder.into_inner().unwrap(), root.path().join("copy"));
+            let archive = builder.into_inner().unwrap();
+            let copy = root.path().join("copy");
             unpack(archive.as_slice(), &copy, IdShift::default(), None).unwrap_err();
             assert!(!root.path().join("out").try_exists().unwrap());
         }

@@ -29,7 +29,8 @@ impl Store {
         deployment: DeploymentName,
         paths: BTreeSet<String>,
     ) -> Result<()> {
-        let (list, _alone) = (self.data_dir.join(FILE), self.unpacking.lock().await);
+        let list = self.data_dir.join(FILE);
+        let _alone = self.unpacking.lock().await;
         blocking(move || {
             let mut all = read(&list)?;
             all.entry(deployment).or_default().extend(paths);

@@ -62,7 +62,9 @@ mod tests {
     fn another_implementation_gives_the_same_bytes() {
         let mut noise = blake3::Hasher::new().finalize_xof();
         for length in (0..1_100).chain([1 << 20]) {
-            let (mut key, mut nonce, mut plain) = ([0; 32], [0; NONCE], vec![0; length]);
+            let mut key = [0; 32];
+            let mut nonce = [0; NONCE];
+            let mut plain = vec![0; length];
             for bytes in [&mut key[..], &mut nonce, &mut plain] {
                 noise.fill(bytes);
             }

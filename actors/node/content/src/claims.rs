@@ -44,7 +44,8 @@ mod tests {
 
     #[test]
     fn a_claim_delays_only_those_of_its_path() {
-        let (claims, [one, other]) = (Claims::default(), ["a", "b"].map(Path::new));
+        let claims = Claims::default();
+        let [one, other] = ["a", "b"].map(Path::new);
         let first = claims.claim(one).now_or_never().unwrap();
         let mut second = Box::pin(claims.claim(one));
         assert!(claims.claim(other).now_or_never().is_some());

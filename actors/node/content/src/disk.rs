@@ -103,7 +103,8 @@ impl Disk {
     }
 
     pub(crate) fn add_all(&self, content: impl Read) -> Result<ContentId> {
-        let (mut hasher, mut chunks) = (self.keys.hasher(), Vec::new());
+        let mut hasher = self.keys.hasher();
+        let mut chunks = Vec::new();
         for chunk in jaco_archive::chunks(content) {
             let chunk = chunk?;
             hasher.update(&chunk);
@@ -142,10 +143,9 @@ impl Disk {
 
     /// The plaintext of content, one chunk in memory at a time.
     pub(crate) fn reader(&self, id: &ContentId) -> Result<impl Read + use<'_>> {
-        let pieces = self
-            .index(id)?
-            .into_iter()
-            .map(|it| self.read(Area::Chunks, &it).map_err(io::Error::other));
+        let read =
+            move |chunk: ContentId| self.read(Area::Chunks, &chunk).map_err(io::Error::other);
+        let pieces = self.index(id)?.into_iter().map(read);
         Ok(Reader { pieces, current: io::Cursor::default() })
     }
 
@@ -195,7 +195,9 @@ impl Disk {
     /// Removes the files that `live` does not need and that were not used for `age`.
     pub(crate) fn collect_garbage(&self, live: &BTreeSet<ContentId>, age: Duration) -> Result<()> {
         let is_old = |path: &Path| {
-            path.metadata().and_then(|it| it.modified()).is_ok_and(|at| at + age <= now())
+            path.metadata()
+                .and_then(|metadata| metadata.modified())
+                .is_ok_and(|at| at + age <= now())
         };
         let mut needed = BTreeSet::new();
         for (id, path) in self.list(Area::Indexes)? {
@@ -207,11 +209,12 @@ impl Disk {
                 needed.extend(self.index(&id).unwrap_or_default());
             }
         }
-        let garbage = self
-            .list(Area::Chunks)?
-            .into_iter()
-            .filter(|(id, path)| !needed.contains(id) && is_old(path));
-        Ok(garbage.map(|(_, path)| path).try_for_each(fs::remove_file)?)
+        for (id, path) in self.list(Area::Chunks)? {
+            if !needed.contains(&id) && is_old(&path) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the content of which all chunks are here.
@@ -247,7 +250,7 @@ impl Disk {
     /// The used share of the store's file system, in percent.
     pub(crate) fn usage(&self) -> u64 {
         rustix::fs::statvfs(&self.root)
-            .map_or(0, |it| 100_u64.saturating_sub(it.f_bavail * 100 / it.f_blocks.max(1)))
+            .map_or(0, |space| 100_u64.saturating_sub(space.f_bavail * 100 / space.f_blocks.max(1)))
     }
 
     fn open(&self, area: Area, id: &ContentId, sealed: Vec<u8>) -> Result<Vec<u8>> {
@@ -258,7 +261,8 @@ impl Disk {
     }
 
     fn write(&self, area: Area, id: &ContentId, plain: &[u8]) -> Result<()> {
-        let (path, sealed) = (self.path(area, id)?, self.keys.seal(&area.name(id)?, plain)?);
+        let path = self.path(area, id)?;
+        let sealed = self.keys.seal(&area.name(id)?, plain)?;
         if self.syncs {
             return Ok(write_durably(&path, &sealed)?);
         }
@@ -282,9 +286,10 @@ impl Disk {
 /// content always pass.
 pub fn check_space(directory: &Path, bytes: u64) -> Result<()> {
     let disk = directory.ancestors().find_map(|path| rustix::fs::statvfs(path).ok());
-    match disk.map(|it| it.f_bavail * it.f_frsize) {
+    match disk.map(|space| space.f_bavail * space.f_frsize) {
         Some(free) if bytes >= SMALL && free < bytes.saturating_add(RESERVE) => {
-            let (directory, free) = (directory.display(), free >> 20);
+            let directory = directory.display();
+            let free = free >> 20;
             let message = format!("{directory} has {free} MiB free, and 1 GiB must stay free");
             Err(io::Error::new(io::ErrorKind::StorageFull, message).into())
         }

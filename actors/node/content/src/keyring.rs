@@ -50,7 +50,8 @@ impl Store {
 
     /// Returns the reason why this node cannot open the data keys, unless it only waits for them.
     pub async fn key_error(&self) -> Option<Error> {
-        let (state, me) = (self.state(), self.cluster.me()?);
+        let state = self.state();
+        let me = self.cluster.me()?;
         if state.keyring()?.generation == 0 || self.open(&state).await.is_some() {
             return None;
         }
@@ -61,7 +62,9 @@ impl Store {
             let fault = Fault::new(ErrorCode::StorageFailed, message).with("hint", hint);
             return Some(Error::Cluster(fault));
         }
-        key_holders(&state).find(|node| **node == me)?;
+        if !key_holders(&state).any(|node| *node == me) {
+            return None;
+        }
         Some(self.seal_key_error(self.load_seal_key(SealKey::read).await.err()))
     }
 
@@ -72,16 +75,16 @@ impl Store {
         let Some((node, cluster)) = self.cluster.me().zip(state.cluster.as_ref()) else {
             return Ok(());
         };
-        let (keyring, disk) =
-            (state.keyring().cloned().unwrap_or_default(), self.open(&state).await);
+        let keyring = state.keyring().cloned().unwrap_or_default();
+        let disk = self.open(&state).await;
         if let Some(error) = self.key_error().await
             && !self.ask_holders(&state, &node).await.iter().any(|(_, reply)| reply.is_ok())
         {
             return Err(error);
         }
-        let seal_key = match self.opened.lock().await.as_ref().filter(|_| disk.is_some()) {
-            Some(opened) => opened.seal_key.clone(),
-            None => self.usable_seal_key().await?,
+        let seal_key = match self.opened.lock().await.as_ref() {
+            Some(opened) if disk.is_some() => opened.seal_key.clone(),
+            _ => self.usable_seal_key().await?,
         };
         let present = || Ok::<_, Error>(disk.as_ref().ok_or(Error::NoKey)?.keys.clone());
         let for_all =
@@ -94,7 +97,9 @@ impl Store {
             }
             Some(KeyStep::Rotate) => KeyringChange::Rotate(for_all(present()?.rotated()?)),
             Some(KeyStep::Share) => {
-                KeyringChange::Share(wrap(&keyring, &present()?, |_, it| it.wrapped.is_none()))
+                KeyringChange::Share(wrap(&keyring, &present()?, |_, member| {
+                    member.wrapped.is_none()
+                }))
             }
         };
         match self.cluster.propose(Command::ChangeKeyring { node, change }).await {
@@ -106,13 +111,15 @@ impl Store {
 
     /// Fails unless it is certain that no member opens the data keys.
     pub async fn check_keys_lost(&self) -> Result<()> {
-        let (state, me) = (self.state(), self.cluster.me().ok_or(Error::NoKey)?);
+        let state = self.state();
+        let me = self.cluster.me().ok_or(Error::NoKey)?;
         let intact = |node: &NodeId| {
             let message =
                 format!("{} has the data keys, so nothing is lost", host_of(&state, node));
             Fault::new(ErrorCode::InUse, message).with("kind", "key")
         };
-        if state.keyring().is_none_or(|it| it.generation == 0) || self.open(&state).await.is_some()
+        if state.keyring().is_none_or(|keyring| keyring.generation == 0)
+            || self.open(&state).await.is_some()
         {
             return Err(Error::Cluster(intact(&me)));
         }
@@ -139,7 +146,7 @@ impl Store {
         let state = self.state();
         self.check_keys_lost().await?;
         let (node, cluster) = self.cluster.me().zip(state.cluster.as_ref()).ok_or(Error::NoKey)?;
-        let based_on = state.keyring().map_or(0, |it| it.generation);
+        let based_on = state.keyring().map_or(0, |keyring| keyring.generation);
         let keys = DataKeys::generate(&cluster.cluster_id, based_on + 1)?;
         let public_key = self.usable_seal_key().await?.public.clone();
         // The other members lose their entries, so they enrol again.
@@ -156,7 +163,7 @@ impl Store {
         // Found by key and not by node id: secrets are needed before a leader confirms the membership.
         let wrapped_for = |key: &SealKey| key.entry_in(keyring);
         let mut opened = self.opened.lock().await;
-        let known = opened.as_ref().map(|it| it.seal_key.clone());
+        let known = opened.as_ref().map(|opened| opened.seal_key.clone());
         let seal_key = match known.filter(|key| wrapped_for(key).is_some()) {
             Some(key) => key,
             None => self.load_seal_key(SealKey::read).await.ok()?,
@@ -167,7 +174,7 @@ impl Store {
             let disk = Arc::new(Disk::new(&self.data_dir, keys));
             *opened = Some(Opened { seal_key, wrapped: wrapped.clone(), disk });
         }
-        opened.as_ref().map(|it| it.disk.clone())
+        opened.as_ref().map(|opened| opened.disk.clone())
     }
 
     /// Asks each other member with an entry whether it opens the data keys. The entry alone proves

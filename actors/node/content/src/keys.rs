@@ -61,8 +61,8 @@ impl SealKey {
 
     /// Returns the data keys that are wrapped for this key.
     pub(crate) fn entry_in<'a>(&self, keyring: &'a Keyring) -> Option<&'a String> {
-        let own = keyring.members.values().filter(|it| it.public_key == self.public);
-        own.filter_map(|it| it.wrapped.as_ref()).min()
+        let own = keyring.members.values().filter(|member| member.public_key == self.public);
+        own.filter_map(|member| member.wrapped.as_ref()).min()
     }
 
     /// Decrypts what [`DataKeys::wrap`] made for this key.
@@ -181,9 +181,10 @@ impl DataKeys {
 
     /// Encrypts `plain` so that it opens only in this cluster and under this name.
     pub(crate) fn seal(&self, name: &str, plain: &[u8]) -> io::Result<Vec<u8>> {
-        let (header, nonce) = (self.header(), Entropy.bytes::<NONCE>()?);
-        let (associated, prefix) =
-            (self.associated_data(&header, name), [&header[..], &nonce].concat());
+        let header = self.header();
+        let nonce = Entropy.bytes::<NONCE>()?;
+        let associated = self.associated_data(&header, name);
+        let prefix = [&header[..], &nonce].concat();
         let seal = |key| Cipher::new(key, &nonce).seal(&associated, &prefix, plain);
         self.key(&header).and_then(seal).ok_or_else(|| io::Error::other("cannot encrypt"))
     }
@@ -197,7 +198,10 @@ impl DataKeys {
     }
 
     fn key(&self, [format, number @ ..]: &[u8; HEADER]) -> Option<&Key> {
-        self.sealing.get(u32::from_be_bytes(*number) as usize).filter(|_| *format <= FORMAT)
+        if *format > FORMAT {
+            return None;
+        }
+        self.sealing.get(u32::from_be_bytes(*number) as usize)
     }
 
     fn associated_data(&self, header: &[u8; HEADER], name: &str) -> Vec<u8> {

@@ -31,25 +31,29 @@ impl Store {
         file: &FileMount,
         shift: IdShift,
     ) -> Result<PathBuf> {
-        let (path, state) = (self.mount_path(deployment, file), self.state());
+        let path = self.mount_path(deployment, file);
+        let state = self.state();
         let copy = file.copy_name(deployment).zip(self.cluster.me());
-        if copy.and_then(|key| state.volumes.get(&key)).is_some_and(|it| it.removing) {
+        if copy.and_then(|key| state.volumes.get(&key)).is_some_and(|volume| volume.removing) {
             // Writes that the user has given up must not reach a new container.
             self.report_writes().await?;
         }
         let claim = self.claims.claim(&path).await;
-        let (found, alone) = (path.clone(), self.unpacking.lock().await);
+        let found = path.clone();
+        let alone = self.unpacking.lock().await;
         if self.on_disk(move |_| Ok(reuse(&found, shift)?)).await? {
             return Ok(path);
         }
         drop(alone);
         self.fetch(&file.content).await?;
-        let (time, wanted) = (state.file_time(deployment, &file.content), file.clone());
+        let time = state.file_time(deployment, &file.content);
+        let wanted = file.clone();
         let staged =
             move |disk: &Disk| stage(disk, &wanted, &claim.path, shift, time).map(|()| claim);
         let claim = self.on_disk(staged).await?;
         let _alone = self.unpacking.lock().await;
-        let (deployment, file) = (deployment.clone(), file.clone());
+        let deployment = deployment.clone();
+        let file = file.clone();
         self.on_disk(move |disk| {
             archive::remove(&writes::origin_path(&path))?;
             fs::rename(path.with_added_extension(NEW), &path)?;
@@ -75,28 +79,31 @@ impl Store {
     async fn discard_unused(&self) -> Result<BTreeSet<PathBuf>> {
         let _alone = self.unpacking.lock().await;
         let Some(me) = self.cluster.me() else { return Ok(BTreeSet::new()) };
-        let (state, claimed) = (self.state(), self.claims.paths());
-        let mut used: BTreeSet<_> = claimed.iter().map(|it| it.with_added_extension(NEW)).collect();
-        for (spec, service) in state.instances_on(&me).filter_map(|it| state.specs_of(it)) {
+        let state = self.state();
+        let claimed = self.claims.paths();
+        let mut used: BTreeSet<_> =
+            claimed.iter().map(|path| path.with_added_extension(NEW)).collect();
+        for (spec, service) in
+            state.instances_on(&me).filter_map(|instance| state.specs_of(instance))
+        {
             used.extend(
                 service.container.files.iter().map(|file| self.mount_path(&spec.name, file)),
             );
         }
         for spec in state.deployments.keys().filter_map(|name| Some(&state.current(name)?.spec)) {
-            used.extend(
-                spec.files()
-                    .filter(|file| !file.read_only)
-                    .map(|file| self.mount_path(&spec.name, file)),
-            );
+            let writable = spec.files().filter(|file| !file.read_only);
+            used.extend(writable.map(|file| self.mount_path(&spec.name, file)));
         }
         let roots =
             [false, true].map(|is_secret| mount_root(&self.data_dir, &self.run_dir, is_secret));
-        let (data_dir, keeps_writes) =
-            (self.data_dir.clone(), state.feature_level() >= level::WRITTEN_FILES);
+        let data_dir = self.data_dir.clone();
+        let keeps_writes = state.feature_level() >= level::WRITTEN_FILES;
         blocking(move || {
             let mut trees = BTreeSet::new();
             for root in roots.iter().filter(|root| check_private(root).is_ok()) {
-                for path in unpacked(root)?.difference(&used).filter(|it| !claimed.contains(*it)) {
+                for path in
+                    unpacked(root)?.difference(&used).filter(|path| !claimed.contains(*path))
+                {
                     let is_kept = keeps_writes && writes::origin_path(path).is_file();
                     if path.is_dir() {
                         trees.insert(retire(path)?);
@@ -117,9 +124,10 @@ impl Store {
     /// The path of a file. Containers are made with it, so it stays the same in later versions.
     pub(crate) fn mount_path(&self, deployment: &DeploymentName, file: &FileMount) -> PathBuf {
         let (is_secret, attributes) = match &file.source {
-            FileSource::Object(it) => {
-                (it.kind == ObjectKind::Secret, format!("{}:{}:{}", it.uid, it.gid, it.mode))
-            }
+            FileSource::Object(object) => (
+                object.kind == ObjectKind::Secret,
+                format!("{}:{}:{}", object.uid, object.gid, object.mode),
+            ),
             FileSource::Project(path) => (false, format!("./{path}")),
         };
         mount_root(&self.data_dir, &self.run_dir, is_secret)
@@ -149,7 +157,7 @@ fn unpacked(root: &Path) -> io::Result<BTreeSet<PathBuf>> {
 
 /// Renames a tree for its removal, and returns the new path.
 fn retire(path: &Path) -> io::Result<PathBuf> {
-    if path.extension().is_some_and(|it| it == OLD) {
+    if path.extension().is_some_and(|extension| extension == OLD) {
         return Ok(path.to_owned());
     }
     let old = path.with_added_extension(OLD);
@@ -178,7 +186,7 @@ pub(crate) fn discard(path: &Path, data_dir: &Path) -> io::Result<()> {
 fn mount_root(data_dir: &Path, run_dir: &Path, is_secret: bool) -> PathBuf {
     if !is_secret {
         data_dir.join("mounts")
-    } else if rustix::fs::statfs(run_dir).is_ok_and(|it| it.f_type == TMPFS_MAGIC) {
+    } else if rustix::fs::statfs(run_dir).is_ok_and(|found| found.f_type == TMPFS_MAGIC) {
         run_dir.join("secrets")
     } else {
         Path::new("/dev/shm").join(format!("jaco-{}", short_hash(&data_dir.to_string_lossy())))
@@ -208,14 +216,15 @@ fn stage(
     shift: IdShift,
     time: Option<WallMs>,
 ) -> Result<()> {
-    let (partial, mut content) = (path.with_added_extension(NEW), disk.reader(&file.content)?);
+    let partial = path.with_added_extension(NEW);
+    let mut content = disk.reader(&file.content)?;
     archive::remove(&partial)?;
     match &file.source {
         FileSource::Project(_) => archive::unpack(content, &partial, shift, time)?,
-        FileSource::Object(it) => {
+        FileSource::Object(object) => {
             let mut copy = File::create_new(&partial)?;
             io::copy(&mut content, &mut copy)?;
-            let attributes = Attributes { uid: it.uid, gid: it.gid, mode: it.mode };
+            let attributes = Attributes { uid: object.uid, gid: object.gid, mode: object.mode };
             attributes.shifted(shift).apply(&copy, &partial, time)?;
             copy.sync_all()?;
         }

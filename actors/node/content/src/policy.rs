@@ -30,15 +30,16 @@ pub(crate) fn ranking<'a>(state: &'a State, id: &ContentId) -> Vec<&'a NodeId> {
 /// are small, and often exist nowhere else.
 pub(crate) fn assigned_content<'a>(state: &'a State, me: &NodeId) -> Vec<&'a ContentId> {
     let files = state.revisions.values().flat_map(|record| record.spec.files());
-    let mounted = files.filter(|it| matches!(it.source, FileSource::Object(_)));
+    let mounted = files.filter(|file| matches!(file.source, FileSource::Object(_)));
     let everywhere: BTreeSet<_> = mounted
-        .map(|it| &it.content)
-        .chain(state.objects.values().map(|it| &it.content))
-        .chain(state.credentials.values().map(|it| &it.content))
-        .chain(state.backup_targets.values().map(|it| &it.secret))
+        .map(|file| &file.content)
+        .chain(state.objects.values().map(|object| &object.content))
+        .chain(state.credentials.values().map(|credential| &credential.content))
+        .chain(state.backup_targets.values().map(|target| &target.secret))
         .collect();
     let is_mine = |id: &&ContentId| {
-        everywhere.contains(id) || ranking(state, id).into_iter().take(COPIES).any(|it| it == me)
+        everywhere.contains(id)
+            || ranking(state, id).into_iter().take(COPIES).any(|node| node == me)
     };
     state.live_content().into_iter().filter(is_mine).collect()
 }
@@ -71,14 +72,14 @@ pub(crate) fn same_assignments(a: &State, b: &State) -> bool {
 
 /// Returns true if no instance of this node has ended, so that no unpacked file can be unused.
 pub(crate) fn none_ended(a: &State, b: &State, me: Option<&NodeId>) -> bool {
-    b.instances_since(a).all(|(old, new)| new.is_some() || old.map(|it| &it.node) != me)
+    b.instances_since(a).all(|(old, new)| new.is_some() || old.map(|instance| &instance.node) != me)
 }
 
 /// The members whose entry in the keyring has the data keys.
 pub(crate) fn key_holders(state: &State) -> impl Iterator<Item = &NodeId> {
     let entries = state.keyring().into_iter().flat_map(|keyring| &keyring.members);
     entries
-        .filter(|(node, it)| it.wrapped.is_some() && state.nodes.contains_key(*node))
+        .filter(|(node, member)| member.wrapped.is_some() && state.nodes.contains_key(*node))
         .map(|(node, _)| node)
 }
 
@@ -101,7 +102,8 @@ pub(crate) fn key_step(
     public_key: &str,
 ) -> Option<KeyStep> {
     let members = &keyring.members;
-    let has_keys = |node: &&NodeId| members.get(*node).is_some_and(|it| it.wrapped.is_some());
+    let has_keys =
+        |node: &&NodeId| members.get(*node).is_some_and(|member| member.wrapped.is_some());
     if members.get(me).is_none_or(|own| own.public_key != public_key) {
         Some(KeyStep::Enrol)
     } else if keyring.generation == 0 {
@@ -112,7 +114,7 @@ pub(crate) fn key_step(
     } else if members.keys().any(|node| !state.nodes.contains_key(node)) {
         Some(KeyStep::Rotate)
     } else {
-        members.values().any(|it| it.wrapped.is_none()).then_some(KeyStep::Share)
+        members.values().any(|member| member.wrapped.is_none()).then_some(KeyStep::Share)
     }
 }
 
@@ -153,21 +155,27 @@ mod tests {
     #[test]
     fn three_nodes_keep_an_image_and_a_loss_moves_only_the_lost_share() {
         let before = cluster("a b c d e");
-        let (mut after, lost) = (before.clone(), NodeId::new("c"));
+        let mut after = before.clone();
+        let lost = NodeId::new("c");
         let down = Node { status: NodeStatus::Down, ..fixtures::node("c", "c", 1) };
         after.nodes.insert(lost.clone(), Arc::new(down));
         assert_eq!(before.live_content().len(), 20);
         for id in before.live_content() {
-            let (old, new) = (keepers(&before, id), keepers(&after, id));
+            let old = keepers(&before, id);
+            let new = keepers(&after, id);
             assert_eq!((old.len(), new.len()), (COPIES, COPIES));
-            assert!(!new.contains(&lost) && old.difference(&new).all(|it| **it == lost), "{id}");
+            assert!(
+                !new.contains(&lost) && old.difference(&new).all(|node| **node == lost),
+                "{id}"
+            );
         }
     }
 
     #[test]
     fn a_pass_is_repeated_early_only_if_its_inputs_have_changed() {
         let before = cluster("a b");
-        let (mut image_gone, mut node_gone) = (before.clone(), before.clone());
+        let mut image_gone = before.clone();
+        let mut node_gone = before.clone();
         image_gone.images.remove("sha256:0");
         node_gone.nodes.remove(&NodeId::new("b"));
         let same = |after: &State| (same_members(&before, after), same_assignments(&before, after));

@@ -34,7 +34,8 @@ impl Prefixes {
         hasher: &mut Hasher,
         read: impl Fn(usize) -> Result<Vec<u8>, E>,
     ) -> Result<(), E> {
-        let (keys, mut start) = (keys(names), 0);
+        let keys = keys(names);
+        let mut start = 0;
         let longest = |known: &Known| {
             keys.iter()
                 .enumerate()
@@ -42,7 +43,8 @@ impl Prefixes {
                 .find_map(|(at, key)| Some((at, known.states.get(key)?.clone())))
         };
         if let Some((step, state)) = longest(&self.known()) {
-            (*hasher, start) = (*state, (step + 1) * STEP);
+            *hasher = *state;
+            start = (step + 1) * STEP;
         }
         for position in start..names.len() {
             hasher.update(&read(position)?);
@@ -103,7 +105,8 @@ mod tests {
         for (changed, expected) in [(99, 50), (99, 2), (47, 18), (32, 18), (31, 34), (0, 50)] {
             let text = |at: usize| format!("{at} {}", at == changed).repeat(at + 1);
             let names = Vec::from_iter((0..50).map(|at| ContentId::new(text(at))));
-            let (mut hasher, reads) = (Hasher::new(), Cell::new(0));
+            let mut hasher = Hasher::new();
+            let reads = Cell::new(0);
             let read = |at| {
                 reads.set(reads.get() + 1);
                 Ok::<_, ()>(text(at).into_bytes())

@@ -43,19 +43,22 @@ impl Store {
 
     /// Opens content. No chunk is fetched yet.
     pub async fn reader(self: Arc<Self>, id: ContentId) -> Result<RangeReader> {
-        let (source, index) = (self.fetch_for(&id, Duration::ZERO).await?, id.clone());
+        let source = self.fetch_for(&id, Duration::ZERO).await?;
+        let index = id.clone();
         let chunks = self.on_disk(move |disk| disk.index(&index)).await?;
         let sizes = match &source {
             None => self.chunk_sizes(id.clone()).await,
             Some(node) => self.call(node, ChunkSizes { chunk_sizes: id.clone() }).await,
         };
-        let sizes = sizes.ok().filter(|it| it.len() == chunks.len()).map(Arc::from);
+        let sizes = sizes.ok().filter(|sizes| sizes.len() == chunks.len()).map(Arc::from);
         Ok(RangeReader { store: self, id, chunks: chunks.into(), sizes, source })
     }
 
     pub(crate) async fn chunk_sizes(&self, id: ContentId) -> Result<Vec<usize>> {
-        self.on_disk(move |disk| disk.index(&id)?.iter().map(|it| disk.chunk_size(it)).collect())
-            .await
+        self.on_disk(move |disk| {
+            disk.index(&id)?.iter().map(|chunk| disk.chunk_size(chunk)).collect()
+        })
+        .await
     }
 }
 
@@ -66,32 +69,36 @@ impl RangeReader {
         let whole = |chunk| Piece { chunk, bytes: 0..usize::MAX };
         let pieces: Vec<_> = match (ranges, &self.sizes) {
             (None, _) => (0..self.chunks.len()).map(whole).collect(),
-            (Some(ranges), Some(sizes)) => ranges.iter().flat_map(|it| pieces(sizes, it)).collect(),
+            (Some(ranges), Some(sizes)) => {
+                ranges.iter().flat_map(|range| pieces(sizes, range)).collect()
+            }
             (Some(_), None) => {
                 return stream::iter([Err(io::ErrorKind::Unsupported.into())]).boxed();
             }
         };
-        let (fetcher, reader) = (self.clone(), self.clone());
+        let fetcher = self.clone();
+        let reader = self.clone();
         // The next batch arrives while this one is read. It has a task of its own, because a
         // download that waits for a slow reader would hold up all others.
         let fetch =
             move |batch| tokio::spawn(task::awaited("chunk-fetch", fetcher.clone().fetch(batch)));
         let batches: Vec<_> = pieces.chunks(BATCH).map(<[Piece]>::to_vec).collect();
         let fetched = stream::iter(batches).map(fetch).buffered(2);
-        let fetched = fetched.map(|it| it.map_err(io::Error::other)?.map_err(io::Error::other));
+        let fetched =
+            fetched.map(|joined| joined.map_err(io::Error::other)?.map_err(io::Error::other));
         let pieces = fetched.map_ok(|batch| stream::iter(batch).map(Ok)).try_flatten();
         pieces.and_then(move |piece| reader.clone().decrypt(piece)).boxed()
     }
 
     async fn fetch(self, batch: Vec<Piece>) -> Result<Vec<Piece>> {
         let disk = self.store.disk().await?;
-        let chunks = batch.iter().map(|it| &self.chunks[it.chunk]);
-        let missing: Vec<_> = chunks.filter(|it| !disk.has_chunk(it)).cloned().collect();
-        let has_all = match &self.source {
-            _ if missing.is_empty() => true,
-            Some(node) => self.store.download_missing(node, &missing).await.is_ok(),
-            None => false,
-        };
+        let chunks = batch.iter().map(|piece| &self.chunks[piece.chunk]);
+        let missing: Vec<_> = chunks.filter(|chunk| !disk.has_chunk(chunk)).cloned().collect();
+        let has_all = missing.is_empty()
+            || match &self.source {
+                Some(node) => self.store.download_missing(node, &missing).await.is_ok(),
+                None => false,
+            };
         if !has_all {
             self.store.fetch(&self.id).await?;
         }
@@ -113,7 +120,8 @@ impl RangeReader {
 
 /// Returns the pieces that make up a range of content with chunks of these sizes.
 fn pieces(sizes: &[usize], range: &Range<u64>) -> Vec<Piece> {
-    let (mut start, mut pieces) = (0, Vec::new());
+    let mut start = 0;
+    let mut pieces = Vec::new();
     for (chunk, &size) in sizes.iter().enumerate() {
         let within = |offset: u64| offset.saturating_sub(start).min(size as u64) as usize;
         let bytes = within(range.start)..within(range.end);
@@ -132,11 +140,13 @@ mod tests {
     #[test]
     fn the_pieces_of_any_range_are_its_bytes() {
         let chunks = ["abc", "", "d", "efgh"];
-        let (sizes, whole) = (chunks.map(str::len), chunks.concat());
+        let sizes = chunks.map(str::len);
+        let whole = chunks.concat();
         for (start, end) in (0..10).flat_map(|start| (start..10).map(move |end| (start, end))) {
             let found = pieces(&sizes, &(start as u64..end as u64));
-            assert!(found.iter().all(|it| !it.bytes.is_empty()));
-            let text: String = found.into_iter().map(|it| &chunks[it.chunk][it.bytes]).collect();
+            assert!(found.iter().all(|piece| !piece.bytes.is_empty()));
+            let text: String =
+                found.into_iter().map(|piece| &chunks[piece.chunk][piece.bytes]).collect();
             assert_eq!(text, whole[start.min(8)..end.min(8)]);
         }
     }

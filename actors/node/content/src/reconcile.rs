@@ -35,7 +35,7 @@ impl Store {
             let mut seen = self.state();
             // Until a member has caught up, its state may lack the users of some content.
             let outcome = if self.cluster.me().is_some() { Some(pass().await) } else { None };
-            if let Some(Err(error)) = outcome.as_ref().filter(|_| !has_failed) {
+            if !has_failed && let Some(Err(error)) = &outcome {
                 tracing::warn!(task, %error, "content store upkeep failed and is tried again");
             }
             has_failed = matches!(outcome, Some(Err(_)));
@@ -50,7 +50,8 @@ impl Store {
     async fn keep_copies(&self) -> Result<()> {
         let Some(me) = self.cluster.me() else { return Ok(()) };
         self.disk().await?;
-        let (state, mut outcome) = (self.state(), Ok(()));
+        let state = self.state();
+        let mut outcome = Ok(());
         for id in policy::assigned_content(&state, &me) {
             outcome = self.fetch(id).await.and(outcome);
         }
@@ -76,9 +77,14 @@ impl Store {
 
     /// Returns true if the state has all that the leader has committed.
     async fn is_current(&self) -> bool {
-        let (state, rpc) = (self.state(), self.cluster.rpc());
+        let state = self.state();
+        let rpc = self.cluster.rpc();
         let replies = join_all(state.nodes.keys().map(|node| rpc.call(node, ReadIndex))).await;
-        replies.into_iter().flatten().max().is_some_and(|it| it <= self.state().applied_index)
+        replies
+            .into_iter()
+            .flatten()
+            .max()
+            .is_some_and(|committed| committed <= self.state().applied_index)
     }
 
     async fn clean(&self) -> Result<()> {

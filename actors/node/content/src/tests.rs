@@ -66,7 +66,8 @@ impl Cluster for Link {
 
 impl Link {
     fn handlers(&self, node: &NodeId) -> Option<(Arc<World>, Handlers)> {
-        let (world, mut handlers) = (self.1.upgrade()?, Handlers::default());
+        let world = self.1.upgrade()?;
+        let mut handlers = Handlers::default();
         world.stores.lock().unwrap().get(node)?.register(&mut handlers);
         Some((world, handlers))
     }
@@ -80,7 +81,8 @@ impl Transport for Link {
         payload: Vec<u8>,
         _: Duration,
     ) -> BoxFuture<'static, CallResult> {
-        let (from, handlers) = (self.0.clone(), self.handlers(node));
+        let from = self.0.clone();
+        let handlers = self.handlers(node);
         Box::pin(async move {
             let (world, handlers) = handlers.ok_or(CallError::Unreachable)?;
             let reply = handlers.serve_call(from, method, payload).await?;
@@ -161,7 +163,8 @@ impl World {
     }
 
     fn apply(&self, command: Command) -> Result<(), Fault> {
-        let (index, mut result) = (self.state.borrow().applied_index + 1, Ok(()));
+        let index = self.state.borrow().applied_index + 1;
+        let mut result = Ok(());
         let envelope = Envelope {
             request_id: RequestId(index.into()),
             at: WallMs(1),
@@ -211,7 +214,8 @@ impl World {
     }
 
     async fn upload(&self, name: &str, bytes: &[u8]) -> ContentId {
-        let (store, owner) = (self.store(name), ChunkOwner::default());
+        let store = self.store(name);
+        let owner = ChunkOwner::default();
         let ids = store.add_chunks(&owner, chunks(bytes)).await.unwrap();
         let id = store.join_chunks(&owner, ids).await.unwrap();
         let first = store.disk().await.unwrap().index(&id).unwrap().remove(0);
@@ -365,8 +369,10 @@ async fn an_insertion_sends_one_chunk_and_garbage_spares_the_shared_ones() {
 #[tokio::test]
 async fn joining_chunks_counts_as_their_use() {
     let world = World::new(&["a"]);
-    let (id, store) = (world.upload("a", b"one").await, world.store("a"));
-    let (disk, day) = (store.disk().await.unwrap(), Duration::from_secs(86_400));
+    let id = world.upload("a", b"one").await;
+    let store = world.store("a");
+    let disk = store.disk().await.unwrap();
+    let day = Duration::from_secs(86_400);
     disk.backdate(&id, 2 * day);
     store.join_chunks(&ChunkOwner::default(), vec![jaco_archive::chunk_id(b"one")]).await.unwrap();
     // A collection that has begun before the join does not see the index.
@@ -378,9 +384,11 @@ async fn joining_chunks_counts_as_their_use() {
 #[tokio::test]
 async fn a_chunk_is_missing_unless_some_node_has_it_intact_from_the_same_owner() {
     let world = World::new(&["a", "b"]);
-    let (a, b) = (world.store("a"), world.store("b"));
-    let (own, other) = (ChunkOwner::default(), ChunkOwner("token".to_owned()));
-    let ids = Vec::from([b"one", b"two"].map(|it| jaco_archive::chunk_id(it)));
+    let a = world.store("a");
+    let b = world.store("b");
+    let own = ChunkOwner::default();
+    let other = ChunkOwner("token".to_owned());
+    let ids = Vec::from([b"one", b"two"].map(|bytes| jaco_archive::chunk_id(bytes)));
     assert_eq!(a.add_chunks(&own, vec![b"one".to_vec()]).await.unwrap(), ids[..1]);
     for store in [&a, &b] {
         assert_eq!(store.missing_chunks(&own, ids.clone()).await.unwrap(), ids[1..]);
@@ -389,7 +397,7 @@ async fn a_chunk_is_missing_unless_some_node_has_it_intact_from_the_same_owner()
     let content = b.join_chunks(&own, ids[..1].to_vec()).await.unwrap();
     for id in [&ids[0], &content, &b.disk().await.unwrap().index(&content).unwrap()[0]] {
         let joined = b.join_chunks(&other, vec![id.clone()]).await;
-        assert!(matches!(joined, Err(Error::Missing(it)) if it == *id));
+        assert!(matches!(joined, Err(Error::Missing(missing)) if missing == *id));
     }
 
     assert_eq!(world.upload("a", b"one").await, content);
@@ -400,7 +408,8 @@ async fn a_chunk_is_missing_unless_some_node_has_it_intact_from_the_same_owner()
 #[tokio::test]
 async fn a_damaged_copy_is_replaced_and_a_missing_second_copy_is_an_error() {
     let world = World::new(&["a", "b"]);
-    let (id, store) = (world.upload("a", b"hush").await, world.store("a"));
+    let id = world.upload("a", b"hush").await;
+    let store = world.store("a");
     std::fs::write(world.chunk_path("a", &id), [0; 60]).unwrap();
     assert!(store.read(id.clone(), 99).await.is_err());
     assert_eq!(store.read(id.clone(), 99).await.unwrap(), b"hush");
@@ -414,7 +423,8 @@ async fn a_damaged_copy_is_replaced_and_a_missing_second_copy_is_an_error() {
 #[tokio::test]
 async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
     let world = World::new(&["a"]);
-    let (store, root) = (world.store("a"), world.root.path());
+    let store = world.store("a");
+    let root = world.root.path();
     std::fs::write(root.join("app.conf"), "old").unwrap();
     let content = world.upload("a", &packed(root, "app.conf")).await;
     let file = FileMount {
@@ -431,7 +441,7 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
         entries(&root.join(name))
             .unwrap()
             .iter()
-            .map(|it| std::fs::read_to_string(it).unwrap())
+            .map(|path| std::fs::read_to_string(path).unwrap())
             .collect::<String>()
     };
     assert_eq!([texts("a/mounts"), texts("a/changed-files")], ["", "new"]);
@@ -440,7 +450,8 @@ async fn an_unused_file_is_removed_unless_a_service_has_written_to_it() {
 #[tokio::test]
 async fn a_tree_that_is_being_unpacked_delays_nobody_and_is_no_garbage() {
     let world = World::new(&["a", "b"]);
-    let (store, root) = (world.store("a"), world.root.path());
+    let store = world.store("a");
+    let root = world.root.path();
     let mut files = Vec::new();
     for (name, node) in [("slow", "b"), ("quick", "a")] {
         std::fs::create_dir_all(root.join(name).join(name)).unwrap();
@@ -452,7 +463,8 @@ async fn a_tree_that_is_being_unpacked_delays_nobody_and_is_no_garbage() {
     store.remove_unused_mounts().await.unwrap();
     world.tasks.lock().unwrap().values().for_each(JoinHandle::abort);
     let unpack = async |file| store.unpack(&"shop".into(), file, Default::default()).await.unwrap();
-    let (path, mounts) = (store.mount_path(&"shop".into(), &files[0]), root.join("a/mounts"));
+    let path = store.mount_path(&"shop".into(), &files[0]);
+    let mounts = root.join("a/mounts");
 
     let download = store.downloading.lock().await;
     let (slow, ()) = tokio::join!(biased; unpack(&files[0]), async {
@@ -476,7 +488,8 @@ async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
     world.change(|state| {
         Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::NEWEST;
     });
-    let (store, root) = (world.store("a"), world.root.path());
+    let store = world.store("a");
+    let root = world.root.path();
     std::fs::write(root.join("users"), "old").unwrap();
     let archive = packed(root, "users");
     let content = world.upload("a", &archive).await;
@@ -487,7 +500,7 @@ async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
     let unpack = async || store.unpack(&"shop".into(), &file, Default::default()).await.unwrap();
     let written = async || {
         store.report_writes().await.unwrap();
-        store.state().written_files().map(|it| it.key.clone()).collect::<String>()
+        store.state().written_files().map(|copy| copy.key.clone()).collect::<String>()
     };
     let path = unpack().await;
     std::fs::write(&path, "old").unwrap();
@@ -511,7 +524,8 @@ async fn a_written_file_is_reported_and_kept_until_it_is_given_up() {
 async fn a_seal_key_that_opens_nothing_is_reported_and_putting_it_back_heals() {
     let world = World::new(&["a"]);
     let id = world.upload("a", b"hush").await;
-    let (path, keyring) = (world.seal_key("a"), world.state.borrow().keyrings.clone());
+    let path = world.seal_key("a");
+    let keyring = world.state.borrow().keyrings.clone();
     let key = std::fs::read(&path).unwrap();
     for (bytes, problem) in [
         (None, "is missing"),
@@ -519,7 +533,9 @@ async fn a_seal_key_that_opens_nothing_is_reported_and_putting_it_back_heals() {
         (Some(&key[..31]), "is damaged"),
         (Some(&[7; 32][..]), "holds another key"),
     ] {
-        bytes.map_or_else(|| std::fs::remove_file(&path), |it| std::fs::write(&path, it)).unwrap();
+        bytes
+            .map_or_else(|| std::fs::remove_file(&path), |bytes| std::fs::write(&path, bytes))
+            .unwrap();
         let store = world.restart("a");
         let error = store.read(id.clone(), 99).await.unwrap_err().to_string();
         assert!(error.starts_with(&format!("{} {problem}", path.display())), "{error}");

@@ -1,7 +1,7 @@
 //! Transfers content between nodes. The receiver pulls it, and it stays encrypted on the way.
 
 use crate::calls::{CheckChunk, Has, IsComplete, Keep, PIECE, ReadChunks, ReadPiece};
-use crate::disk::Area;
+use crate::disk::{Area, Disk};
 use crate::error::{Error, Result};
 use crate::policy;
 use crate::store::Store;
@@ -27,7 +27,8 @@ impl Store {
     /// Returns once the content is durable here and, if another member is up, on a second node.
     pub async fn replicate(&self, id: &ContentId) -> Result<()> {
         self.fetch(id).await?;
-        let (state, me) = (self.state(), self.cluster.me());
+        let state = self.state();
+        let me = self.cluster.me();
         let mut outcome = Ok(());
         for node in
             policy::ranking(&state, id).into_iter().filter(|node| Some(*node) != me.as_ref())
@@ -48,11 +49,10 @@ impl Store {
             else {
                 break;
             };
-            let kept = self.copy_to(node, id).await;
+            let Err(error) = self.copy_to(node, id).await else { continue };
+            let fault = Fault::from(error);
             // Content that is already lost must not block the removal.
-            if let Some(fault) =
-                kept.err().map(Fault::from).filter(|it| it.code != ErrorCode::NotFound)
-            {
+            if fault.code != ErrorCode::NotFound {
                 return Err(Error::Cluster(fault));
             }
         }
@@ -94,7 +94,8 @@ impl Store {
         if self.has(id).await? {
             return Ok(None);
         }
-        let (state, me) = (self.state(), self.cluster.me());
+        let state = self.state();
+        let me = self.cluster.me();
         let mut replies = FuturesUnordered::new();
         for node in state.nodes.keys().filter(|node| Some(*node) != me.as_ref()) {
             replies.push(async move { (node, self.is_on(node, id).await) });
@@ -104,8 +105,9 @@ impl Store {
             && let Some((node, reply)) = replies.next().await
         {
             if matches!(reply, Ok(true)) {
-                let is_complete = self.fetch_from(node, id, time).await;
-                outcome = is_complete.map(|it| (!it).then(|| node.clone()));
+                let fetched = self.fetch_from(node, id, time).await;
+                outcome =
+                    fetched.map(|is_complete| if is_complete { None } else { Some(node.clone()) });
             }
         }
         outcome
@@ -113,17 +115,15 @@ impl Store {
 
     async fn fetch_from(&self, node: &NodeId, id: &ContentId, time: Duration) -> Result<bool> {
         // The index comes first: it keeps the chunks of an interrupted transfer from being garbage.
-        let (index, id) = (self.read_pieces(node, Area::Indexes, id).await?, id.clone());
-        let missing: Vec<_> = self
-            .on_disk(move |disk| {
-                disk.write_sealed(Area::Indexes, &id, &index)?;
-                Ok(disk
-                    .index(&id)?
-                    .into_iter()
-                    .filter(|it| !disk.touch(Area::Chunks, it))
-                    .collect())
-            })
-            .await?;
+        let index = self.read_pieces(node, Area::Indexes, id).await?;
+        let id = id.clone();
+        let store_index = move |disk: &Disk| {
+            disk.write_sealed(Area::Indexes, &id, &index)?;
+            let mut chunks = disk.index(&id)?;
+            chunks.retain(|chunk| !disk.touch(Area::Chunks, chunk));
+            Ok(chunks)
+        };
+        let missing = self.on_disk(store_index).await?;
         let stopwatch = Stopwatch::start();
         for batch in missing.chunks(BATCH) {
             if stopwatch.elapsed() >= time {
@@ -136,8 +136,9 @@ impl Store {
 
     /// Downloads those of some chunks that have not arrived meanwhile.
     pub(crate) async fn download_missing(&self, node: &NodeId, chunks: &[ContentId]) -> Result<()> {
-        let (disk, _one_at_a_time) = (self.disk().await?, self.downloading.lock().await);
-        let wanted: BTreeSet<_> = chunks.iter().filter(|it| !disk.has_chunk(it)).collect();
+        let disk = self.disk().await?;
+        let _one_at_a_time = self.downloading.lock().await;
+        let wanted: BTreeSet<_> = chunks.iter().filter(|chunk| !disk.has_chunk(chunk)).collect();
         if wanted.is_empty() {
             return Ok(());
         }
@@ -146,7 +147,8 @@ impl Store {
 
     pub(crate) async fn download(&self, node: &NodeId, chunks: Vec<ContentId>) -> Result<()> {
         let mut items = self.cluster.rpc().stream(node, ReadChunks(chunks.clone())).fuse();
-        let (disk, mut writes) = (self.disk().await?, VecDeque::new());
+        let disk = self.disk().await?;
+        let mut writes = VecDeque::new();
         for id in chunks {
             let item = tokio::select! {
                 item = timeout(CHUNK_TIMEOUT, items.next()) => item.map_err(timed_out)?,

@@ -45,7 +45,7 @@ impl Unsynced {
 
 /// Before Linux 5.8, `syncfs` succeeds even if a write has failed.
 fn syncfs_reports_errors(release: &str) -> bool {
-    let mut numbers = release.split(['.', '-']).map(|it| it.parse::<u32>().ok());
+    let mut numbers = release.split(['.', '-']).map(|number| number.parse::<u32>().ok());
     (numbers.next().flatten(), numbers.next().flatten()) >= (Some(5), Some(8))
 }
 

@@ -30,7 +30,8 @@ impl Store {
         owner: &ChunkOwner,
         chunks: Vec<ContentId>,
     ) -> Result<Vec<ContentId>> {
-        let (disk, owner) = (self.disk().await?, owner.clone());
+        let disk = self.disk().await?;
+        let owner = owner.clone();
         let names = chunks.iter().map(|id| disk.keys.chunk_name(&owner, id));
         self.fetch_chunks(names.filter(|name| !disk.has_chunk(name)).collect()).await;
         self.on_disk(move |disk| {
@@ -83,9 +84,13 @@ impl Store {
 
     /// Fetches those of some chunk files that a peer has.
     async fn fetch_chunks(&self, mut wanted: Vec<ContentId>) {
-        let (state, me) = (self.state(), self.cluster.me());
+        if wanted.is_empty() {
+            return;
+        }
+        let state = self.state();
+        let me = self.cluster.me();
         let peers = policy::live_nodes(&state).filter(|node| Some(*node) != me.as_ref());
-        let replies = peers.filter(|_| !wanted.is_empty()).map(|node| {
+        let replies = peers.map(|node| {
             let reply = self.cluster.rpc().call(node, FindChunks { find_chunks: wanted.clone() });
             async move { Some((node, tokio::time::timeout(FIND_TIMEOUT, reply).await.ok()?.ok()?)) }
         });

@@ -49,15 +49,16 @@ impl Store {
     /// that does not answer in time reports later. Returns false if no node had to be asked.
     pub async fn collect_writes(&self, deployment: Option<&DeploymentName>) -> bool {
         let state = self.state();
-        let instances = state.instances.values().filter(|it| {
-            deployment.is_none_or(|name| it.deployment == *name)
-                && state.spec_of(it).is_some_and(|service| writable(service).next().is_some())
+        let instances = state.instances.values().filter(|instance| {
+            deployment.is_none_or(|name| instance.deployment == *name)
+                && state.spec_of(instance).is_some_and(|service| writable(service).next().is_some())
         });
         let is_up = |node: &&NodeId| {
             state.feature_level() >= level::WRITTEN_FILES
-                && state.nodes.get(*node).is_some_and(|it| it.status != NodeStatus::Down)
+                && state.nodes.get(*node).is_some_and(|node| node.status != NodeStatus::Down)
         };
-        let nodes: BTreeSet<&NodeId> = instances.map(|it| &it.node).filter(is_up).collect();
+        let nodes: BTreeSet<&NodeId> =
+            instances.map(|instance| &instance.node).filter(is_up).collect();
         let check = |node: &&NodeId| self.cluster.rpc().call(node, ReportWrites);
         let checks = futures_util::future::join_all(nodes.iter().map(check));
         let _ = tokio::time::timeout(CHECK_TIMEOUT, checks).await;
@@ -66,13 +67,16 @@ impl Store {
 
     /// Reports this node's newly written files, and removes those that the user has given up.
     pub async fn report_writes(&self) -> Result<()> {
-        let (state, Some(node)) = (self.state(), self.cluster.me()) else { return Ok(()) };
+        let state = self.state();
+        let Some(node) = self.cluster.me() else { return Ok(()) };
         if state.feature_level() < level::WRITTEN_FILES || state.keyring().is_none() {
             return Ok(());
         }
         let volumes = {
             let _alone = self.unpacking.lock().await;
-            let (state, node, data_dir) = (self.state(), node.clone(), self.data_dir.clone());
+            let state = self.state();
+            let node = node.clone();
+            let data_dir = self.data_dir.clone();
             self.add_origins(&state, &node).await?;
             blocking(move || Ok(survey(&state, &node, &data_dir)?)).await?
         };
@@ -87,15 +91,17 @@ impl Store {
     pub(crate) async fn watch_writes(&self) {
         let has_work = |state: &State| {
             self.cluster.me().is_none_or(|me| {
-                let mut services = state.instances_on(&me).filter_map(|it| state.spec_of(it));
+                let mut services =
+                    state.instances_on(&me).filter_map(|instance| state.spec_of(instance));
                 services.any(|service| writable(service).next().is_some())
-                    || state.removals_on(&me).any(|it| it.is_written_file())
+                    || state.removals_on(&me).any(|copy| copy.is_written_file())
             })
         };
-        let (mut states, mut has_failed) = (self.cluster.states(), false);
+        let mut states = self.cluster.states();
+        let mut has_failed = false;
         while states.wait_for(|state| state.keyring().is_some() && has_work(state)).await.is_ok() {
             let outcome = self.report_writes().await;
-            if let Some(error) = outcome.as_ref().err().filter(|_| !has_failed) {
+            if !has_failed && let Err(error) = &outcome {
                 tracing::warn!(%error, "cannot report written files, and tries again");
             }
             has_failed = outcome.is_err();
@@ -105,12 +111,15 @@ impl Store {
 
     /// Adds the origins that files of an earlier version lack.
     async fn add_origins(&self, state: &State, node: &NodeId) -> Result<()> {
-        for (spec, service) in state.instances_on(node).filter_map(|it| state.specs_of(it)) {
+        for (spec, service) in
+            state.instances_on(node).filter_map(|instance| state.specs_of(instance))
+        {
             for file in writable(service) {
                 let path = self.mount_path(&spec.name, file);
                 if path.is_file() && !origin_path(&path).try_exists()? {
                     self.fetch(&file.content).await?;
-                    let (deployment, file) = (spec.name.clone(), file.clone());
+                    let deployment = spec.name.clone();
+                    let file = file.clone();
                     self.on_disk(move |disk| add_origin(disk, &deployment, &file, &path)).await?;
                 }
             }
@@ -121,7 +130,11 @@ impl Store {
 
 /// Returns the project files that a service can write to.
 fn writable(service: &ServiceSpec) -> impl Iterator<Item = &FileMount> {
-    service.container.files.iter().filter(|it| !it.read_only && it.source.project_path().is_some())
+    service
+        .container
+        .files
+        .iter()
+        .filter(|file| !file.read_only && file.source.project_path().is_some())
 }
 
 /// Returns the reports that bring the state up to date, after setting aside the files to remove.
@@ -136,7 +149,7 @@ fn survey(state: &State, node: &NodeId, data_dir: &Path) -> io::Result<Vec<Volum
     let is_due = |copy: &Volume| {
         copy.is_written_file()
             && copy.removing
-            && state.users_of_file(copy).all(|it| it.status.container_id.is_none())
+            && state.users_of_file(copy).all(|instance| instance.status.container_id.is_none())
     };
     let mut reports = Vec::new();
     for path in entries(&data_dir.join("mounts"))? {
@@ -163,8 +176,10 @@ pub(crate) fn add_origin(
     path: &Path,
 ) -> Result<()> {
     let found = path.symlink_metadata()?;
-    let name = file.copy_name(deployment).filter(|_| !file.read_only && found.is_file());
-    let Some(name) = name.filter(|_| !origin_path(path).is_file()) else { return Ok(()) };
+    if file.read_only || !found.is_file() || origin_path(path).is_file() {
+        return Ok(());
+    }
+    let Some(name) = file.copy_name(deployment) else { return Ok(()) };
     let origin = Origin {
         name,
         deployment: deployment.clone(),

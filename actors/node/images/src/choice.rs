@@ -33,16 +33,18 @@ pub(crate) enum Choice<'a> {
 
 impl<'a> Candidates<'a> {
     pub(crate) fn choose(self) -> Choice<'a> {
-        let mut builds =
-            [self.callers, self.nodes].into_iter().flatten().filter(|it| self.may_be_built(it));
+        let mut builds = [self.callers, self.nodes]
+            .into_iter()
+            .flatten()
+            .filter(|image| self.may_be_built(image));
         let has_build = builds.clone().next().is_some();
-        let newest = builds.find(|it| {
-            self.stored.is_none_or(|stored| !is_before(it, &stored.digest, stored.stored_at))
+        let newest = builds.find(|build| {
+            self.stored.is_none_or(|stored| !is_before(build, &stored.digest, stored.stored_at))
         });
         let runs = |image: &StoredImage| self.running.map(|(pin, _)| pin.digest == image.digest);
         match (newest, self.stored) {
             (_, Some(stored))
-                if stored.pushed && newest.is_none_or(|it| it.id == stored.digest) =>
+                if stored.pushed && newest.is_none_or(|build| build.id == stored.digest) =>
             {
                 Choice::Pushed(stored)
             }
@@ -55,7 +57,7 @@ impl<'a> Candidates<'a> {
                 Choice::Registry(None, Some(stored))
             }
             (None, _) => Choice::Registry(
-                self.nodes.filter(|it| pin_of(self.reference, it).digest != it.id),
+                self.nodes.filter(|image| pin_of(self.reference, image).digest != image.id),
                 None,
             ),
         }
@@ -78,20 +80,24 @@ fn is_before(image: &EngineImage, other: &str, named_at: WallMs) -> bool {
 /// service that runs it.
 pub(crate) fn stored<'a>(state: &'a State, lookup: &Lookup) -> Option<&'a StoredImage> {
     let running = lookup.current.as_ref().and_then(|pin| state.images.get(&pin.digest));
-    let unnamed = running.map(AsRef::as_ref).filter(|it: &&StoredImage| it.deployment.is_some());
-    state
-        .image_by_reference(&lookup.reference)
-        .into_iter()
-        .chain(unnamed)
-        .max_by_key(|it| it.stored_at)
+    let unnamed =
+        running.map(AsRef::as_ref).filter(|image: &&StoredImage| image.deployment.is_some());
+    let named = state.image_by_reference(&lookup.reference);
+    named.into_iter().chain(unnamed).max_by_key(|image| image.stored_at)
 }
 
 /// Returns [`Candidates::running`].
 pub(crate) fn running<'a>(state: &State, lookup: &'a Lookup) -> Option<(&'a ImagePin, WallMs)> {
-    let pin =
-        lookup.current.as_ref().filter(|it| !it.local && lookup.policy != PullPolicy::Never)?;
-    let with_it = state.revisions.values().filter(|it| it.images.values().any(|it| it == pin));
-    Some((pin, with_it.map(|it| it.applied_at).min()?))
+    let pin = lookup.current.as_ref()?;
+    if pin.local || lookup.policy == PullPolicy::Never {
+        return None;
+    }
+    let with_pin = state
+        .revisions
+        .values()
+        .filter(|record| record.images.values().any(|pinned| pinned == pin));
+    let since = with_pin.map(|record| record.applied_at).min()?;
+    Some((pin, since))
 }
 
 /// Answers a failed look-up with the cluster's copy, unless the platform is the cause.
@@ -132,7 +138,7 @@ mod tests {
     use super::*;
 
     fn image(id: &str, digest: Option<&str>, tagged_at: Option<u64>) -> EngineImage {
-        let repo_digests = Vec::from_iter(digest.map(|it| format!("app@{it}")));
+        let repo_digests = Vec::from_iter(digest.map(|digest| format!("app@{digest}")));
         EngineImage {
             id: id.to_owned(),
             repo_digests,
@@ -142,7 +148,8 @@ mod tests {
     }
 
     fn stored_at_5(local: bool, pushed: bool) -> StoredImage {
-        let (digest, arch) = ("v2".to_owned(), String::new());
+        let digest = "v2".to_owned();
+        let arch = String::new();
         StoredImage {
             digest,
             local,
@@ -158,9 +165,11 @@ mod tests {
 
     #[test]
     fn the_build_that_was_named_last_wins() {
-        let (old, new, loaded) =
-            (image("v1", None, Some(4)), image("v3", None, Some(6)), image("v4", None, None));
-        let (applied, pushed) = (stored_at_5(true, false), stored_at_5(true, true));
+        let old = image("v1", None, Some(4));
+        let new = image("v3", None, Some(6));
+        let loaded = image("v4", None, None);
+        let applied = stored_at_5(true, false);
+        let pushed = stored_at_5(true, true);
         let choose = |callers, nodes, stored| {
             Candidates { reference: "app", callers, nodes, stored, running: None }.choose()
         };
@@ -175,7 +184,8 @@ mod tests {
     #[test]
     fn a_cached_build_that_was_once_pushed_wins_over_all_others() {
         let built = EngineImage { built: true, ..image("id", Some("v1"), Some(4)) };
-        let (pin, pushed) = (ImagePin::registry("app", "v2"), stored_at_5(false, true));
+        let pin = ImagePin::registry("app", "v2");
+        let pushed = stored_at_5(false, true);
         let candidates = Candidates {
             reference: "app",
             callers: Some(&built),
@@ -199,8 +209,16 @@ mod tests {
             let fault =
                 Fault::new(jaco_model::ErrorCode::ImagePullFailed, "no").with("reason", reason);
             let found = fall_back("app", fault, stored);
-            assert_eq!(found.as_ref().ok().map(|it| it.pin.digest.as_str()), digest, "{reason}");
-            assert_eq!(found.is_err_and(|it| it.detail("hint").is_some()), has_hint, "{reason}");
+            assert_eq!(
+                found.as_ref().ok().map(|found| found.pin.digest.as_str()),
+                digest,
+                "{reason}"
+            );
+            assert_eq!(
+                found.is_err_and(|fault| fault.detail("hint").is_some()),
+                has_hint,
+                "{reason}"
+            );
         }
     }
 
@@ -226,13 +244,15 @@ mod tests {
             running: Some((&pin, WallMs(5))),
             ..Candidates::default()
         };
-        let (old, new) = (image("v1", Some("v1"), Some(4)), image("v3", Some("v3"), Some(6)));
+        let old = image("v1", Some("v1"), Some(4));
+        let new = image("v3", Some("v3"), Some(6));
         assert_eq!(
             Candidates { callers: Some(&old), nodes: Some(&old), ..base }.choose(),
             Choice::Registry(None, None)
         );
         assert_eq!(Candidates { callers: Some(&new), ..base }.choose(), Choice::Build(&new));
-        let (classic, kept) = (image("id", Some("v1"), None), stored_at_5(false, false));
+        let classic = image("id", Some("v1"), None);
+        let kept = stored_at_5(false, false);
         assert_eq!(
             Candidates { nodes: Some(&classic), stored: Some(&kept), ..base }.choose(),
             Choice::Registry(None, Some(&kept))

@@ -31,18 +31,21 @@ impl Images {
         mut lookup: Lookup,
         caller: &ProjectFiles,
     ) -> Result<ResolvedImage, Fault> {
-        let (state, reference) = (self.state(), &lookup.reference.clone());
+        let state = self.state();
+        let reference = &lookup.reference.clone();
         let withheld = state.withheld_credential(deployment, reference);
         lookup.logins = match withheld {
             None => self.logins_for(deployment, reference, &caller.logins).await,
             Some(_) => {
-                let sent = caller.logins.iter().filter(|it| is_under(reference, &it.registry));
+                let sent =
+                    caller.logins.iter().filter(|login| is_under(reference, &login.registry));
                 sent.cloned().collect()
             }
         };
         let mut earlier = lookup.current.iter().chain(state.own_pins(deployment));
-        let own = earlier.find(|it| it.reference == *reference && (it.local || withheld.is_none()));
-        let stored = own.filter(|it| it.local).and_then(|it| state.images.get(&it.digest));
+        let own =
+            earlier.find(|pin| pin.reference == *reference && (pin.local || withheld.is_none()));
+        let stored = own.filter(|pin| pin.local).and_then(|pin| state.images.get(&pin.digest));
         let candidates = Candidates {
             reference,
             callers: caller.images.get(reference),
@@ -108,7 +111,7 @@ impl Images {
         let exact = pin.exact_name();
         let copies = self.peer_copies(&exact).await.into_values();
         let mut copies = copies.chain([self.find(&exact).await?]).flatten();
-        Ok(copies.any(|it| it.id == pin.digest && pin_of(&pin.reference, &it).local))
+        Ok(copies.any(|copy| copy.id == pin.digest && pin_of(&pin.reference, &copy).local))
     }
 
     /// Like [`Images::keep_available`], for a `caller` from [`with_build_digests`]. The record has no
@@ -120,24 +123,26 @@ impl Images {
         service: &ServiceSpec,
         caller: &ProjectFiles,
     ) -> Result<Option<StoredImage>, Fault> {
-        let (state, pin, deployment) = (self.state(), &found.pin, Some(deployment.clone()));
+        let state = self.state();
+        let pin = &found.pin;
+        let deployment = Some(deployment.clone());
         if let Some(stored) = state.images.get(&pin.digest)
             && (stored.deployment != deployment || self.store.exists(&stored.content).await)
         {
             return Ok(None);
         }
-        let built = caller.images.get(&pin.reference).filter(|it| it.id == pin.digest);
-        let stored = match built.filter(|_| pin.digest.ends_with(DERIVED)) {
-            Some(image) => {
+        let built = caller.images.get(&pin.reference).filter(|image| image.id == pin.digest);
+        let stored = match built {
+            Some(image) if pin.digest.ends_with(DERIVED) => {
                 let upload = caller.content.get(&pin.digest);
                 let upload = upload.ok_or_else(|| missing_image(&pin.reference))?.clone();
                 let content = self.store.rewrite(upload, nameless::rewrite).await;
                 Some(self.record(pin, image, content.map_err(unreadable(pin))?).await?)
             }
-            None if pin.local => None,
-            None => self.keep_available(found, service, &ProjectFiles::default()).await?,
+            _ if pin.local => None,
+            _ => self.keep_available(found, service, &ProjectFiles::default()).await?,
         };
-        Ok(stored.map(|it| StoredImage { references: BTreeSet::new(), deployment, ..it }))
+        Ok(stored.map(|record| StoredImage { references: BTreeSet::new(), deployment, ..record }))
     }
 }
 
@@ -151,7 +156,7 @@ pub fn with_build_digests(
     for image in files.images.values_mut() {
         let upload = caller.content.get(&image.id);
         image.id = build_digest(state, deployment, &image.id);
-        files.content.extend(upload.map(|it| (image.id.clone(), it.clone())));
+        files.content.extend(upload.map(|upload| (image.id.clone(), upload.clone())));
     }
     files
 }
@@ -159,7 +164,7 @@ pub fn with_build_digests(
 /// Returns the digest of a build. One that the deployment runs keeps its id, so that the token's
 /// apply replaces no container.
 fn build_digest(state: &State, deployment: &DeploymentName, id: &str) -> String {
-    if state.own_pins(deployment).any(|pin| pin.local && pin.digests().any(|it| it == id)) {
+    if state.own_pins(deployment).any(|pin| pin.local && pin.digests().any(|digest| digest == id)) {
         return id.to_owned();
     }
     let hash = blake3::hash(format!("{deployment}/{id}").as_bytes()).to_hex();
@@ -206,8 +211,9 @@ mod tests {
 
     #[test]
     fn a_claimed_id_gives_a_digest_that_only_its_deployment_has() {
-        let (state, id) = (State::default(), format!("sha256:{}", "ab".repeat(32)));
-        let [shop, blog] = ["shop", "blog"].map(|it| build_digest(&state, &it.into(), &id));
+        let state = State::default();
+        let id = format!("sha256:{}", "ab".repeat(32));
+        let [shop, blog] = ["shop", "blog"].map(|name| build_digest(&state, &name.into(), &id));
         assert!(shop != blog && shop != id && shop.len() == id.len(), "{shop}");
         assert_ne!(build_digest(&state, &"shop".into(), &blog), blog);
     }
@@ -225,7 +231,11 @@ mod tests {
             let fault = Fault::new(ErrorCode::ImagePullFailed, "no").with("reason", reason);
             let withheld = withheld.then(|| ReachItem::new("stored credential for", "app"));
             let found = fall_back(&"shop".into(), fault, own, withheld);
-            assert_eq!(found.map(|it| it.pin.digest).map_err(|it| it.code), expected, "{reason}");
+            assert_eq!(
+                found.map(|found| found.pin.digest).map_err(|fault| fault.code),
+                expected,
+                "{reason}"
+            );
         }
     }
 }

@@ -15,21 +15,23 @@ impl Images {
         caller: &ProjectFiles,
         may_fetch: bool,
     ) -> Result<Option<Vec<u16>>, Fault> {
-        let (exact, reference) = (image.pin.exact_name(), &image.pin.reference.clone());
-        let callers = caller.images.get(reference).filter(|it| it.id == image.pin.digest);
-        if let Some(ports) = callers.and_then(|it| it.exposed_ports.clone()) {
+        let exact = image.pin.exact_name();
+        let reference = &image.pin.reference.clone();
+        let callers = caller.images.get(reference).filter(|built| built.id == image.pin.digest);
+        if let Some(ports) = callers.and_then(|built| built.exposed_ports.clone()) {
             return Ok(Some(ports));
         }
         if let Some(own) = self.find(&exact).await? {
             return Ok(own.exposed_ports);
         }
         let mut copies = self.peer_copies(&exact).await.into_values().flatten();
-        let known = copies.find_map(|it| it.exposed_ports);
-        let Some(driver) = self.driver.get().filter(|_| may_fetch && known.is_none()) else {
+        let known = copies.find_map(|copy| copy.exposed_ports);
+        if known.is_some() || !may_fetch {
             return Ok(known);
-        };
+        }
+        let Some(driver) = self.driver.get() else { return Ok(None) };
         let logins = self.logins_for(deployment, reference, &caller.logins).await;
         driver.pulls().fetch(&self.engine()?, image, &logins).await.map_err(failed(reference))?;
-        Ok(self.find(&exact).await?.and_then(|it| it.exposed_ports))
+        Ok(self.find(&exact).await?.and_then(|fetched| fetched.exposed_ports))
     }
 }

@@ -51,15 +51,16 @@ impl Images {
         callers: &[Login],
     ) -> Vec<Login> {
         let mut logins = self.open(None, reference).await;
-        logins.extend(callers.iter().filter(|it| is_under(reference, &it.registry)).cloned());
+        logins.extend(callers.iter().filter(|login| is_under(reference, &login.registry)).cloned());
         logins.extend(self.open(Some(deployment), reference).await);
-        logins.sort_by_key(|it| Reverse(it.registry.len()));
+        logins.sort_by_key(|login| Reverse(login.registry.len()));
         logins.dedup();
         logins
     }
 
     async fn open(&self, scope: Option<&DeploymentName>, reference: &str) -> Vec<Login> {
-        let (state, mut logins) = (self.state(), Vec::new());
+        let state = self.state();
+        let mut logins = Vec::new();
         for (CredentialKey { deployment, registry }, stored) in &state.credentials {
             if deployment.as_ref() != scope || !is_under(reference, registry) {
                 continue;
@@ -96,7 +97,8 @@ mod tests {
             ("ann", "ghs_x", true),
             ("_json_key", "{}", false),
         ] {
-            let (username, secret) = (username.to_owned(), SecretText::new(secret));
+            let username = username.to_owned();
+            let secret = SecretText::new(secret);
             let login = Login { registry: "registry.example".to_owned(), username, secret };
             assert_eq!(is_short_lived(&login), expected, "{}", login.username);
         }

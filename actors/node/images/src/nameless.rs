@@ -33,12 +33,15 @@ struct Image {
 pub(crate) fn rewrite(input: &mut dyn Read, output: &mut dyn Write) -> io::Result<()> {
     let budget = Cell::new(HEADERS_MAX);
     let mut archive = Archive::new(Limited { input, budget: &budget });
-    let (mut builder, mut manifest) = (Builder::new(output), Vec::new());
+    let mut builder = Builder::new(output);
+    let mut manifest = Vec::new();
     // The new name of each file, and the target of each link to a repeated layer.
-    let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
+    let mut files = BTreeMap::new();
+    let mut links = BTreeMap::new();
     for (index, entry) in archive.entries()?.enumerate() {
         let mut entry = entry.map_err(|error| invalid(&format!("is no tar file: {error}")))?;
-        let (path, size) = (absolute(&String::from_utf8_lossy(&entry.path_bytes())), entry.size());
+        let path = absolute(&String::from_utf8_lossy(&entry.path_bytes()));
+        let size = entry.size();
         budget.set(size);
         match entry.header().entry_type() {
             _ if index == ENTRIES_MAX => return Err(invalid("has too many files")),
@@ -143,7 +146,7 @@ mod tests {
 
     fn rewritten(mut archive: &[u8]) -> Result<Vec<String>, String> {
         let mut output = Vec::new();
-        rewrite(&mut archive, &mut output).map_err(|it| it.to_string())?;
+        rewrite(&mut archive, &mut output).map_err(|error| error.to_string())?;
         let describe = |entry: io::Result<tar::Entry<'_, &[u8]>>| {
             let entry = entry.unwrap();
             let name = entry.path().unwrap().display().to_string();

@@ -29,11 +29,13 @@ impl Images {
         if !self.peers().contains(&instance.node) {
             return self.own_progress(&instance.id);
         }
-        let (known, states, id) =
-            (self.progress.clone(), self.cluster.states(), instance.id.clone());
+        let known = self.progress.clone();
+        let states = self.cluster.states();
+        let id = instance.id.clone();
         let reply = self.cluster.rpc().call(&instance.node, Progress { progress: id.clone() });
         tokio::spawn(task::isolated("pull-progress", async move {
-            let (reply, mut known) = (reply.await, known.lock().await);
+            let reply = reply.await;
+            let mut known = known.lock().await;
             known.retain(|id, _| states.borrow().instances.contains_key(id));
             known.extend(reply.ok().flatten().map(|text| (id, text)));
         }));
@@ -59,7 +61,8 @@ impl Images {
     }
 
     async fn ask_peers<C: Call + Clone>(&self, request: C) -> BTreeMap<NodeId, C::Reply> {
-        let (peers, rpc) = (self.peers(), self.cluster.rpc());
+        let peers = self.peers();
+        let rpc = self.cluster.rpc();
         let replies = join_all(peers.iter().map(move |node| rpc.call(node, request.clone()))).await;
         peers
             .into_iter()
@@ -85,11 +88,15 @@ impl Images {
     ) -> Result<Option<(ArchiveReader, u64)>, Fault> {
         // Each new image is the occasion to drop those whose revisions are gone.
         self.prune_engine().await?;
-        let (state, me, mut outcome) = (self.state(), self.cluster.me(), Ok(None));
+        let state = self.state();
+        let me = self.cluster.me();
+        let mut outcome = Ok(None);
         let fits = |offered: &str| policy::fits(&state, me.as_ref(), image, offered);
-        if let Some(stored) = state.images.get(&image.pin.digest).filter(|it| fits(&it.arch)) {
+        if let Some(stored) =
+            state.images.get(&image.pin.digest).filter(|stored| fits(&stored.arch))
+        {
             let archive = self.open_archive(&stored.content).await;
-            outcome = archive.map(|it| Some((it, stored.size)));
+            outcome = archive.map(|reader| Some((reader, stored.size)));
         }
         if !ask_peers || matches!(outcome, Ok(Some(_))) {
             return outcome;
@@ -102,8 +109,9 @@ impl Images {
             ));
         }
         for (node, copy) in copies {
-            let Some(copy) = copy.filter(|it| fits(&it.arch)) else { continue };
-            outcome = self.fetch_from_peer(node, &copy).await.map(|it| Some((it, copy.size)));
+            let Some(copy) = copy.filter(|copy| fits(&copy.arch)) else { continue };
+            outcome =
+                self.fetch_from_peer(node, &copy).await.map(|reader| Some((reader, copy.size)));
             if outcome.is_ok() {
                 break;
             }
@@ -121,15 +129,15 @@ impl Images {
         if let Ok(Some(image)) = self.find(&exact).await {
             return Ok((describe(pin, &image), self.engine()?.export_image(&image)));
         }
-        let mut outcome = Err(missing_image(&pin.reference));
+        let mut last_fault = missing_image(&pin.reference);
         for (node, copy) in self.peer_copies(&exact).await {
-            let Some(image) = copy.filter(|_| outcome.is_err()) else { continue };
-            outcome = self
-                .fetch_from_peer(node, &image)
-                .await
-                .map(|it| (describe(pin, &image), it(None)));
+            let Some(image) = copy else { continue };
+            match self.fetch_from_peer(node, &image).await {
+                Ok(read) => return Ok((describe(pin, &image), read(None))),
+                Err(fault) => last_fault = fault,
+            }
         }
-        outcome
+        Err(last_fault)
     }
 
     /// The archive of a member's image. Both nodes release it once it is no longer read.
@@ -139,9 +147,11 @@ impl Images {
         image: &EngineImage,
     ) -> Result<ArchiveReader, Fault> {
         self.store.check_space(image.size * 2).await?;
-        let (store, rpc) = (self.store.clone(), self.cluster.rpc().clone());
+        let store = self.store.clone();
+        let rpc = self.cluster.rpc().clone();
         let content = rpc.call(&node, Export { export: image.clone() }).await?;
-        let (archive, (users, user)) = (self.open_archive(&content).await?, watch::channel(()));
+        let archive = self.open_archive(&content).await?;
+        let (users, user) = watch::channel(());
         tokio::spawn(task::isolated("archive-release", async move {
             users.closed().await;
             let _ = rpc.call(&node, Release { release: vec![content.clone()] }).await;

@@ -8,16 +8,19 @@ use jaco_state::State;
 
 /// Returns the other members that are up and understand the calls about images.
 pub(crate) fn peers(state: &State, me: Option<&NodeId>) -> Vec<NodeId> {
-    let nodes = state.nodes.values().filter(|_| state.feature_level() >= level::COMPOSE);
-    let up = nodes.filter(|it| it.status != NodeStatus::Down && Some(&it.id) != me);
-    up.map(|it| it.id.clone()).collect()
+    if state.feature_level() < level::COMPOSE {
+        return Vec::new();
+    }
+    let up =
+        state.nodes.values().filter(|node| node.status != NodeStatus::Down && Some(&node.id) != me);
+    up.map(|node| node.id.clone()).collect()
 }
 
 /// Returns true if an archive for the architecture `offered` serves this node. A registry's digest
 /// stands for all platforms, and an archive has one of them.
 pub(crate) fn fits(state: &State, me: Option<&NodeId>, image: &WantedImage, offered: &str) -> bool {
     let arch = image.arch().or_else(|| Some(state.nodes.get(me?)?.facts.platform.arch.clone()));
-    image.pin.local || arch.is_some_and(|it| it == offered)
+    image.pin.local || arch.is_some_and(|arch| arch == offered)
 }
 
 /// Returns the other nodes that may run the service and are not known to have its image. Only they
@@ -30,17 +33,26 @@ pub(crate) fn unchecked_nodes<'a>(
 ) -> Vec<&'a NodeId> {
     let has_run = |node: &Node| {
         let mut instances = state.instances_on(&node.id);
-        instances.any(|it| it.image.digest == pin.digest && it.status.container_id.is_some())
+        instances.any(|instance| {
+            instance.image.digest == pin.digest && instance.status.container_id.is_some()
+        })
     };
     // An earlier apply of the image has checked the nodes that its placement admitted.
     let has_checked = |record: &RevisionRecord, node: &Node| {
-        let same = record.images.iter().filter(|(_, it)| it.digests().any(|it| *it == pin.digest));
+        let same = record
+            .images
+            .iter()
+            .filter(|(_, pinned)| pinned.digests().any(|digest| *digest == pin.digest));
         let mut users = same.filter_map(|(name, _)| record.spec.services.get(name));
-        record.applied_at >= node.joined_at && users.any(|it| it.placement.admits(node))
+        record.applied_at >= node.joined_at && users.any(|user| user.placement.admits(node))
     };
-    let is_known = |node| has_run(node) || state.revisions.values().any(|it| has_checked(it, node));
-    let others = state.nodes.values().filter(|it| Some(&it.id) != me);
-    others.filter(|it| service.placement.admits(it) && !is_known(it)).map(|it| &it.id).collect()
+    let is_known =
+        |node| has_run(node) || state.revisions.values().any(|record| has_checked(record, node));
+    let others = state.nodes.values().filter(|node| Some(&node.id) != me);
+    others
+        .filter(|node| service.placement.admits(node) && !is_known(node))
+        .map(|node| &node.id)
+        .collect()
 }
 
 #[cfg(test)]
@@ -54,7 +66,8 @@ mod tests {
 
     /// Returns a cluster in which `web` was applied for all nodes. `c` is down and joined later.
     fn cluster(level: u32) -> State {
-        let (mut state, mut first) = (State::default(), fixtures::node("a", "a", 1));
+        let mut state = State::default();
+        let mut first = fixtures::node("a", "a", 1);
         first.facts.version = level::first_version(level::NEWEST);
         first.facts.platform.arch = "amd64".to_owned();
         let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);
@@ -65,7 +78,8 @@ mod tests {
             let envelope = fixtures::envelope(u128::from(index), fixtures::START, "local", command);
             jaco_state::apply(&mut state, index, &envelope).result.unwrap();
         }
-        let (status, joined_at) = (NodeStatus::Down, WallMs(fixtures::START + 1));
+        let status = NodeStatus::Down;
+        let joined_at = WallMs(fixtures::START + 1);
         for node in
             [fixtures::node("b", "b", 2), Node { status, joined_at, ..fixtures::node("c", "c", 3) }]
         {
@@ -101,12 +115,12 @@ mod tests {
     fn a_node_is_asked_unless_an_earlier_apply_of_the_image_has_checked_it() {
         let state = cluster(level::NEWEST);
         let record = state.current(&"shop".into()).unwrap();
-        let (applied, new) =
-            (record.images.values().next().unwrap(), ImagePin::registry("web", "2"));
+        let applied = record.images.values().next().unwrap();
+        let new = ImagePin::registry("web", "2");
         let mut service = fixtures::service("web", &[]);
         let asked = |pin, service: &ServiceSpec| {
             let nodes = unchecked_nodes(&state, Some(&"a".into()), pin, service);
-            nodes.iter().map(|it| it.as_str()).collect::<String>()
+            nodes.iter().map(|node| node.as_str()).collect::<String>()
         };
         assert_eq!([asked(applied, &service), asked(&new, &service)], ["c", "bc"]);
         service.placement.hosts = vec!["a".into(), "b".into()];

@@ -10,8 +10,10 @@ use tokio::sync::mpsc;
 impl Images {
     /// Returns the archive of the image `id`. After an error, `docker save` is the way to read it.
     pub(crate) async fn export_by_push(&self, id: &str) -> io::Result<ContentId> {
-        let (engine, owner) = (self.engine().map_err(io::Error::other)?, ChunkOwner::default());
-        let ((sender, mut requests), records) = (mpsc::channel(1), self.store.layer_records());
+        let engine = self.engine().map_err(io::Error::other)?;
+        let owner = ChunkOwner::default();
+        let (sender, mut requests) = mpsc::channel(1);
+        let records = self.store.layer_records();
         let serve = async {
             while let Some(request) = requests.recv().await {
                 match request {
@@ -22,7 +24,7 @@ impl Images {
                     }
                     StoreRequest::Confirm(chunks, reply) => {
                         let missing = self.store.missing_chunks(&owner, chunks).await;
-                        let _ = reply.send(missing.is_ok_and(|it| it.is_empty()));
+                        let _ = reply.send(missing.is_ok_and(|missing| missing.is_empty()));
                     }
                 }
             }

@@ -24,9 +24,11 @@ impl Images {
         lookup: Lookup,
         caller: &ProjectFiles,
     ) -> Result<ResolvedImage, Fault> {
-        let (state, reference) = (self.state(), &lookup.reference.clone());
+        let state = self.state();
+        let reference = &lookup.reference.clone();
         let own = self.engine()?.local_image(reference).await.map_err(failed(reference))?;
-        let (callers, stored) = (caller.images.get(reference), choice::stored(&state, &lookup));
+        let callers = caller.images.get(reference);
+        let stored = choice::stored(&state, &lookup);
         let running = choice::running(&state, &lookup);
         let candidates = Candidates { reference, callers, nodes: own.as_ref(), stored, running };
         let logins = self.logins_for(deployment, reference, &caller.logins).await;
@@ -63,7 +65,10 @@ impl Images {
         let is_public = found.login.as_ref().is_some_and(is_short_lived)
             && !lookup.reference.contains('@')
             && engine.resolve_image(&anonymous, None).await.is_ok();
-        Ok(ResolvedImage { login: found.login.filter(|_| !is_public), ..found })
+        if is_public {
+            return Ok(ResolvedImage { login: None, ..found });
+        }
+        Ok(found)
     }
 
     pub(crate) async fn look_up_cached(
@@ -71,9 +76,10 @@ impl Images {
         lookup: Lookup,
         copy: Option<&EngineImage>,
     ) -> Result<ResolvedImage, Fault> {
-        let (now, key) = (Clock::since_boot(), Lookup { current: None, ..lookup.clone() });
-        self.lookups.lock().await.retain(|it| it.until > now);
-        if let Some(cached) = self.lookups.lock().await.iter().find(|it| it.lookup == key) {
+        let now = Clock::since_boot();
+        let key = Lookup { current: None, ..lookup.clone() };
+        self.lookups.lock().await.retain(|cached| cached.until > now);
+        if let Some(cached) = self.lookups.lock().await.iter().find(|cached| cached.lookup == key) {
             return Ok(cached.found.clone());
         }
         let found = self.look_up(&lookup, copy).await?;

@@ -18,7 +18,7 @@ impl Images {
     pub async fn push(&self, reference: &str, id: Option<&str>) -> Result<StoredImage, Fault> {
         let image = self.engine()?.local_image(reference).await.map_err(failed(reference))?;
         let image = image
-            .filter(|it| id.is_none_or(|id| it.id == id))
+            .filter(|image| id.is_none_or(|id| image.id == id))
             .ok_or_else(|| missing_image(reference))?;
         let stored =
             self.record(&pin_of(reference, &image), &image, self.export(&image).await?).await?;
@@ -45,7 +45,8 @@ impl Images {
         reference: &str,
         archive: ContentId,
     ) -> Result<StoredImage, Fault> {
-        let (engine, reader) = (self.engine()?, self.open_archive(&archive).await?);
+        let engine = self.engine()?;
+        let reader = self.open_archive(&archive).await?;
         // `record` repeats a copy that has failed, and reports the error.
         let (loaded, _) =
             tokio::join!(engine.load_as(reference, &reader), self.store.replicate(&archive));
@@ -64,21 +65,25 @@ impl Images {
         service: &ServiceSpec,
         caller: &ProjectFiles,
     ) -> Result<Option<StoredImage>, Fault> {
-        let (state, pin, exact) = (self.state(), &found.pin, found.pin.exact_name());
+        let state = self.state();
+        let pin = &found.pin;
+        let exact = found.pin.exact_name();
         if let Some(stored) = state.images.get(&pin.digest)
             && self.store.exists(&stored.content).await
         {
             let references = names(pin);
             // A confined token's image stays without a name, whoever applies it.
-            return Ok((stored.deployment.is_none() && !references.is_subset(&stored.references))
-                .then(|| StoredImage { references, ..stored.as_ref().clone() }));
+            if stored.deployment.is_some() || references.is_subset(&stored.references) {
+                return Ok(None);
+            }
+            return Ok(Some(StoredImage { references, ..stored.as_ref().clone() }));
         }
-        let callers = caller.images.get(&pin.reference).filter(|it| it.id == pin.digest);
+        let callers = caller.images.get(&pin.reference).filter(|image| image.id == pin.digest);
         if let Some((image, upload)) = callers.zip(caller.content.get(&pin.digest)) {
             check_archive(&self.open_archive(upload).await?).await.map_err(archive_error(image))?;
             return self.record(pin, image, upload.clone()).await.map(Some);
         }
-        let token = found.login.as_ref().filter(|it| is_short_lived(it));
+        let token = found.login.as_ref().filter(|login| is_short_lived(login));
         if let Some(login) = token {
             let image = WantedImage {
                 pin: pin.clone(),
@@ -102,7 +107,8 @@ impl Images {
     }
 
     async fn is_needed_elsewhere(&self, pin: &ImagePin, service: &ServiceSpec) -> bool {
-        let (state, me) = (self.state(), self.cluster.me());
+        let state = self.state();
+        let me = self.cluster.me();
         // A stored name must not keep pointing to the previous build.
         if state.image_by_reference(&pin.reference).is_some() {
             return true;

@@ -25,10 +25,11 @@ pub(crate) async fn run(
     progress: Items<String>,
 ) -> Result<u8, Fault> {
     let started = await_start(&session, progress).await;
-    let attached = Attached(Arc::new(started.map_err(|it| it.with("outcome", "not_started"))?));
+    let attached =
+        Attached(Arc::new(started.map_err(|fault| fault.with("outcome", "not_started"))?));
     let process = &*attached.0;
     let has_terminal = process.is_terminal_run();
-    if let Some(size) = request.terminal.filter(|_| has_terminal) {
+    if has_terminal && let Some(size) = request.terminal {
         process.resize(size.columns, size.rows).await;
     }
     // The first data tells the client that its keys now go to the program.

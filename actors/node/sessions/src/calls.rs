@@ -66,7 +66,8 @@ pub fn open(rpc: &Rpc, instance: &Instance, work: Work, input: Items<Vec<u8>>) -
         instance: instance.id.clone(),
         deployment: instance.deployment.clone(),
     };
-    let (node, input) = (&instance.node, input.map_ok(Raw).boxed());
+    let node = &instance.node;
+    let input = input.map_ok(Raw).boxed();
     let output = match work {
         Work::Exec(request, rights) => {
             let request = exec::Command::new(request, &rights);
@@ -94,8 +95,8 @@ impl Sessions {
             (self.clone(), driver.clone(), progress),
             |(all, driver, progress), _, call: Call<AttachRequest>, input| {
                 let progress = progress(call.container.instance.clone());
-                all.start(driver, call.container, input, |it, input| {
-                    attach::run(it, input, call.request, progress)
+                all.start(driver, call.container, input, |session, input| {
+                    attach::run(session, input, call.request, progress)
                 })
             },
         );
@@ -103,13 +104,15 @@ impl Sessions {
         handlers.stream(
             context.clone(),
             |(all, driver, images), _, call: Call<exec::Command>, input| {
-                all.start(driver, call.container, input, |it, input| {
-                    exec::run(it, input, call.request, images)
+                all.start(driver, call.container, input, |session, input| {
+                    exec::run(session, input, call.request, images)
                 })
             },
         );
         handlers.stream(context.clone(), |(all, driver, _), _, call: Call<CopyRequest>, input| {
-            all.start(driver, call.container, input, |it, input| copy::run(it, input, call.request))
+            all.start(driver, call.container, input, |session, input| {
+                copy::run(session, input, call.request)
+            })
         });
         handlers.stream(context, |(all, driver, _), _, call: Call<forward::Ports>, input| {
             all.start(driver, call.container, input, forward::run)

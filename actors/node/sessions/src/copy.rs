@@ -25,12 +25,14 @@ const QUEUED_PIECES: usize = 4;
 
 pub(crate) async fn run(session: Session, input: Input, request: CopyRequest) -> Result<u8, Fault> {
     session.await_copies().await?;
-    let (engine, container) = (session.engine.clone(), session.container.clone());
+    let engine = session.engine.clone();
+    let container = session.container.clone();
     let mounts = engine.mount_points(&container.id).await;
     let mounts = mounts.map_err(|fault| engine_fault(&container, &fault))?;
     let replica = container.instance.replica.to_string();
     let lookup = move |path: String| {
-        let (engine, container) = (engine.clone(), container.clone());
+        let engine = engine.clone();
+        let container = container.clone();
         let entry = async move {
             let entry = engine.path_entry(&container.id, &path).await;
             entry.map_err(|fault| engine_fault(&container, &fault))
@@ -88,8 +90,10 @@ async fn upload(session: &Session, input: Input, mut plan: Upload) -> Result<(),
     if !plan.can_stage {
         return receive(session, input, plan).await;
     }
-    let (id, directory) = (session.container.id.clone(), plan.target.directory.clone());
-    let random = Entropy.seed().map_err(|it| Fault::new(ErrorCode::Internal, it.to_string()))?;
+    let id = session.container.id.clone();
+    let directory = plan.target.directory.clone();
+    let random =
+        Entropy.seed().map_err(|error| Fault::new(ErrorCode::Internal, error.to_string()))?;
     let name = format!(".jaco-cp-{random:016x}");
     // The removal is a task of its own, because this one is dropped when the client is lost.
     let (in_use, released) = oneshot::channel::<Infallible>();
@@ -137,7 +141,10 @@ async fn receive(session: &Session, mut input: Input, plan: Upload) -> Result<()
     let cut = || Some(Err(ErrorKind::UnexpectedEof.into()));
     let archive = stream::poll_fn(move |cx| {
         let piece = pieces.poll_recv(cx);
-        piece.map(|it| it.map_or_else(cut, |it: Option<Vec<u8>>| it.map(|it| Ok(it.into()))))
+        piece.map(|received: Option<Option<Vec<u8>>>| match received {
+            Some(piece) => piece.map(|bytes| Ok(bytes.into())),
+            None => cut(),
+        })
     });
     let unpack = async {
         tokio::select! {

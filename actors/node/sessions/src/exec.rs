@@ -68,10 +68,12 @@ async fn start_debug_container(
 ) -> Result<DebugContainer, Fault> {
     let Session { container, engine, driver, .. } = session;
     let lookup = Lookup { reference: reference.to_owned(), ..Lookup::default() };
-    let (policy, none) = (lookup.policy, ProjectFiles::default());
-    let found = match command.sees_all_images {
-        true => images.resolve(&container.deployment, lookup, &none).await,
-        false => images.resolve_confined(&container.deployment, lookup, &none).await,
+    let policy = lookup.policy;
+    let none = ProjectFiles::default();
+    let found = if command.sees_all_images {
+        images.resolve(&container.deployment, lookup, &none).await
+    } else {
+        images.resolve_confined(&container.deployment, lookup, &none).await
     };
     let hint = "without a registry, `jaco image push IMAGE` brings an image to the cluster";
     let found = found.map_err(|fault| fault.with("hint", hint))?;
@@ -90,12 +92,14 @@ async fn start_debug_container(
 }
 
 async fn start(session: &Session, id: &str, request: &ExecRequest) -> Result<Process, Fault> {
-    let commands = match request.command.is_empty() {
-        true => SHELLS.iter().map(|shell| vec![(*shell).to_owned()]).collect(),
-        false => vec![request.command.clone()],
+    let commands = if request.command.is_empty() {
+        SHELLS.iter().map(|shell| vec![(*shell).to_owned()]).collect()
+    } else {
+        vec![request.command.clone()]
     };
     let place = request.image.clone().unwrap_or_else(|| session.container.instance.to_string());
-    let program = request.command.first().map_or("bash or sh".to_owned(), |it| format!("{it:?}"));
+    let program =
+        request.command.first().map_or("bash or sh".to_owned(), |name| format!("{name:?}"));
     for command in commands {
         let spec = ProcessSpec {
             command,
@@ -117,9 +121,10 @@ async fn start(session: &Session, id: &str, request: &ExecRequest) -> Result<Pro
             Err(NotStarted::Engine(fault)) => return Err(engine_fault(&session.container, &fault)),
         }
     }
-    let hint = match program.contains(' ') && !request.command.is_empty() {
-        true => "a line for a shell needs one: sh -c '...'",
-        false => "`jaco debug --image IMAGE` brings tools to a container that lacks them",
+    let hint = if program.contains(' ') && !request.command.is_empty() {
+        "a line for a shell needs one: sh -c '...'"
+    } else {
+        "`jaco debug --image IMAGE` brings tools to a container that lacks them"
     };
     let fault = Fault::new(ErrorCode::NotFound, format!("{place} has no program {program}"));
     Err(fault.with("exit_status", 127).with("hint", hint))

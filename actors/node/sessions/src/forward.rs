@@ -15,7 +15,8 @@ pub(crate) struct Ports {}
 /// Serves connections until the client leaves.
 pub(crate) async fn run(session: Session, mut input: Input) -> Result<u8, Fault> {
     let Session { engine, container, output, .. } = session;
-    let (mut channels, mut connections) = (Multiplexer::new(output.0.clone()), JoinSet::new());
+    let mut channels = Multiplexer::new(output.0.clone());
+    let mut connections = JoinSet::new();
     loop {
         let frame = input.next().await?;
         let Frame::Control(Control::Connect { channel: number, port }) = frame else {
@@ -28,7 +29,8 @@ pub(crate) async fn run(session: Session, mut input: Input) -> Result<u8, Fault>
             output.send(Control::Reset { channel: number, reason }).await?;
             continue;
         };
-        let (engine, container) = (engine.clone(), container.clone());
+        let engine = engine.clone();
+        let container = container.clone();
         connections.spawn(task::isolated("forwarded-connection", async move {
             match engine.connect_to_port(&container.id, port).await {
                 Ok(socket) => channel.relay(socket).await,

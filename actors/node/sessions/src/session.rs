@@ -73,7 +73,7 @@ impl Sessions {
         tokio::spawn(task::isolated("session", async move {
             let ended = tokio::select! {
                 biased;
-                _ = is_closed.wait_for(|it| *it) => Err(stopping()),
+                _ = is_closed.wait_for(|is_closed| *is_closed) => Err(stopping()),
                 () = sender.closed() => return,
                 ended = work => ended,
             };

@@ -53,7 +53,8 @@ impl AcmeCore {
 
     /// Returns the domains that need a certificate and are not covered by a wildcard.
     fn wanted(&self, now: Now) -> Vec<(String, DesiredCertificate)> {
-        let (wildcards, wall) = (Wildcards::of(&self.state), self.wall(now));
+        let wildcards = Wildcards::of(&self.state);
+        let wall = self.wall(now);
         let mut wanted = acme_domains(&self.state);
         wanted.retain(|domain, request| {
             let above = wildcards.matching(domain, &request.owner);
@@ -93,7 +94,8 @@ impl AcmeCore {
             return Ok(account.clone());
         }
         let status = self.state.acme_directories.get(&key);
-        let retry = status.and_then(|status| status.failure.as_ref()).map(|f| f.retry_at);
+        let retry =
+            status.and_then(|status| status.failure.as_ref()).map(|failure| failure.retry_at);
         if let Some(at) = retry.filter(|at| *at > self.wall(now)) {
             self.wake_by_wall(now, at);
             return Err(None);
@@ -165,7 +167,8 @@ impl AcmeCore {
         let directory = live.directory.clone();
         let domain = live.domain.clone();
         if live.state == OrderState::Preflight {
-            let (account, challenge) = (stored.url.clone(), live.challenge.clone());
+            let account = stored.url.clone();
+            let challenge = live.challenge.clone();
             return Some(Call::Preflight { directory, account, domain, challenge });
         }
         let account = AccountRef { directory, credentials: stored.credentials.clone() };
@@ -173,7 +176,8 @@ impl AcmeCore {
             let entry = self.in_flight.entry(subject.clone()).or_default();
             // After an earlier attempt or a leader change, the CA may already have the order.
             let find_existing = !std::mem::take(&mut entry.is_unsent);
-            let (account_url, replaces) = (stored.url.clone(), live.replaces.clone());
+            let account_url = stored.url.clone();
+            let replaces = live.replaces.clone();
             return Some(Call::NewOrder { account, account_url, domain, replaces, find_existing });
         };
         let dns = live.challenge != Challenge::Http;

@@ -67,7 +67,8 @@ impl AcmeCore {
                 continue;
             }
             if self.is_idle(now, &subject) {
-                let (directory, chain) = (issued.directory.clone(), issued.chain.clone());
+                let directory = issued.directory.clone();
+                let chain = issued.chain.clone();
                 effects.push(self.start_call(now, subject, Call::RenewalInfo { directory, chain }));
                 n_polls += 1;
             }

@@ -79,7 +79,8 @@ impl Issuer {
         let unreadable = || format!("a record cannot be read: {text:?}");
         let is_name = |name: &str| {
             name.split('.').all(|label| {
-                !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+                !label.is_empty()
+                    && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
             })
         };
         if !name.is_empty() && !is_name(&name) {
@@ -88,8 +89,8 @@ impl Issuer {
         let mut parameters = Vec::new();
         for part in parts.filter(|part| !part.is_empty()) {
             let (tag, value) = part.split_once('=').ok_or_else(unreadable)?;
-            let (tag, value) =
-                (tag.trim_end_matches([' ', '\t']), value.trim_start_matches([' ', '\t']));
+            let tag = tag.trim_end_matches([' ', '\t']);
+            let value = value.trim_start_matches([' ', '\t']);
             let is_tag = !tag.is_empty() && tag.bytes().all(|byte| byte.is_ascii_alphanumeric());
             let is_value = value.bytes().all(|byte| byte.is_ascii_graphic());
             if !is_tag || !is_value {
@@ -123,7 +124,8 @@ impl Issuer {
         let methods = self.values("validationmethods");
         let is_method = methods.iter().all(|list| list.split(',').any(|one| one == request.method));
         if !is_method {
-            let (methods, method) = (methods.join(","), request.method);
+            let methods = methods.join(",");
+            let method = request.method;
             return Err(format!("{} may issue only by {methods}, not by {method}", self.name));
         }
         Ok(())

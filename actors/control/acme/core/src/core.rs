@@ -71,7 +71,8 @@ impl AcmeCore {
 
     /// Starts a call and blocks the subject until the result arrives.
     pub(super) fn start_call(&mut self, now: Now, subject: Subject, call: Call) -> Effect {
-        let (op, at) = (self.ops.next_id(), self.wall(now));
+        let op = self.ops.next_id();
+        let at = self.wall(now);
         self.in_flight.entry(subject).or_default().waiting = Some(Waiting::Call(op));
         Effect::Call { op, at, call }
     }
@@ -79,7 +80,8 @@ impl AcmeCore {
     /// Clears the in-flight entries whose change has been applied.
     fn clear_applied(&mut self, now: Now) {
         let due = needs_acme_sweep(&self.state, self.wall(now));
-        let (state, term) = (&self.state, self.term);
+        let state = &self.state;
+        let term = self.term;
         for (subject, entry) in &mut self.in_flight {
             let Some(Waiting::Step { seen, change, .. }) = &entry.waiting else { continue };
             if *seen == SubjectState::of(state, subject, due) {
@@ -115,7 +117,8 @@ impl AcmeCore {
             // A sweep may leave the state unchanged, so do not wait for a change.
             Ok(()) if **change == AcmeChange::Sweep => entry.waiting = None,
             Ok(()) => {
-                (*op, *accepted) = (None, true);
+                *op = None;
+                *accepted = true;
                 return;
             }
             Err(fault) if is_rejection(&fault) => entry.waiting = None,

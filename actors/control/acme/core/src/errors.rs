@@ -81,9 +81,10 @@ impl AcmeCore {
         let (detail, wait) = match failure {
             CallFailure::Problem { kind, detail, status, retry_after } => {
                 let is_transient = status >= 500 || matches!(kind.as_str(), "badNonce");
-                let own = match is_transient {
-                    true => schedule::transient_backoff(attempts),
-                    false => schedule::rejection_backoff(attempts.saturating_add(1)),
+                let own = if is_transient {
+                    schedule::transient_backoff(attempts)
+                } else {
+                    schedule::rejection_backoff(attempts.saturating_add(1))
                 };
                 let retry_after = retry_after.or((status == 429).then_some(DEFAULT_HOLD));
                 (detail, schedule::honour_retry_after(own, retry_after))
@@ -217,7 +218,8 @@ impl AcmeCore {
             let detail = format!("the CA asks to wait until {until}: {detail}");
             return vec![self.fail_order(now, live, "timeout", detail, Some(retry_after))];
         }
-        let (domain, order) = (live.domain.clone(), live.url.clone());
+        let domain = live.domain.clone();
+        let order = live.url.clone();
         let change = AcmeChange::Wait { domain, order, until };
         vec![self.propose(now, Subject::Domain(live.domain.clone()), change)]
     }
@@ -230,7 +232,8 @@ impl AcmeCore {
         detail: String,
         retry_after: Option<Duration>,
     ) -> Vec<Effect> {
-        let (directory, contact) = (live.directory.clone(), live.contact.clone());
+        let directory = live.directory.clone();
+        let contact = live.contact.clone();
         let account = Subject::Account(directory.clone(), contact.clone());
         let stored = self.state.acme_accounts.get(&(directory.clone(), contact.clone()));
         let url = stored.map(|stored| stored.url.clone());
@@ -255,7 +258,8 @@ impl AcmeCore {
         }
         let until =
             schedule::after(self.wall(now), schedule::honour_retry_after(Duration::ZERO, wait));
-        let (directory, contact) = (live.directory.clone(), live.contact.clone());
+        let directory = live.directory.clone();
+        let contact = live.contact.clone();
         let account = Subject::Account(directory.clone(), contact.clone());
         let hold = AcmeChange::Hold { directory, contact, until };
         vec![

@@ -16,7 +16,9 @@ pub fn http_date(text: &str) -> Option<WallMs> {
     let year = number(words.next()?, 1970..=9999)?;
     let mut time = words.next()?.split(':');
     let mut part = |max| number(time.next()?, 0..=max);
-    let (hour, minute, second) = (part(23)?, part(59)?, part(60)?);
+    let hour = part(23)?;
+    let minute = part(59)?;
+    let second = part(60)?;
     if time.next().is_some() || words.next() != Some("GMT") || words.next().is_some() {
         return None;
     }
@@ -32,7 +34,8 @@ pub fn retry_after(value: &str, date: Option<&str>) -> Option<Duration> {
         // Saturate on overflow.
         return Some(Duration::from_secs(value.parse().unwrap_or(u64::from(u32::MAX))));
     }
-    let (until, now) = (http_date(value)?, http_date(date?)?);
+    let until = http_date(value)?;
+    let now = http_date(date?)?;
     Some(Duration::from_millis(until.0.saturating_sub(now.0)))
 }
 

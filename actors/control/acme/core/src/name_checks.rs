@@ -136,13 +136,15 @@ impl AcmeCore {
     }
 
     fn check_name(&mut self, now: Now, domain: &str, request: &DesiredCertificate) -> Effect {
-        let (op, at) = (self.next_op(), self.wall(now));
+        let op = self.next_op();
+        let at = self.wall(now);
         let (directory, _) = self.select_ca(domain);
         let account = (directory.clone(), self.contact(request));
         let account = self.state.acme_accounts.get(&account).map(|account| account.url.clone());
         let mut probe = None;
         if let Some(watch) = self.names.as_mut().and_then(|names| names.get_mut(domain)) {
-            (watch.pending, watch.checked_at) = (Some(op), Some(at));
+            watch.pending = Some(op);
+            watch.checked_at = Some(at);
             if !watch.is_preflight() {
                 let secret = ticket_secret(&self.state);
                 let unique = format!("{domain} {} {}", at.0, op.0);
@@ -152,7 +154,8 @@ impl AcmeCore {
                 probe = Some(keyed.unwrap_or_else(unanswered));
             }
         }
-        let (domain, challenge) = (domain.to_owned(), request.challenge.clone());
+        let domain = domain.to_owned();
+        let challenge = request.challenge.clone();
         let call = Call::CheckName { directory, account, domain, challenge, probe };
         Effect::Call { op, at, call }
     }

@@ -38,17 +38,20 @@ impl AcmeCore {
                 Subject::Account(directory, contact),
                 Ok(CallResponse::Account { url, credentials }),
             ) => {
-                let (directory, contact) = (directory.clone(), contact.clone());
+                let directory = directory.clone();
+                let contact = contact.clone();
                 let change = AcmeChange::Account { directory, contact, url, credentials };
                 vec![self.propose(now, subject, change)]
             }
             (Subject::Clock(directory, contact), Ok(_)) => {
-                let (directory, contact) = (directory.clone(), contact.clone());
+                let directory = directory.clone();
+                let contact = contact.clone();
                 let change = AcmeChange::Clock { directory, contact, suspicion: None };
                 vec![self.propose(now, subject, change)]
             }
             (Subject::Record(domain, token), Ok(_)) => {
-                let (domain, token) = (domain.clone(), token.clone());
+                let domain = domain.clone();
+                let token = token.clone();
                 vec![self.propose(now, subject, AcmeChange::RecordRemoved { domain, token })]
             }
             (Subject::Account(..) | Subject::Sweep, Ok(_)) => Vec::new(),
@@ -127,7 +130,8 @@ impl AcmeCore {
             CallResponse::Verified if !entry.is_visible => entry.is_visible = true,
             _ => return false,
         }
-        (entry.retries, entry.backoff_until) = (0, None);
+        entry.retries = 0;
+        entry.backoff_until = None;
         true
     }
 

@@ -152,7 +152,8 @@ impl AcmeCore {
     /// Selects the CA for the next order. With Let's Encrypt, a domain's first order is a dry run
     /// against the staging environment.
     pub(super) fn select_ca(&self, domain: &str) -> (String, CaKind) {
-        let is_known = self.state.certificates.get(domain).is_some_and(|it| skips_staging(it));
+        let is_known =
+            self.state.certificates.get(domain).is_some_and(|stored| skips_staging(stored));
         let settings = &self.settings;
         match settings.directory.as_str() {
             Settings::PRODUCTION if is_known || settings.skip_staging => {
@@ -168,7 +169,7 @@ impl AcmeCore {
 /// production account (RFC 8657) excludes the staging account; the preflight error quotes it.
 fn skips_staging(stored: &Certificate) -> bool {
     let is_bound =
-        stored.failure.as_ref().is_some_and(|it| it.detail.contains(PRODUCTION_ACCOUNTS));
+        stored.failure.as_ref().is_some_and(|failure| failure.detail.contains(PRODUCTION_ACCOUNTS));
     stored.issued.is_some() || stored.staged_at.is_some() || is_bound
 }
 

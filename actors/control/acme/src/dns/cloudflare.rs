@@ -38,7 +38,8 @@ impl Cloudflare {
         let records = format!("zones/{}/dns_records", self.zone_id(name).await?);
         let query = format!("{records}?type=TXT&name={}&per_page=1000", encode(name));
         let listed = self.call(Method::GET, &query, String::new()).await?;
-        let ours = items(&listed).find(|it| text(&it["content"]).trim_matches('"') == value);
+        let ours =
+            items(&listed).find(|record| text(&record["content"]).trim_matches('"') == value);
         match (action, ours) {
             (Action::Present, None) => {
                 let content = format!("\"{value}\"");
@@ -79,7 +80,9 @@ impl Cloudflare {
         if status.is_success() && !response["result"].is_null() {
             return Ok(response["result"].clone());
         }
-        Err(self.api.rejection(status, items(&response["errors"]).map(|it| text(&it["message"]))))
+        Err(self
+            .api
+            .rejection(status, items(&response["errors"]).map(|error| text(&error["message"]))))
     }
 }
 

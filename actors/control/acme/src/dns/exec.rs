@@ -26,7 +26,8 @@ impl Exec {
     pub(super) fn new(command: &[String]) -> Result<Exec, DnsError> {
         match command {
             [program, arguments @ ..] if program.starts_with('/') => {
-                let (program, arguments) = (program.clone(), arguments.to_vec());
+                let program = program.clone();
+                let arguments = arguments.to_vec();
                 Ok(Exec { program, arguments, limit: TIMEOUT })
             }
             [program, ..] => {

@@ -109,9 +109,10 @@ impl Publisher {
         secret: Option<&SecretText>,
         context: &PublisherContext,
     ) -> Result<Publisher, DnsError> {
-        let resolvers = match provider.resolvers.is_empty() {
-            true => context.resolvers.clone(),
-            false => Resolvers::Listed(provider.resolvers.clone()),
+        let resolvers = if provider.resolvers.is_empty() {
+            context.resolvers.clone()
+        } else {
+            Resolvers::Listed(provider.resolvers.clone())
         };
         let content = |name| {
             secret.ok_or_else(|| DnsError::Settings(format!("the secret {name} is missing")))

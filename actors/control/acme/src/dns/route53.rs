@@ -73,7 +73,8 @@ impl Route53 {
 
     /// Returns the id of the closest public zone above a record.
     async fn find_zone(&self, record: &str) -> Result<String, DnsError> {
-        let (mut pages, mut target) = (String::new(), "/hostedzone".to_owned());
+        let mut pages = String::new();
+        let mut target = "/hostedzone".to_owned();
         loop {
             let page = self.get(&target).await?;
             pages.push_str(&page);
@@ -113,7 +114,8 @@ impl Route53 {
 
     async fn call(&self, method: Method, target: &str, body: String) -> Result<String, DnsError> {
         sleep(REQUEST_DELAY).await;
-        let (host, target) = (self.api.host(), &format!("/{VERSION}{target}"));
+        let host = self.api.host();
+        let target = &format!("/{VERSION}{target}");
         let signable = Signable { method: method.as_str(), host, target, body: &body };
         let (time, authorization) =
             self.key.sign("route53", &signable, WallMs(self.clock.wall().0));
@@ -165,7 +167,8 @@ fn is_named(xml: &str, name: &str) -> bool {
 /// Returns the still escaped contents of all elements with `tag`. No XML parser is needed: Route 53
 /// uses no attributes below the root and does not nest elements with the same tag.
 fn elements<'a>(mut xml: &'a str, tag: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    let (open, close) = (format!("<{tag}>"), format!("</{tag}>"));
+    let open = format!("<{tag}>");
+    let close = format!("</{tag}>");
     std::iter::from_fn(move || {
         let (content, rest) = xml.split_once(&open)?.1.split_once(&close)?;
         xml = rest;

@@ -57,7 +57,8 @@ impl AccessKey {
         let root = format!("AWS4{}", self.secret.reveal()).into_bytes();
         let key = scope.split('/').fold(root, |key, part| mac(&key, part));
         let signed = [ALGORITHM, &time, &scope, &sha256(&canonical)].join("\n");
-        let (id, signature) = (self.id.reveal(), hex::encode(mac(&key, &signed)));
+        let id = self.id.reveal();
+        let signature = hex::encode(mac(&key, &signed));
         let authorization = format!(
             "{ALGORITHM} Credential={id}/{scope}, SignedHeaders={SIGNED_HEADERS}, \
              Signature={signature}"

@@ -45,7 +45,8 @@ impl Mock {
     }
 
     fn route53(secret: &str, zone_id: Option<&str>, api: Api) -> Result<Mock, DnsError> {
-        let (credentials_secret, zone_id) = ("key".to_owned(), zone_id.map(str::to_owned));
+        let credentials_secret = "key".to_owned();
+        let zone_id = zone_id.map(str::to_owned);
         Mock::start(DnsMethod::Route53 { credentials_secret, zone_id }, secret, api)
     }
 
@@ -79,7 +80,10 @@ fn cloudflare(values: &mut Vec<String>, head: &str, body: &str) -> Response {
         ("GET", target) if target.starts_with("?name=") => json!([]),
         ("GET", target) => {
             assert!(target.starts_with(&format!("/z1/dns_records?type=TXT&name={NAME}&")));
-            values.iter().map(|it| json!({"id": it, "content": format!("\"{it}\"")})).collect()
+            values
+                .iter()
+                .map(|value| json!({"id": value, "content": format!("\"{value}\"")}))
+                .collect()
         }
         ("POST", "/z1/dns_records") => {
             let record: Value = serde_json::from_str(body).unwrap();
@@ -117,9 +121,10 @@ fn route53(values: &mut Vec<String>, head: &str, body: &str) -> Response {
         "POST hostedzone/Z1/rrset/" => return change_sets(values, body),
         _ => {
             assert_eq!(line, format!("GET hostedzone/Z1/rrset?maxitems=1&name={NAME}&type=TXT"));
-            match values.is_empty() {
-                true => record_set("www.shop.example.test", &["next".to_owned()]),
-                false => record_set(NAME, values),
+            if values.is_empty() {
+                record_set("www.shop.example.test", &["next".to_owned()])
+            } else {
+                record_set(NAME, values)
             }
         }
     };
@@ -137,7 +142,8 @@ fn zones(zones: &[(&str, &str, bool)]) -> String {
 }
 
 fn record_set(name: &str, values: &[String]) -> String {
-    let record = |it| format!("<ResourceRecord><Value>&quot;{it}&quot;</Value></ResourceRecord>");
+    let record =
+        |value| format!("<ResourceRecord><Value>&quot;{value}&quot;</Value></ResourceRecord>");
     format!(
         "<ResourceRecordSet><Name>{name}.</Name><Type>TXT</Type><TTL>60</TTL>\
          <ResourceRecords>{}</ResourceRecords></ResourceRecordSet>",

@@ -156,7 +156,8 @@ pub(crate) fn serve(
         for socket in listener.incoming().flatten() {
             let connection = ServerConnection::new(config.clone()).unwrap();
             let mut stream = BufReader::new(StreamOwned::new(connection, socket));
-            let (mut head, mut line) = (String::new(), String::new());
+            let mut head = String::new();
+            let mut line = String::new();
             while stream.read_line(&mut line).is_ok_and(|n| n > 2) {
                 head.push_str(&line);
                 line.clear();
@@ -190,9 +191,10 @@ fn a_webhook_gets_one_request_per_change() {
     let publisher = Publisher::new(&provider, Some(&secret), &context).unwrap();
     assert!(!format!("{publisher:?}").contains("letmein"));
     for (action, change) in [("present", true), ("cleanup", false)] {
-        match change {
-            true => block_on(publisher.publish(NAME, "one")).unwrap(),
-            false => block_on(publisher.remove(NAME, "one")).unwrap(),
+        if change {
+            block_on(publisher.publish(NAME, "one")).unwrap()
+        } else {
+            block_on(publisher.remove(NAME, "one")).unwrap()
         }
         let request = requests.recv().unwrap();
         assert!(request.starts_with("post /dns?a=b http/1.1\r\n"), "{request}");

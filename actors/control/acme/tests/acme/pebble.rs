@@ -31,7 +31,8 @@ impl Pebble {
     }
 
     pub(crate) fn start_with(options: PebbleOptions) -> Pebble {
-        let (address, dir) = (loopback(), tempfile::tempdir().unwrap());
+        let address = loopback();
+        let dir = tempfile::tempdir().unwrap();
         let options = PebbleOptions { http_port: HTTP_PORT, ..options };
         let inner = jaco_lab::Pebble::start_here(address, dir.path(), &options).unwrap();
         Pebble { inner, address, _dir: dir }

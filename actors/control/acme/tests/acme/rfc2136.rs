@@ -64,8 +64,8 @@ fn a_cname_is_followed_unless_disabled() {
     let knot = Knot::start("hmac-sha256");
     let provider = rfc2136_provider(knot.server(), TsigAlgorithm::HmacSha256);
     let following = publisher(&knot, &provider, KEY);
-    let (alias, target) =
-        ("_acme-challenge.alias.example.test", "_acme-challenge.target.example.test");
+    let alias = "_acme-challenge.alias.example.test";
+    let target = "_acme-challenge.target.example.test";
     block_on(following.publish(alias, "one")).unwrap();
     assert!(has_propagated(&following, alias, "one") && has_propagated(&following, target, "one"));
     let literal = DnsProvider { follow_cname: false, ..provider };

@@ -211,7 +211,7 @@ impl World {
         let wait = self.core.deadline().map_or(TIMEOUT, |at| at.since(now.mono));
         let is_waited_for = self.orders_in_real_time && !self.state.acme_orders.is_empty();
         let can_skip = self.in_flight.is_empty() && !is_waited_for;
-        if let Some(ahead) = self.ahead.as_ref().filter(|_| can_skip) {
+        if can_skip && let Some(ahead) = &self.ahead {
             ahead.fetch_add(u64::try_from(wait.as_millis()).unwrap(), Ordering::SeqCst);
             return self.core.wake(self.now());
         }

@@ -254,11 +254,14 @@ impl LivenessCore {
         for member in self.membership.peers().chain(self.membership.own()) {
             let peer = &member.peer;
             let is_own = peer.node == *self.membership.me();
-            let evidence = match peer.is_down {
-                _ if !self.proposals.can_propose(self.now, &peer.node) => None,
-                true if is_own => detector.confirm_leader_up(since),
-                true => detector.confirm_up(member),
-                false => detector.confirm_down(&peer.node),
+            let evidence = if !self.proposals.can_propose(self.now, &peer.node) {
+                None
+            } else if !peer.is_down {
+                detector.confirm_down(&peer.node)
+            } else if is_own {
+                detector.confirm_leader_up(since)
+            } else {
+                detector.confirm_up(member)
             };
             if let Some(evidence) = evidence {
                 let epoch = peer.epoch.saturating_add(1);

@@ -69,7 +69,9 @@ impl<'a> FailureDetector<'a> {
             let failing = path
                 .failing_since()
                 .filter(|since| self.now.since(*since) >= self.settings.confirm_alone_after);
-            let failing = failing.filter(|_| !self.witness.indicates_isolation(self.now));
+            if self.witness.indicates_isolation(self.now) {
+                return None;
+            }
             return failing.map(|_| self.names([self.membership.me()]));
         }
         let tally = self.tally(of, self.settings.confirm_after, true);
@@ -126,8 +128,11 @@ impl<'a> FailureDetector<'a> {
         let leader = (as_leader && !self.membership.observes(me, of)).then_some(me);
         for observer in self.membership.observers_of(of).chain(leader) {
             let since = if observer == me {
-                let path = self.paths.get(of).filter(|_| !self.impaired);
-                path.map(|path| path.suspect_since())
+                if self.impaired {
+                    None
+                } else {
+                    self.paths.get(of).map(|path| path.suspect_since())
+                }
             } else {
                 let report = self.reports.get(observer).filter(|report| !report.impaired);
                 let report = report.filter(|report| report.is_fresh(self.now, self.settings));

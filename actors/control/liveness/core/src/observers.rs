@@ -27,7 +27,8 @@ pub(crate) struct Member {
 
 impl Membership {
     pub(crate) fn new(me: NodeId) -> Membership {
-        let (members, observers) = (BTreeMap::new(), BTreeMap::new());
+        let members = BTreeMap::new();
+        let observers = BTreeMap::new();
         Membership { me, members, observers, extra: BTreeSet::new() }
     }
 
@@ -188,7 +189,8 @@ mod tests {
 
     #[test]
     fn observers_do_not_depend_on_earlier_states() {
-        let (settings, mut seed) = (Settings::default(), 1);
+        let settings = Settings::default();
+        let mut seed = 1;
         let peer = |n, kind| Peer {
             node: id(n),
             name: NodeName::new("n"),

@@ -29,7 +29,8 @@ pub(crate) struct Witness {
 impl Witness {
     pub(crate) fn record(&mut self, now: Mono, is_reached: bool, peer_fails: bool) {
         if is_reached {
-            (self.replied_at, self.failures) = (Some(now), 0);
+            self.replied_at = Some(now);
+            self.failures = 0;
         } else if !peer_fails {
             // If the peer fails too, the fault may be local and is not held against the witness.
             self.failures = self.failures.saturating_add(1);

@@ -34,7 +34,7 @@ pub fn check_request(
 
 /// Returns true if `name` is a single lower-case RFC 1123 label.
 fn is_node_name(name: &str) -> bool {
-    let legal = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    let legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=63).contains(&name.len())
         && name.bytes().all(legal)
         && !name.starts_with('-')
@@ -57,8 +57,9 @@ pub fn new_node(
     raft_id: u64,
 ) -> Result<Node, Fault> {
     let AdmitRequest { name, address, api_address, version, .. } = request;
-    let has_it = |it: &&Node| it.name.as_str() != name && it.facts.address == *address;
-    if let Some(member) = members_up(state).find(has_it) {
+    let has_address =
+        |member: &&Node| member.name.as_str() != name && member.facts.address == *address;
+    if let Some(member) = members_up(state).find(has_address) {
         let message = format!("{address} is the address of the member {}", member.name);
         let hint = "set listen_addr and cluster_addr to an address that is unique to this host";
         let fault = Fault::new(ErrorCode::Conflict, message);
@@ -76,8 +77,9 @@ pub fn new_node(
 /// Adds a hint to a refusal if a live member at another address has the joiner's name, as with
 /// cloned VMs.
 pub fn explain_refusal(request: &AdmitRequest, state: &State, fault: Fault) -> Fault {
-    let is_clone = members_up(state)
-        .any(|it| it.name.as_str() == request.name && it.facts.address != request.address);
+    let is_clone = members_up(state).any(|member| {
+        member.name.as_str() == request.name && member.facts.address != request.address
+    });
     if fault.code == ErrorCode::NodeAlreadyMember && is_clone {
         return fault.with("hint", "give this host its own name: node_name in jacod.yaml");
     }

@@ -116,9 +116,11 @@ impl Core for MembershipCore {
     }
 
     fn deadline(&self) -> Option<Mono> {
+        if self.view.is_none() || !self.has_open_ports {
+            return None;
+        }
         let all = [self.discovery.deadline(), self.renewal.deadline(), self.lineage.deadline()];
-        let next = all.into_iter().flatten().min();
-        next.filter(|_| self.view.is_some() && self.has_open_ports)
+        all.into_iter().flatten().min()
     }
 }
 

@@ -107,7 +107,7 @@ impl Discovery {
                 Phase::Paused(until) if *until <= now => Phase::Idle,
                 Phase::Idle if view.is_current() => return self.failed_rounds = 0,
                 Phase::Idle => {
-                    let nodes = roster.peers(&view.state).into_iter().map(|it| it.record.node);
+                    let nodes = roster.peers(&view.state).into_iter().map(|peer| peer.record.node);
                     let poll = Poll::of(nodes.filter(|node| *node != view.me));
                     effects.extend(poll.waiting.iter().cloned().map(Effect::QueryMembers));
                     Phase::Querying(poll)
@@ -118,8 +118,11 @@ impl Discovery {
                         .unwrap_or(Phase::Paused(now.plus(PAUSE)))
                 }
                 Phase::CheckingRemoval(poll) if poll.waiting.is_empty() => {
-                    let confirmations =
-                        poll.replies.values().filter(|it| **it == Standing::Removed).count();
+                    let confirmations = poll
+                        .replies
+                        .values()
+                        .filter(|standing| **standing == Standing::Removed)
+                        .count();
                     if confirmations > poll.size / 2 {
                         effects.push(Effect::Leave { confirmations });
                     }
@@ -147,7 +150,9 @@ impl Discovery {
             for list in lists.into_values() {
                 has_changed |= roster.accept(list, &view.state);
             }
-            effects.extend(has_changed.then(|| roster.publish(&view.state)).flatten());
+            if has_changed {
+                effects.extend(roster.publish(&view.state));
+            }
             return None;
         }
         self.failed_rounds += 1;
@@ -175,7 +180,8 @@ fn look_up(view: &View) -> Effect {
 
 fn check_removal(view: &View, effects: &mut Vec<Effect>) -> Phase {
     for node in view.others() {
-        let (address, key) = (node.facts.api_address.clone(), node.key.clone());
+        let address = node.facts.api_address.clone();
+        let key = node.key.clone();
         effects.push(Effect::QueryStanding { node: node.id.clone(), address, key });
     }
     Phase::CheckingRemoval(Poll::of(view.others().map(|node| node.id.clone())))

@@ -53,7 +53,7 @@ impl<M> Life<M> {
                 Err(Fault::new(ErrorCode::Conflict, message).with("operation", "join"))
             }
             Life::Failed(_) | Life::HalfStarted | Life::Member(_) => {
-                let cluster = state.cluster.as_ref().map(|it| it.cluster_id.to_string());
+                let cluster = state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string());
                 let message = "this node is in a cluster already";
                 Err(Fault::new(ErrorCode::ClusterAlreadyInitialized, message)
                     .with("cluster_id", cluster.unwrap_or_default()))
@@ -94,9 +94,9 @@ impl<M> Life<M> {
     /// apart from a rescued cluster becomes the reason.
     pub fn end_join(&mut self, error: Option<&Fault>) {
         use ErrorCode::{Conflict, EpochConflict, EpochSuperseded};
-        let is_apart = |it: &Fault| matches!(it.code, EpochConflict | EpochSuperseded);
+        let is_apart = |fault: &Fault| matches!(fault.code, EpochConflict | EpochSuperseded);
         let follows = matches!(self, Life::Rejoining(fault) if is_apart(fault));
-        let reason = error.filter(|it| is_apart(it) || follows && it.code == Conflict);
+        let reason = error.filter(|fault| is_apart(fault) || follows && fault.code == Conflict);
         match self {
             Life::Joining => *self = Life::Uninitialized,
             Life::Rejoining(fault) => *self = Life::Failed(reason.unwrap_or(fault).clone()),

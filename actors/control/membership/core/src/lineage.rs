@@ -32,13 +32,13 @@ const STATE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Orders lineages: by epoch, then by the log that each continued, then by chance.
 pub fn rank(recovery: Option<&Recovery>) -> impl Ord + use<> {
-    recovery.map(|it| (it.lineage.epoch, it.from.last(), it.lineage.id))
+    recovery.map(|recovery| (recovery.lineage.epoch, recovery.from.last(), recovery.lineage.id))
 }
 
 /// Returns true if a node of the lineage `own` must yield to the reporting one. `state` may be
 /// empty, if the node has not received a snapshot yet.
 pub fn is_superseded(own: Lineage, state: &State, report: &LineageReport) -> bool {
-    match state.last_recovery().filter(|it| it.lineage == own) {
+    match state.last_recovery().filter(|recovery| recovery.lineage == own) {
         Some(own) => rank(report.recoveries.last()) > rank(Some(own)),
         // Without a state the node has no rank, and nothing to lose.
         None => report.lineage().epoch >= own.epoch && report.lineage() != own,
@@ -47,7 +47,9 @@ pub fn is_superseded(own: Lineage, state: &State, report: &LineageReport) -> boo
 
 /// Returns the recovery with which the reporting lineage has continued `own`, if it has.
 pub fn continuation(own: Lineage, report: &LineageReport) -> Option<&Recovery> {
-    let before = [Lineage::FIRST].into_iter().chain(report.recoveries.iter().map(|it| it.lineage));
+    let before = [Lineage::FIRST]
+        .into_iter()
+        .chain(report.recoveries.iter().map(|recovery| recovery.lineage));
     before.zip(&report.recoveries).find(|(before, _)| *before == own).map(|(_, next)| next)
 }
 
@@ -81,7 +83,7 @@ impl Watch {
     pub(crate) fn reported(&mut self, now: Mono, node: NodeId, report: Option<LineageReport>) {
         self.in_flight.remove(&node);
         // Another node at the peer's address, such as a restored copy, has no say.
-        self.reports.extend(report.filter(|it| it.node == node));
+        self.reports.extend(report.filter(|report| report.node == node));
         self.answered.insert(node, now);
     }
 
@@ -95,14 +97,18 @@ impl Watch {
 
     pub(crate) fn advance(&mut self, now: Mono, view: &View, effects: &mut Vec<Effect>) {
         self.deadline = None;
-        let Some(own) = self.own.filter(|_| !self.has_yielded) else { return };
-        let has_removed =
-            |it: &LineageReport| it.lineage() != own && it.standing == Standing::Removed;
+        if self.has_yielded {
+            return;
+        }
+        let Some(own) = self.own else { return };
+        let has_removed = |report: &LineageReport| {
+            report.lineage() != own && report.standing == Standing::Removed
+        };
         let is_ignored = self.reports.iter().any(has_removed);
         let mut reports = std::mem::take(&mut self.reports);
-        reports.retain(|it| is_superseded(own, &view.state, it));
+        reports.retain(|report| is_superseded(own, &view.state, report));
         let seen = Some(self.highest_epoch).filter(|epoch| *epoch > own.epoch);
-        if let Some(epoch) = reports.iter().map(|it| it.lineage().epoch).chain(seen).max() {
+        if let Some(epoch) = reports.iter().map(|report| report.lineage().epoch).chain(seen).max() {
             self.has_yielded = true;
             return effects
                 .push(Effect::Yield { epoch, is_removed: reports.iter().any(has_removed) });
@@ -119,11 +125,12 @@ impl Watch {
         }
         let from = self.started_at.get_or_insert(now).plus(STATE_TIMEOUT);
         if view.state.cluster.is_none() && own != Lineage::FIRST {
-            let peers = self.expected.clone().into_iter().filter(|it| it.node != view.me);
+            let peers = self.expected.clone().into_iter().filter(|peer| peer.node != view.me);
             peers.for_each(|peer| self.ask_if_due(now, from, peer, effects));
         }
-        let mut all = self.expected.iter().map(|it| &it.node).chain(view.state.nodes.keys());
-        if !self.has_allowed_campaign && all.all(|it| *it == view.me || self.has_answered(it)) {
+        let mut all = self.expected.iter().map(|peer| &peer.node).chain(view.state.nodes.keys());
+        if !self.has_allowed_campaign && all.all(|node| *node == view.me || self.has_answered(node))
+        {
             self.has_allowed_campaign = true;
             effects.push(Effect::AllowCampaign);
         }

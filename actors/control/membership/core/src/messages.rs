@@ -79,7 +79,7 @@ pub struct LineageReport {
 
 impl LineageReport {
     pub fn lineage(&self) -> Lineage {
-        self.recoveries.last().map_or(Lineage::FIRST, |it| it.lineage)
+        self.recoveries.last().map_or(Lineage::FIRST, |recovery| recovery.lineage)
     }
 }
 

@@ -20,8 +20,8 @@ pub fn certificate_names(
 ) -> BTreeSet<String> {
     let others = state.nodes.values().filter(|other| other.id != *node);
     let taken: BTreeSet<String> = others
-        .flat_map(|it| {
-            [it.name.as_str(), host_of(&it.facts.address), host_of(&it.facts.api_address)]
+        .flat_map(|other| {
+            [other.name.as_str(), host_of(&other.facts.address), host_of(&other.facts.api_address)]
         })
         .filter_map(canonical)
         .filter(|name| !name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))

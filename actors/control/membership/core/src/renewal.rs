@@ -40,7 +40,8 @@ pub struct Certificate {
 impl Certificate {
     /// Creates a certificate that has no names and needs none.
     pub fn unnamed(validity: RangeInclusive<WallMs>) -> Certificate {
-        let (names, wanted_names) = (BTreeSet::new(), BTreeSet::new());
+        let names = BTreeSet::new();
+        let wanted_names = BTreeSet::new();
         Certificate { validity, serial: String::new(), names, wanted_names }
     }
 }
@@ -83,9 +84,10 @@ impl Renewal {
 
     /// Finds out whether the certificate is outdated, after a change of the members or the leader.
     pub(crate) fn review(&mut self, view: &View) {
-        let (state, Certificate { serial, names, wanted_names, .. }) =
-            (&view.state, &self.certificate);
-        let me = state.nodes.get(&view.me).filter(|_| view.has_caught_up && signs_names(view));
+        let state = &view.state;
+        let Certificate { serial, names, wanted_names, .. } = &self.certificate;
+        let can_judge = view.has_caught_up && signs_names(view);
+        let me = if can_judge { state.nodes.get(&view.me) } else { None };
         self.is_outdated = me.is_some_and(|me| {
             let has_ca = state.cluster.as_ref().is_some_and(|cluster| cluster.trust.is_some());
             // A single node whose ports were closed at the raise.
@@ -134,7 +136,8 @@ impl Renewal {
     /// jitter. A certificate that is not valid yet is also due, because it was signed with a clock
     /// that ran ahead.
     fn is_due(&self, now: Now) -> bool {
-        let (start, end) = (self.certificate.validity.start().0, self.certificate.validity.end().0);
+        let start = self.certificate.validity.start().0;
+        let end = self.certificate.validity.end().0;
         let third = end.saturating_sub(start) / 3;
         let early = (third / 10 * 2).saturating_mul(self.jitter) / 100;
         now.wall.0 < start || end.saturating_sub(now.wall.0) <= third - third / 10 + early

@@ -28,7 +28,8 @@ pub enum Contact {
 impl Contact {
     /// Adds the member's report on its join API, which responds also if the peer port does not.
     pub fn add_report(&mut self, own: Lineage, state: &State, report: &LineageReport) {
-        let (epoch, has_leader) = (report.lineage().epoch, report.has_leader);
+        let epoch = report.lineage().epoch;
+        let has_leader = report.has_leader;
         if is_superseded(own, state, report) {
             *self = Contact::Ahead { epoch, has_leader };
         } else if matches!(self, Contact::Absent) && report.lineage() == own {
@@ -55,12 +56,18 @@ impl Survey<'_> {
     /// If a reachable member has a leader.
     pub fn view(&self) -> Result<RecoveryView, Fault> {
         self.check_leaderless()?;
-        let reports = || [&self.own].into_iter().chain(self.survivors().map(|(_, it)| it));
-        let mut survivors: Vec<SurvivorView> = reports().map(|it| it.log.clone()).collect();
+        let reports = || [&self.own].into_iter().chain(self.survivors().map(|(_, report)| report));
+        let mut survivors: Vec<SurvivorView> = reports().map(|report| report.log.clone()).collect();
         survivors.sort_by(|a, b| a.host.cmp(&b.host));
-        let position = |it: &SurvivorView| (it.last_term, it.last_index, *it == self.own.log);
-        let best = survivors.iter().rev().max_by_key(|it| position(it)).unwrap_or(&self.own.log);
-        let is_lost = |id: &ContentId| !reports().any(|it| it.content.contains(id));
+        let position = |survivor: &SurvivorView| {
+            (survivor.last_term, survivor.last_index, *survivor == self.own.log)
+        };
+        let best = survivors
+            .iter()
+            .rev()
+            .max_by_key(|survivor| position(survivor))
+            .unwrap_or(&self.own.log);
+        let is_lost = |id: &ContentId| !reports().any(|report| report.content.contains(id));
         let mut lost_content = self.state.content_names(is_lost);
         let mut apply_again = BTreeSet::from_iter(self.state.content_users(is_lost));
         for (deployment, pin) in self.stranded_images() {
@@ -68,13 +75,19 @@ impl Survey<'_> {
             apply_again.insert(deployment);
         }
         Ok(RecoveryView {
-            name: self.state.cluster.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+            name: self
+                .state
+                .cluster
+                .as_ref()
+                .map(|cluster| cluster.name.clone())
+                .unwrap_or_default(),
             host: self.own.log.host.clone(),
             epoch: self.own.log.epoch,
             last_index: self.own.log.last_index,
             best: best.host.clone(),
-            undescribed: self.hosts(|it| matches!(it, Contact::Undescribed { .. })),
-            absent: self.hosts(|it| matches!(it, Contact::Absent | Contact::Ahead { .. })),
+            undescribed: self.hosts(|contact| matches!(contact, Contact::Undescribed { .. })),
+            absent: self
+                .hosts(|contact| matches!(contact, Contact::Absent | Contact::Ahead { .. })),
             uncommitted: self.uncommitted.clone(),
             lost_content: Vec::from_iter(lost_content),
             apply_again: Vec::from_iter(apply_again.iter().map(ToString::to_string)),
@@ -92,7 +105,7 @@ impl Survey<'_> {
             let fault = Fault::new(ErrorCode::ValidationFailed, message);
             Err(fault.with("field", field).with("hint", hint))
         };
-        let ahead = self.others.values().filter_map(|it| match it {
+        let ahead = self.others.values().filter_map(|contact| match contact {
             Contact::Ahead { epoch, .. } => Some(*epoch),
             _ => None,
         });
@@ -130,8 +143,9 @@ impl Survey<'_> {
         let mut stranded = Vec::new();
         for record in self.state.deployments.keys().filter_map(|name| self.state.current(name)) {
             for (name, pin) in record.images.iter().filter(|(_, pin)| pin.local) {
-                let placement = record.spec.services.get(name).map(|it| &it.placement);
-                let runs = placement.is_some_and(|it| left().any(|node| it.admits(node)));
+                let placement = record.spec.services.get(name).map(|service| &service.placement);
+                let runs =
+                    placement.is_some_and(|placement| left().any(|node| placement.admits(node)));
                 if !runs && !self.state.images.contains_key(&pin.digest) {
                     stranded.push((&record.spec.name, pin));
                 }

@@ -62,8 +62,9 @@ impl Roster {
         let is_accepted = list.applied_index > newest && list.peers.len() <= MEMBERS_MAX;
         if is_accepted {
             for record in &mut list.peers {
-                let known = self.reported.peers.iter().find(|it| it.node == record.node);
-                record.key = known.and_then(|it| it.key.clone()).or(record.key.take());
+                let known =
+                    self.reported.peers.iter().find(|reported| reported.node == record.node);
+                record.key = known.and_then(|reported| reported.key.clone()).or(record.key.take());
             }
             self.reported = list;
         }
@@ -81,7 +82,8 @@ impl Roster {
     }
 
     pub(crate) fn set_lookups(&mut self, found: Vec<(Lookup, String)>) {
-        self.lookups = found.into_iter().map(|(it, new)| (it.node, (it.known, new))).collect();
+        self.lookups =
+            found.into_iter().map(|(lookup, new)| (lookup.node, (lookup.known, new))).collect();
     }
 
     pub(crate) fn retain_lookups(&mut self, has_replied: impl Fn(&NodeId) -> bool) -> bool {
@@ -105,13 +107,14 @@ impl Roster {
         let is_replaying = self.logged.iter().all(|peer| !peer.is_current);
         let is_newer = self.reported.applied_index > state.applied_index;
         let reported = self.reported.peers.iter();
-        for record in reported.filter(|it| !state.tombstones.contains_key(&it.raft_id)) {
+        for record in reported.filter(|record| !state.tombstones.contains_key(&record.raft_id)) {
             if let Some(peer) = peers.get_mut(&record.node) {
                 // The log may be replayed from before the entry that lists the keys.
                 let key = peer.record.key.take().or_else(|| record.key.clone());
                 if is_newer {
                     // Keep the known serials: they still identify a certificate that has expired.
-                    (peer.record, peer.is_current) = (record.clone(), false);
+                    peer.record = record.clone();
+                    peer.is_current = false;
                 }
                 peer.record.key = key;
             } else if is_newer || is_replaying {

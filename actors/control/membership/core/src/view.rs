@@ -55,7 +55,7 @@ impl View {
         MemberList { former_raft_ids, ..self.member_list(own_address) }
     }
 
-    /// Returns true on the leader if a member's addresses are valid and differ from the stored ones.
+    /// Returns true on the leader if a member's addresses are valid and have changed.
     pub fn is_move(&self, member: &NodeId, address: &str, api_address: &str) -> bool {
         let Some(node) = self.state.nodes.get(member) else { return false };
         let is_same = node.facts.address == address && node.facts.api_address == api_address;
@@ -74,7 +74,8 @@ impl View {
             return None;
         }
         let node = self.state.nodes.get(member)?;
-        let (address, api_address) = (address.to_owned(), api_address.to_owned());
+        let address = address.to_owned();
+        let api_address = api_address.to_owned();
         let facts = Box::new(NodeFacts { address, api_address, ..node.facts.clone() });
         Some(Command::ReportNode { node: member.clone(), status: node.status, facts })
     }
@@ -82,7 +83,9 @@ impl View {
     /// Returns a node's standing. `Removed` makes that node delete its data, so only a current
     /// state may report it, and never a restored copy about the nodes of its original.
     pub fn standing_of(&self, node: &NodeId) -> Standing {
-        let is_removal = |it: &Arc<Tombstone>| it.node == *node && !it.rejoined && !it.restored;
+        let is_removal = |tombstone: &Arc<Tombstone>| {
+            tombstone.node == *node && !tombstone.rejoined && !tombstone.restored
+        };
         if self.state.nodes.contains_key(node) {
             Standing::Member
         } else if self.is_current() && self.state.tombstones.values().any(is_removal) {
@@ -94,7 +97,8 @@ impl View {
 
     /// Describes this node's lineage to `asking`.
     pub fn lineage_report(&self, asking: &NodeId) -> LineageReport {
-        let public = |it: &Arc<Recovery>| Recovery { absent: [].into(), ..Recovery::clone(it) };
+        let public =
+            |recovery: &Arc<Recovery>| Recovery { absent: [].into(), ..Recovery::clone(recovery) };
         LineageReport {
             node: self.me.clone(),
             standing: self.standing_of(asking),

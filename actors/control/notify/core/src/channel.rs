@@ -49,11 +49,15 @@ impl Channel {
         if self.in_flight.is_some() {
             return None;
         }
-        let is_due = |it: &&Incident| it.due_on(&self.name).is_some();
+        let is_due = |incident: &&Incident| incident.due_on(&self.name).is_some();
         let due: Vec<&Incident> = incidents.iter().copied().filter(is_due).collect();
         // An alert that the channel keeps rejecting must not hold up the others.
-        let turn = |it: &Incident| self.failures.get(&it.id).map_or(0, |n| n / ATTEMPTS_IN_TURN);
-        let best = due.iter().min_by_key(|it| (turn(it), it.problem.kind, it.since))?;
+        let turn = |incident: &Incident| {
+            self.failures.get(&incident.id).map_or(0, |n| n / ATTEMPTS_IN_TURN)
+        };
+        let best = due
+            .iter()
+            .min_by_key(|incident| (turn(incident), incident.problem.kind, incident.since))?;
         let ready_at = self.retry_at.max(Mono(self.paced_until.0.saturating_sub(tolerance().0)));
         if now < ready_at {
             self.deadline = Some(ready_at);
@@ -61,10 +65,12 @@ impl Channel {
         }
         // The alerts of one subject keep their order, so that the last one tells its state.
         let subject = (best.problem.kind, &best.problem.subject);
-        let same = due.iter().filter(|it| (it.problem.kind, &it.problem.subject) == subject);
-        let first = *same.min_by_key(|it| (it.end.is_none(), it.since))?;
+        let same = due
+            .iter()
+            .filter(|incident| (incident.problem.kind, &incident.problem.subject) == subject);
+        let first = *same.min_by_key(|incident| (incident.end.is_none(), incident.since))?;
         *self.failures.entry(best.id.clone()).or_default() += 1;
-        self.failures.retain(|id, _| due.iter().any(|it| it.id == *id));
+        self.failures.retain(|id, _| due.iter().any(|incident| incident.id == *id));
         Some((first, first.due_on(&self.name)?))
     }
 

@@ -65,9 +65,9 @@ impl NotifyCore {
     fn store(&mut self, now: Mono, input: Input) {
         match input {
             Input::Channels(names) => {
-                self.channels.retain(|it| names.contains(&it.name));
+                self.channels.retain(|channel| names.contains(&channel.name));
                 for name in names {
-                    if self.channels.iter().all(|it| it.name != name) {
+                    if self.channels.iter().all(|channel| channel.name != name) {
                         self.channels.push(Channel::new(name, self.seed));
                     }
                 }
@@ -87,7 +87,7 @@ impl NotifyCore {
                 self.leaderless.observe(now, self.leader != Leader::Unknown);
             }
             Input::Proposed { op, result } => {
-                if self.term.proposal.take_if(|it| *it == op).is_some() {
+                if self.term.proposal.take_if(|pending| *pending == op).is_some() {
                     match result {
                         Ok(()) => self.term.is_current = true,
                         Err(_) => self.term.not_before = now.plus(PROPOSAL_RETRY),
@@ -99,7 +99,7 @@ impl NotifyCore {
                     let Some((id, phase)) = channel.finish(now, op, result.is_ok()) else {
                         continue;
                     };
-                    match self.leaderless.incidents.iter_mut().find(|it| it.id == id) {
+                    match self.leaderless.incidents.iter_mut().find(|incident| incident.id == id) {
                         Some(own) => own.record_delivery(&channel.name, phase),
                         None => channel.unrecorded = Some((id, phase)),
                     }
@@ -161,13 +161,15 @@ impl NotifyCore {
                 changes.push(IncidentChange::Record { id, channel: channel.name.clone(), phase });
             }
         }
-        let ended = || state.incidents.values().filter(|it| it.end.is_some());
+        let ended = || state.incidents.values().filter(|incident| incident.end.is_some());
         // The backlog of a dead channel must not keep new incidents from the others.
-        let displaced =
-            ended().min_by_key(|it| it.since).filter(|_| state.incidents.len() >= Incident::KEPT);
-        let done = ended().filter(|it| is_done(it, &self.channels, now));
-        changes
-            .extend(done.chain(displaced).map(|it| IncidentChange::Remove { id: it.id.clone() }));
+        let is_full = state.incidents.len() >= Incident::KEPT;
+        let displaced = if is_full { ended().min_by_key(|incident| incident.since) } else { None };
+        let done = ended().filter(|incident| is_done(incident, &self.channels, now));
+        changes.extend(
+            done.chain(displaced)
+                .map(|incident| IncidentChange::Remove { id: incident.id.clone() }),
+        );
         changes
     }
 
@@ -180,7 +182,8 @@ impl NotifyCore {
             let shared = shared.take_while(|_| may_send && channel.unrecorded.is_none());
             let incidents: Vec<&Incident> = self.leaderless.to_send().chain(shared).collect();
             if let Some((incident, phase)) = channel.next(now.mono, &incidents) {
-                let (op, alert) = (self.ops.next_id(), Alert::of(incident, phase));
+                let op = self.ops.next_id();
+                let alert = Alert::of(incident, phase);
                 channel.start(op, (alert.id.clone(), phase));
                 effects.push(Effect::Send { op, channel: channel.name.clone(), alert });
             }
@@ -193,7 +196,9 @@ impl NotifyCore {
 fn is_done(incident: &Incident, channels: &[Channel], now: Now) -> bool {
     incident.end.as_ref().is_some_and(|(at, _)| {
         let is_old = Millis(now.wall.0.saturating_sub(at.0)).std() >= GIVE_UP;
-        channels.iter().all(|it| incident.due_on(&it.name).is_none() || (is_old && it.is_failing()))
+        channels.iter().all(|channel| {
+            incident.due_on(&channel.name).is_none() || (is_old && channel.is_failing())
+        })
     })
 }
 
@@ -211,17 +216,19 @@ impl Core for NotifyCore {
         self.started(now.mono);
         self.deadline = None;
         let mut effects = Vec::new();
-        let Some(state) = self.state.clone().filter(|_| !self.channels.is_empty()) else {
+        if self.channels.is_empty() {
             return effects;
-        };
+        }
+        let Some(state) = self.state.clone() else { return effects };
         let Some(me) = state.nodes.get(&self.me) else { return effects };
         for channel in &mut self.channels {
             let is_due = |(id, phase): &AlertKey| {
-                state.incidents.get(id).and_then(|it| it.due_on(&channel.name)) == Some(*phase)
+                state.incidents.get(id).and_then(|incident| incident.due_on(&channel.name))
+                    == Some(*phase)
             };
             channel.unrecorded = channel.unrecorded.take().filter(is_due);
         }
-        self.leaderless.incidents.retain(|it| !is_done(it, &self.channels, now));
+        self.leaderless.incidents.retain(|incident| !is_done(incident, &self.channels, now));
         if !state.is_paused() {
             self.leaderless.check(now, &state, me);
             self.wake_at(self.leaderless.deadline());

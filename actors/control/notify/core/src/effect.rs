@@ -42,7 +42,8 @@ impl Alert {
             (IncidentPhase::End, Some((at, summary))) => (summary.clone(), None, Some(*at)),
             _ => (summary, hint, None),
         };
-        let (id, since) = (incident.id.clone(), incident.since);
+        let id = incident.id.clone();
+        let since = incident.since;
         Alert { id, kind, subject, deployment, summary, hint, command, since, ended }
     }
 }

@@ -29,13 +29,14 @@ impl Leaderless {
     pub(crate) fn observe(&mut self, now: Mono, has_leader: bool) {
         let has_leader = has_leader && self.stall.is_none();
         if has_leader != self.has_leader {
-            (self.has_leader, self.since) = (has_leader, now);
+            self.has_leader = has_leader;
+            self.since = now;
         }
     }
 
     /// Returns the time at which an incident begins or ends unless the leader changes.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let is_open = self.incidents.last().is_some_and(|it| it.end.is_none());
+        let is_open = self.incidents.last().is_some_and(|incident| incident.end.is_none());
         let Hold { begin, end } = Hold::of(ProblemKind::NoLeader);
         (is_open == self.has_leader).then(|| self.since.plus(if is_open { end } else { begin }))
     }
@@ -43,12 +44,12 @@ impl Leaderless {
     /// Returns the incidents whose alerts may be sent. A member without a leader is often cut off
     /// from the receiver too, and its alarm must not arrive when the leader is back.
     pub(crate) fn to_send(&self) -> impl Iterator<Item = &Incident> {
-        self.incidents.iter().filter(|it| it.end.is_some() || !self.has_leader)
+        self.incidents.iter().filter(|incident| incident.end.is_some() || !self.has_leader)
     }
 
     /// Lets `channel` get only the end of the incidents that are over.
     pub(crate) fn skip_beginnings(&mut self, channel: &str) {
-        for ended in self.incidents.iter_mut().filter(|it| it.end.is_some()) {
+        for ended in self.incidents.iter_mut().filter(|incident| incident.end.is_some()) {
             ended.record_delivery(channel, IncidentPhase::Beginning);
         }
     }
@@ -57,8 +58,9 @@ impl Leaderless {
         if self.deadline().is_none_or(|at| now.mono < at) {
             return;
         }
-        let (host, at) = (&me.name, wall_time(now, self.since));
-        if let Some(open) = self.incidents.last_mut().filter(|it| it.end.is_none()) {
+        let host = &me.name;
+        let at = wall_time(now, self.since);
+        if let Some(open) = self.incidents.last_mut().filter(|incident| incident.end.is_none()) {
             open.end = Some((at.max(open.since), format!("{host} has a leader again")));
             return;
         }

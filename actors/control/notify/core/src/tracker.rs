@@ -47,13 +47,14 @@ impl Tracker {
         state: &Arc<State>,
         speed: u32,
     ) -> Vec<IncidentChange> {
-        (self.last_check, self.next_check) = (now.mono, now.mono.plus(CHECK_EVERY));
+        self.last_check = now.mono;
+        self.next_check = now.mono.plus(CHECK_EVERY);
         let mut problems = jaco_why::problems(state, WallMs(now.wall.0));
-        problems.retain(|it| it.kind != ProblemKind::ServiceDegraded);
+        problems.retain(|problem| problem.kind != ProblemKind::ServiceDegraded);
         let mut earlier = std::mem::take(&mut self.timers);
         let mut changes = Vec::new();
-        for incident in state.incidents.values().filter(|it| it.end.is_none()) {
-            let found = problems.iter().position(|it| incident.is_open_for(it));
+        for incident in state.incidents.values().filter(|incident| incident.end.is_none()) {
+            let found = problems.iter().position(|problem| incident.is_open_for(problem));
             let ending = match found.map(|at| problems.remove(at)) {
                 Some(_) => None,
                 None => jaco_why::ending(state, &incident.problem),
@@ -61,8 +62,11 @@ impl Tracker {
             let key = key(&incident.problem);
             let mut timer = Timer::next(earlier.remove(&key), ending.is_none(), now.mono);
             let hold = Hold::of(key.0).end / speed * 2_u32.pow(*timer.flaps.get_or_insert(0));
-            if let Some(summary) = ending.filter(|_| self.is_due(timer.since.plus(hold))) {
-                let (id, noticed) = (incident.id.clone(), wall_time(now, timer.since));
+            if let Some(summary) = ending
+                && self.is_due(timer.since.plus(hold))
+            {
+                let id = incident.id.clone();
+                let noticed = wall_time(now, timer.since);
                 let at = jaco_why::ended_at(state, &incident.problem)
                     .filter(|at| !timer.is_seen && (incident.since..noticed).contains(at))
                     .unwrap_or(noticed);
@@ -102,8 +106,8 @@ impl Timer {
         match last {
             Some(last) if last.is_present == is_present => last,
             _ => {
-                let flaps = last.and_then(|it| it.flaps);
-                let flaps = flaps.map(|n| (n + u32::from(is_present)).min(FLAPS_MAX));
+                let flaps = last.and_then(|timer| timer.flaps);
+                let flaps = flaps.map(|flaps| (flaps + u32::from(is_present)).min(FLAPS_MAX));
                 Timer { is_present, since: now, flaps, is_seen: last.is_some() }
             }
         }

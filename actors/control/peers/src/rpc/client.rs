@@ -64,7 +64,8 @@ impl Rpc {
         node: &NodeId,
         request: C,
     ) -> impl Future<Output = Result<C::Reply, Fault>> + Send + use<C> {
-        let (host, payload) = ((self.host_of)(node), request.encode());
+        let host = (self.host_of)(node);
+        let payload = request.encode();
         let reply = match self.route(node) {
             Some(Route::Own(handlers)) => handlers.serve_call(node.clone(), C::METHOD, payload),
             Some(Route::Peer(transport)) => transport.call(node, C::METHOD, payload, C::TIMEOUT),
@@ -90,7 +91,8 @@ impl Rpc {
         request: C,
         input: Items<C::Input>,
     ) -> Items<C::Output> {
-        let (payload, input) = (request.encode(), input.map(encode).boxed());
+        let payload = request.encode();
+        let input = input.map(encode).boxed();
         let output = match self.route(node) {
             Some(Route::Own(own)) => own.serve_stream(node.clone(), C::METHOD, payload, input),
             Some(Route::Peer(transport)) => transport.stream(node, C::METHOD, payload, input),

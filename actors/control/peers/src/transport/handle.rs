@@ -69,7 +69,8 @@ impl Peers {
         let listener = opened.map_err(|source| Error::Listen { address: listen, source })?;
         let new_runtime =
             || runtime::Builder::new_current_thread().enable_all().build().map_err(Error::Thread);
-        let (runtime, streams) = (new_runtime()?, new_runtime()?);
+        let runtime = new_runtime()?;
+        let streams = new_runtime()?;
         let handle = runtime.handle().clone();
         let (listener, address) = {
             // `from_std` registers the socket with the current runtime.
@@ -179,7 +180,8 @@ struct Thread(Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>);
 
 impl Thread {
     fn start(name: &'static str, runtime: Runtime, shared: &Arc<Shared>) -> Result<Thread, Error> {
-        let ((stop, stopped), shared) = (oneshot::channel(), shared.clone());
+        let (stop, stopped) = oneshot::channel();
+        let shared = shared.clone();
         let running = task::thread(Branch::Control, name, move || {
             // Dropping the sender is the stop signal.
             let _ = runtime.block_on(stopped);

@@ -53,7 +53,8 @@ mod tests {
     fn permits_are_limited_and_released() {
         let limiter = Limiter::new(3);
         let acquire = |key| limiter.try_acquire(key, 2);
-        let (first, _second) = (acquire('a').unwrap(), acquire('a').unwrap());
+        let first = acquire('a').unwrap();
+        let _second = acquire('a').unwrap();
         assert!(acquire('a').is_none(), "two of one key are enough");
         let third = acquire('b').unwrap();
         assert!(acquire('b').is_none(), "three are enough");

@@ -163,7 +163,8 @@ async fn start(session: &Arc<Session>, method: Method, request: Request, is_stre
 
 impl Session {
     fn is_full(&self, is_stream: bool) -> bool {
-        let (open, limits) = (lock(&self.open), &self.shared.config.limits);
+        let open = lock(&self.open);
+        let limits = &self.shared.config.limits;
         let streams = || open.values().filter(|request| request.credit.is_some()).count();
         open.len() >= limits.calls || is_stream && streams() >= limits.streams
     }

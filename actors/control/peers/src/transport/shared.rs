@@ -86,7 +86,8 @@ impl Shared {
         self.roster.replace(entries);
         let members = self.roster.members();
         let mut peers = lock(&self.peers);
-        let is_current = |peer: &Peer| members.get(&peer.node).is_some_and(|it| peer.matches(it));
+        let is_current =
+            |peer: &Peer| members.get(&peer.node).is_some_and(|member| peer.matches(member));
         for (_, outdated) in peers.extract_if(.., |_, peer| !is_current(peer)) {
             outdated.retire();
         }
@@ -137,7 +138,8 @@ impl Shared {
     pub(super) fn report_unreachable(self: &Arc<Shared>, peer: &Peer) {
         let interval = self.config.limits.report_interval;
         if peer.may_report(self.clock.mono(), interval) {
-            let (handler, raft_id) = (self.handler.clone(), peer.raft_id);
+            let handler = self.handler.clone();
+            let raft_id = peer.raft_id;
             // Run on the transport's thread, because the handler may send to the caller's thread.
             let report = async move { handler.unreachable(raft_id) };
             self.runtime.spawn(task::isolated("unreachable-report", report));

@@ -61,7 +61,11 @@ pub(super) fn send(shared: &Arc<Shared>, message: Message) {
 
 /// Returns true if the peer installed the snapshot, or `None` on a connection error or timeout.
 async fn transfer(shared: &Shared, peer: &Peer, mut message: Message) -> Option<bool> {
-    let data = message.snapshot.as_mut().map(|s| std::mem::take(&mut s.data)).unwrap_or_default();
+    let data = message
+        .snapshot
+        .as_mut()
+        .map(|snapshot| std::mem::take(&mut snapshot.data))
+        .unwrap_or_default();
     let head = encode_message(&message);
     let connection = dial(shared, peer, Purpose::Snapshot).await.ok()?;
     let Connection { mut reader, mut writer, id } = connection;

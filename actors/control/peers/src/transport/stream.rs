@@ -41,9 +41,8 @@ pub(super) async fn send<W: AsyncWrite + Unpin>(
     let mut is_open = true;
     while is_open {
         let first = to_frame(items.next().await, &mut is_open);
-        let ready = || match is_open {
-            true => Some(to_frame(items.next().now_or_never()?, &mut is_open)),
-            false => None,
+        let ready = || {
+            if is_open { Some(to_frame(items.next().now_or_never()?, &mut is_open)) } else { None }
         };
         writer.write_with(first, ready).await?;
     }

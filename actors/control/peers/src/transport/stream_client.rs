@@ -54,7 +54,8 @@ pub(super) fn open(
     let request = Request { id: 0, method: method.number(), payload, timeout_ms: 0 };
     let (sender, output) = stream::queue();
     let task = shared.stream_runtime.spawn(task::isolated("outgoing-stream", {
-        let (shared, peer) = (shared.clone(), peer.clone());
+        let shared = shared.clone();
+        let peer = peer.clone();
         async move {
             let ended = match connect(&shared, &peer).await {
                 Ok(Some(connection)) => run(&shared, connection, request, input, &sender).await,

@@ -96,7 +96,8 @@ async fn a_listed_member_is_accepted() {
 
 #[tokio::test]
 async fn a_certificate_of_another_root_is_rejected() {
-    let (ca, other) = (Ca::new(), Ca::new());
+    let ca = Ca::new();
+    let other = Ca::new();
     let foreign = Files { root: ca.0.cert_pem.clone(), ..other.issue(2) };
     let node = server(&ca, &[&foreign.serial]);
     // Both roots have the same subject, so it is the signature check that fails.
@@ -129,7 +130,8 @@ async fn a_stale_roster_accepts_an_expired_certificate_only_if_listed() {
     let ended = ca.issue_at(2, WallMs(now() - 91 * DAY));
     let with_old_view = |known: Vec<String>| {
         let node = server(&ca, &[]);
-        let (other, own) = (node_id(2), node.entry());
+        let other = node_id(2);
+        let own = node.entry();
         let entry = RosterEntry {
             node: other,
             raft_id: 2,
@@ -172,14 +174,16 @@ async fn a_non_member_is_rejected() {
 #[tokio::test]
 async fn a_certificate_that_is_no_longer_in_use_is_rejected() {
     let ca = Ca::new();
-    let (old, new) = (ca.issue(2), ca.issue(2));
+    let old = ca.issue(2);
+    let new = ca.issue(2);
     let node = server(&ca, &[&new.serial]);
     expect_rejection(client(&old, &node), &node, "CertificateUnknown").await;
 }
 
 #[tokio::test]
 async fn a_stale_roster_accepts_unlisted_certificates_of_members_only() {
-    let (ca, other) = (Ca::new(), Ca::new());
+    let ca = Ca::new();
+    let other = Ca::new();
     let renewed = ca.issue(2);
     let foreign = Files { root: ca.0.cert_pem.clone(), ..other.issue(2) };
     let old_view = |node: &Node| {
@@ -371,7 +375,8 @@ async fn the_client_rejects_a_server_with_another_node_id() {
 
 #[tokio::test]
 async fn servers_with_foreign_or_unlisted_certificates_are_rejected_by_the_caller() {
-    let (ca, other) = (Ca::new(), Ca::new());
+    let ca = Ca::new();
+    let other = Ca::new();
     let ended = ca.issue_at(2, WallMs(now() - 91 * DAY));
     for (files, listed) in [(other.issue(2), true), (ended, false), (ca.issue(2), false)] {
         let caller = Node::start(1, ca.issue(1));

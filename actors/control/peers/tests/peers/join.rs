@@ -131,7 +131,8 @@ async fn a_server_without_the_pinned_key_gets_no_byte() {
 
 #[tokio::test]
 async fn a_man_in_the_middle_with_another_root_gets_no_byte() {
-    let (ca, other) = (Ca::new(), Ca::new());
+    let ca = Ca::new();
+    let other = Ca::new();
     let proxy = api_server_config(&other.issue(1).identity()).unwrap();
     let (address, recorded) = recorder(proxy).await;
     let token = token(&ca);
@@ -149,7 +150,8 @@ async fn a_man_in_the_middle_with_another_root_gets_no_byte() {
 
 #[tokio::test]
 async fn the_true_root_behind_a_false_certificate_gets_no_byte() {
-    let (ca, other) = (Ca::new(), Ca::new());
+    let ca = Ca::new();
+    let other = Ca::new();
     let own = other.issue(1);
     for certificates in [
         vec![own.certificate.as_str(), ca.0.cert_pem.as_str()],

@@ -17,7 +17,8 @@ fn listed(node: &Node) -> RosterEntry {
 /// The node under test, whose roster has its own key, and node 2 with the serial of `member`.
 fn server(ca: &Ca, member: &Files, key: Option<String>, is_current: bool) -> Node {
     let node = Node::start(1, ca.issue(1));
-    let (address, serials) = ("127.0.0.1:1".into(), vec![member.serial.clone()]);
+    let address = "127.0.0.1:1".into();
+    let serials = vec![member.serial.clone()];
     let other = RosterEntry { node: node_id(2), raft_id: 2, address, key, serials, is_current };
     node.peers.set_roster(vec![listed(&node), other]);
     node
@@ -25,7 +26,8 @@ fn server(ca: &Ca, member: &Files, key: Option<String>, is_current: bool) -> Nod
 
 #[tokio::test]
 async fn only_the_listed_key_is_accepted_even_by_a_stale_roster() {
-    let (ca, long_ago) = (Ca::new(), WallMs(now() - 91 * DAY));
+    let ca = Ca::new();
+    let long_ago = WallMs(now() - 91 * DAY);
     let member = ca.issue(2);
     let key = || Some(member.identity().id().key);
     let foreign = Files { root: member.root.clone(), ..Ca::new().renew(&member, WallMs(now())) };
@@ -54,7 +56,8 @@ async fn only_the_listed_key_is_accepted_even_by_a_stale_roster() {
 /// A member that was down while the cluster got a new CA has only the old one.
 #[tokio::test]
 async fn members_with_different_cas_call_each_other_once_their_keys_are_listed() {
-    let (old, new) = (Node::start(1, Ca::new().issue(1)), Node::start(2, Ca::new().issue(2)));
+    let old = Node::start(1, Ca::new().issue(1));
+    let new = Node::start(2, Ca::new().issue(2));
     for end in [&old, &new] {
         end.peers.set_roster(vec![old.entry(), new.entry()]);
     }
@@ -69,7 +72,8 @@ async fn members_with_different_cas_call_each_other_once_their_keys_are_listed()
 async fn listing_the_keys_ends_a_forgers_connections_in_both_directions() {
     let ca = Ca::new();
     let victim = ca.issue(2);
-    let (node, forger) = (Node::start(1, ca.issue(1)), Node::start(2, ca.forge(&victim)));
+    let node = Node::start(1, ca.issue(1));
+    let forger = Node::start(2, ca.forge(&victim));
     for end in [&node, &forger] {
         end.peers.set_roster(vec![node.entry(), forger.entry()]);
     }
@@ -91,7 +95,8 @@ async fn listing_the_keys_ends_a_forgers_connections_in_both_directions() {
 #[tokio::test]
 async fn the_connections_of_a_removed_member_end() {
     let ca = Ca::new();
-    let (node, removed) = (Node::start(1, ca.issue(1)), Node::start(2, ca.issue(2)));
+    let node = Node::start(1, ca.issue(1));
+    let removed = Node::start(2, ca.issue(2));
     for end in [&node, &removed] {
         end.peers.set_roster(vec![listed(&node), listed(&removed)]);
     }

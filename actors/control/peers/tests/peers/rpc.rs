@@ -67,8 +67,10 @@ fn start() -> (Vec<Node>, Rpc) {
         halve.is_multiple_of(2).then_some(halve / 2).ok_or_else(odd)
     });
     handlers.call((), async |(), from, Greet { greet }| Ok((greet, from)));
-    handlers.stream((), |(), _, Multiply(by), input| input.map_ok(move |it| it * by).boxed());
-    let (handlers, (_, nodes)) = (Arc::new(handlers), cluster(2));
+    handlers
+        .stream((), |(), _, Multiply(by), input| input.map_ok(move |number| number * by).boxed());
+    let handlers = Arc::new(handlers);
+    let (_, nodes) = cluster(2);
     nodes[1].handler.typed.set(handlers.clone()).unwrap();
     let rpc = Rpc::new(|_| "host".to_owned());
     rpc.set_own(node_id(1), handlers);

@@ -110,7 +110,7 @@ async fn a_stalled_reader_holds_its_stream_back_and_nothing_else() {
             nodes[0].ping(2).await.unwrap();
         }
     }
-    assert_eq!(items.by_ref().take(300).filter_map(async |it| it.ok()).count().await, 300);
+    assert_eq!(items.by_ref().take(300).filter_map(async |item| item.ok()).count().await, 300);
     drop(items);
     wait_for_ends(&nodes[1], 1).await;
 }
@@ -197,10 +197,11 @@ async fn an_old_caller_gets_its_stream_on_the_connection_for_calls() {
 #[tokio::test]
 async fn an_old_peer_is_asked_on_the_connection_for_calls() {
     let ca = Ca::new();
-    let (new, files) = (Node::start(1, ca.issue(1)), ca.issue(2));
+    let new = Node::start(1, ca.issue(1));
+    let files = ca.issue(2);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, serials) =
-        (listener.local_addr().unwrap().to_string(), vec![files.serial.clone()]);
+    let address = listener.local_addr().unwrap().to_string();
+    let serials = vec![files.serial.clone()];
     let old =
         RosterEntry { node: node_id(2), raft_id: 2, address, key: None, serials, is_current: true };
     new.peers.set_roster(vec![new.entry(), old]);

@@ -152,8 +152,8 @@ mod tests {
                 let summary = |messages: &[Message]| {
                     let of: Vec<Message> =
                         messages.iter().filter(|message| message.to == to).cloned().collect();
-                    let entries: Vec<u64> =
-                        of.iter().flat_map(|message| &message.entries).map(|e| e.index).collect();
+                    let entries = of.iter().flat_map(|message| &message.entries);
+                    let entries: Vec<u64> = entries.map(|entry| entry.index).collect();
                     let others = of.iter().filter(|message| !is_plain(message, MessageType::MsgAppend));
                     (entries, of.iter().map(|message| message.commit).max(), others.count())
                 };

@@ -47,23 +47,26 @@ pub(crate) fn decode_change_v2(bytes: &[u8]) -> Result<ConfChangeV2, &'static st
 /// Rejects unknown change types, on which raft-rs panics.
 fn check_kinds(kinds: impl IntoIterator<Item = i32>) -> Result<(), &'static str> {
     let is_known = |kind| ConfChangeType::from_i32(kind).is_some();
-    match kinds.into_iter().all(is_known) {
-        true => Ok(()),
-        false => Err("a membership change of unknown kind"),
+    if kinds.into_iter().all(is_known) {
+        Ok(())
+    } else {
+        Err("a membership change of unknown kind")
     }
 }
 
 /// Applies the membership change in an entry that [`check_entry`] has accepted.
 pub(crate) fn change_members(members: &mut Members, entry: &Entry) {
     let changes = if entry.entry_type == EntryType::EntryConfChange as i32 {
-        Vec::from_iter(decode_change_v1(&entry.data).map(|it| (it.change_type, it.node_id)))
+        Vec::from_iter(
+            decode_change_v1(&entry.data).map(|change| (change.change_type, change.node_id)),
+        )
     } else {
         let changes = decode_change_v2(&entry.data).unwrap_or_default().changes;
-        changes.iter().map(|it| (it.change_type, it.node_id)).collect()
+        changes.iter().map(|change| (change.change_type, change.node_id)).collect()
     };
     for (kind, id) in changes {
-        members.voters.retain(|it| *it != id);
-        members.learners.retain(|it| *it != id);
+        members.voters.retain(|voter| *voter != id);
+        members.learners.retain(|learner| *learner != id);
         match ConfChangeType::from_i32(kind) {
             Some(ConfChangeType::AddNode) => members.voters.push(id),
             Some(ConfChangeType::AddLearnerNode) => members.learners.push(id),

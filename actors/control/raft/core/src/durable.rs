@@ -89,7 +89,8 @@ impl DurableLog {
         let (saved_at, members) = &self.members;
         let is_newer = |entry: &Entry| entry.index > *saved_at;
         let changes = |entry: &Entry| entry.entry_type != EntryType::EntryNormal as i32;
-        members.voters == [raft_id] && !self.entries.iter().any(|e| is_newer(e) && changes(e))
+        members.voters == [raft_id]
+            && !self.entries.iter().any(|entry| is_newer(entry) && changes(entry))
     }
 
     /// Returns the term at `index`, or `None` if it is outside the log.
@@ -196,7 +197,8 @@ impl DurableLog {
     }
 
     fn check_hard_state(&self) -> Result<(), Error> {
-        let (commit, last) = (self.hard_state.commit, self.last_index());
+        let commit = self.hard_state.commit;
+        let last = self.last_index();
         require(commit >= self.snapshot.at.index, "commit index", commit, || {
             format!("at least the snapshot index {}", self.snapshot.at.index)
         })?;

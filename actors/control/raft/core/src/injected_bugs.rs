@@ -30,6 +30,7 @@ pub enum InjectedBug {
 /// Returns true for the entries that [`InjectedBug::SkipEmptyConfEntry`] skips.
 pub(crate) fn looks_empty(entry: &Entry) -> bool {
     let is_change = entry.get_entry_type() == EntryType::EntryConfChange;
-    let kind_is_default = || decode_change_v1(&entry.data).is_ok_and(|it| it.change_type == 0);
+    let kind_is_default =
+        || decode_change_v1(&entry.data).is_ok_and(|change| change.change_type == 0);
     entry.data.is_empty() || (is_change && kind_is_default())
 }

@@ -295,7 +295,8 @@ impl RaftCore {
         if self.applied.index <= self.durable().snapshot.at.index {
             self.snapshots.clear_triggers();
         } else if self.snapshots.is_allowed(self.now) {
-            let (at, members) = (self.applied, self.members.clone());
+            let at = self.applied;
+            let members = self.members.clone();
             self.snapshots.begin(self.now, SnapshotMeta { at, members: members.clone() });
             out.push(Effect::TakeSnapshot { at, members });
         }

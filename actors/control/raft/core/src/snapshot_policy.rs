@@ -83,19 +83,26 @@ impl Snapshots {
 
     /// Schedules another attempt after the minimum interval.
     pub(crate) fn retry(&mut self) {
-        (self.needs_retry, self.begun_index) = (true, None);
+        self.needs_retry = true;
+        self.begun_index = None;
     }
 
     /// Clears all triggers, because a snapshot covers every applied entry.
     pub(crate) fn clear_triggers(&mut self) {
         self.changed = None;
-        (self.entries, self.bytes, self.is_demanded, self.needs_retry) = (0, 0, false, false);
+        self.entries = 0;
+        self.bytes = 0;
+        self.is_demanded = false;
+        self.needs_retry = false;
     }
 
     /// Discards all pending work after a snapshot from the leader was installed.
     pub(crate) fn reset(&mut self) {
         self.clear_triggers();
-        (self.taking, self.taken, self.loading, self.begun_index) = (None, None, None, None);
+        self.taking = None;
+        self.taken = None;
+        self.loading = None;
+        self.begun_index = None;
     }
 
     /// Returns the entries to compact once the snapshot at `at` is durable.
@@ -147,7 +154,10 @@ impl Snapshots {
 
     /// Returns the time of the next time-based snapshot of a single-node cluster.
     fn lone_deadline(&self) -> Option<Mono> {
-        let changed = self.changed.filter(|_| self.is_idle())?;
+        if !self.is_idle() {
+            return None;
+        }
+        let changed = self.changed?;
         let after = changed.plus(self.policy.lone_after);
         Some(self.begun.map_or(after, |begun| after.max(begun.plus(self.policy.lone_every))))
     }

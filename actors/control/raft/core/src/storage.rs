@@ -119,7 +119,8 @@ impl Storage for Log {
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         let meta = &self.durable.snapshot;
         let fits = self.is_snapshot_recent() && meta.at.index >= request_index;
-        let Some(snapshot_data) = self.snapshot_data.as_ref().filter(|_| fits) else {
+        let fitting = if fits { self.snapshot_data.as_ref() } else { None };
+        let Some(snapshot_data) = fitting else {
             self.snapshot_wanted.set(true);
             return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         };

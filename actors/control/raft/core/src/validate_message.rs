@@ -78,7 +78,8 @@ pub(crate) fn detect_rollback<S: Storage>(message: &Message, raft: &Raft<S>) -> 
 }
 
 fn check_append<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(), &'static str> {
-    let (mut index, mut term) = (message.index, message.log_term);
+    let mut index = message.index;
+    let mut term = message.log_term;
     // Every log starts with a snapshot, so entry 1 is never sent. raft-rs would treat term 0 as
     // matching any index past the end of its log.
     if index == 0 || term == 0 {
@@ -92,7 +93,8 @@ fn check_append<S: Storage>(message: &Message, raft: &Raft<S>) -> Result<(), &'s
             return Err("entries with impossible terms");
         }
         check_entry(entry)?;
-        (index, term) = (entry.index, entry.term);
+        index = entry.index;
+        term = entry.term;
         let is_committed = entry.index <= raft.raft_log.committed;
         let own = raft.raft_log.term(entry.index).ok();
         // Compacted entries have no known term, and raft-rs does not compare them either.

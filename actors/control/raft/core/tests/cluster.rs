@@ -134,7 +134,8 @@ fn proposals_that_come_together_share_a_batch_and_a_message() {
     let mut cluster = Cluster::new(&[1, 2, 3], 7, |_| {});
     cluster.advance(Duration::from_secs(4));
     let leader = cluster.leader().unwrap();
-    let (now, node) = (cluster.now(), cluster.node(leader));
+    let now = cluster.now();
+    let node = cluster.node(leader);
     let proposal = |op| Input::Propose { op: OpId(op), data: vec![b'a'] };
     let effects = node.core.step_all(now, (100..105).map(proposal).collect());
     let [Effect::Send(messages), Effect::Persist(batch)] = &effects[..] else {
@@ -154,7 +155,9 @@ fn a_failed_write_ends_participation() {
     let node = cluster.node(1);
     let seq = node.writing.take().unwrap().seq;
     let effects = node.core.step(now, Input::Persisted { seq, result: Err("no space".into()) });
-    assert!(matches!(effects[0], Effect::Failed { op: it, why: Rejection::Unknown } if it == op));
+    assert!(
+        matches!(effects[0], Effect::Failed { op: failed, why: Rejection::Unknown } if failed == op)
+    );
     // The rest of the daemon may keep running and must not act as leader.
     assert!(matches!(effects[1], Effect::RoleChanged(status) if status.leader.is_none()));
     assert!(matches!(effects[2], Effect::Fatal(_)));
@@ -262,7 +265,8 @@ fn the_log_stays_in_proportion_to_the_state() {
     // Applies 400 commands of 16 KiB. Returns the longest log and the number of snapshots.
     let run = |state_bytes: usize, pause_ms| {
         let mut cluster = Cluster::new(&[1], 3, |_| {});
-        let (mut longest, mut snapshots) = (0, BTreeSet::new());
+        let mut longest = 0;
+        let mut snapshots = BTreeSet::new();
         for _ in 0..400 {
             cluster.node(1).applied = vec!["s".repeat(state_bytes)];
             cluster.propose(1, &"c".repeat(16 << 10));
@@ -366,7 +370,8 @@ proptest! {
             message.entries = entries.iter().map(|(index, term)| Entry { index: *index, term: *term, ..Default::default() }).collect();
             if let Some((index, term)) = snapshot {
                 let metadata = message.mut_snapshot().mut_metadata();
-                (metadata.index, metadata.term) = (index, term);
+metadata.index = index;
+metadata.term = term;
                 metadata.mut_conf_state().voters = vec![1, 2, 3];
             }
             cluster.node(id).allows_fatal = true;

@@ -23,10 +23,14 @@ async fn deliver(mut frames: Receiver<Frame>, end: &RefCell<Multiplexer>) {
 
 #[tokio::test]
 async fn a_stalled_connection_holds_up_no_other_and_a_half_close_is_passed_on() {
-    let ((to_b, from_a), (to_a, from_b)) = (channel(4), channel(4));
-    let (a, b) = (RefCell::new(Multiplexer::new(to_b)), RefCell::new(Multiplexer::new(to_a)));
-    let (mut endless, _stalled) = (attach(&a, 1).await, attach(&b, 1).await);
-    let (mut client, mut server) = (attach(&a, 2).await, attach(&b, 2).await);
+    let (to_b, from_a) = channel(4);
+    let (to_a, from_b) = channel(4);
+    let a = RefCell::new(Multiplexer::new(to_b));
+    let b = RefCell::new(Multiplexer::new(to_a));
+    let mut endless = attach(&a, 1).await;
+    let _stalled = attach(&b, 1).await;
+    let mut client = attach(&a, 2).await;
+    let mut server = attach(&b, 2).await;
     let request: Vec<u8> = (0..5 * WINDOW).map(|at| (at % 251) as u8).collect();
     let ask = async {
         client.write_all(&request).await.unwrap();
@@ -55,9 +59,10 @@ async fn a_lost_session_and_a_sender_beyond_its_window_reset_the_connection() {
         let (output, _frames) = channel(4);
         let end = RefCell::new(Multiplexer::new(output));
         let mut program = attach(&end, 1).await;
-        match is_lost {
-            true => drop(end),
-            false => end.borrow().deliver(Frame::Data(1, vec![0; WINDOW + 1])),
+        if is_lost {
+            drop(end)
+        } else {
+            end.borrow().deliver(Frame::Data(1, vec![0; WINDOW + 1]))
         }
         let error = program.read_to_end(&mut Vec::new()).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionReset);

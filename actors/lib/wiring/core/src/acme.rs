@@ -44,7 +44,7 @@ impl EffectRouter {
     }
 
     pub(crate) fn send_acme_leadership(&mut self) -> Option<Step> {
-        let term = self.certificates.term.filter(|_| !self.state.is_paused());
+        let term = if self.state.is_paused() { None } else { self.certificates.term };
         let has_changed = std::mem::replace(&mut self.certificates.orders_in, term) != term;
         has_changed.then(|| deliver(Delivery::Acme(Input::Leadership(term))))
     }

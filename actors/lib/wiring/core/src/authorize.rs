@@ -39,7 +39,8 @@ mod tests {
     use jaco_model::{Identity, RequestId, WallMs};
 
     fn envelope(identity: &str, command: Command) -> Envelope {
-        let (request_id, at) = (RequestId(1), WallMs(1));
+        let request_id = RequestId(1);
+        let at = WallMs(1);
         Envelope {
             request_id,
             at,

@@ -116,11 +116,10 @@ impl ClusterClock {
         {
             return;
         }
-        (self.is_synchronised, self.wall_offset) = (is_synchronised, wall_offset);
-        let probation = match is_synchronised {
-            true => self.settings.synchronised,
-            false => self.settings.other,
-        };
+        self.is_synchronised = is_synchronised;
+        self.wall_offset = wall_offset;
+        let probation =
+            if is_synchronised { self.settings.synchronised } else { self.settings.other };
         self.votes_from = now.mono.plus(probation);
         self.wake_at = Some(self.votes_from);
     }
@@ -153,9 +152,10 @@ impl ClusterClock {
     fn correct(&mut self, now: Now, me: &NodeId, voters: &[&NodeId], may_go_back: bool) {
         let time = self.time_at(now.mono);
         let difference = |node: &&NodeId| {
-            let (at, reading) = match *node == me {
-                true => (now.mono, self.reading(now)),
-                false => *self.others.get(*node)?,
+            let (at, reading) = if *node == me {
+                (now.mono, self.reading(now))
+            } else {
+                *self.others.get(*node)?
             };
             let age = now.mono.since(at);
             let wall = reading.wall_ms.saturating_add(now.mono.0.saturating_sub(at.0));
@@ -164,7 +164,8 @@ impl ClusterClock {
         let clocks: Vec<Option<(bool, i64)>> = voters.iter().map(difference).collect();
         let votes: Vec<_> = clocks.iter().map(|clock| clock.filter(|(votes, _)| *votes)).collect();
         let has_majority = votes.iter().flatten().count() * 2 > votes.len();
-        let (any, offset) = (majority_offset(&clocks), majority_offset(&votes));
+        let any = majority_offset(&clocks);
+        let offset = majority_offset(&votes);
 
         let is_new = now.mono.since(self.started) < self.settings.synchronised;
         let step = match offset {
@@ -178,7 +179,8 @@ impl ClusterClock {
             _ => 0,
         };
         if step != 0 || now.mono.since(self.at) >= CORRECT_EVERY {
-            (self.at, self.time) = (now.mono, time + step);
+            self.at = now.mono;
+            self.time = time + step;
             self.slew_remaining = if step == 0 { offset } else { 0 };
         }
         self.is_agreed = has_majority && (offset - step).abs() <= STEP_THRESHOLD_MS;

@@ -48,7 +48,8 @@ impl EffectRouter {
         self.checkpoints.others.retain(|node, _| self.state.nodes.contains_key(node));
         let Some(local) = &self.checkpoints.local else { return Vec::new() };
         let at_index = |other: &&Checkpoint| other.index == local.index;
-        let (mut same, mut counts) = (1_usize, BTreeMap::<&str, usize>::new());
+        let mut same = 1_usize;
+        let mut counts = BTreeMap::<&str, usize>::new();
         for other in self.checkpoints.others.values().filter(at_index) {
             if other.hash == local.hash {
                 same += 1;

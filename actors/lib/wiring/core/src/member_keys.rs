@@ -19,7 +19,10 @@ impl EffectRouter {
     /// Returns the key for an outgoing heartbeat.
     pub(crate) fn unlisted_key(&self) -> Option<String> {
         let is_listed = self.state.nodes.get(&self.me.node).is_some_and(|me| me.key.is_some());
-        self.keys.get(&self.me.node).filter(|_| !is_listed).cloned()
+        if is_listed {
+            return None;
+        }
+        self.keys.get(&self.me.node).cloned()
     }
 
     /// Records the key in a heartbeat. A version that sends none may replace its key at any time.

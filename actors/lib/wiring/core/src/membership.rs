@@ -25,7 +25,8 @@ const ABANDONED_JOIN_AFTER_MS: u64 = 15 * 60 * 1_000;
 impl EffectRouter {
     /// Returns the cluster according to this node, also while it is catching up.
     pub fn view(&self) -> View {
-        let (me, state) = (self.me.node.clone(), Arc::new(self.state.clone()));
+        let me = self.me.node.clone();
+        let state = Arc::new(self.state.clone());
         View { me, state, has_caught_up: self.has_caught_up(), leader: self.leader_node() }
     }
 
@@ -71,7 +72,8 @@ impl EffectRouter {
                 NodeStatus::Down => MemberStatus::Down,
             }
         };
-        let (name, zone) = (node.name.to_string(), node.label(ZONE).to_owned());
+        let name = node.name.to_string();
+        let zone = node.label(ZONE).to_owned();
         RosterMember { raft_id: node.raft_id, name, zone, status }
     }
 

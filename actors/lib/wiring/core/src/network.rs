@@ -193,8 +193,11 @@ impl EffectRouter {
         // A single node can run containers without a working mesh.
         let alone = self.state.nodes.len() < 2;
         let broken = self.network.mesh.as_ref().and_then(|view| view.fault.clone());
-        let mesh = broken.filter(|_| !alone).map(|why| unavailable("mesh", why));
-        let status = firewall.and(mesh.map_or(Ok(()), Err));
+        let mesh = match broken {
+            Some(why) if !alone => Err(unavailable("mesh", why)),
+            _ => Ok(()),
+        };
+        let status = firewall.and(mesh);
         if self.network.sent_isolation.as_ref() == Some(&status) {
             return None;
         }
@@ -304,7 +307,8 @@ mod tests {
                 }
             })
         };
-        let (mut router, now) = (router(), Now::default());
+        let mut router = router();
+        let now = Now::default();
         let failing = |exposed| {
             report(Report::Isolation(Isolation::Unavailable { reason: Reason::Changed, exposed }))
         };
@@ -389,7 +393,7 @@ mod tests {
         )]
         .into();
         let addresses_changed = |steps: &[Step]| {
-            let is_it = |step: &Step| {
+            let is_wanted = |step: &Step| {
                 let Step::Deliver(delivery) = step else { return false };
                 let Delivery::Dns(jaco_dns_core::Input::LocalAddresses(status)) = delivery.as_ref()
                 else {
@@ -397,7 +401,7 @@ mod tests {
                 };
                 *status == addresses
             };
-            steps.iter().any(is_it)
+            steps.iter().any(is_wanted)
         };
         let effect = jaco_runtime_core::Effect::LocalAddresses(addresses.clone());
         assert!(addresses_changed(&router.from_runtime(Now::default(), effect)));

@@ -143,7 +143,8 @@ impl EffectRouter {
         if let (Reader::CatchUp, CatchUp::Requesting { in_flight, at }) =
             (reader, &mut self.catch_up)
         {
-            (*in_flight, *at) = (false, now.mono.plus(CATCH_UP_RETRY));
+            *in_flight = false;
+            *at = now.mono.plus(CATCH_UP_RETRY);
         }
         reader.reply(Err(fault)).into_iter().collect()
     }
@@ -202,8 +203,10 @@ impl EffectRouter {
             CatchUp::Until(index) if self.state.applied_index >= index => {
                 self.catch_up = CatchUp::Done;
                 let was_stale = std::mem::take(&mut self.is_stale);
-                let mut steps: Vec<Step> =
-                    was_stale.then(|| notify_stale(false)).into_iter().flatten().collect();
+                let mut steps = Vec::new();
+                if was_stale {
+                    steps.extend(notify_stale(false));
+                }
                 steps.extend(self.publish_all());
                 steps
             }

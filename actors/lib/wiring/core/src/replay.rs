@@ -35,7 +35,8 @@ impl Replayed {
             0 => State::default(),
             index => decode_state(index, snapshot)?,
         };
-        let (commit, mut committed) = (log.hard_state.commit, None);
+        let commit = log.hard_state.commit;
+        let mut committed = None;
         for (index, payload) in log.payloads() {
             if index > commit {
                 committed.get_or_insert_with(|| state.clone());
@@ -46,8 +47,8 @@ impl Replayed {
                         decode(&data).map_err(|source| Error::Decode { index, source })?;
                     jaco_state::apply(&mut state, index, &envelope);
                 }
-                Payload::Members(it) => {
-                    _ = jaco_state::apply_members(&mut state, index, &it.voters)
+                Payload::Members(members) => {
+                    _ = jaco_state::apply_members(&mut state, index, &members.voters)
                 }
             }
         }
@@ -95,7 +96,8 @@ impl Replayed {
     ) -> Result<SnapshotFile, Fault> {
         let mut from = self.outline.clone();
         from.terms.retain(|(_, index)| *index >= self.outline.commit);
-        let (mut state, index) = (self.state.clone(), from.last().1 + 1);
+        let mut state = self.state.clone();
+        let index = from.last().1 + 1;
         let recovery = Recovery { lineage, kind: RecoveryKind::Rescue, from, absent: [].into() };
         let command = Command::Rescue(Box::new(Rescue { node, raft_id, recovery, reachable }));
         jaco_state::apply(&mut state, index, &Envelope::offline(now, command)).result?;

@@ -353,7 +353,8 @@ impl EffectRouter {
 
     /// Applies committed entries, publishes the new state and replies to waiting callers.
     fn apply(&mut self, now: Now, entries: Vec<Committed>) -> Vec<Step> {
-        let (mut steps, mut replies) = (Vec::new(), Vec::new());
+        let mut steps = Vec::new();
+        let mut replies = Vec::new();
         let mut events = Vec::new();
         let was_caught_up = self.has_caught_up();
         for Committed { index, term, op, payload } in entries {

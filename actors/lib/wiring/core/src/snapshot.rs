@@ -43,7 +43,9 @@ pub fn first_snapshot(state: &State, term: u64, raft_id: u64) -> Result<Snapshot
 /// Converts the state to snapshot sections.
 fn sections(state: &State) -> Vec<Section> {
     let sections = state.to_sections().into_iter();
-    sections.map(|s| Section { name: s.name, count: s.count, body: s.bytes }).collect()
+    sections
+        .map(|section| Section { name: section.name, count: section.count, body: section.bytes })
+        .collect()
 }
 
 /// Decodes the state from a snapshot file.

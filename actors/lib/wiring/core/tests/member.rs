@@ -374,7 +374,8 @@ fn a_node_that_joined_and_never_came_is_removed() {
     let expires_at = WallMs(3_000_000);
     world.submit(1, 11, Command::IssueJoinToken { secret_hash: hash.clone(), expires_at });
     let Command::InitCluster(first) = init().command else { panic!("a cluster") };
-    let (id, name) = (NodeId::from("n2"), NodeName::from("node-2"));
+    let id = NodeId::from("n2");
+    let name = NodeName::from("node-2");
     let node = Node { id: id.clone(), name, raft_id: 8, ..first.node };
     let join = JoinNode { secret_hash: hash, key_digest: "6".repeat(64), node };
     world.submit(2, 12, Command::JoinNode(Box::new(join)));
@@ -424,7 +425,8 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
         let token = Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at };
         world.submit(n * 10, u128::from(n) * 10, token);
         let Command::InitCluster(first) = init().command else { panic!("a cluster") };
-        let (id, name) = (format!("n{n}"), format!("node-{n}"));
+        let id = format!("n{n}");
+        let name = format!("node-{n}");
         let node = Node {
             id: NodeId::new(id),
             name: NodeName::new(name),
@@ -468,7 +470,8 @@ fn a_state_that_most_members_do_not_have_stops_serving() {
 fn the_runtime_of_a_removed_node_gets_no_instance_from_later_entries() {
     let mut world = World::new();
     world.run(50);
-    let (node, facts) = (node_id(), Box::new(fixtures::node("n1", "node-1", RAFT_ID).facts));
+    let node = node_id();
+    let facts = Box::new(fixtures::node("n1", "node-1", RAFT_ID).facts);
     let status = jaco_model::entity::NodeStatus::Ready;
     world.submit(1, 11, Command::ReportNode { node, status, facts });
     let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);

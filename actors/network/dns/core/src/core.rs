@@ -70,7 +70,9 @@ impl DnsCore {
                 // A container is about to start, and its bridge may just have been recreated.
                 let known = &self.facts.local_addresses;
                 let changed = local_addresses.iter().filter(|(id, own)| known.get(id) != Some(own));
-                for address in changed.flat_map(|(_, own)| own.values()).flat_map(|it| it.parse()) {
+                for address in
+                    changed.flat_map(|(_, own)| own.values()).flat_map(|address| address.parse())
+                {
                     self.listeners.recheck(self.now, address);
                 }
                 self.facts.local_addresses = local_addresses;

@@ -40,9 +40,9 @@ pub fn explain(zones: &Zones, source: Ipv4Addr, name: &str) -> Explanation {
     };
     match answer(zones, source, Question { name: &query_name, kind }) {
         Answer::Dropped => Explanation::UnknownClient,
-        Answer::Addresses(addresses) => {
-            Explanation::Addresses(addresses.iter().map(|it| client.visible_address(*it)).collect())
-        }
+        Answer::Addresses(addresses) => Explanation::Addresses(
+            addresses.iter().map(|address| client.visible_address(*address)).collect(),
+        ),
         Answer::Services(targets) => {
             Explanation::Services(targets.iter().map(|one| (one.port, text(&one.name))).collect())
         }

@@ -163,7 +163,7 @@ fn container_entry(
     service: &ServiceSpec,
 ) -> ContainerEntry {
     let is_local = instance.node == *me;
-    let local_addresses = facts.local_addresses.get(&instance.id).filter(|_| is_local);
+    let local_addresses = if is_local { facts.local_addresses.get(&instance.id) } else { None };
 
     let host = match &service.container.network_mode {
         NetworkMode::Service(name) => state.namespace_owner(instance, name),

@@ -124,7 +124,9 @@ impl Listeners {
     /// Returns the gateway, bridge and last error of each listener that is not open.
     pub(crate) fn closed(&self) -> impl Iterator<Item = (Ipv4Addr, &str, Option<&str>)> {
         let closed = self.by_gateway.iter().filter(|(_, listener)| !listener.is_open);
-        closed.map(|(gateway, l)| (*gateway, l.bridge.as_str(), l.error.as_deref()))
+        closed.map(|(gateway, listener)| {
+            (*gateway, listener.bridge.as_str(), listener.error.as_deref())
+        })
     }
 }
 

@@ -177,7 +177,10 @@ fn answer_reverse<'z>(
         // An empty non-terminal: NXDOMAIN would deny every name below it (RFC 8020).
         return Answer::NoData { apex };
     }
-    match source.view.reverse(range.addr()).filter(|_| !below) {
+    if below {
+        return Answer::NxDomain { apex };
+    }
+    match source.view.reverse(range.addr()) {
         Some(name) if kind == kind::PTR => Answer::Pointer(name),
         Some(_) if kind == kind::ANY => Answer::MinimalAny,
         Some(_) => Answer::NoData { apex },

@@ -110,7 +110,10 @@ impl ViewBuilder<'_> {
         self.add(replica, deployment, |_| {});
         let full_name = key(&format!("{replica}.{deployment}.{ZONE}"));
         for (scope, attachment) in &container.networks {
-            let Some(address) = attachment.address.filter(|_| scopes.contains(scope)) else {
+            if !scopes.contains(scope) {
+                continue;
+            }
+            let Some(address) = attachment.address else {
                 continue;
             };
             if !container.is_running {
@@ -122,10 +125,14 @@ impl ViewBuilder<'_> {
             self.add(&format!("tasks.{service}"), deployment, |records| {
                 records.addresses.insert(address);
             });
-            if let Some(name) = full_name.as_ref().filter(|_| !container.shares_namespace) {
+            if !container.shares_namespace
+                && let Some(name) = &full_name
+            {
                 pointers.insert(address, name.clone());
             }
-            if let Some(slot) = attachment.slot_address.filter(|_| !container.shares_namespace) {
+            if !container.shares_namespace
+                && let Some(slot) = attachment.slot_address
+            {
                 // Servers that use forward-confirmed reverse DNS need a PTR target that resolves
                 // back to the slot address.
                 let name = format!("{replica}.{service}.{deployment}.{ZONE}");
@@ -156,10 +163,8 @@ impl ViewBuilder<'_> {
 
     /// Applies `add` to every form of a name: with and without the deployment and the zone.
     fn add(&mut self, name: &str, deployment: &DeploymentName, add: impl Fn(&mut RecordsBuilder)) {
-        let bare = match deployment == self.deployment {
-            true => &mut self.own,
-            false => &mut self.other_deployments,
-        };
+        let bare =
+            if deployment == self.deployment { &mut self.own } else { &mut self.other_deployments };
         for spelling in [name.to_owned(), format!("{name}.{ZONE}")] {
             if let Some(key) = key(&spelling) {
                 add(bare.entry(key).or_default());

@@ -121,10 +121,10 @@ fn direct_addresses(input: &ZoneInput, client: &ContainerEntry) -> BTreeMap<Ipv4
     let others = input
         .containers
         .iter()
-        .filter(|it| it.is_ready && (client.needs_direct_addresses || is_sibling(it)));
+        .filter(|other| other.is_ready && (client.needs_direct_addresses || is_sibling(other)));
     // The client comes last, so that it wins its own slot even while a predecessor still runs.
-    let attachments = others.chain([client]).flat_map(|it| it.networks.values());
-    attachments.filter_map(|it| it.slot_address.zip(it.address)).collect()
+    let attachments = others.chain([client]).flat_map(|container| container.networks.values());
+    attachments.filter_map(|attachment| attachment.slot_address.zip(attachment.address)).collect()
 }
 
 fn addresses(container: &ContainerEntry) -> Vec<Ipv4Addr> {

@@ -38,7 +38,8 @@ fn answers_are_cached_and_internal_names_are_not_forwarded() {
 #[test]
 fn the_next_resolver_is_tried_after_an_error() {
     for code in [ResponseCode::ServFail, ResponseCode::Refused, ResponseCode::NotImp] {
-        let (bad, good) = (Upstream::failing(130, code), Upstream::good(131));
+        let bad = Upstream::failing(130, code);
+        let good = Upstream::good(131);
         let world = World::new(&[bad.address, good.address]);
         assert_eq!(summarize(&resolve(web(), "a.example A")), found(131));
         // The failed resolver is temporarily tried last.
@@ -52,7 +53,8 @@ fn the_next_resolver_is_tried_after_an_error() {
 
 #[test]
 fn the_next_resolver_is_tried_if_one_is_unreachable() {
-    let (silent, good) = (Upstream::silent(130), Upstream::good(132));
+    let silent = Upstream::silent(130);
+    let good = Upstream::good(132);
     let gone = Upstream::silent(131).address;
     let _world = World::new(&[silent.address, gone, good.address]);
     assert_eq!(summarize(&resolve(web(), "a.example A")), found(132));
@@ -178,7 +180,8 @@ fn a_stale_answer_is_served_if_all_resolvers_fail() {
 
 #[test]
 fn a_service_has_its_own_upstreams() {
-    let (nodes, services) = (Upstream::good(130), Upstream::good(131));
+    let nodes = Upstream::good(130);
+    let services = Upstream::good(131);
     let world = World::new(&[nodes.address]);
     assert_eq!(summarize(&resolve(web(), "a.example A")), found(130));
     world.handle.run(Effect::Serve(zones(&[services.address])));

@@ -90,7 +90,8 @@ async fn a_stop_answers_forwarded_queries_and_leaves_new_ones_in_the_store() {
         vec![address(query, 130)]
     };
     let upstream = Upstream::new((local_ip(130), 0), slowly, |_, _| Vec::new());
-    let (store, forwarders) = (Arc::new(Store::default()), vec![upstream.address]);
+    let store = Arc::new(Store::default());
+    let forwarders = vec![upstream.address];
     let config = Config { port: PORT, forwarders, ..Config::new(Clock::new()) };
     let world = World::with(Config { store: Some(store.clone()), ..config });
     let client = socket(web());

@@ -214,14 +214,17 @@ impl Upstream {
         let address = listener.local_addr().unwrap();
         let udp = UdpSocket::bind(address).unwrap();
         let stop = Arc::new(AtomicBool::new(false));
-        let (udp_queries, tcp_queries) = (Arc::default(), Arc::default());
+        let udp_queries = Arc::default();
+        let tcp_queries = Arc::default();
         let threads = vec![
             std::thread::spawn({
-                let (stop, counter) = (stop.clone(), Arc::clone(&udp_queries));
+                let stop = stop.clone();
+                let counter = Arc::clone(&udp_queries);
                 move || serve_udp(&udp, &by_udp, &counter, &stop)
             }),
             std::thread::spawn({
-                let (stop, counter) = (stop.clone(), Arc::clone(&tcp_queries));
+                let stop = stop.clone();
+                let counter = Arc::clone(&tcp_queries);
                 move || serve_tcp(&listener, &by_tcp, &counter, &stop)
             }),
         ];

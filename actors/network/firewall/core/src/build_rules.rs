@@ -76,7 +76,8 @@ fn pre(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
     }
     let source_key = [KeyPart::InName, KeyPart::Address(Source)];
     rules.push(RuleBuilder::ipv4().bridge(In).in_set(&source_key, sets::CROSS_BRIDGE).accept());
-    let (pool, mesh) = (policy.pool, policy.mesh);
+    let pool = policy.pool;
+    let mesh = policy.mesh;
     let other = || RuleBuilder::ipv4().not_ours(In).not_loopback(In);
     rules.extend([
         RuleBuilder::ipv4().bridge(In).drop("spoof"),
@@ -90,7 +91,8 @@ fn pre(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
 
 /// Filters traffic between containers, and between containers and the outside.
 fn forward(policy: &Policy, lengths: &[u8]) -> Vec<Rule> {
-    let (pool, mesh) = (policy.pool, policy.mesh);
+    let pool = policy.pool;
+    let mesh = policy.mesh;
     let inside = || RuleBuilder::ipv4().within(Source, pool).within(Destination, pool);
     let egress = || RuleBuilder::ipv4().bridge(In).not_ours(Out);
     let mut rules = vec![

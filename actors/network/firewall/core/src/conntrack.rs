@@ -68,7 +68,8 @@ impl FlowFilter {
 /// recreates the entry.
 fn is_allowed(policy: &Policy, flow: &Flow) -> bool {
     let Flow { source, destination, port, .. } = *flow;
-    let (from_pool, to_pool) = (policy.pool.contains(source), policy.pool.contains(destination));
+    let from_pool = policy.pool.contains(source);
+    let to_pool = policy.pool.contains(destination);
     // DNAT of anything but a slot address belongs to a published port.
     let is_published =
         flow.redirected_from.is_some_and(|called| !policy.slot_targets.contains_key(&called));
@@ -127,7 +128,8 @@ pub fn ended_flows(before: &Ruleset, after: &Ruleset, policy: &Policy) -> Vec<Fl
     for (name, len) in lengths {
         for element in removed(before, after, name) {
             if let Some((source, destination)) = addresses(&element) {
-                let (source, destination) = (Prefix::host(source), Prefix::new(destination, len));
+                let source = Prefix::host(source);
+                let destination = Prefix::new(destination, len);
                 ended.push(between(source, destination, None));
             }
         }

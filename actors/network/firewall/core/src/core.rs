@@ -363,7 +363,8 @@ impl FirewallCore {
         let (operation, effect) = match change {
             Change::Nothing => return None,
             Change::Elements(delta) => {
-                let (op, generation) = (self.ops.next_id(), self.generation);
+                let op = self.ops.next_id();
+                let generation = self.generation;
                 (
                     (op, Operation::WriteElements(desired)),
                     Effect::WriteElements { op, delta, generation },
@@ -437,10 +438,11 @@ impl Core for FirewallCore {
 
     fn deadline(&self) -> Option<Mono> {
         let is_flagged = matches!(self.isolation, Isolation::Unavailable { exposed: true, .. });
-        let exposed = self.exposed_at().filter(|_| !is_flagged);
+        let exposed = if is_flagged { None } else { self.exposed_at() };
         let next_read = self.read_due.map(|due| due.max(self.not_before));
-        let operation = self.next_due().into_iter().chain(next_read).min();
-        let operation = operation.filter(|_| self.in_flight.is_none() && self.desired.is_some());
+        let can_start = self.in_flight.is_none() && self.desired.is_some();
+        let operation =
+            if can_start { self.next_due().into_iter().chain(next_read).min() } else { None };
         let report = self.repairs.due(self.settings.report_every);
         [exposed, operation, report, self.flows.due()].into_iter().flatten().min()
     }

@@ -61,7 +61,8 @@ impl Delta {
     /// Returns the number of added and deleted elements.
     pub fn len(&self) -> usize {
         let count = |of: &BTreeMap<String, BTreeSet<Element>>| of.values().map(BTreeSet::len).sum();
-        let (added, removed): (usize, usize) = (count(&self.added), count(&self.removed));
+        let added: usize = count(&self.added);
+        let removed: usize = count(&self.removed);
         added + removed
     }
 

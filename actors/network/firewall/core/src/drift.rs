@@ -75,9 +75,11 @@ pub(crate) fn difference(desired: &Ruleset, found: Option<&Ruleset>) -> String {
             all.push(format!("set {name} has different fields"));
         }
         let lost = set.elements.difference(&other.elements);
-        all.extend(lost.map(|e| format!("set {name} lacks {}", element_text(set, e))));
+        all.extend(lost.map(|element| format!("set {name} lacks {}", element_text(set, element))));
         let extra = other.elements.difference(&set.elements);
-        all.extend(extra.map(|e| format!("set {name} also has {}", element_text(set, e))));
+        all.extend(
+            extra.map(|element| format!("set {name} also has {}", element_text(set, element))),
+        );
     }
     let foreign = found.sets.keys().filter(|name| !desired.sets.contains_key(*name));
     all.extend(foreign.map(|name| format!("set {name} is not ours")));

@@ -29,7 +29,8 @@ pub(crate) fn policy(
     let mut scopes = BTreeSet::new();
     for (scope, block) in state.blocks_on(me) {
         let Some(record) = state.scope(scope) else { continue };
-        let (local, gateway) = (Prefix::from(block.net), block.gateway());
+        let local = Prefix::from(block.net);
+        let gateway = block.gateway();
         let bridge = Bridge { block: local, gateway, internal: record.internal };
         bridges.insert(record.bridge.clone(), bridge);
         let elsewhere = state.blocks_of(scope).filter(|(node, _)| *node != me);
@@ -81,9 +82,11 @@ fn published(state: &State, me: &NodeId, protocol: Protocol) -> BTreeSet<u16> {
             && port.host_ip.is_none_or(|ip| ip.is_unspecified() || is_own(ip))
     };
     let all = routed_specs(state).flat_map(|spec| spec.services.values());
-    let balanced = all.flat_map(|it| &it.ports).filter(|port| port.mode == PortMode::Ingress);
+    let balanced =
+        all.flat_map(|service| &service.ports).filter(|port| port.mode == PortMode::Ingress);
     let local = state.instances_on(me).filter_map(|instance| state.specs_of(instance));
-    let direct = local.flat_map(|(_, it)| &it.ports).filter(|port| port.mode == PortMode::Host);
+    let direct =
+        local.flat_map(|(_, service)| &service.ports).filter(|port| port.mode == PortMode::Host);
     balanced.chain(direct).filter(is_open).filter_map(|port| port.published).collect()
 }
 
@@ -108,7 +111,10 @@ fn multi_network_rules(
                 let is_local = instance.node == *me;
                 let blocks = state.blocks_of(other).filter(|(node, _)| is_local || *node == me);
                 found.cross_network.extend(blocks.map(|(_, block)| (*address, block.net.into())));
-                let Some(record) = state.scope(other).filter(|_| is_local) else { continue };
+                if !is_local {
+                    continue;
+                }
+                let Some(record) = state.scope(other) else { continue };
                 found.cross_bridge.insert((record.bridge.clone(), *address));
                 let is_closed = state.scope(scope).is_some_and(|own| own.internal);
                 if is_closed && !record.internal {

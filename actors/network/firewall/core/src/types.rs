@@ -114,7 +114,8 @@ impl Ruleset {
     pub fn allows(&self, from: Ipv4Addr, to: Ipv4Addr) -> bool {
         self.sets.iter().any(|(name, set)| {
             let Some(len) = allow_len(name) else { return false };
-            let (from, to) = (Prefix::new(from, len), Prefix::new(to, len));
+            let from = Prefix::new(from, len);
+            let to = Prefix::new(to, len);
             set.elements.contains(&pair(from.base(), to.base()))
         })
     }

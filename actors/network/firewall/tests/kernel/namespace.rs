@@ -46,7 +46,8 @@ impl Namespace {
 
     /// Sets a sysctl below `net` in the namespace.
     pub(crate) fn set(&self, name: &str, value: &str) {
-        let (path, value) = (format!("/proc/sys/net/{name}"), value.to_owned());
+        let path = format!("/proc/sys/net/{name}");
+        let value = value.to_owned();
         self.run(move || std::fs::write(&path, value).unwrap_or_else(|e| panic!("{path}: {e}")));
     }
 

@@ -27,8 +27,10 @@ pub(crate) struct Topology {
 impl Topology {
     pub(crate) fn new() -> Topology {
         let host = Namespace::new();
-        let (a, b) = (Namespace::new(), Namespace::new());
-        let (remote, outside) = (Namespace::new(), Namespace::new());
+        let a = Namespace::new();
+        let b = Namespace::new();
+        let remote = Namespace::new();
+        let outside = Namespace::new();
         for (container, bridge, port, gateway, address) in [
             (&a, BRIDGE_A, "vetha", "10.81.0.1", "10.81.0.2/26"),
             (&b, BRIDGE_B, "vethb", "10.81.0.129", "10.81.0.130/26"),
@@ -84,7 +86,8 @@ impl Topology {
         to: &str,
     ) -> Result<SocketAddr, Vec<String>> {
         let before = self.drops();
-        let (source, to) = (format!("{source}:0"), to.to_owned());
+        let source = format!("{source}:0");
+        let to = to.to_owned();
         let socket = from.run(move || {
             let socket = UdpSocket::bind(&source).unwrap_or_else(|e| panic!("{source}: {e}"));
             socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();

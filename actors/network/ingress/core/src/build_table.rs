@@ -55,7 +55,9 @@ impl Table {
                 Some((route.deployment.clone(), target.service.clone()))
             })
             .collect();
-        targeted.extend(table.ports.values().map(|p| (p.deployment.clone(), p.service.clone())));
+        targeted.extend(
+            table.ports.values().map(|port| (port.deployment.clone(), port.service.clone())),
+        );
         for key in targeted {
             if let Some(service) = build_service(state, local, before, &key) {
                 table.services.insert(key, service);
@@ -127,7 +129,10 @@ fn build_virtual_hosts(
     let dashboard = dashboard::local_spec(state, local);
     let mut by_domain: BTreeMap<&str, Vec<DeploymentRoute<'_>>> = BTreeMap::new();
     for spec in routed_specs(state) {
-        let spec = dashboard.as_ref().filter(|_| spec.is_dashboard()).unwrap_or(spec);
+        let spec = match &dashboard {
+            Some(local) if spec.is_dashboard() => local,
+            _ => spec,
+        };
         for route in &spec.routes {
             by_domain.entry(&route.domain).or_default().push((spec, route));
         }
@@ -162,7 +167,8 @@ fn build_virtual_host(
     // Keyed by normalised path, so that a deployment cannot take over another's path by encoding it
     // differently.
     let mut served: BTreeMap<Cow<'_, str>, Arc<Route>> = BTreeMap::new();
-    let (own, others): (Vec<_>, Vec<_>) = routes.iter().partition(|(s, _)| s.name == owner.name);
+    let (own, others): (Vec<_>, Vec<_>) =
+        routes.iter().partition(|(spec, _)| spec.name == owner.name);
     // The first route of a path wins, so the owner's routes go first.
     for (spec, route) in own.into_iter().chain(others) {
         let path = canonical_route_path(&route.path);
@@ -325,7 +331,8 @@ mod tests {
         let mut spec = fixtures::deployment("shop", &[]);
         for (path, service, cookie, _) in cases {
             let mut route = fixtures::route("a.test", path, TlsMode::Off);
-            let (service, protocol) = (ServiceName::new(service), UpstreamProtocol::Http);
+            let service = ServiceName::new(service);
+            let protocol = UpstreamProtocol::Http;
             route.target = Some(RouteTarget { service, port: 80, protocol, verify: false });
             route.options.sticky =
                 Some(Sticky { cookie: cookie.into(), ttl: Millis(0), same_site: SameSite::Lax });
@@ -372,7 +379,8 @@ mod tests {
                 &mut OptionsInterner::default(),
             )
             .expect("a site");
-            let owners: Vec<&str> = vhost.routes.iter().map(|r| r.deployment.as_str()).collect();
+            let owners: Vec<&str> =
+                vhost.routes.iter().map(|route| route.deployment.as_str()).collect();
             assert_eq!(owners, ["a"], "{written}");
         }
     }

@@ -59,9 +59,9 @@ impl IngressCore {
                 let before = std::mem::replace(&mut self.state, state);
                 let touched = touched_deployments(&before, &self.state);
                 let had_state = std::mem::replace(&mut self.has_state, true);
-                let mut effects = match touched.filter(|_| had_state) {
-                    Some(touched) => self.refresh(&touched),
-                    None => self.rebuild(),
+                let mut effects = match touched {
+                    Some(touched) if had_state => self.refresh(&touched),
+                    _ => self.rebuild(),
                 };
                 effects.extend(self.sync_listeners());
                 // An apply often follows the end of the proxy that held port 80, and the CA's
@@ -264,11 +264,12 @@ mod tests {
 
     #[test]
     fn a_rebuilt_core_replaces_the_old_table_only_once_it_has_the_state() {
-        let (me, retry) = (NodeId::new("n1"), std::time::Duration::from_secs(5));
+        let me = NodeId::new("n1");
+        let retry = std::time::Duration::from_secs(5);
         let mut core = IngressCore::new(Settings { me, http: vec![], https: vec![], retry });
         core.resume(Now::default(), 1);
         let mut serves = |input| {
-            core.step(Now::default(), input).iter().any(|it| matches!(it, Effect::Serve(_)))
+            core.step(Now::default(), input).iter().any(|effect| matches!(effect, Effect::Serve(_)))
         };
         assert!(!serves(Input::Suspects([NodeId::new("n2")].into())));
         assert!(serves(state(1, None)), "even a table without routes");
@@ -278,7 +279,8 @@ mod tests {
     #[test]
     fn an_apply_retries_a_taken_port_at_once() {
         use jaco_fixtures as fixtures;
-        let (me, retry) = (NodeId::new("n1"), std::time::Duration::from_secs(5));
+        let me = NodeId::new("n1");
+        let retry = std::time::Duration::from_secs(5);
         let http = vec!["0.0.0.0:80".parse().unwrap()];
         let mut core = IngressCore::new(Settings { me, http, https: vec![], retry });
         let mut state = State::default();
@@ -302,7 +304,8 @@ mod tests {
     #[test]
     fn a_missing_firewall_rebuilds_the_table() {
         let with = |condition: &str| {
-            let (mut state, mut node) = (State::default(), Node::new("n1".into(), "n1".into(), 1));
+            let mut state = State::default();
+            let mut node = Node::new("n1".into(), "n1".into(), 1);
             node.facts.conditions.push(condition.to_owned());
             state.nodes.insert(node.id.clone(), Arc::new(node));
             state

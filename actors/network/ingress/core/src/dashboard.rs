@@ -17,7 +17,8 @@ pub(crate) fn local_spec(state: &State, local: &LocalView) -> Option<DeploymentS
 /// Returns the dashboard as a service. It has one endpoint while this node's server listens.
 pub(crate) fn service(local: &LocalView) -> Service {
     let (deployment, name) = DeploymentSpec::DASHBOARD;
-    let (deployment, name) = (deployment.into(), name.into());
+    let deployment = deployment.into();
+    let name = name.into();
     let endpoint = local.dashboard_port.map(|_| Endpoint {
         instance: name::instance_id(&name::replica_id(&deployment, &name, 0), Generation(1)),
         address: Ipv4Addr::LOCALHOST,
@@ -61,17 +62,22 @@ mod tests {
 
     #[test]
     fn the_route_follows_the_settings_and_the_local_port() {
-        let (me, retry) = ("n1".into(), Duration::from_secs(5));
+        let me = "n1".into();
+        let retry = Duration::from_secs(5);
         let mut core = IngressCore::new(Settings { me, http: vec![], https: vec![], retry });
         let mut upstreams = |input| {
             core.step(Now::default(), input);
             let route = core.table().route("jaco.example.com", "")?;
             let target = route.spec.target.as_ref()?;
             let service = core.table().service(&route.deployment, &target.service)?;
-            let all = service.endpoints.iter().map(|it| format!("{}:{}", it.address, target.port));
+            let all = service
+                .endpoints
+                .iter()
+                .map(|endpoint| format!("{}:{}", endpoint.address, target.port));
             Some(all.collect::<String>())
         };
-        let (mut state, mut node) = (State::default(), fixtures::node("n1", "n1", 1));
+        let mut state = State::default();
+        let mut node = fixtures::node("n1", "n1", 1);
         node.facts.version = level::first_version(level::DASHBOARD);
         commit(&mut state, fixtures::init("c1", node, None));
         assert_eq!(upstreams(commit(&mut state, Command::raise_level(level::DASHBOARD))), None);

@@ -23,7 +23,8 @@ pub(crate) struct LocalView {
 
 impl LocalView {
     pub(crate) fn new(me: NodeId) -> LocalView {
-        let (suspects, local_addresses) = (BTreeSet::new(), BTreeMap::new());
+        let suspects = BTreeSet::new();
+        let local_addresses = BTreeMap::new();
         LocalView { me, suspects, local_addresses, dashboard_port: None }
     }
 }
@@ -49,9 +50,10 @@ pub(crate) fn service_of(
     }
     keep_preferred(state, local, &mut endpoints);
     let deployment = state.deployments.get(&spec.name);
-    let wanted = match state.is_stopped(&spec.name, &service.name) {
-        true => Some(0),
-        false => deployment.and_then(|deployment| state.wanted_replicas(deployment, service)),
+    let wanted = if state.is_stopped(&spec.name, &service.name) {
+        Some(0)
+    } else {
+        deployment.and_then(|deployment| state.wanted_replicas(deployment, service))
     };
     Service {
         deployment: spec.name.clone(),
@@ -67,15 +69,17 @@ pub(crate) fn service_of(
 
 /// Keeps the endpoints on the nodes of the best [`Preference`], and none on a node that is down.
 fn keep_preferred(state: &State, local: &LocalView, endpoints: &mut Vec<Endpoint>) {
-    let rank = |it: &Endpoint| state.preference(&it.node, &local.me, &local.suspects);
+    let rank = |endpoint: &Endpoint| state.preference(&endpoint.node, &local.me, &local.suspects);
     let best: Option<Preference> = endpoints.iter().filter_map(rank).max();
-    endpoints.retain(|it| best.is_some() && rank(it) == best);
+    endpoints.retain(|endpoint| best.is_some() && rank(endpoint) == best);
 }
 
 /// Returns true if the slot's instance was retired and its successor has not failed so far.
 fn is_being_replaced(state: &State, replica: &Replica) -> bool {
     use InstanceState::{Pending, Pulling, Starting};
-    let with = |desired| state.instances_of(&replica.id).filter(move |it| it.desired == desired);
+    let with = |desired| {
+        state.instances_of(&replica.id).filter(move |instance| instance.desired == desired)
+    };
     replica.waiting.is_none()
         && (!replica.past.is_empty() || with(Desired::Stop).next().is_some())
         && with(Desired::Run).all(|next| {
@@ -92,7 +96,7 @@ fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<
     let nodes = state.nodes.get(&local.me).zip(state.nodes.get(&instance.node));
     // During a rollout, an old replica may still route through a VPN that the new revision lacks.
     let (spec, service) = state.specs_of(instance)?;
-    let nodes = nodes.filter(|_| !spec.manages_routes(service));
+    let nodes = if spec.manages_routes(service) { None } else { nodes };
     Some(Endpoint {
         instance: instance.id.clone(),
         address: address_of(state, local, instance)?,
@@ -115,7 +119,8 @@ fn address_of(state: &State, local: &LocalView, instance: &Instance) -> Option<I
         _ => (service, instance),
     };
     let scopes = spec.scopes_of(owner_spec);
-    let local_addresses = local.local_addresses.get(&owner.id).filter(|_| owner.node == local.me);
+    let is_local = owner.node == local.me;
+    let local_addresses = if is_local { local.local_addresses.get(&owner.id) } else { None };
     let known = local_addresses.into_iter().flatten().chain(&owner.status.addresses);
     let rank = |scope: &Scope| scopes.iter().position(|own| own == scope);
     known
@@ -132,7 +137,8 @@ mod tests {
 
     /// Returns the nodes whose replicas `me` uses. Node `n` has the `n`th trouble.
     fn chosen(me: &str, troubles: &[&str]) -> Vec<String> {
-        let (mut state, mut endpoints) = (State::default(), Vec::new());
+        let mut state = State::default();
+        let mut endpoints = Vec::new();
         let mut local = LocalView::new(me.into());
         for (index, trouble) in troubles.iter().enumerate() {
             let id = NodeId::new(index.to_string());
@@ -154,7 +160,7 @@ mod tests {
             });
         }
         keep_preferred(&state, &local, &mut endpoints);
-        endpoints.iter().map(|it| it.node.to_string()).collect()
+        endpoints.iter().map(|endpoint| endpoint.node.to_string()).collect()
     }
 
     #[test]

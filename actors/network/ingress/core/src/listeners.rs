@@ -154,7 +154,8 @@ impl Listeners {
 
     /// Starts a `Listen` operation for each socket that is due, as far as there is room.
     pub(crate) fn open_due(&mut self, now: Mono, ops: &mut OpIds) -> Vec<Effect> {
-        let (mut effects, room) = (Vec::new(), self.room());
+        let mut effects = Vec::new();
+        let room = self.room();
         for (key, listener) in &mut self.by_key {
             let is_due = matches!(listener.phase, Phase::Waiting { until } if until <= now);
             if is_due && effects.len() < room {
@@ -168,11 +169,14 @@ impl Listeners {
 
     /// Returns the time of the next retry. Without room, the next result starts it instead.
     pub(crate) fn deadline(&self) -> Option<Mono> {
+        if self.room() == 0 {
+            return None;
+        }
         let due = |listener: &Listener| match listener.phase {
             Phase::Waiting { until } => Some(until),
             Phase::Opening(_) | Phase::Open => None,
         };
-        self.by_key.values().filter_map(due).min().filter(|_| self.room() > 0)
+        self.by_key.values().filter_map(due).min()
     }
 
     /// Returns a report of the bind errors if they changed since the last report.
@@ -207,7 +211,8 @@ mod tests {
 
     #[test]
     fn a_taken_address_is_shown_once_tried_again_and_forgotten_when_it_opens() {
-        let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
+        let mut listeners = Listeners::default();
+        let mut ops = OpIds::default();
         assert!(listeners.set_wanted(Mono(0), &[key(80)].into()).is_empty());
         assert!(
             matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty())
@@ -236,7 +241,8 @@ mod tests {
 
     #[test]
     fn a_socket_beyond_the_limit_opens_after_a_result() {
-        let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
+        let mut listeners = Listeners::default();
+        let mut ops = OpIds::default();
         let wanted = (1..u16::MAX).map(key).take(OPENING_MAX + 2).collect();
         assert!(listeners.set_wanted(Mono(0), &wanted).is_empty());
         let opening = listeners.open_due(Mono(0), &mut ops);
@@ -247,8 +253,10 @@ mod tests {
 
     #[test]
     fn a_port_that_is_taken_for_ipv6_stays_open_for_ipv4() {
-        let (mut listeners, mut ops) = (Listeners::default(), OpIds::default());
-        let (ipv4, ipv6) = (key(80), ListenKey { address: "[::]:80".parse().unwrap(), ..key(80) });
+        let mut listeners = Listeners::default();
+        let mut ops = OpIds::default();
+        let ipv4 = key(80);
+        let ipv6 = ListenKey { address: "[::]:80".parse().unwrap(), ..key(80) };
         let wanted = [ipv4, ipv6].into();
         assert!(listeners.set_wanted(Mono(0), &wanted).is_empty());
         let fault = ListenError { is_address_in_use: true, message: "in use".to_owned() };

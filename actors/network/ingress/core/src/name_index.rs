@@ -67,8 +67,10 @@ impl<V: Named> NameIndex<V> {
             }
             hash.add(byte);
         }
-        let is_whole = path.len() <= self.longest;
-        is_whole.then(|| self.find(hash, |found| found == path)).flatten().or(best)
+        if path.len() > self.longest {
+            return best;
+        }
+        self.find(hash, |found| found == path).or(best)
     }
 
     fn find(&self, hash: Fnv, matches: impl Fn(&str) -> bool) -> Option<&V> {
@@ -102,7 +104,8 @@ impl<V> NameIndex<V> {
 /// Splits a hash into its tag and the first slot to probe.
 fn parts(hash: Fnv) -> (u32, usize) {
     let hash = mix(hash.value());
-    let (tag, slot) = ((hash >> 32) as u32, hash as u32);
+    let tag = (hash >> 32) as u32;
+    let slot = hash as u32;
     (tag, slot as usize)
 }
 

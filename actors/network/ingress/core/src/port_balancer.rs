@@ -36,12 +36,15 @@ pub fn choose<'a>(
     let fresh = endpoints.iter().filter(|endpoint| !tried.contains(&endpoint.instance));
     let tie = |endpoint: &Endpoint| mix(tie_breaker ^ hash(&endpoint.instance));
     match policy {
-        None => fresh.min_by_key(|e| (!e.is_local, load(&e.instance), tie(e))),
-        Some(PortPolicy::LeastConnections) => fresh.min_by_key(|e| (load(&e.instance), tie(e))),
+        None => fresh
+            .min_by_key(|endpoint| (!endpoint.is_local, load(&endpoint.instance), tie(endpoint))),
+        Some(PortPolicy::LeastConnections) => {
+            fresh.min_by_key(|endpoint| (load(&endpoint.instance), tie(endpoint)))
+        }
         // Rendezvous hashing: removing a replica moves only its own clients.
         Some(PortPolicy::SourceHash) => {
             let source = address_hash(client);
-            fresh.min_by_key(|e| Reverse(mix(source ^ hash(&e.instance))))
+            fresh.min_by_key(|endpoint| Reverse(mix(source ^ hash(&endpoint.instance))))
         }
     }
 }
@@ -67,7 +70,8 @@ mod tests {
     #[test]
     fn only_udp_has_a_default_idle_timeout() {
         let options = |idle| PortOptions { idle_timeout: idle, ..PortOptions::default() };
-        let (tcp, udp) = (Protocol::Tcp, Protocol::Udp);
+        let tcp = Protocol::Tcp;
+        let udp = Protocol::Udp;
         assert_eq!(idle_timeout(tcp, &options(None)), None);
         assert_eq!(idle_timeout(udp, &options(None)), Some(Duration::from_secs(180)));
         for protocol in [tcp, udp] {
@@ -101,7 +105,7 @@ mod tests {
         let tried = [first.instance.clone()];
         let next = choose(&all, None, client(1), &tried, busy, 7).expect("one");
         assert!(!next.is_local);
-        let tried: Vec<_> = all.iter().map(|e| e.instance.clone()).collect();
+        let tried: Vec<_> = all.iter().map(|endpoint| endpoint.instance.clone()).collect();
         assert_eq!(choose(&all, None, client(1), &tried, busy, 7), None);
     }
 
@@ -129,7 +133,8 @@ mod tests {
 
     #[test]
     fn when_a_replica_goes_only_its_own_clients_move() {
-        let (all, policy) = (endpoints(&[true, false, false, false]), Some(PortPolicy::SourceHash));
+        let all = endpoints(&[true, false, false, false]);
+        let policy = Some(PortPolicy::SourceHash);
         let mut moved = 0;
         for n in 0..400 {
             let before = choose(&all, policy, client(n), &[], |_| n, 1).expect("one");

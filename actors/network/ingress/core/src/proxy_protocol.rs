@@ -89,8 +89,10 @@ fn parse_addrs<Ip: FromStr + Into<IpAddr>>(
     to_port: &str,
 ) -> Result<ConnectionAddrs, InvalidProxyHeader> {
     let address = |ip: &str, port: &str| {
-        let is_number = port.bytes().all(|byte| byte.is_ascii_digit());
-        let port = port.parse::<u16>().ok().filter(|_| is_number);
+        if !port.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err(InvalidProxyHeader);
+        }
+        let port = port.parse::<u16>().ok();
         ip.parse::<Ip>().ok().zip(port).map(SocketAddr::from).ok_or(InvalidProxyHeader)
     };
     Ok(ConnectionAddrs { client: address(from, from_port)?, local: address(to, to_port)? })
@@ -137,7 +139,8 @@ fn addresses(kind: u8, rest: &[u8]) -> Result<Option<ConnectionAddrs>, InvalidPr
         _ => return Ok(None),
     };
     let (from, to, [from_port, to_port]) = addrs;
-    let (client, local) = (SocketAddr::new(from, from_port), SocketAddr::new(to, to_port));
+    let client = SocketAddr::new(from, from_port);
+    let local = SocketAddr::new(to, to_port);
     Ok(Some(ConnectionAddrs { client, local }))
 }
 
@@ -230,7 +233,8 @@ mod tests {
     fn header() -> impl Strategy<Value = Vec<u8>> {
         let four = (any::<[u8; 4]>(), any::<[u8; 4]>(), any::<u16>(), any::<u16>());
         let text = four.prop_map(|(from, to, one, two)| {
-            let (from, to) = (Ipv4Addr::from(from), Ipv4Addr::from(to));
+            let from = Ipv4Addr::from(from);
+            let to = Ipv4Addr::from(to);
             format!("PROXY TCP4 {from} {to} {one} {two}\r\n").into_bytes()
         });
         let rest = prop::collection::vec(any::<u8>(), 36..200);

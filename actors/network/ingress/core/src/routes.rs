@@ -113,7 +113,8 @@ impl HostRoutes {
             }
             return Ok(guards);
         }
-        let has_chosen = |routes: &[&Arc<Route>]| routes.iter().any(|it| Arc::ptr_eq(it, chosen));
+        let has_chosen =
+            |routes: &[&Arc<Route>]| routes.iter().any(|route| Arc::ptr_eq(route, chosen));
         // After `strip_path`, the service cannot tell `/a` from `/a/`.
         let is_own_spelling = path == chosen.spec.path && !chosen.spec.options.strip_path;
         for interpretation in Interpretation::all_of(path) {
@@ -151,7 +152,8 @@ impl HostRoutes {
         let mut routes = Vec::new();
         for route in &self.exact {
             let own = interpretation.read(&route.spec.path).unwrap_or_default();
-            let (own, read) = (own.trim_end_matches('/'), read.trim_end_matches('/'));
+            let own = own.trim_end_matches('/');
+            let read = read.trim_end_matches('/');
             if own == read || (ignores_case && folded(own) == folded(read)) {
                 routes.push(route);
             }

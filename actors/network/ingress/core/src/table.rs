@@ -113,7 +113,8 @@ impl Route {
     /// Adds the route to the auth service, which the caller has found open to this deployment.
     pub fn with_auth_route(mut self) -> Route {
         let Some(auth) = &self.spec.options.forward_auth else { return self };
-        let (service, protocol) = (auth.service.clone(), UpstreamProtocol::Http);
+        let service = auth.service.clone();
+        let protocol = UpstreamProtocol::Http;
         let mut options = RouteOptions::default();
         // `auth.timeout` limits all attempts together.
         options.timeouts.response = Millis(0);

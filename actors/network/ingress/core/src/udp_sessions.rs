@@ -182,7 +182,8 @@ mod tests {
 
     #[test]
     fn a_long_session_gives_way_to_another_source_only_after_silence() {
-        let (mut sessions, player) = (UdpSessions::default(), key(27015, 1, 1));
+        let mut sessions = UdpSessions::default();
+        let player = key(27015, 1, 1);
         open(&mut sessions, 0, player, 50);
         sessions.touch(Mono(9_000), player, false);
         for group in [SessionGroup::Node, SessionGroup::Port(player.port)] {

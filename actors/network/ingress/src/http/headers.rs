@@ -346,7 +346,8 @@ mod tests {
 
     #[test]
     fn encoded_and_inserted_headers_agree_while_the_host_changes() {
-        let (cache, id) = (RefCell::default(), HeaderValue::from_static("1"));
+        let cache = RefCell::default();
+        let id = HeaderValue::from_static("1");
         let peer = "2001:db8::1".parse().unwrap();
         for host in ["a.test", "b.test", "a.test"] {
             let origin = Origin {
@@ -358,7 +359,8 @@ mod tests {
                 port: 80,
                 id: "1",
             };
-            let (mut headers, mut lines) = (HeaderMap::new(), Vec::new());
+            let mut headers = HeaderMap::new();
+            let mut lines = Vec::new();
             let template = forwarded(&mut headers, &origin, &id, &cache, true).unwrap();
             EncodedForwardingHeaders { template, host, id: &id }.write(&mut lines);
             forwarded(&mut headers, &origin, &id, &cache, false);

@@ -113,7 +113,8 @@ impl ReplyContext {
 }
 
 fn default_page(status: StatusCode, request: &ReplyContext) -> (&'static str, String) {
-    let (code, id) = (status.as_u16(), request.id());
+    let code = status.as_u16();
+    let id = request.id();
     let reason = status.canonical_reason().unwrap_or("Error");
     let accept = request.accept.as_ref().and_then(|value| value.to_str().ok()).unwrap_or("");
     if accept.contains("text/html") {

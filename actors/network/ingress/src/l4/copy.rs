@@ -47,7 +47,8 @@ async fn one_way(
     on_transfer: impl Fn(),
 ) -> io::Result<()> {
     report_unread(from);
-    let (mut rest, mut turn) = (Vec::new(), 0);
+    let mut rest = Vec::new();
+    let mut turn = 0;
     loop {
         from.readable().await?;
         let read = match step(from, to, &mut rest) {

@@ -136,11 +136,13 @@ impl Listener {
         *self.table.borrow_mut() = table;
         let endpoints = self.target().map(|(_, service)| service);
         let stays = |instance: &InstanceId| {
-            endpoints.as_ref().is_some_and(|s| s.endpoints.iter().any(|e| e.instance == *instance))
+            endpoints.as_ref().is_some_and(|service| {
+                service.endpoints.iter().any(|endpoint| endpoint.instance == *instance)
+            })
         };
         self.replicas.borrow_mut().retain(|instance, replica| {
             let stays = stays(instance);
-            replica.set_draining(Some(drain).filter(|_| !stays));
+            replica.set_draining(if stays { None } else { Some(drain) });
             stays || replica.active.get() > 0
         });
     }

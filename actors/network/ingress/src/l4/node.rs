@@ -25,8 +25,15 @@ pub(super) struct NodePorts {
 
 impl NodePorts {
     pub(super) fn new(max: u64, store: Option<Arc<dyn PortStore>>) -> NodePorts {
-        let (open, tcp, udp, is_stopping) = Default::default();
-        NodePorts { clock: Clock::new(), max, open, tcp, udp, store, is_stopping }
+        NodePorts {
+            clock: Clock::new(),
+            max,
+            open: Cell::new(0),
+            tcp: Connections::default(),
+            udp: RefCell::default(),
+            store,
+            is_stopping: Cell::new(false),
+        }
     }
 
     /// Makes room for one connection or session. Returns false if the limit leaves none.

@@ -15,7 +15,8 @@ pub(super) fn encode_header(
     local: SocketAddr,
 ) -> Vec<u8> {
     if version == ProxyVersion::V1 {
-        let (from, to) = (client.ip(), local.ip());
+        let from = client.ip();
+        let to = local.ip();
         let family = if client.is_ipv4() { "TCP4" } else { "TCP6" };
         return format!("PROXY {family} {from} {to} {} {}\r\n", client.port(), local.port()).into();
     }

@@ -32,7 +32,8 @@ pub(super) fn report_unread(socket: &impl AsRawFd) {
 }
 
 fn set_option(socket: &impl AsRawFd, level: c_int, name: c_int, value: &[u8]) -> io::Result<()> {
-    let (bytes, length) = (value.as_ptr().cast(), value.len() as socklen_t);
+    let bytes = value.as_ptr().cast();
+    let length = value.len() as socklen_t;
     // SAFETY: the kernel only copies `length` bytes from `value`, which outlives the call.
     match unsafe { setsockopt(socket.as_raw_fd(), level, name, bytes, length) } {
         0 => Ok(()),
@@ -52,7 +53,8 @@ pub(super) fn receive(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(u
     // SAFETY: both hold only numbers and pointers, for which zero is valid.
     let (mut message, mut unread): (msghdr, Unread) = unsafe { std::mem::zeroed() };
     let mut part = iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
-    (message.msg_iov, message.msg_iovlen) = (&raw mut part, 1);
+    message.msg_iov = &raw mut part;
+    message.msg_iovlen = 1;
     message.msg_control = (&raw mut unread).cast();
     message.msg_controllen = size_of::<Unread>() as _;
     // SAFETY: `message` points to `buffer` and `unread` with their sizes, and both outlive the call.

@@ -140,8 +140,8 @@ async fn connect(
         let endpoint = listener.choose(target, service, client, &tried)?;
         // Count the connection before connecting, so that a burst spreads over the replicas.
         let permit = listener.acquire(&endpoint.instance);
-        let (address, option) =
-            ((endpoint.address, target.port).into(), target.client_option(client, &endpoint));
+        let address = (endpoint.address, target.port).into();
+        let option = target.client_option(client, &endpoint);
         match timeout(CONNECT_TIMEOUT, dial(address, &option)).await {
             Ok(Ok(stream)) => return Some((stream, permit)),
             Ok(Err(_)) | Err(_) => tried.push(endpoint.instance),

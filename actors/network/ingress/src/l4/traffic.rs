@@ -47,7 +47,8 @@ pub(super) struct Connections(RefCell<Vec<Weak<Traffic>>>);
 impl Connections {
     /// Tracks a new connection until the returned value is dropped.
     pub(super) fn track(&self) -> Rc<Traffic> {
-        let (mut all, traffic) = (self.0.borrow_mut(), Rc::default());
+        let mut all = self.0.borrow_mut();
+        let traffic = Rc::default();
         if all.len() == all.capacity() {
             all.retain(|traffic| traffic.strong_count() > 0);
             // Spare capacity keeps this clean-up rare.
@@ -64,7 +65,8 @@ impl Connections {
         let mut waiting = self.0.take();
         let settled = async {
             loop {
-                waiting.retain(|it| it.upgrade().is_some_and(|it| it.is_in_use(pause)));
+                waiting
+                    .retain(|weak| weak.upgrade().is_some_and(|traffic| traffic.is_in_use(pause)));
                 if waiting.is_empty() {
                     return;
                 }

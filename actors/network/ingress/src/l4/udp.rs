@@ -124,7 +124,8 @@ impl Port {
             // `in6_pktinfo` is larger than `in_pktinfo`, so either fits.
             let mut control = nix::cmsg_space!(in6_pktinfo, u32);
             let mut slices = [IoSliceMut::new(packet)];
-            let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
+            let fd = self.socket.as_raw_fd();
+            let flags = MsgFlags::MSG_DONTWAIT;
             let message = recvmsg::<SockaddrStorage>(fd, &mut slices, Some(&mut control), flags)?;
             let mut overflows = 0;
             let local = message.cmsgs()?.find_map(|control| match control {
@@ -184,8 +185,10 @@ impl Port {
         self: &Rc<Self>,
         key: SessionKey,
     ) -> Result<(Rc<UdpSocket>, Vec<u8>), &'static str> {
-        let (listener, source) = (&self.listener, key.client.ip());
-        let (counters, node) = (&listener.counters, &listener.node);
+        let listener = &self.listener;
+        let source = key.client.ip();
+        let counters = &listener.counters;
+        let node = &listener.node;
         let no_upstream = |reason| {
             add(&counters.no_upstream, 1);
             reason
@@ -205,7 +208,9 @@ impl Port {
         })?;
         // The option stays set, because connection tracking expires a session sooner than we do.
         super::sys::set_client_option(&socket, &target.client_option(source, &endpoint));
-        let (port, socket, traffic) = (Rc::downgrade(self), Rc::new(socket), Rc::default());
+        let port = Rc::downgrade(self);
+        let socket = Rc::new(socket);
+        let traffic = Rc::default();
         let permit = listener.acquire(&endpoint.instance);
         let idle = idle_timeout(Protocol::Udp, options);
         let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
@@ -257,7 +262,8 @@ impl Port {
                 ControlMessage::Ipv6PacketInfo(&v6)
             }
         };
-        let (fd, flags) = (self.socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
+        let fd = self.socket.as_raw_fd();
+        let flags = MsgFlags::MSG_DONTWAIT;
         let to = SockaddrStorage::from(client);
         match sendmsg(fd, &[IoSlice::new(packet)], &[control], flags, Some(&to)) {
             Ok(_) => add(&self.listener.counters.sent, packet.len()),

@@ -53,7 +53,8 @@ impl Fixture {
     }
 
     fn serve_and_drain(&self, backends: &[u8], drain_timeout: Millis) {
-        let (deployment, name) = (DeploymentName::new("shop"), ServiceName::new("web"));
+        let deployment = DeploymentName::new("shop");
+        let name = ServiceName::new("web");
         let endpoint = |last: &u8| Endpoint {
             instance: format!("shop-web-{last}.g1").parse().expect("an instance"),
             address: Ipv4Addr::new(127, 0, 0, *last),
@@ -252,7 +253,8 @@ fn the_replica_receives_the_client_address() {
         let SocketAddr::V4(me) = stream.local_addr().expect("an address") else { panic!("v4") };
         let expected = match version {
             ProxyVersion::V1 => {
-                let (from, to) = (me.port(), fixture.port);
+                let from = me.port();
+                let to = fixture.port;
                 format!("PROXY TCP4 127.0.0.1 127.0.0.1 {from} {to}\r\n").into_bytes()
             }
             ProxyVersion::V2 => [
@@ -412,7 +414,8 @@ fn udp_replies_come_from_the_requested_address_and_sessions_follow_the_replica()
     fixture.l4.close(fixture.key);
     fixture.key.address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, fixture.port));
     fixture.port = fixture.port.checked_sub(1).expect("a port");
-    let (two, three) = (fixture.udp(2), fixture.udp(3));
+    let two = fixture.udp(2);
+    let three = fixture.udp(3);
     fixture.serve(&[2]);
     fixture.open();
     let client = UdpSocket::bind("127.0.0.1:0").expect("udp");

@@ -21,7 +21,8 @@ async fn a_shutdown_waits_for_a_reply_with_open_ports_and_not_for_idle_connectio
     fixture.serve_and_drain(&[2], Millis::secs(600));
     fixture.open();
     let connect = || (fixture.connect(), backend.accept().expect("a connection").0);
-    let (_idle, (mut client, mut server)) = (connect(), connect());
+    let _idle = connect();
+    let (mut client, mut server) = connect();
     client.write_all(b"?").expect("room");
     read_bytes(&mut server, 1);
 
@@ -63,7 +64,8 @@ async fn a_stop_finishes_with_its_clients_and_leaves_new_ones_in_the_store() {
     let backend = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), fixture.port)).expect("a port");
     fixture.serve_and_drain(&[2], Millis::secs(600));
     fixture.open();
-    let (mut client, mut server) = (fixture.connect(), backend.accept().expect("a connection").0);
+    let mut client = fixture.connect();
+    let mut server = backend.accept().expect("a connection").0;
     client.write_all(b"?").expect("room");
     read_bytes(&mut server, 1);
 

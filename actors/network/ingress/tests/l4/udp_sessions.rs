@@ -69,7 +69,8 @@ fn a_session_in_use_keeps_its_place_under_max_connections() {
 #[test]
 fn a_burst_waits_in_the_buffer_while_the_balancer_is_busy() {
     let (fixture, _two) = udp_port(L4::start().expect("a balancer"), None);
-    let ((pause, paused), (resume, resumed)) = (mpsc::channel(), mpsc::channel::<()>());
+    let (pause, paused) = mpsc::channel();
+    let (resume, resumed) = mpsc::channel::<()>();
     fixture.l4.open(fixture.key, move |_| {
         pause.send(()).expect("the test waits");
         let _ = resumed.recv();

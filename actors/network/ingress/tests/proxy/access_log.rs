@@ -83,7 +83,8 @@ async fn a_route_selects_the_requests_to_log() {
             spec.options.access_log = setting;
             spec.options.body_limit = Some(0);
         }));
-        let (good, bad) = (format!("/good{turn}"), format!("/bad{turn}"));
+        let good = format!("/good{turn}");
+        let bad = format!("/bad{turn}");
         assert!(proxy.send_request("GET", &good, "").await.starts_with("HTTP/1.1 200"));
         let refused = proxy.send_request("POST", &bad, "Content-Length: 1\r\n").await;
         assert!(refused.starts_with("HTTP/1.1 413"), "{refused}");

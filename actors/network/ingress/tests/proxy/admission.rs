@@ -45,7 +45,8 @@ async fn foreign_challenges_are_forwarded_if_configured() {
         [(TlsMode::Off, true, "200"), (TlsMode::Off, false, "404"), (TlsMode::Auto, true, "404")]
     {
         let adjust = |spec: &mut RouteSpec| {
-            (spec.tls, spec.options.acme_passthrough) = (tls.clone(), passes);
+            spec.tls = tls.clone();
+            spec.options.acme_passthrough = passes;
         };
         let (proxy, _) = proxy_to_echo(false, adjust).await;
         let response = proxy.send_request("GET", TOKEN, "").await;
@@ -91,7 +92,9 @@ async fn the_catch_all_route_serves_unknown_hosts() {
     let mut all = table(&[LOCALHOST], port, |_| {});
     let root = certify(&mut all, "a.test");
     let any = table(&[LOCALHOST], port, |spec| {
-        (spec.domain, spec.path, spec.tls) = ("*".to_owned(), "/any".to_owned(), TlsMode::Off);
+        spec.domain = "*".to_owned();
+        spec.path = "/any".to_owned();
+        spec.tls = TlsMode::Off;
     });
     all.virtual_hosts = all.virtual_hosts.iter().chain(any.virtual_hosts.iter()).cloned().collect();
     proxy.serve(all);

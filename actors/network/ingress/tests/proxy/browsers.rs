@@ -100,7 +100,8 @@ async fn a_browser_is_sent_to_the_slash_after_a_stripped_prefix() {
     ] {
         proxy.serve(table(&[LOCALHOST], port, |spec| {
             spec.path = "/grafana".to_owned();
-            (spec.options.strip_path, spec.options.matches_exactly) = (true, is_exact);
+            spec.options.strip_path = true;
+            spec.options.matches_exactly = is_exact;
         }));
         let response = proxy.send_request(method, path, more).await;
         assert!(response.contains(wanted), "{method} {path}: {response}");

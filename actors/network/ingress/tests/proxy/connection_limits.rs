@@ -47,7 +47,8 @@ async fn attempt(proxy: &Proxy) -> Option<String> {
 #[tokio::test]
 async fn connections_per_client_are_limited() {
     let proxy = Proxy::start(|config| config.connections.client = 2);
-    let (mut one, mut other) = (connect(&proxy).await, connect(&proxy).await);
+    let mut one = connect(&proxy).await;
+    let mut other = connect(&proxy).await;
     assert!(send_request(&mut one).await.is_some() && send_request(&mut other).await.is_some());
     assert_eq!(attempt(&proxy).await, None);
     assert_eq!(proxy.handle.counts().over_client_limit, 1);

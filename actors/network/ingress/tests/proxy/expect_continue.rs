@@ -99,9 +99,11 @@ async fn a_replica_that_rejects_the_request_gets_no_body() {
     let proxy = proxy_with_long_continue_timeout();
     let after = Arc::new(AtomicUsize::new(0));
     let closed = Arc::new(Semaphore::new(0));
-    let (rest, ends) = (after.clone(), closed.clone());
+    let rest = after.clone();
+    let ends = closed.clone();
     let service = scripted("127.0.0.1:0", move |mut stream| {
-        let (rest, ends) = (rest.clone(), ends.clone());
+        let rest = rest.clone();
+        let ends = ends.clone();
         async move {
             let head = read_head(&mut stream).await;
             assert!(head.to_lowercase().contains("expect: 100-continue"), "{head}");

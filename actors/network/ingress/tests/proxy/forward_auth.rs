@@ -43,8 +43,8 @@ impl Auth {
             let head = read_head(&mut stream).await;
             let reply = match head.as_str() {
                 "" => return,
-                it if it.contains("x-forwarded-uri: /app/root") => DENY,
-                it if it.contains("session=ann") || it.contains("uri: /app/public") => ALLOW,
+                head if head.contains("x-forwarded-uri: /app/root") => DENY,
+                head if head.contains("session=ann") || head.contains("uri: /app/public") => ALLOW,
                 _ => LOGIN,
             };
             log.lock().unwrap().last_mut().unwrap().push(head);
@@ -73,19 +73,22 @@ pub(crate) fn settings(port: u16) -> ForwardAuth {
 pub(crate) fn guarded(port: u16, auth: ForwardAuth) -> Table {
     let vouched: Vec<String> = auth.vouched_headers().cloned().collect();
     let mut table = table(&[Ipv4Addr::LOCALHOST], port, |spec| {
-        (spec.tls, spec.options.vouched_headers) = (TlsMode::Off, vouched.clone());
+        spec.tls = TlsMode::Off;
+        spec.options.vouched_headers = vouched.clone();
     });
     let web = Service::clone(table.services.values().next().unwrap());
     let service = Service { deployment: "sso".into(), name: "auth".into(), ..web };
     table.services.insert(("sso".into(), "auth".into()), Arc::new(service));
     let mut spec = route("/app", "web", port);
-    (spec.options.forward_auth, spec.options.vouched_headers) = (Some(Box::new(auth)), vouched);
+    spec.options.forward_auth = Some(Box::new(auth));
+    spec.options.vouched_headers = vouched;
     add(&mut table, compiled("shop", &spec).with_auth_route());
     table
 }
 
 pub(crate) fn route(path: &str, service: &str, port: u16) -> RouteSpec {
-    let (service, protocol) = (service.into(), UpstreamProtocol::Http);
+    let service = service.into();
+    let protocol = UpstreamProtocol::Http;
     let target = Some(RouteTarget { service, port, protocol, verify: false });
     RouteSpec { target, ..jaco_fixtures::route("a.test", path, TlsMode::Off) }
 }
@@ -101,7 +104,8 @@ pub(crate) fn add(table: &mut Table, route: Route) {
 }
 
 async fn start(port: u16) -> (Proxy, Auth) {
-    let (proxy, auth) = (Proxy::start(|_| {}), Auth::start().await);
+    let proxy = Proxy::start(|_| {});
+    let auth = Auth::start().await;
     proxy.serve(guarded(port, settings(auth.port)));
     (proxy, auth)
 }
@@ -223,7 +227,8 @@ async fn the_auth_service_gets_the_port_of_the_host_and_the_application_does_not
 
 #[tokio::test]
 async fn proxy_authentication_is_left_to_the_auth_service() {
-    let ((proxy, auth), password) = (start_with_echo().await, "proxy-authorization: Basic YTpi");
+    let (proxy, auth) = start_with_echo().await;
+    let password = "proxy-authorization: Basic YTpi";
     let response = proxy.send_request("GET", "/app", &format!("{SESSION}{password}\r\n")).await;
     check(&response, &["GET /app"], &["YTpi"]);
     check(&auth.last(), &[password], &[]);
@@ -272,7 +277,8 @@ async fn the_guard_and_the_rules_of_the_auth_service_hold_for_every_spelling() {
 
 #[tokio::test]
 async fn another_service_gets_no_identity_through_a_spelling() {
-    let ((proxy, auth), port) = (start(1).await, echo("127.0.0.1:0").await.port());
+    let (proxy, auth) = start(1).await;
+    let port = echo("127.0.0.1:0").await.port();
     let mut table = guarded(1, settings(auth.port));
     add(&mut table, compiled("sso", &route("", "auth", port)));
     proxy.serve(table);
@@ -281,7 +287,8 @@ async fn another_service_gets_no_identity_through_a_spelling() {
 
 #[tokio::test]
 async fn the_route_is_closed_while_the_auth_service_is_away_broken_or_silent() {
-    let ((proxy, auth), port) = (start(1).await, echo("127.0.0.1:0").await.port());
+    let (proxy, auth) = start(1).await;
+    let port = echo("127.0.0.1:0").await.port();
     let silent = scripted("127.0.0.1:0", |stream| async move {
         std::future::pending::<()>().await;
         drop(stream);

@@ -94,11 +94,13 @@ async fn silent_connections_time_out() {
         config.header_timeout = Duration::from_millis(500);
         config.idle_timeout = Duration::from_secs(1);
     });
-    let (began, mut part) = (Instant::now(), connect(&proxy).await);
+    let began = Instant::now();
+    let mut part = connect(&proxy).await;
     part.write_all(&PREFACE[..5]).await.unwrap();
     read_all(&mut part).await;
     let for_part = began.elapsed();
-    let (began, mut whole) = (Instant::now(), client(connect(&proxy).await).await);
+    let began = Instant::now();
+    let mut whole = client(connect(&proxy).await).await;
     let closing = async {
         while whole.ready().await.is_ok() {
             sleep(Duration::from_millis(10)).await;

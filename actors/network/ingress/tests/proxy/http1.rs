@@ -112,7 +112,8 @@ async fn a_cookie_keeps_a_client_at_its_replica() {
     echo(&format!("{other}:{}", service.port())).await;
     proxy.serve(table(&[LOCALHOST, other], service.port(), |spec| {
         let cookie = "stay".to_owned();
-        let (ttl, same_site) = (Millis(0), SameSite::Lax);
+        let ttl = Millis(0);
+        let same_site = SameSite::Lax;
         spec.options.sticky = Some(Sticky { cookie, ttl, same_site });
     }));
     let at = |response: &str| {
@@ -347,7 +348,8 @@ async fn routes_redirect_and_ask_for_passwords() {
         keep_query: true,
     };
     proxy.serve(table(&[], 80, |spec| {
-        (spec.target, spec.tls) = (None, TlsMode::Off);
+        spec.target = None;
+        spec.tls = TlsMode::Off;
         spec.options.redirect = Some(redirect);
     }));
     let response = proxy.send_request("GET", "/x?y=1", "").await;

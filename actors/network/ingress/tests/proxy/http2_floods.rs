@@ -157,7 +157,8 @@ async fn requests_that_are_reset_while_they_run() {
     let stream = tls::connect(proxy.https, "a.test", &root).await.unwrap();
     let (mut responses, mut to) = tokio::io::split(stream);
     to.write_all(&[PREFACE, &frame(4, 0, 0, &[])].concat()).await.unwrap();
-    let (mut stream, mut last) = (1, None);
+    let mut stream = 1;
+    let mut last = None;
     while last.is_none() {
         let streams = || (stream..stream + 20).step_by(2);
         let mut bytes: Vec<u8> = streams().flat_map(|id| frame(1, 5, id, GET)).collect();

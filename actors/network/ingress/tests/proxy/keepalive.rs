@@ -159,10 +159,12 @@ async fn a_trusted_proxy_has_a_longer_idle_timeout() {
     let us = || vec!["127.0.0.0/8".parse().unwrap()];
     let stranger = Proxy::start(|config| config.idle_timeout = idle);
     let trusted = Proxy::start(|config| {
-        (config.idle_timeout, config.trusted_proxies) = (idle, us());
+        config.idle_timeout = idle;
+        config.trusted_proxies = us();
     });
     let balancer = Proxy::start(|config| {
-        (config.idle_timeout, config.proxy_protocol) = (idle, us());
+        config.idle_timeout = idle;
+        config.proxy_protocol = us();
     });
     for (proxy, header, is_kept) in [
         (stranger, "", false),

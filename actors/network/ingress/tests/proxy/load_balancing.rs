@@ -90,10 +90,8 @@ async fn hash_policies_are_sticky_and_spread_clients() {
         let mut places = BTreeMap::new();
         for client in 0..60 {
             let more = format!("{header}{client}\r\n");
-            let (first, again) = (
-                at(&proxy.send_request("GET", "/", &more).await),
-                at(&proxy.send_request("GET", "/", &more).await),
-            );
+            let first = at(&proxy.send_request("GET", "/", &more).await);
+            let again = at(&proxy.send_request("GET", "/", &more).await);
             assert_eq!(first, again, "{of:?}");
             places.insert(client, first);
         }
@@ -102,7 +100,7 @@ async fn hash_policies_are_sticky_and_spread_clients() {
             assert!(count >= 8, "{of:?}: {places:?}");
         }
         proxy.serve(table(&ALL[..2], port, policy(of.clone())));
-        for (client, before) in places.iter().filter(|(_, it)| **it != ALL[2].to_string()) {
+        for (client, before) in places.iter().filter(|(_, place)| **place != ALL[2].to_string()) {
             let after = at(&proxy.send_request("GET", "/", &format!("{header}{client}\r\n")).await);
             assert_eq!(after, *before, "{of:?}: only those of the third move");
         }
@@ -115,7 +113,8 @@ async fn the_local_node_is_preferred_while_it_has_a_replica() {
     let port = echoes(3).await;
     let with = |locals: &[bool]| {
         let mut table = table(&ALL, port, |spec| {
-            (spec.options.lb.prefer_local, spec.options.lb.policy) = (true, LbPolicy::RoundRobin);
+            spec.options.lb.prefer_local = true;
+            spec.options.lb.policy = LbPolicy::RoundRobin;
         });
         set_local(&mut table, locals);
         table

@@ -24,8 +24,8 @@ impl Drop for Running {
 #[tokio::test]
 async fn a_user_logs_in_with_oauth2_proxy() {
     let Some(program) = Program::oauth2_proxy().unwrap() else { return };
-    let (users, port) =
-        (tempfile::NamedTempFile::new().unwrap(), jaco_lab::reserve_port().unwrap());
+    let users = tempfile::NamedTempFile::new().unwrap();
+    let port = jaco_lab::reserve_port().unwrap();
     std::fs::write(&users, USERS).unwrap();
     let mut command = program.command();
     command.args(FLAGS.split(' ')).arg(format!("--http-address=127.0.0.1:{port}"));

@@ -167,10 +167,13 @@ impl ClientTable {
 #[tokio::test]
 async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
     let (proxy, root) = start().await;
-    let (mut stream, mut table) = (connected(&proxy, &root).await, ClientTable::default());
-    let (mut random, mut referred) = (1, 0);
+    let mut stream = connected(&proxy, &root).await;
+    let mut table = ClientTable::default();
+    let mut random = 1;
+    let mut referred = 0;
     for turn in 0..400 {
-        let (path, agent) = (splitmix64(&mut random) % 60, splitmix64(&mut random) % 9);
+        let path = splitmix64(&mut random) % 60;
+        let agent = splitmix64(&mut random) % 9;
         let end = if path % 3 == 0 { "x" } else { "\"" };
         let target = format!("/{path}?{}{end}", "y".repeat(path as usize));
         let path = table.write(4, target.as_bytes());

@@ -192,7 +192,8 @@ async fn a_header_may_have_many_fields() {
 /// A request whose fields take one frame or more.
 fn request(block: &[u8]) -> Vec<u8> {
     let mut parts = block.chunks(16 << 10).peekable();
-    let (mut bytes, mut kind) = (Vec::new(), 1);
+    let mut bytes = Vec::new();
+    let mut kind = 1;
     while let Some(part) = parts.next() {
         let ends = if parts.peek().is_none() { 4 } else { 0 };
         // A GET has no body.

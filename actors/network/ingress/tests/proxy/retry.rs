@@ -44,7 +44,8 @@ async fn a_listed_status_is_retried_for_safe_requests() {
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     }
     assert_eq!(good.load(Ordering::SeqCst), 3);
-    let (mut refused, before) = (0, bad.load(Ordering::SeqCst));
+    let mut refused = 0;
+    let before = bad.load(Ordering::SeqCst);
     while refused == 0 {
         let response = proxy.send_request("POST", "/", "Content-Length: 0\r\n").await;
         refused += usize::from(response.starts_with("HTTP/1.1 503"));
@@ -104,7 +105,8 @@ async fn no_retry_starts_after_the_deadline() {
     })
     .await;
     proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
-        (spec.options.lb.retries, spec.options.lb.retry_for) = (10, Millis(100));
+        spec.options.lb.retries = 10;
+        spec.options.lb.retry_for = Millis(100);
     }));
     let response = proxy.send_request("GET", "/", "").await;
     assert!(response.starts_with("HTTP/1.1 502"), "{response}");
@@ -153,9 +155,11 @@ async fn a_slow_upload_does_not_trigger_the_response_timeout() {
 async fn held() -> (u16, Arc<AtomicUsize>, Arc<tokio::sync::Semaphore>) {
     let running = Arc::new(AtomicUsize::new(0));
     let gate = Arc::new(tokio::sync::Semaphore::new(0));
-    let (most, wait) = (running.clone(), gate.clone());
+    let most = running.clone();
+    let wait = gate.clone();
     let here = scripted("127.0.0.1:0", move |mut stream| {
-        let (running, gate) = (most.clone(), wait.clone());
+        let running = most.clone();
+        let gate = wait.clone();
         async move {
             while read_head(&mut stream).await.ends_with("\r\n\r\n") {
                 running.fetch_add(1, Ordering::SeqCst);

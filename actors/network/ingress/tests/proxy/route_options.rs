@@ -92,8 +92,8 @@ async fn rates_above_a_thousand_per_second_are_enforced() {
             String::from_utf8_lossy(&all).into_owned()
         }
     );
-    let (served, refused) =
-        (response.matches("1.1 200").count(), response.matches("1.1 429").count());
+    let served = response.matches("1.1 200").count();
+    let refused = response.matches("1.1 429").count();
     assert_eq!(served + refused, 401);
     assert!(served >= 5, "{served}");
 }
@@ -200,7 +200,8 @@ async fn a_password_may_be_hashed_by_argon2_and_forwarded() {
 #[tokio::test]
 async fn a_stripped_prefix_is_sent_in_a_header() {
     let proxy = proxy(|spec| {
-        (spec.path, spec.options.strip_path) = ("/api".to_owned(), true);
+        spec.path = "/api".to_owned();
+        spec.options.strip_path = true;
     })
     .await;
     for (asked, arrives) in [
@@ -284,7 +285,8 @@ async fn unchunked(proxy: &Proxy, path: &str, more: &str) -> (String, Vec<u8>) {
     if !head.contains("transfer-encoding: chunked") {
         return (head, rest);
     }
-    let (mut body, mut left) = (Vec::new(), &rest[..]);
+    let mut body = Vec::new();
+    let mut left = &rest[..];
     loop {
         let end = left.windows(2).position(|pair| pair == b"\r\n").unwrap();
         let size = usize::from_str_radix(std::str::from_utf8(&left[..end]).unwrap(), 16).unwrap();
@@ -304,10 +306,12 @@ async fn pages(more: &'static str) -> u16 {
         loop {
             let head = read_head(&mut stream).await;
             let mut words = head.split(' ');
-            let (method, path) = (words.next().unwrap(), words.next().unwrap_or_default());
+            let method = words.next().unwrap();
+            let path = words.next().unwrap_or_default();
             let parts: Vec<&str> = path.trim_start_matches('/').split('/').collect();
             let [kind, encoding, bytes] = parts[..] else { return };
-            let (kind, bytes) = (kind.replace('.', "/"), bytes.parse::<usize>().unwrap());
+            let kind = kind.replace('.', "/");
+            let bytes = bytes.parse::<usize>().unwrap();
             let encoding = match encoding {
                 "none" => String::new(),
                 encoding => format!("Content-Encoding: {encoding}\r\n"),

@@ -55,7 +55,8 @@ impl Body for Channel {
 async fn service(protocol: UpstreamProtocol) -> (u16, Arc<Semaphore>) {
     let over = Arc::new(Semaphore::new(0));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, ended) = (listener.local_addr().unwrap().port(), over.clone());
+    let port = listener.local_addr().unwrap().port();
+    let ended = over.clone();
     tokio::spawn(async move {
         loop {
             let stream = TokioIo::new(listener.accept().await.unwrap().0);
@@ -291,14 +292,15 @@ async fn the_route_sets_the_minimum_rate() {
 async fn a_client_pause_does_not_trigger_the_response_timeout() {
     let kinds = [("text/plain", 8), ("application/connect+json", 4)];
     for (protocol, (kind, read)) in
-        PROTOCOLS.into_iter().flat_map(|it| kinds.map(|kind| (it, kind)))
+        PROTOCOLS.into_iter().flat_map(|protocol| kinds.map(|kind| (protocol, kind)))
     {
         let proxy = Proxy::start(|_| {});
         let (port, _) = service(protocol).await;
         proxy.serve(table(&[LOCALHOST], port, |spec| {
             spec.target.as_mut().unwrap().protocol = protocol;
             let timeouts = &mut spec.options.timeouts;
-            (timeouts.response, timeouts.read) = (pauses(3), pauses(read));
+            timeouts.response = pauses(3);
+            timeouts.read = pauses(read);
         }));
         let mut stream = TcpStream::connect(proxy.http).await.unwrap();
         let head = format!(

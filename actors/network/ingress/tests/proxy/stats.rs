@@ -54,7 +54,10 @@ async fn requests_are_counted_by_route_or_as_unrouted() {
     assert_eq!(route.requests.total.buckets.iter().sum::<u64>(), 4);
     assert_eq!(route.requests.upstream.buckets.iter().sum::<u64>(), 4);
     let durations = [&route.requests.total, &route.requests.upstream, &reading.unrouted.total];
-    assert!(durations.iter().any(|it| it.micros % 1_000 != 0), "finer than milliseconds");
+    assert!(
+        durations.iter().any(|duration| duration.micros % 1_000 != 0),
+        "finer than milliseconds"
+    );
     assert_eq!(reading.unrouted.responses, [("GET", "404".to_owned(), 1)]);
     assert_eq!(reading.rejected["no_route"], 1);
     assert_eq!(reading.upstreams["shop/web"], (1, 1));

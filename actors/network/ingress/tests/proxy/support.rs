@@ -51,7 +51,8 @@ impl Proxy {
             handle.run(Effect::Listen { op: OpId(1), key });
             handle.address(key).unwrap()
         };
-        let (http, https) = (open(ListenKind::Http), open(ListenKind::Https));
+        let http = open(ListenKind::Http);
+        let https = open(ListenKind::Https);
         Proxy { handle, http, https }
     }
 
@@ -89,7 +90,8 @@ pub(crate) fn table(
     adjust: impl FnOnce(&mut RouteSpec),
 ) -> Table {
     let mut table = Table::default();
-    let (deployment, service) = (DeploymentName::new("shop"), ServiceName::new("web"));
+    let deployment = DeploymentName::new("shop");
+    let service = ServiceName::new("web");
     let endpoint = |(at, address): (usize, &Ipv4Addr)| Endpoint {
         instance: InstanceId {
             replica: ReplicaId::new(format!("shop-web-{at}")),

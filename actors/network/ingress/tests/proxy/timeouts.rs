@@ -44,7 +44,8 @@ async fn connecting_times_out() {
         assert!(fill.len() < 100, "the queue is never full");
     }
     let proxy = proxy_to(here, |timeouts| {
-        (timeouts.connect, timeouts.response) = (Millis(200), Millis(0));
+        timeouts.connect = Millis(200);
+        timeouts.response = Millis(0);
     })
     .await;
     let response = proxy.send_request("GET", "/", "").await;

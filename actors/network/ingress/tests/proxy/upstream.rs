@@ -81,7 +81,8 @@ async fn an_upstream_certificate_is_verified_only_if_configured() {
     let with = |verify| {
         table(&[LOCALHOST], port, |spec| {
             let target = spec.target.as_mut().unwrap();
-            (target.protocol, target.verify) = (UpstreamProtocol::Https, verify);
+            target.protocol = UpstreamProtocol::Https;
+            target.verify = verify;
         })
     };
     for (proxy, verify, passes) in
@@ -112,7 +113,8 @@ async fn a_certificate_for_another_name_is_rejected() {
     let with = |host: HostHeader| {
         table(&[LOCALHOST], port, |spec| {
             let target = spec.target.as_mut().unwrap();
-            (target.protocol, target.verify) = (UpstreamProtocol::Https, true);
+            target.protocol = UpstreamProtocol::Https;
+            target.verify = true;
             spec.options.host_header = host;
         })
     };

@@ -141,7 +141,8 @@ async fn regular(after: Duration, services: usize, rounds: u32) -> usize {
         for number in 0..6 {
             let proxy = proxy.clone();
             clients.spawn(async move {
-                let (mut client, mut failed) = (Client::new(&proxy).await, 0);
+                let mut client = Client::new(&proxy).await;
+                let mut failed = 0;
                 for round in 0..rounds {
                     failed += usize::from(!client.send_request("POST").await);
                     // Jitter of ±2 ms.
@@ -167,7 +168,8 @@ async fn bursts(after: Duration, rounds: u32) -> usize {
     for number in 0..60 {
         let proxy = proxy.clone();
         clients.spawn(async move {
-            let (mut client, mut failed) = (Client::new(&proxy).await, 0);
+            let mut client = Client::new(&proxy).await;
+            let mut failed = 0;
             for round in 0..rounds {
                 let early = Duration::from_micros(number * 50);
                 sleep_until(began + (after - early) * round).await;

@@ -37,7 +37,8 @@ const REUSED: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nreused";
 async fn hostile(first: Vec<u8>, then: Then) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let here = listener.local_addr().unwrap();
-    let (first, asked) = (Arc::new(first), Arc::new(AtomicUsize::new(0)));
+    let first = Arc::new(first);
+    let asked = Arc::new(AtomicUsize::new(0));
     tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
@@ -265,7 +266,8 @@ const ODD: &[u8] = b"\r\n\0 :;,0123afxA\t\x80";
 
 /// Mutates a response by changing, dropping, duplicating or swapping bytes.
 fn mutated(good: &[u8], seed: u64) -> Vec<u8> {
-    let (mut random, mut bytes) = (seed, good.to_vec());
+    let mut random = seed;
+    let mut bytes = good.to_vec();
     let mut below = |most: usize| (splitmix64(&mut random) % most as u64) as usize;
     for _ in 0..1 + below(3) {
         let at = below(bytes.len());

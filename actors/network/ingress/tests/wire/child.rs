@@ -38,7 +38,8 @@ impl Process {
         let words: Vec<&str> = line.split(' ').collect();
         let byte = |at: usize| u8::from_str_radix(&words[2][at..at + 2], 16).unwrap();
         let root = (0..words[2].len()).step_by(2).map(byte).collect();
-        let (http, https) = (words[0].parse().unwrap(), words[1].parse().unwrap());
+        let http = words[0].parse().unwrap();
+        let https = words[1].parse().unwrap();
         Process { child, http, https, root }
     }
 

@@ -46,7 +46,8 @@ impl Fixture {
             let asked = Messages::read(&conversation.asked, Kind::Request);
             let answered = Messages::read(&conversation.answered, Kind::Response);
             let shown = || {
-                let (asked, answered) = (&conversation.asked, &conversation.answered);
+                let asked = &conversation.asked;
+                let answered = &conversation.answered;
                 let text = String::from_utf8_lossy;
                 format!("{:?}\n{}\n{}", self.server_kind, text(asked), text(answered))
             };
@@ -155,7 +156,8 @@ struct Around {
 
 async fn try_one(row: &Fixture, vector: &Vector, around: Around, at: usize) -> Result<(), String> {
     let mark = format!("v{at}-{}{}", u8::from(around.before), u8::from(around.after));
-    let (before, after) = (format!("before-{mark}"), format!("after-{mark}"));
+    let before = format!("before-{mark}");
+    let after = format!("after-{mark}");
     let mut bytes = vector.bytes.replace("{m}", &mark);
     let mut wanted = Vec::new();
     if around.before {
@@ -181,8 +183,10 @@ async fn try_one(row: &Fixture, vector: &Vector, around: Around, at: usize) -> R
     let responses = exchange(row.proxy.http, &bytes.into_bytes(), most).await;
     let fault = responses.fault;
     let responses: Vec<&Message> = responses.finals().collect();
-    let summaries: Vec<String> =
-        responses.iter().map(|it| format!("{} {:.60}", it.line, it.text())).collect();
+    let summaries: Vec<String> = responses
+        .iter()
+        .map(|response| format!("{} {:.60}", response.line, response.text()))
+        .collect();
     let wrong = |why: &str| format!("{:?}, {around:?}: {why}: {summaries:?}\n", vector.name);
     if let Some(fault) = fault {
         return Err(wrong(fault));

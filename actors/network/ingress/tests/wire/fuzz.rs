@@ -75,8 +75,11 @@ fn check(server_kind: ServerKind, bytes: &[u8], responses: &Messages) -> Result<
     let asked = Messages::read(bytes, Kind::Request);
     let whole = asked.all.iter().filter(|request| request.is_whole).count();
     let shown = |why: &str| {
-        let got: Vec<String> =
-            responses.all.iter().map(|it| format!("{}\n{}", it.line, it.text())).collect();
+        let got: Vec<String> = responses
+            .all
+            .iter()
+            .map(|response| format!("{}\n{}", response.line, response.text()))
+            .collect();
         format!("{why}: {:?}\n{got:#?}", String::from_utf8_lossy(bytes))
     };
     if let Some(fault) = responses.fault {
@@ -90,7 +93,8 @@ fn check(server_kind: ServerKind, bytes: &[u8], responses: &Messages) -> Result<
         if response.status() == 400 && response.field("x-request-id").is_none() {
             return Err(shown("rejected by the parser without a response"));
         }
-        let Some(request) = asked.all.get(at).filter(|_| at < whole) else {
+        let request = if at < whole { asked.all.get(at) } else { None };
+        let Some(request) = request else {
             return Err(shown("responded to an invalid request"));
         };
         if response.status() == 200 && request.target().starts_with('/') {
@@ -130,7 +134,8 @@ async fn run(server_kind: ServerKind) {
     .await;
     let row = Arc::new(row);
     let mut running: JoinSet<Result<(), String>> = JoinSet::new();
-    let (mut wrong, mut begun) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut begun = 0;
     let deadline = tokio::time::Instant::now() + LONGEST;
     while begun < CASES && tokio::time::Instant::now() < deadline {
         if running.len() >= AT_ONCE

@@ -243,7 +243,8 @@ async fn unread_uploads() {
     let sent = Arc::new(AtomicU64::new(0));
     let mut sending = JoinSet::new();
     for _ in 0..GREEDY {
-        let (sent, to) = (sent.clone(), fixture.process.http);
+        let sent = sent.clone();
+        let to = fixture.process.http;
         sending.spawn(async move {
             let mut stream = TcpStream::connect(to).await.unwrap();
             let head = "POST /deaf HTTP/1.1\r\nHost: a.test\r\nContent-Length: 104857600\r\n\r\n";

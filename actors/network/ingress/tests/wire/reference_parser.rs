@@ -99,8 +99,9 @@ impl<'a> Reader<'a> {
             let named = message.fields.iter().filter(|(known, _)| known == name);
             named.map(|(_, value)| value.as_str()).collect()
         };
-        let (lengths, codings, hosts) =
-            (all("content-length"), all("transfer-encoding"), all("host"));
+        let lengths = all("content-length");
+        let codings = all("transfer-encoding");
+        let hosts = all("host");
         let is_old = message.line.contains("HTTP/1.0");
         if kind == Kind::Request && (hosts.len() > 1 || (hosts.is_empty() && !is_old)) {
             return Err(Stop::Wrong("hosts"));
@@ -113,8 +114,10 @@ impl<'a> Reader<'a> {
             }
             ([length], []) => {
                 let is_number = !length.is_empty() && length.bytes().all(|b| b.is_ascii_digit());
-                let length = length.parse::<u64>().ok().filter(|_| is_number);
-                let length = length.ok_or(Stop::Wrong("length"))?;
+                if !is_number {
+                    return Err(Stop::Wrong("length"));
+                }
+                let length = length.parse::<u64>().map_err(|_| Stop::Wrong("length"))?;
                 self.take(length, &mut message.body)
             }
             ([], [coding]) if coding.eq_ignore_ascii_case("chunked") && !is_old => {
@@ -169,7 +172,10 @@ impl<'a> Reader<'a> {
         loop {
             let line = text(self.line()?);
             let is_number = !line.is_empty() && line.bytes().all(|b| b.is_ascii_hexdigit());
-            let size = u64::from_str_radix(&line, 16).ok().filter(|_| is_number);
+            if !is_number {
+                return Err(Stop::Wrong("chunk size"));
+            }
+            let size = u64::from_str_radix(&line, 16).ok();
             let size = size.filter(|size| *size <= 1 << 40).ok_or(Stop::Wrong("chunk size"))?;
             if size == 0 {
                 return self.fields().map(|_| ());

@@ -89,7 +89,8 @@ async fn reflect(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, In
 }
 
 async fn nginx() -> Server {
-    let (directory, echo) = (tempfile::tempdir().unwrap(), echo().await);
+    let directory = tempfile::tempdir().unwrap();
+    let echo = echo().await;
     let at = directory.path().display();
     let config = format!(
         "daemon off; master_process off; pid {at}/pid; error_log {at}/log warn;
@@ -116,7 +117,8 @@ async fn nginx() -> Server {
 }
 
 async fn lighttpd() -> Server {
-    let (directory, echo) = (tempfile::tempdir().unwrap(), echo().await);
+    let directory = tempfile::tempdir().unwrap();
+    let echo = echo().await;
     let at = directory.path().display();
     let config = format!(
         "server.document-root = \"{at}\"

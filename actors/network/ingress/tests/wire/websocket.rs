@@ -128,7 +128,8 @@ async fn a_declined_upgrade_continues_as_http() {
     proxy.serve(table(&[Ipv4Addr::LOCALHOST], service.port(), |_| {}));
     let next = "GET /next HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n";
     let responses = exchange(proxy.http, format!("{ASK}{next}").as_bytes(), usize::MAX).await;
-    let actual: Vec<_> = responses.all.iter().map(|it| (it.status(), it.text())).collect();
+    let actual: Vec<_> =
+        responses.all.iter().map(|response| (response.status(), response.text())).collect();
     let line = |path| format!("GET {path} HTTP/1.1");
     assert_eq!(actual, [(426, line("/ws?x=1")), (200, line("/next"))], "{responses:?}");
     let bytes = [ASK.as_bytes(), FRAMES, next.as_bytes()].concat();
@@ -179,7 +180,8 @@ async fn an_unrequested_upgrade_is_rejected() {
 
 #[tokio::test]
 async fn the_exit_of_a_retired_replica_sends_going_away() {
-    let (normal, going_away) = (&b"\x88\x02\x03\xe8"[..], &b"\x88\x02\x03\xe9"[..]);
+    let normal = &b"\x88\x02\x03\xe8"[..];
+    let going_away = &b"\x88\x02\x03\xe9"[..];
     let proxy = Proxy::start(|_| {});
     for (is_retired, last, received) in
         [(true, &b""[..], going_away), (true, normal, normal), (false, b"", b"")]

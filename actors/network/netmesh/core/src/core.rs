@@ -145,7 +145,8 @@ impl NetmeshCore {
             monitor.handshake_age = peer.and_then(|peer| peer.handshake_age);
             monitor.endpoint = peer.and_then(|peer| peer.endpoint);
         }
-        let is_healthy = self.monitors.values().all(|t| t.condition(now) == PathCondition::Ok);
+        let is_healthy =
+            self.monitors.values().all(|monitor| monitor.condition(now) == PathCondition::Ok);
         self.observe_at =
             now.plus(if is_healthy { OBSERVE_INTERVAL } else { OBSERVE_INTERVAL_DEGRADED });
         let Some(mut desired) = self.desired.clone() else { return Vec::new() };
@@ -166,7 +167,8 @@ impl NetmeshCore {
             return effects;
         }
         if now.since(self.rounds_since) > ROUND_WINDOW {
-            (self.rounds, self.rounds_since) = (0, now);
+            self.rounds = 0;
+            self.rounds_since = now;
         }
         self.rounds += 1;
         if self.rounds > MAX_ROUNDS {

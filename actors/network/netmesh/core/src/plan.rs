@@ -97,7 +97,9 @@ pub fn plan(desired: &Mesh, installed: &Installed) -> Vec<Change> {
     }
     let others = installed.routes.iter().filter(|route| **route != tunnel && **route != catch_all);
     let gone_with_it = |route: &Route| device.is_none() && matches!(route, Route::Tunnel { .. });
-    changes.extend(others.filter(|r| !gone_with_it(r)).map(|r| Change::RemoveRoute(*r)));
+    changes.extend(
+        others.filter(|route| !gone_with_it(route)).map(|route| Change::RemoveRoute(*route)),
+    );
     let others = actual.addresses.iter().filter(|other| **other != address);
     changes.extend(others.map(|other| Change::RemoveAddress(*other)));
     changes
@@ -137,7 +139,8 @@ fn plan_peer(
 ) {
     let mut left = actual.allowed.clone();
     let kept = intersection(&actual.allowed, &desired.allowed);
-    let loses = !actual.allowed.iter().all(|net| desired.allowed.iter().any(|w| w.contains(net)));
+    let loses =
+        !actual.allowed.iter().all(|net| desired.allowed.iter().any(|wanted| wanted.contains(net)));
     if loses {
         revocations.push(PeerChange::Replace { key, allowed: kept.clone() });
         left = kept;

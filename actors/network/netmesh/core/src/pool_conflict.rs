@@ -68,7 +68,8 @@ pub fn connected_peers(table: &str, in_use: &BTreeSet<InUse>) -> Vec<InUse> {
     };
     let peer = |line: &str| {
         let mut fields = line.split_ascii_whitespace().skip(1);
-        let (local, net) = (address(fields.next()?)?, address(fields.next()?)?);
+        let local = address(fields.next()?)?;
+        let net = address(fields.next()?)?;
         // State 01 is `TCP_ESTABLISHED`.
         let counts = fields.next()? == "01" && in_use.iter().any(|own| own.net == local);
         counts.then(|| InUse { net, interface: "an open connection".to_owned() })

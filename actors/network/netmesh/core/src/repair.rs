@@ -39,7 +39,8 @@ pub(crate) fn repairs(
     bounced_at: Option<Mono>,
 ) -> Repairs {
     let mut repairs = Repairs::default();
-    let (mut broken, of) = (0, monitors.len());
+    let mut broken = 0;
+    let of = monitors.len();
     for (key, monitor) in monitors.iter_mut() {
         let Some(broken_for) = monitor.broken_for(now) else { continue };
         let is_reachable = !suspected.contains(&monitor.peer.node);

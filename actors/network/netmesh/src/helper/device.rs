@@ -60,14 +60,16 @@ impl Tunnel {
                         device.modify_peer(&key, replace).await;
                     }
                     PeerChange::Allow { allowed, .. } => {
-                        device.modify_peer(&key, |p| p.add_allowed_ips(networks(&allowed))).await;
+                        device
+                            .modify_peer(&key, |peer| peer.add_allowed_ips(networks(&allowed)))
+                            .await;
                     }
                     PeerChange::Aim { endpoint, .. } => {
-                        device.modify_peer(&key, |p| p.set_endpoint(Some(endpoint))).await;
+                        device.modify_peer(&key, |peer| peer.set_endpoint(Some(endpoint))).await;
                     }
                     PeerChange::Keepalive { seconds, .. } => {
                         let seconds = Some(seconds).filter(|seconds| *seconds > 0);
-                        device.modify_peer(&key, |p| p.set_keepalive(seconds)).await;
+                        device.modify_peer(&key, |peer| peer.set_keepalive(seconds)).await;
                     }
                     PeerChange::Add { endpoint, allowed, keepalive_seconds, .. } => {
                         device.remove_peer(&key).await;
@@ -93,7 +95,7 @@ impl Tunnel {
                 endpoint: found
                     .peer
                     .endpoint
-                    .map(|e| SocketAddr::new(e.ip().to_canonical(), e.port())),
+                    .map(|endpoint| SocketAddr::new(endpoint.ip().to_canonical(), endpoint.port())),
                 allowed: found.peer.allowed_ips.iter().filter_map(net).collect(),
                 keepalive_seconds: found.peer.keepalive.unwrap_or(0),
                 handshake_age: found.stats.last_handshake,

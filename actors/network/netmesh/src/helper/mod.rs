@@ -71,7 +71,9 @@ impl Arguments {
     }
 
     fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Arguments, Error> {
-        let (mut data_dir, mut interface, mut port) = (None, None, None);
+        let mut data_dir = None;
+        let mut interface = None;
+        let mut port = None;
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {
             let name = arg.to_string_lossy().into_owned();

@@ -41,7 +41,8 @@ pub(super) fn lock(files: &Files) -> Result<File, Error> {
     create_private_directory(&files.directory)?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
     let opened = rustix::fs::open(&files.lock, flags, Mode::RUSR | Mode::WUSR);
-    let mut file = File::from(opened.map_err(|e| Error::io("open the helper's lock")(e.into()))?);
+    let mut file =
+        File::from(opened.map_err(|error| Error::io("open the helper's lock")(error.into()))?);
     rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)
         .map_err(|_| Error::Helper("another helper is already running".to_owned()))?;
     let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));

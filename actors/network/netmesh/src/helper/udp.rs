@@ -82,7 +82,8 @@ impl UdpRecv for Receiver {
             let mut slices = buffers.each_mut().map(|one| [IoSliceMut::new(one)]);
             let cmsg = Some(nix::cmsg_space!(i32));
             let mut headers = MultiHeaders::<SockaddrStorage>::preallocate(MESSAGES_MAX, cmsg);
-            let (fd, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
+            let fd = socket.as_raw_fd();
+            let flags = MsgFlags::MSG_DONTWAIT;
             let mut count = 0;
             for message in recvmmsg(fd, &mut headers, slices.iter_mut(), flags, None)? {
                 count += 1;
@@ -119,7 +120,7 @@ impl UdpRecv for Receiver {
 /// Returns the sender's address. IPv4-mapped addresses of a dual-stack socket become IPv4.
 fn source(address: &SockaddrStorage) -> Option<SocketAddr> {
     let v4 = address.as_sockaddr_in().map(|found| SocketAddr::V4((*found).into()));
-    let found = v4.or_else(|| address.as_sockaddr_in6().map(|it| SocketAddr::V6((*it).into())))?;
+    let found = v4.or_else(|| address.as_sockaddr_in6().map(|v6| SocketAddr::V6((*v6).into())))?;
     Some(SocketAddr::new(found.ip().to_canonical(), found.port()))
 }
 
@@ -139,7 +140,8 @@ impl Sender {
         let to = SockaddrStorage::from(*to);
         let socket = self.socket.socket();
         let send = || {
-            let slices: Vec<IoSlice<'_>> = packets.iter().map(|(p, _)| IoSlice::new(p)).collect();
+            let slices: Vec<IoSlice<'_>> =
+                packets.iter().map(|(packet, _)| IoSlice::new(packet)).collect();
             let cmsgs = [ControlMessage::UdpGsoSegments(&size)];
             sendmsg(socket.as_raw_fd(), &slices, &cmsgs, MsgFlags::MSG_DONTWAIT, Some(&to))
                 .map_err(io::Error::from)
@@ -200,12 +202,14 @@ impl UdpSend for Sender {
 /// Returns the number of leading packets that fit into one GSO message.
 fn gso_batch_len(packets: &[(Packet, SocketAddr)]) -> usize {
     let Some((first, to)) = packets.first() else { return 0 };
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     for (packet, destination) in packets.iter().take(PACKETS_MAX) {
         if destination != to || packet.len() > first.len() || bytes + packet.len() > BYTES_MAX {
             break;
         }
-        (count, bytes) = (count + 1, bytes + packet.len());
+        count = count + 1;
+        bytes = bytes + packet.len();
         // Only the last may be shorter.
         if packet.len() < first.len() {
             break;
@@ -246,8 +250,9 @@ mod tests {
         let packet = |length: &usize| (Packet::copy_from(vec![7; *length].as_slice()), to);
         let mut packets: Vec<_> = lengths.iter().map(packet).collect();
         sender.send_many_to(&mut Default::default(), &mut packets).await.unwrap();
-        let (mut buffers, mut pool, mut taken) =
-            (RecvBuffers::default(), PacketBufPool::new(4), Vec::new());
+        let mut buffers = RecvBuffers::default();
+        let mut pool = PacketBufPool::new(4);
+        let mut taken = Vec::new();
         while taken.len() < lengths.len() {
             let more = receiver.recv_many_from(&mut buffers, &mut pool, &mut taken);
             tokio::time::timeout(std::time::Duration::from_secs(20), more).await.unwrap().unwrap();

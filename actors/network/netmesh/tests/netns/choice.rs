@@ -28,7 +28,8 @@ fn offered(host: &Host) -> MeshKind {
 
 #[test]
 fn the_kernels_tunnel_is_chosen_where_there_is_one() {
-    let (host, home) = (Host::new(), tempfile::tempdir().unwrap());
+    let host = Host::new();
+    let home = tempfile::tempdir().unwrap();
     // Start the driver first, to verify that its query loads the module.
     let node = Node::start(&host, home.path(), None);
     let chosen = node.handle.kind();

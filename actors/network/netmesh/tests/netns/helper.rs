@@ -34,7 +34,8 @@ fn a_helper_outlives_its_daemon_and_is_adopted() {
 fn another_key_replaces_the_helper() {
     let world = World::with([MeshKind::Userspace; 2]);
     let [first, other] = world.connected();
-    let (pid, key) = (world.helper(0), first.handle.public_key());
+    let pid = world.helper(0);
+    let key = first.handle.public_key();
     drop(first);
     std::fs::remove_file(world.home(0).join("keys/wg.key")).unwrap();
     let second = world.start(0);

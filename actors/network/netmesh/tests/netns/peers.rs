@@ -60,16 +60,16 @@ fn a_block_moves_between_peers() {
         let to = SocketAddr::from((inside, 9000));
         world.hosts[0].run(move || async move { ping_from(mesh_address(0), to, "moves", 3).await })
     };
-    for has_it in [false, true, false, true] {
-        let blocks: &[&str] = if has_it { &["10.81.0.0/26"] } else { &[] };
-        let others = if has_it { vec![] } else { vec![net("10.81.0.0/26")] };
+    for has_block in [false, true, false, true] {
+        let blocks: &[&str] = if has_block { &["10.81.0.0/26"] } else { &[] };
+        let others = if has_block { vec![] } else { vec![net("10.81.0.0/26")] };
         let peers = [peer(1, key, blocks), absent_peer(1, [8; 32], others)];
         nodes[0].set_desired(mesh(0, peers.clone()));
         let installed = nodes[0].settled();
         for (key, peer) in &peers {
             assert_eq!(installed.peers[key].allowed, peer.allowed);
         }
-        if has_it {
+        if has_block {
             wait("the block's owner answers", LIMIT, || comes() > 0, String::new);
         } else {
             assert_eq!(comes(), 0, "the block belongs to another peer");
@@ -151,7 +151,8 @@ fn a_path_that_was_cut_is_seen_from_both_ends_and_comes_back() {
     let nodes = world.connected();
     world.echo(1, 9000);
     nodes[0].settled();
-    let (index, rounds) = (world.index(0, "wg-jaco"), nodes[0].rounds().len());
+    let index = world.index(0, "wg-jaco");
+    let rounds = nodes[0].rounds().len();
     world.plug(1, false);
     for node in &nodes {
         node.wait("the path is dead", |view| view.paths[0].condition == PathCondition::Dead);

@@ -157,7 +157,8 @@ impl World {
 
     /// Returns the bytes captured since the last call.
     pub(crate) fn captured(&self) -> Vec<u8> {
-        let (mut all, mut packet) = (Vec::new(), vec![0; 65_536]);
+        let mut all = Vec::new();
+        let mut packet = vec![0; 65_536];
         while let Ok(length) = recv(self.wire.as_raw_fd(), &mut packet, MsgFlags::MSG_DONTWAIT) {
             all.extend_from_slice(&packet[..length]);
         }
@@ -214,7 +215,8 @@ pub(crate) async fn ping(host: usize, port: u16, text: &str, count: u32) -> u32 
 /// Sends `text` `count` times, 10 ms apart. Returns the number of replies.
 pub(crate) async fn ping_from(from: Ipv4Addr, to: SocketAddr, text: &str, count: u32) -> u32 {
     let socket = UdpSocket::bind((from, 0)).await.unwrap();
-    let (mut replies, mut packet) = (0, [0; 2048]);
+    let mut replies = 0;
+    let mut packet = [0; 2048];
     for _ in 0..count {
         let _ = socket.send_to(text.as_bytes(), to).await;
         tokio::time::sleep(Duration::from_millis(10)).await;

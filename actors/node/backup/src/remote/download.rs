@@ -47,8 +47,17 @@ impl Download {
             server => runtime.block_on(jaco_targets::connect(&server, login, host_key))?,
         };
         let (name, manifest, rival) = runtime.block_on(choose(&*store, name))?;
-        let (next_part, unread, failure) = (0, Bytes::new(), None);
-        Ok(Download { name, rival, host_key, store, runtime, manifest, next_part, unread, failure })
+        Ok(Download {
+            name,
+            rival,
+            host_key,
+            store,
+            runtime,
+            manifest,
+            next_part: 0,
+            unread: Bytes::new(),
+            failure: None,
+        })
     }
 
     /// Returns the cause of a failed read, which its reader would report as a damaged file.
@@ -63,7 +72,7 @@ impl Download {
         };
         let path = path(&self.name, &part_name(self.next_part));
         let part = self.runtime.block_on(self.store.read(&path))?;
-        let part = part.filter(|it| digest(it) == *expected).ok_or_else(|| damaged(&path))?;
+        let part = part.filter(|part| digest(part) == *expected).ok_or_else(|| damaged(&path))?;
         self.next_part += 1;
         Ok(part)
     }
@@ -106,12 +115,14 @@ async fn choose(
 }
 
 fn not_found(wanted: Option<&str>, names: &[String]) -> Fault {
-    match wanted.filter(|_| !names.is_empty()) {
-        Some(name) => Fault::new(ErrorCode::NotFound, format!("the target has no backup {name}"))
-            .with("backups", names.join("\n")),
-        None => Fault::new(ErrorCode::NotFound, "the target has no whole backup of a cluster")
-            .with("hint", format!("give the URL of the target itself, above {DIRECTORY}")),
+    if let Some(name) = wanted
+        && !names.is_empty()
+    {
+        let message = format!("the target has no backup {name}");
+        return Fault::new(ErrorCode::NotFound, message).with("backups", names.join("\n"));
     }
+    Fault::new(ErrorCode::NotFound, "the target has no whole backup of a cluster")
+        .with("hint", format!("give the URL of the target itself, above {DIRECTORY}"))
 }
 
 fn damaged(path: &str) -> Fault {

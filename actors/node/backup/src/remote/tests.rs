@@ -56,13 +56,16 @@ impl Target {
 }
 
 fn label(due_day: Option<u64>) -> Label {
-    let (cluster_id, host, due) = ("c".into(), "a".into(), due_day.map(|day| WallMs(day * DAY)));
+    let cluster_id = "c".into();
+    let host = "a".into();
+    let due = due_day.map(|day| WallMs(day * DAY));
     Label { cluster_id, epoch: 1, lineage: None, snapshot_index: 5, host, due, is_complete: true }
 }
 
 #[test]
 fn a_file_returns_from_its_parts_unless_one_has_changed() {
-    let (target, text) = (Target::new(), "three parts of a backup");
+    let target = Target::new();
+    let text = "three parts of a backup";
     assert_eq!(target.download(None).unwrap_err().code, ErrorCode::NotFound);
     let even = target.upload(DAY, &label(None), &text[..2 * upload::PART_BYTES]).unwrap();
     let name = target.upload(2 * DAY, &label(None), text).unwrap();

@@ -57,7 +57,8 @@ impl Destination {
         name: &str,
         manifest: &mut Manifest,
     ) -> Result<u64, Fault> {
-        let (mut bytes, mut has_ended) = (0, false);
+        let mut bytes = 0;
+        let mut has_ended = false;
         while !has_ended {
             let mut part = Vec::new();
             while !has_ended && part.len() < PART_BYTES {

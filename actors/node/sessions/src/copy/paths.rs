@@ -70,12 +70,15 @@ impl<'a> Paths<'a> {
             _ if path.parent().is_none() => CopySource::Contents,
             _ => CopySource::new(given, found == PathKind::Directory),
         };
-        let left_out = self.mounts_below(&path).filter(|it| it.1 == Storage::Memory).map(|it| {
-            format!(
-                "{} exists only in memory, and its files are left out",
-                path.join(it.0).display()
-            )
-        });
+        let left_out = self
+            .mounts_below(&path)
+            .filter(|(_, storage)| *storage == Storage::Memory)
+            .map(|(mount, _)| {
+                format!(
+                    "{} exists only in memory, and its files are left out",
+                    path.join(mount).display()
+                )
+            });
         let notices = left_out.collect();
         let path = if source == CopySource::Contents { path.join(".") } else { path };
         Ok(Download { path: path.display().to_string(), source, notices })
@@ -113,14 +116,15 @@ impl<'a> Paths<'a> {
         if self.resolve(directory, true).await?.1 != PathKind::Directory {
             return Err(no_such_directory(&shown(directory)));
         }
-        let unreachable = self.mounts_below(&path).filter(|it| it.1 == Storage::Memory);
+        let unreachable =
+            self.mounts_below(&path).filter(|(_, storage)| *storage == Storage::Memory);
         let target = CopyTarget {
             directory: directory.display().to_string(),
             name: name.map(str::to_owned),
             staging: None,
-            unreachable: unreachable.map(|it| it.0.display().to_string()).collect(),
+            unreachable: unreachable.map(|(mount, _)| mount.display().to_string()).collect(),
         };
-        let is_one_mount = self.mounts_below(&path).all(|it| it.1 == Storage::Memory);
+        let is_one_mount = self.mounts_below(&path).all(|(_, storage)| storage == Storage::Memory);
         let notice =
             format!("{} is not in a volume; the next rollout drops the copy", shown(&path));
         Ok(Upload {
@@ -133,7 +137,8 @@ impl<'a> Paths<'a> {
     /// Returns the absolute path without links, and what is there. A link at the end counts as a file
     /// unless `follows`.
     async fn resolve(&mut self, given: &Path, follows: bool) -> Result<(PathBuf, PathKind), Fault> {
-        let (mut path, mut found) = (PathBuf::from("/"), PathEntry::Directory);
+        let mut path = PathBuf::from("/");
+        let mut found = PathEntry::Directory;
         let mut parts = given.components().peekable();
         while let Some(part) = parts.next() {
             match part {
@@ -173,7 +178,9 @@ impl<'a> Paths<'a> {
     }
 
     fn storage(&self, path: &Path) -> Storage {
-        path.ancestors().find_map(|it| self.mounts.get(it).copied()).unwrap_or(Storage::Layer)
+        path.ancestors()
+            .find_map(|ancestor| self.mounts.get(ancestor).copied())
+            .unwrap_or(Storage::Layer)
     }
 
     /// Returns the mount points below `path`, relative to it.
@@ -186,7 +193,8 @@ impl<'a> Paths<'a> {
         if self.storage(path) != Storage::Memory {
             return Ok(());
         }
-        let (replica, path) = (self.replica, path.display());
+        let replica = self.replica;
+        let path = path.display();
         let message = format!(
             "{replica}:{path} is on a tmpfs or a file system of the kernel, which cp cannot reach; \
              use `jaco exec {replica} {command}`"
@@ -245,7 +253,7 @@ mod tests {
         ];
         for (given, follows, expected) in cases {
             let outcome = match paths().download(given, follows).now_or_never().unwrap() {
-                Ok(it) => format!("{} {:?} {}", it.path, it.source, it.notices.len()),
+                Ok(plan) => format!("{} {:?} {}", plan.path, plan.source, plan.notices.len()),
                 Err(fault) => fault.message,
             };
             assert!(outcome.starts_with(expected), "{given}: {outcome}");

@@ -130,7 +130,8 @@ fn a_record_is_not_removed_under_an_order_that_needs_it() {
             record: Some("digest".to_owned()),
         })),
         Call::Poll { .. } if n == 1 => {
-            let (kind, detail) = ("dns".to_owned(), "SERVFAIL".to_owned());
+            let kind = "dns".to_owned();
+            let detail = "SERVFAIL".to_owned();
             Some(Ok(CallResponse::Invalid { kind, detail }))
         }
         _ => None,

@@ -200,7 +200,7 @@ fn restarted_cores_do_not_reuse_operation_ids() {
 /// Returns the domains that get a certificate while `a.example.com` backs off after a rejection.
 fn issued_beside(answer: fn(&Call, usize) -> Option<Outcome>) -> Vec<String> {
     let routes =
-        ["a.example.com", "b.example.com", "myexample.com"].map(|it| (it, Challenge::Http));
+        ["a.example.com", "b.example.com", "myexample.com"].map(|name| (name, Challenge::Http));
     let mut world = World::with(DIRECTORY, &["n1"], &routes[..1]);
     world.override_response = answer;
     world.run_for(60_000);
@@ -217,7 +217,8 @@ fn issued_beside(answer: fn(&Call, usize) -> Option<Outcome>) -> Vec<String> {
 }
 
 fn limited(call: &Call, detail: &str) -> Option<Outcome> {
-    let (kind, detail) = ("rateLimited".to_owned(), detail.to_owned());
+    let kind = "rateLimited".to_owned();
+    let detail = detail.to_owned();
     let rejection = CallFailure::Problem { kind, detail, status: 429, retry_after: None };
     matches!(call, Call::NewOrder { .. }).then_some(Err(rejection))
 }

@@ -32,7 +32,8 @@ fn names_without_an_address_are_checked_each_minute_without_writes() {
     let mut world = World::with(DIRECTORY, &["n1"], &routes);
     world.override_response = without_address;
     world.run_for(10 * MINUTE);
-    let (index, checks) = (world.state.applied_index, n_checks(&world));
+    let index = world.state.applied_index;
+    let checks = n_checks(&world);
     world.run_for(30 * MINUTE);
     assert_eq!(world.state.applied_index, index, "it writes while it waits");
     let each = (n_checks(&world) - checks) / names.len();
@@ -60,7 +61,8 @@ fn a_record_that_comes_after_days_is_found_within_a_minute() {
 fn a_name_that_is_moved_here_gets_its_certificate_within_two_minutes() {
     for is_reached in [true, false] {
         let mut world = World::new(DIRECTORY, &["n1"]);
-        (world.is_reached, world.moved_at) = (is_reached, 20 * DAY + 7 * MINUTE);
+        world.is_reached = is_reached;
+        world.moved_at = 20 * DAY + 7 * MINUTE;
         world.run_for(20 * DAY + 9 * MINUTE);
         let issued = world.issued().expect("a certificate");
         let late = issued.issued_at.0 - START - world.moved_at;

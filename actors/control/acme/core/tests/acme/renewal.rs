@@ -33,7 +33,8 @@ proptest! {
     ) {
         let mut world = World::new(DIRECTORY, &["n1"]);
         world.settings.seed = seed;
-        let (from, to) = (start * HOUR, (start + length) * HOUR);
+let from = start * HOUR;
+let to = (start + length) * HOUR;
         world.window = Some((i64::try_from(from).unwrap(), i64::try_from(to).unwrap()));
         world.run_for(60_000);
         let issued = issued_at(&world);
@@ -143,7 +144,8 @@ fn ari_of_an_earlier_certificate_is_discarded() {
     world.window = Some((5 * day, 6 * day));
     world.run_for(12 * DAY + HOUR);
     let stored = world.stored().unwrap();
-    let (advice, issued) = (stored.ari.as_ref().unwrap(), stored.issued.as_ref().unwrap());
+    let advice = stored.ari.as_ref().unwrap();
+    let issued = stored.issued.as_ref().unwrap();
     assert_eq!(advice.of, issued.issued_at);
     assert!(advice.window.as_ref().unwrap().start > WallMs(START + 10 * DAY));
 }

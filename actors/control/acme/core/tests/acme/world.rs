@@ -200,7 +200,8 @@ impl World {
             },
             Call::NewOrder { domain, find_existing, .. } => {
                 let is_open = |(of, is_done): &(String, bool)| of == domain && !is_done;
-                let stored = self.orders.iter().position(is_open).filter(|_| *find_existing);
+                let stored =
+                    if *find_existing { self.orders.iter().position(is_open) } else { None };
                 let n = stored.unwrap_or(n_orders);
                 if stored.is_none() {
                     self.orders.push((domain.clone(), false));
@@ -223,11 +224,10 @@ impl World {
             }
             Call::Propagated(record) => {
                 let key = (record.name.clone(), record.value.clone());
-                match self.records.contains(&key) {
-                    true => CallResponse::Verified,
-                    false => {
-                        CallResponse::Waiting { retry_after: None, detail: "nothing".to_owned() }
-                    }
+                if self.records.contains(&key) {
+                    CallResponse::Verified
+                } else {
+                    CallResponse::Waiting { retry_after: None, detail: "nothing".to_owned() }
                 }
             }
             Call::StartValidation { .. } | Call::Clock { .. } => CallResponse::Done,

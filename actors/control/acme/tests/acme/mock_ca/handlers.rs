@@ -92,7 +92,8 @@ pub(super) fn handle(
     let number = request.number;
     if let (Some(InjectedFault::Invalid(why)), Some(order)) = (fault, state.orders.get_mut(&number))
     {
-        (order.status, order.error) = ("invalid", Some((*why).to_owned()));
+        order.status = "invalid";
+        order.error = Some((*why).to_owned());
     }
     match request.kind {
         Endpoint::Directory => Response::json(200, &directory(&base, state.renewal_info.is_some())),
@@ -244,7 +245,9 @@ fn payload(body: &[u8]) -> Value {
 /// Decodes unpadded base64url.
 fn from_base64(text: &str) -> Vec<u8> {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let (mut bytes, mut held, mut bits) = (Vec::new(), 0_u32, 0);
+    let mut bytes = Vec::new();
+    let mut held = 0_u32;
+    let mut bits = 0;
     for digit in text.bytes() {
         let value = DIGITS.iter().position(|one| *one == digit).unwrap();
         held = (held << 6 | value as u32) & 0xffff;

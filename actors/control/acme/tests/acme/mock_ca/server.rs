@@ -17,7 +17,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) fn serve(listener: TcpListener, pki: Arc<Pki>, shared: Arc<Shared>) {
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
-            let (pki, shared) = (pki.clone(), shared.clone());
+            let pki = pki.clone();
+            let shared = shared.clone();
             std::thread::spawn(move || {
                 drop(socket.set_read_timeout(Some(IDLE_TIMEOUT)));
                 let connection = ServerConnection::new(pki.tls.clone()).unwrap();
@@ -73,7 +74,8 @@ fn read(stream: &mut Stream) -> Option<Request> {
     let mut words = line.split(' ');
     let is_head = words.next()? == "HEAD";
     let path = words.next()?.to_owned();
-    let (mut length, mut host) = (0, String::new());
+    let mut length = 0;
+    let mut host = String::new();
     loop {
         let mut line = String::new();
         stream.read_line(&mut line).ok()?;
@@ -110,7 +112,8 @@ pub(crate) fn http_date(millis: u64) -> String {
     let mut params = rcgen::CertificateParams::default();
     params.not_before = (std::time::UNIX_EPOCH + Duration::from_millis(millis)).into();
     let at = params.not_before;
-    let (weekday, month) = (at.weekday().to_string(), at.month().to_string());
+    let weekday = at.weekday().to_string();
+    let month = at.month().to_string();
     let (hour, minute, second) = at.to_hms();
     format!(
         "{}, {:02} {} {} {hour:02}:{minute:02}:{second:02} GMT",

@@ -28,7 +28,8 @@ fn confirmed_after(world: &World, node: usize, since: u64) -> Option<u64> {
 }
 
 fn assert_stable(world: &mut World, millis: u64) {
-    let (declared, proposed) = (world.declared.len(), world.proposed.len());
+    let declared = world.declared.len();
+    let proposed = world.proposed.len();
     world.run(millis);
     assert_eq!(world.declared.len(), declared, "{:#?}", world.lines);
     assert_eq!(world.proposed.len(), proposed, "{:#?}", world.lines);

@@ -70,7 +70,9 @@ fn join(world: &mut World, node: &str) {
 
 fn show(world: &mut World, node: usize) {
     let core = world.nodes[node].core.as_ref().unwrap();
-    let (view, heartbeat, now) = (core.view(), core.heartbeat(), world.now);
+    let view = core.view();
+    let heartbeat = core.heartbeat();
+    let now = world.now;
     for (peer, seen) in view {
         let name = world.name(world.raft.index(&peer));
         let contact = seen.last_contact.map(|at| at.0);

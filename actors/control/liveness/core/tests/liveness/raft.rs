@@ -116,7 +116,9 @@ impl World {
         if before == next {
             return;
         }
-        if let Some(before) = before.filter(|_| !self.raft.stale_leaders) {
+        if !self.raft.stale_leaders
+            && let Some(before) = before
+        {
             self.deliver(before, Input::Leadership(false));
         }
         if let Some(next) = next {

@@ -154,7 +154,8 @@ impl World {
         host.paused = false;
         host.suspects.clear();
         host.core = Some(LivenessCore::new(host.id.clone(), Settings::default(), seed));
-        let (version, members) = (host.version, host.members.clone());
+        let version = host.version;
+        let members = host.members.clone();
         self.deliver(node, Input::Applied(version));
         self.deliver(node, Input::Members(members));
     }
@@ -191,7 +192,10 @@ impl World {
         loop {
             let event = self.events.first_key_value().map(|((at, _), _)| *at);
             let wakes = self.nodes.iter().enumerate().filter_map(|(n, node)| {
-                let deadline = node.deadline.filter(|_| !node.paused)?;
+                if node.paused {
+                    return None;
+                }
+                let deadline = node.deadline?;
                 Some((deadline + node.late, n))
             });
             let wake = wakes.min();

@@ -37,7 +37,8 @@ const RAFT_ID: u64 = 50;
 #[test]
 fn scripts_have_their_recorded_effects() {
     golden::check_scripts("tests/testdata", |script| {
-        let (mut core, mut now) = (MembershipCore::new(RAFT_ID), 0);
+        let mut core = MembershipCore::new(RAFT_ID);
+        let mut now = 0;
         golden::play(script, |commands| {
             commands.iter().map(|command| run(&mut core, &mut now, command)).collect()
         })
@@ -93,14 +94,16 @@ fn inputs(words: &[&str]) -> Vec<Input> {
         }
         ["found", nodes @ ..] => {
             let found = |node: &&str| {
-                let (name, known) = ((*node).into(), format!("{node}:1"));
+                let name = (*node).into();
+                let known = format!("{node}:1");
                 (Lookup { node: (*node).into(), name, known }, format!("{node}:4"))
             };
             Input::LookedUp(nodes.iter().map(found).collect())
         }
         ["standing", node, word] => {
             let all = [Standing::Member, Standing::Removed, Standing::Unknown];
-            let standing = all.into_iter().find(|it| format!("{it:?}").to_lowercase() == *word);
+            let standing =
+                all.into_iter().find(|standing| format!("{standing:?}").to_lowercase() == *word);
             Input::StandingReported((*node).into(), standing)
         }
         ["certificate", from, to] => {
@@ -108,7 +111,7 @@ fn inputs(words: &[&str]) -> Vec<Input> {
         }
         ["named", serial, names, wanted] => {
             let set =
-                |list: &str| list.split(',').filter(|it| *it != "-").map(Into::into).collect();
+                |list: &str| list.split(',').filter(|item| *item != "-").map(Into::into).collect();
             Input::CertificateChanged(Certificate {
                 validity: day("0")..=day("90"),
                 serial: (*serial).to_owned(),
@@ -118,7 +121,7 @@ fn inputs(words: &[&str]) -> Vec<Input> {
         }
         ["lineage", epoch] => Input::LineageSet(recovery(number(epoch), 0).lineage),
         ["report", node, from, epochs @ ..] => {
-            let recoveries = epochs.iter().map(|it| recovery(number(it), 0)).collect();
+            let recoveries = epochs.iter().map(|epoch| recovery(number(epoch), 0)).collect();
             Input::LineageReported((*node).into(), Some(report(from, recoveries)))
         }
         ["unreported", node] => Input::LineageReported((*node).into(), None),
@@ -129,12 +132,14 @@ fn inputs(words: &[&str]) -> Vec<Input> {
 }
 
 fn describe(effect: &Effect) -> String {
-    let key = |it: &Option<String>| it.as_ref().map(|key| format!("={key}")).unwrap_or_default();
-    let record =
-        |it: &PeerRecord| format!("{}{}{} at {}", it.node, it.raft_id, key(&it.key), it.address);
-    let peer = |it: &Peer| {
-        let others = if it.is_current { "" } else { "*" };
-        format!("{} [{}{others}]", record(&it.record), it.serials.join(" "))
+    let key =
+        |listed: &Option<String>| listed.as_ref().map(|key| format!("={key}")).unwrap_or_default();
+    let record = |record: &PeerRecord| {
+        format!("{}{}{} at {}", record.node, record.raft_id, key(&record.key), record.address)
+    };
+    let peer = |peer: &Peer| {
+        let others = if peer.is_current { "" } else { "*" };
+        format!("{} [{}{others}]", record(&peer.record), peer.serials.join(" "))
     };
     let list = |items: Vec<String>| items.join(", ");
     match effect {
@@ -142,7 +147,10 @@ fn describe(effect: &Effect) -> String {
         Effect::StorePeers(peers) => format!("store {}", list(peers.iter().map(record).collect())),
         Effect::QueryMembers(node) => format!("query the members of {node}"),
         Effect::LookUp(lookups) => {
-            format!("look up {}", list(lookups.iter().map(|it| it.name.to_string()).collect()))
+            format!(
+                "look up {}",
+                list(lookups.iter().map(|lookup| lookup.name.to_string()).collect())
+            )
         }
         Effect::QueryStanding { address, key: pin, .. } => {
             format!("query the standing at {address}{}", key(pin))

@@ -15,10 +15,12 @@ use std::sync::Arc;
 
 /// Builds a record from `b2`: the node `b` with raft id 2, at `b:port`. `b2=k` has the key `k`.
 fn record(word: &str, port: u16) -> PeerRecord {
-    let (word, key) = word.split_once('=').map_or((word, None), |it| (it.0, Some(it.1.to_owned())));
+    let (word, key) =
+        word.split_once('=').map_or((word, None), |(word, key)| (word, Some(key.to_owned())));
     let (node, raft_id) = word.split_at(1);
     let raft_id = raft_id.parse().expect("a raft id");
-    let (address, api_address) = (format!("{node}:{port}"), format!("{node}:0"));
+    let address = format!("{node}:{port}");
+    let api_address = format!("{node}:0");
     PeerRecord { node: node.into(), raft_id, address, api_address, key }
 }
 
@@ -44,8 +46,10 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
             continue;
         }
         let mut node = jaco_fixtures::node(id.as_str(), id.as_str(), raft_id);
-        (node.facts.address, node.facts.api_address) = (address, api_address);
-        (node.serials, node.key) = (vec![format!("{id}{id}")], key);
+        node.facts.address = address;
+        node.facts.api_address = api_address;
+        node.serials = vec![format!("{id}{id}")];
+        node.key = key;
         // The node `o` runs an old version.
         node.facts.version = if id.as_str() == "o" { "v0.5.0" } else { "v0.6.0" }.to_owned();
         state.nodes.insert(id, Arc::new(node));

@@ -18,7 +18,7 @@ const LOG: [&str; 5] = ["a1", "b2", "c3", "d4", "-e5"];
 fn input() -> impl Strategy<Value = Vec<Input>> {
     let node = || select(vec!["b", "c", "d", "x"]).prop_map(NodeId::from);
     let members = || subsequence(vec!["a1", "b7", "e5", "x9"], 0..4);
-    let records = || members().prop_map(|it| it.iter().map(|word| record(word, 2)).collect());
+    let records = || members().prop_map(|words| words.iter().map(|word| record(word, 2)).collect());
     let standing = select(vec![None, Some(Standing::Member), Some(Standing::Removed)]);
     let silence = ["b", "c", "d", "x"].map(|node| Input::MembersReported(node.into(), None));
     prop_oneof![
@@ -31,7 +31,9 @@ fn input() -> impl Strategy<Value = Vec<Input>> {
         }),
         6 => Just(silence.to_vec()),
         2 => Just(vec![Input::LookedUp(Vec::new())]),
-        12 => (node(), standing).prop_map(|(node, it)| vec![Input::StandingReported(node, it)]),
+        12 => (node(), standing).prop_map(|(node, standing)| {
+            vec![Input::StandingReported(node, standing)]
+        }),
     ]
 }
 

@@ -46,7 +46,8 @@ fn a_removal_notice_needs_the_leader_or_the_log() {
 
 #[test]
 fn the_leader_records_a_new_and_valid_address() {
-    let (leader, b) = (view(9, &MEMBERS, true, Some("a")), NodeId::from("b"));
+    let leader = view(9, &MEMBERS, true, Some("a"));
+    let b = NodeId::from("b");
     let Some(Command::ReportNode { facts, .. }) = leader.record_move(&b, "x:1", "x:0") else {
         panic!("the move is not recorded");
     };
@@ -70,9 +71,9 @@ fn a_member_list_has_the_address_in_use() {
 #[test]
 fn a_certificate_gets_no_name_that_leads_to_another_member() {
     let mut view = view(9, &MEMBERS, true, Some("a"));
-    change(&mut view, "b", |it| it.facts.api_address = "[2001:db8::2]:7000".to_owned());
-    change(&mut view, "b", |it| it.facts.address = "192.0.2.2:7001".to_owned());
-    change(&mut view, "c", |it| it.facts.api_address = "127.0.0.1:7000".to_owned());
+    change(&mut view, "b", |node| node.facts.api_address = "[2001:db8::2]:7000".to_owned());
+    change(&mut view, "b", |node| node.facts.address = "192.0.2.2:7001".to_owned());
+    change(&mut view, "c", |node| node.facts.api_address = "127.0.0.1:7000".to_owned());
     let granted = |name: &str| {
         certificate_names(&view.state, &"a".into(), &[name.to_owned()].into()).pop_first()
     };
@@ -106,8 +107,9 @@ fn joiner(name: &str, address: &str) -> AdmitRequest {
 
 #[test]
 fn a_joiner_needs_a_close_clock_the_feature_level_and_a_host_name() {
-    let check =
-        |it| code(admission::check_request(&it, &State::default(), WallMs(1_000_000), "v1"));
+    let check = |request| {
+        code(admission::check_request(&request, &State::default(), WallMs(1_000_000), "v1"))
+    };
     let good = || joiner("x", "x:1");
     assert_eq!(check(AdmitRequest { now_ms: 1_300_000, ..good() }), None);
     for now_ms in [699_999, 1_300_001] {

@@ -25,7 +25,9 @@ pub(crate) fn report(node: &str, recoveries: Vec<Recovery>) -> LineageReport {
 
 fn yields(own: &[Recovery], theirs: &[Recovery]) -> bool {
     let mut state = State::default();
-    state.recoveries.extend(own.iter().map(|it| (it.lineage.epoch, Arc::new(it.clone()))));
+    state
+        .recoveries
+        .extend(own.iter().map(|recovery| (recovery.lineage.epoch, Arc::new(recovery.clone()))));
     is_superseded(state.lineage(), &state, &report("b", theirs.to_vec()))
 }
 
@@ -35,7 +37,8 @@ proptest! {
         let history = |side: usize| {
             Vec::from_iter((0..lengths[side]).map(|step| recovery(2 + step, ends[side])))
         };
-        let (one, other) = (history(0), history(1));
+let one = history(0);
+let other = history(1);
         let count = usize::from(yields(&one, &other)) + usize::from(yields(&other, &one));
         prop_assert_eq!(count, usize::from(one != other));
     }
@@ -43,7 +46,8 @@ proptest! {
 
 #[test]
 fn the_better_log_wins_an_epoch_and_only_an_ancestor_is_continued() {
-    let (short, long) = (recovery(2, 5), recovery(2, 9));
+    let short = recovery(2, 5);
+    let long = recovery(2, 9);
     assert!(yields(std::slice::from_ref(&short), std::slice::from_ref(&long)));
     let later = report("b", vec![long.clone(), recovery(3, 20)]);
     assert_eq!(continuation(Lineage::FIRST, &later), Some(&long));
@@ -68,7 +72,8 @@ fn a_rescue_needs_no_leader_and_the_best_log_or_force() {
         LogReport { log, ..LogReport::default() }
     };
     let led = LogReport { has_leader: true, ..log("b", 1, 1) };
-    let (invalid, conflict) = (Err(ErrorCode::ValidationFailed), Err(ErrorCode::Conflict));
+    let invalid = Err(ErrorCode::ValidationFailed);
+    let conflict = Err(ErrorCode::Conflict);
     let state = view(9, &["a1", "b2"], true, None).state;
     for (other, plain, forced) in [
         (Contact::Absent, Ok(2), Ok(2)),
@@ -97,7 +102,8 @@ fn a_leader_behind_a_closed_peer_port_forbids_a_rescue() {
     let state = view(9, &["a1", "b2"], true, None).state;
     let mut contact = Contact::Absent;
     contact.add_report(Lineage::FIRST, &state, &report("b", Vec::new()));
-    let (own, others) = (LogReport::default(), [("b".into(), contact)].into());
+    let own = LogReport::default();
+    let others = [("b".into(), contact)].into();
     let survey = Survey { state: &state, own, uncommitted: Vec::new(), others };
     assert_eq!(survey.view().unwrap_err().code, ErrorCode::Conflict);
 }

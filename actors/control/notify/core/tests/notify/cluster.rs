@@ -105,7 +105,8 @@ impl Cluster {
     }
 
     fn elect(&mut self, name: &str) {
-        (self.term, self.is_cut) = (self.term + 1, false);
+        self.term = self.term + 1;
+        self.is_cut = false;
         for core in 0..self.cores.len() {
             let leader = match name {
                 "none" => Leader::Unknown,
@@ -128,12 +129,15 @@ impl Cluster {
         let end = Mono(self.now.0 + 1_000 * seconds);
         loop {
             let timers =
-                self.cores.iter().enumerate().filter_map(|(n, it)| Some((it.deadline()?, n)));
+                self.cores.iter().enumerate().filter_map(|(n, core)| Some((core.deadline()?, n)));
             let Some((at, core)) = timers.min().filter(|(at, _)| *at <= end) else { break };
             self.now = self.now.max(at);
             let now = self.clocks();
             let effects = self.cores[core].wake(now);
-            assert!(self.cores[core].deadline().is_none_or(|it| it > now.mono), "a stuck timer");
+            assert!(
+                self.cores[core].deadline().is_none_or(|deadline| deadline > now.mono),
+                "a stuck timer"
+            );
             self.perform(core, effects);
             self.settle();
         }
@@ -168,7 +172,8 @@ impl Cluster {
     }
 
     fn apply(&mut self, command: Command) {
-        (self.earlier, self.written) = (self.state.clone(), self.written + 1);
+        self.earlier = self.state.clone();
+        self.written = self.written + 1;
         let index = self.state.applied_index + 1;
         let envelope = fixtures::envelope(index.into(), self.clocks().wall.0, "system", command);
         jaco_state::apply(&mut self.state, index, &envelope).result.unwrap();
@@ -178,7 +183,8 @@ impl Cluster {
         if self.rejected.contains(&channel) || self.rejected.contains(&alert.subject) {
             return Err("rejected".to_owned());
         }
-        let (second, phase) = (self.now.0 / 1_000, alert.ended.map_or("begin", |_| "end"));
+        let second = self.now.0 / 1_000;
+        let phase = alert.ended.map_or("begin", |_| "end");
         let Alert { id, summary, .. } = &alert;
         let summary = summary.split(": neither").next().unwrap();
         writeln!(self.log, "{second}s n{core} to {channel}: {phase} {id}: {summary}").unwrap();

@@ -52,12 +52,13 @@ proptest! {
         for subject in subjects {
             let [chat, mail] = CHANNELS.map(|channel| {
                 let all = cluster.accepted.iter().filter(|(to, _)| to == channel);
-                let own = all.filter(|(_, it)| (it.kind, it.subject.as_str()) == subject);
+                let own = all.filter(|(_, alert)| (alert.kind, alert.subject.as_str()) == subject);
                 let mut alerts = Vec::new();
                 for (_, alert) in own {
-                    let (id, is_end) = (alert.id.as_str(), alert.ended.is_some());
+let id = alert.id.as_str();
+let is_end = alert.ended.is_some();
                     // The end of `no_leader` stands for a beginning that has not arrived in time.
-                    let is_new = alerts.iter().all(|(it, _)| *it != id);
+                    let is_new = alerts.iter().all(|(known, _)| *known != id);
                     if is_end && is_new && alert.kind == ProblemKind::NoLeader {
                         alerts.push((id, false));
                     }
@@ -91,7 +92,7 @@ fn a_member_that_has_its_leader_back_sends_only_the_end() {
     for line in outage.into_iter().chain(["leader n0", "accept chat", "wait 200"]) {
         cluster.run(line);
     }
-    let ends = Vec::from_iter(cluster.accepted.iter().map(|(_, it)| it.ended.is_some()));
+    let ends = Vec::from_iter(cluster.accepted.iter().map(|(_, alert)| alert.ended.is_some()));
     assert_eq!(ends, [true; 3]);
 }
 
@@ -122,7 +123,8 @@ fn a_storm_is_paced_and_complete() {
 fn the_backlog_of_a_dead_channel_is_bounded_and_gives_way() {
     let mut cluster = started();
     let names = many(Incident::KEPT);
-    let (down, up) = (format!("down {names}"), format!("up {names}"));
+    let down = format!("down {names}");
+    let up = format!("up {names}");
     for line in ["channels chat", "reject chat", &down, "wait 20", &up, "wait 30"] {
         cluster.run(line);
     }
@@ -130,5 +132,5 @@ fn the_backlog_of_a_dead_channel_is_bounded_and_gives_way() {
     cluster.run("wait 10");
     let incidents = &cluster.state.incidents;
     assert!(incidents.len() <= Incident::KEPT && incidents.len() >= Incident::KEPT - 1);
-    assert!(incidents.values().any(|it| it.problem.subject == "n1"));
+    assert!(incidents.values().any(|incident| incident.problem.subject == "n1"));
 }

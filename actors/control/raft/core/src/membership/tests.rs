@@ -107,11 +107,15 @@ fn describe(member: &mut MemberView, word: &str) {
         "leaving" => member.status = Some(MemberStatus::Leaving),
         "stranger" => member.status = None,
         "down" => {
-            (member.status, member.is_active) = (Some(MemberStatus::Down), false);
-            (member.is_caught_up, member.is_promotable) = (false, false);
+            member.status = Some(MemberStatus::Down);
+            member.is_active = false;
+            member.is_caught_up = false;
+            member.is_promotable = false;
         }
         "silent" => {
-            (member.is_active, member.is_caught_up, member.is_promotable) = (false, false, false)
+            member.is_active = false;
+            member.is_caught_up = false;
+            member.is_promotable = false;
         }
         "close" => member.is_caught_up = true,
         "fit" => (member.is_caught_up, member.is_promotable) = (true, true),
@@ -179,7 +183,8 @@ fn any_view() -> impl Strategy<Value = View> {
             let mut view = empty();
             for (n, (status, role, flag, is_replaceable, zone)) in members.into_iter().enumerate() {
                 let member = member(&mut view, &format!("n{n}"));
-                (member.status, member.role) = (status, role);
+                member.status = status;
+                member.role = role;
                 member.zone = zone.to_string();
                 member.is_active = match status {
                     Some(MemberStatus::Down) => false,
@@ -243,7 +248,8 @@ proptest! {
             let member = member(&mut view, &format!("n{n}"));
             member.role = if n < voters { RaftRole::Voter } else { RaftRole::Absent };
             member.zone = (n % zones).to_string();
-            (member.is_promotable, member.is_caught_up) = (true, true);
+member.is_promotable = true;
+member.is_caught_up = true;
         }
         view.leader = 1;
         let mut evens = 0;
@@ -288,7 +294,7 @@ fn is_leaving(member: &MemberView) -> bool {
 
 fn can_spare(view: &View, member: &MemberView) -> bool {
     let mut without = view.clone();
-    without.members.iter_mut().find(|it| it.raft_id == member.raft_id).unwrap().role =
+    without.members.iter_mut().find(|other| other.raft_id == member.raft_id).unwrap().role =
         RaftRole::Learner;
     has_live_majority(&without)
 }

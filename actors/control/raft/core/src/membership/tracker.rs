@@ -114,7 +114,8 @@ impl MemberTracker {
 
     /// Starts a planner run. Returns false if the leader is too new to make changes.
     pub(crate) fn begin_plan(&mut self, now: Mono) -> bool {
-        (self.is_due, self.next) = (false, None);
+        self.is_due = false;
+        self.next = None;
         now >= *self.not_before.get_or_insert(now.plus(STABILIZATION_TIME))
     }
 

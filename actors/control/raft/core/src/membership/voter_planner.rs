@@ -35,8 +35,10 @@ impl<'a> VoterPlanner<'a> {
 
     pub(super) fn transfer_leadership(&self) -> Option<Plan> {
         let is_leaving = self.leaving.iter().any(|member| self.leads(member));
-        let may = is_leaving && self.view.may_transfer;
-        may.then(|| successor(self.view)).flatten().map(Plan::TransferLeadership)
+        if !is_leaving || !self.view.may_transfer {
+            return None;
+        }
+        successor(self.view).map(Plan::TransferLeadership)
     }
 
     pub(super) fn add_learner(&self) -> Option<Plan> {

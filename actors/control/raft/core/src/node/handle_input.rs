@@ -124,6 +124,6 @@ impl RaftCore {
             self.resume_replication();
         }
         let is_newest = self.durable().snapshot.at == at;
-        self.node.mut_store().set_snapshot_data(data.filter(|_| is_newest));
+        self.node.mut_store().set_snapshot_data(if is_newest { data } else { None });
     }
 }

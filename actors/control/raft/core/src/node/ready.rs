@@ -81,7 +81,9 @@ impl RaftCore {
         result: Result<(), String>,
         out: &mut Vec<Effect>,
     ) {
-        let Some(in_flight) = self.in_flight.take_if(|it| it.batch.seq == seq) else { return };
+        let Some(in_flight) = self.in_flight.take_if(|write| write.batch.seq == seq) else {
+            return;
+        };
         if let Err(error) = result {
             return self.halt(Error::StorageFailed(error), out);
         }
@@ -128,7 +130,8 @@ impl RaftCore {
         self.applied = at;
         self.snapshots.reset();
         self.snapshots.record_size(file);
-        let (members, data) = (self.members.clone(), file.data.clone());
+        let members = self.members.clone();
+        let data = file.data.clone();
         out.push(Effect::Restore { at, members, data });
     }
 
@@ -138,7 +141,8 @@ impl RaftCore {
             self.snapshots.count_applied(size_of_entry(&entry));
             self.applied = Position { index: entry.index, term: entry.term };
             let op = self.proposals.take(self.applied);
-            let (index, term) = (entry.index, entry.term);
+            let index = entry.index;
+            let term = entry.term;
             if self.has_bug(InjectedBug::SkipEmptyConfEntry) && injected_bugs::looks_empty(&entry) {
                 continue;
             }

@@ -39,7 +39,9 @@ impl RaftCore {
     }
 
     fn keepalives(&self) -> Vec<Message> {
-        let (from, term, voters) = (self.config.raft_id, self.status.term, &self.members.voters);
+        let from = self.config.raft_id;
+        let term = self.status.term;
+        let voters = &self.members.voters;
         // A learner is part of no quorum, and must not appear fit for promotion while it stalls.
         if term != self.durable().hard_state.term || !voters.contains(&from) {
             return Vec::new();

@@ -41,12 +41,16 @@ impl RaftCore {
         if self.status.role != Role::Leader {
             return Vec::new();
         }
-        let (peer_progress, now) = (self.peer_progress(), self.now.mono);
+        let peer_progress = self.peer_progress();
+        let now = self.now.mono;
         let of = |raft_id: u64, is_voter: bool| {
             let is_self = raft_id == self.config.raft_id;
             let own = self.node.raft.raft_log.persisted;
-            let matched =
-                if is_self { own } else { peer_progress.get(&raft_id).map_or(0, |r| r.matched) };
+            let matched = if is_self {
+                own
+            } else {
+                peer_progress.get(&raft_id).map_or(0, |progress| progress.matched)
+            };
             let is_active = is_self || self.tracker.is_active(now, raft_id);
             MemberProgress { raft_id, matched, is_active, is_voter }
         };

@@ -185,12 +185,10 @@ impl Forgery {
             term: term(self.term),
             index,
             // Often the correct term, so that the message passes the first checks.
-            log_term: node
-                .core
-                .durable()
-                .term(index)
-                .filter(|_| self.log_term < 1)
-                .unwrap_or(term(self.log_term)),
+            log_term: match node.core.durable().term(index) {
+                Some(stored) if self.log_term < 1 => stored,
+                _ => term(self.log_term),
+            },
             commit: self.commit.of(node),
             commit_term: term(self.log_term),
             reject: self.reject,
@@ -198,14 +196,21 @@ impl Forgery {
             request_snapshot: self.request_snapshot.of(node),
             context: self.context.clone(),
             priority: self.priority,
-            entries: self.entries.iter().enumerate().map(|(at, it)| entry(at, it)).collect(),
+            entries: self
+                .entries
+                .iter()
+                .enumerate()
+                .map(|(at, forged)| entry(at, forged))
+                .collect(),
             ..Message::default()
         };
         if let Some((at, by, voters, learners)) = &self.snapshot {
             let metadata = message.mut_snapshot().mut_metadata();
-            (metadata.index, metadata.term) = (at.of(node), term(*by));
+            metadata.index = at.of(node);
+            metadata.term = term(*by);
             let conf = metadata.mut_conf_state();
-            (conf.voters, conf.learners) = (voters.clone(), learners.clone());
+            conf.voters = voters.clone();
+            conf.learners = learners.clone();
         }
         decode_message(&encode_message(&message)).expect("what was encoded decodes")
     }
@@ -258,7 +263,7 @@ fn cluster_with(victim: Victim) -> (Cluster, u64) {
 fn campaign(cluster: &mut Cluster, id: u64, wanted: Role) {
     for _ in 0..100 {
         cluster.now = cluster.now.plus(Duration::from_millis(100));
-        let others: Vec<u64> = cluster.nodes.keys().copied().filter(|it| *it != id).collect();
+        let others: Vec<u64> = cluster.nodes.keys().copied().filter(|other| *other != id).collect();
         cluster.wake(id);
         let written = cluster.node(id).finish_write();
         written.into_iter().for_each(|input| cluster.step(id, input));
@@ -274,7 +279,7 @@ fn campaign(cluster: &mut Cluster, id: u64, wanted: Role) {
                 cluster.step(id, Input::PeerMessage(Box::new(message)));
             }
         }
-        others.iter().for_each(|it| cluster.wake(*it));
+        others.iter().for_each(|other| cluster.wake(*other));
         cluster.network.retain(|message| message.from != id || message.to == others[0]);
     }
     panic!("never a {wanted:?}");
@@ -376,7 +381,8 @@ fn message(kind: MessageType, from: u64, node: &Node, term: u64) -> Message {
     message.set_msg_type(kind);
     let last = node.core.durable().last_index();
     let term = node.core.durable().term(last);
-    (message.index, message.log_term) = (last, term.expect("the last entry has one"));
+    message.index = last;
+    message.log_term = term.expect("the last entry has one");
     message
 }
 
@@ -388,7 +394,8 @@ fn entry(index: u64, term: u64) -> Entry {
 fn an_unsolicited_vote_does_not_count() {
     let (mut cluster, id) = cluster_with(Victim::Follower);
     let leader = cluster.leader().unwrap();
-    let (node, third) = (cluster.node(id), 6 - leader - id);
+    let node = cluster.node(id);
+    let third = 6 - leader - id;
     let term = node.core.status().term;
     let mut one = message(MessageType::MsgAppend, leader, node, term);
     one.entries = vec![entry(one.index + 1, term)];
@@ -463,7 +470,8 @@ fn acknowledgements_stay_within_what_was_sent() {
     for (hint, snapshot, what) in
         [(u64::MAX, 0, "acknowledges more than was sent"), (0, u64::MAX, "a snapshot request")]
     {
-        (reply.reject_hint, reply.request_snapshot) = (hint, snapshot);
+        reply.reject_hint = hint;
+        reply.request_snapshot = snapshot;
         cluster.step(id, Input::PeerMessage(Box::new(reply.clone())));
         assert_eq!(cluster.node(id).violations.last(), Some(&what));
     }

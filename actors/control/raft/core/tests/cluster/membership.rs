@@ -47,7 +47,7 @@ fn joiners_get_in_and_vote_without_any_write_to_wait_for() {
     assert_eq!(list(&cluster), (vec![1, 2, 3], vec![]));
     let progress = cluster.node(1).core.progress();
     let commit = cluster.node(1).core.commit_index();
-    assert!(progress.iter().all(|it| it.is_active && it.is_voter && it.matched == commit));
+    assert!(progress.iter().all(|peer| peer.is_active && peer.is_voter && peer.matched == commit));
     assert_eq!(cluster.node(2).core.progress(), []);
     let before: usize = cluster.nodes.values().map(|node| node.persists).sum();
     cluster.advance(Duration::from_secs(60));
@@ -323,9 +323,9 @@ fn phase(cluster: &mut Cluster, fault_rarity: usize, voters: usize) {
         let leader = cluster.leader();
         let members = leader.map(|id| cluster.node(id).core.members().clone());
         let roster = cluster.roster.members.iter();
-        let mut staying = roster.filter(|it| it.status != MemberStatus::Leaving);
+        let mut staying = roster.filter(|member| member.status != MemberStatus::Leaving);
         let is_right = members.is_some_and(|members| {
-            members.voters.len() == voters && staying.all(|it| members.contains(it.raft_id))
+            members.voters.len() == voters && staying.all(|member| members.contains(member.raft_id))
         });
         if is_right {
             return cluster.check_agreement();
@@ -382,7 +382,8 @@ proptest! {
             prop_assert_eq!(node.applied.last().map(String::as_str), Some("last"));
             prop_assert_eq!(&node.violations, &Vec::<&str>::new());
             for text in &cluster.acknowledged {
-                prop_assert_eq!(node.applied.iter().filter(|it| *it == text).count(), 1, "{}", text);
+                let times = node.applied.iter().filter(|applied| *applied == text).count();
+                prop_assert_eq!(times, 1, "{}", text);
             }
         }
     }

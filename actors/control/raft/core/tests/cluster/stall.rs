@@ -26,7 +26,8 @@ fn stalls_of_a_few_seconds_cause_no_election_and_confirm_nothing() {
         let followers = (1..=3).filter(|id| *id != leader).collect();
         for stalled in [vec![leader], followers, vec![1, 2, 3]] {
             cluster.stalled.extend(stalled);
-            let (write, read) = (cluster.propose(leader, "a"), cluster.read(leader));
+            let write = cluster.propose(leader, "a");
+            let read = cluster.read(leader);
             cluster.advance(4 * SECOND);
             let node = cluster.node(leader);
             assert!(!node.done.contains(&write) && !node.reads.contains_key(&read));

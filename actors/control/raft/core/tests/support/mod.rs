@@ -202,7 +202,8 @@ impl Cluster {
     /// Sets a member's status and sends the roster to all members.
     pub(crate) fn set_status(&mut self, raft_id: u64, status: MemberStatus) {
         self.roster.members.retain(|member| member.raft_id != raft_id);
-        let (name, zone) = (format!("n{raft_id}"), format!("z{}", raft_id % 2));
+        let name = format!("n{raft_id}");
+        let zone = format!("z{}", raft_id % 2);
         self.roster.members.push(RosterMember { raft_id, name, zone, status });
         self.send_roster();
     }

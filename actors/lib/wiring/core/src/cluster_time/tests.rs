@@ -31,7 +31,8 @@ struct Hosts {
 impl Hosts {
     /// Daemons that just started. The last stamp in their logs is `age` old.
     fn new(count: usize, age: i64) -> Hosts {
-        let (time, may_go_back) = (0, true);
+        let time = 0;
+        let may_go_back = true;
         let mut hosts = Hosts { time, hosts: Vec::new(), may_go_back };
         for number in 0..count {
             let stamp = WallMs(u64::try_from(START - age).unwrap());
@@ -177,13 +178,15 @@ fn a_date_set_by_hand_counts_after_a_day() {
 fn hosts_that_boot_in_1970_go_on_from_the_last_stamp() {
     let mut hosts = Hosts::new(3, 8 * HOUR);
     for host in &mut hosts.hosts {
-        (host.offset, host.is_synchronised) = (-START, false);
+        host.offset = -START;
+        host.is_synchronised = false;
     }
     hosts.run(2 * 60 * SECOND);
     assert_eq!(hosts.offset(), [-8 * HOUR; 3]);
     for synchronised in 0..3 {
         let host = &mut hosts.hosts[synchronised];
-        (host.offset, host.is_synchronised) = (0, true);
+        host.offset = 0;
+        host.is_synchronised = true;
         hosts.run(SECOND);
         let expected = if synchronised == 0 { -8 * HOUR } else { 0 };
         assert_eq!(hosts.offset(), [expected; 3], "{} know the time", synchronised + 1);
@@ -211,7 +214,8 @@ fn members_of_the_first_release_say_nothing_and_move_nothing() {
     hosts.run(HOUR);
     assert_eq!(hosts.offset(), [0, 0, 0]);
     // Old leaders stamp with their own clocks, and cluster time follows.
-    let (now, stamp) = (hosts.now(0), hosts.hosts[0].clock.read(hosts.now(0).mono).0 + 90_000);
+    let now = hosts.now(0);
+    let stamp = hosts.hosts[0].clock.read(hosts.now(0).mono).0 + 90_000;
     hosts.hosts[0].clock.follow(now, WallMs(stamp), true);
     assert_eq!(hosts.offset()[0], 90 * SECOND);
 }

@@ -43,10 +43,12 @@ fn a_guard_is_refused_while_a_member_could_ignore_it() {
 fn the_raise_lists_the_key_of_every_member_or_is_not_written() {
     let mut world = World::at_level(5);
     world.run(50);
-    let (me, other) = (crate::node_id(), NodeId::from("n2"));
+    let me = crate::node_id();
+    let other = NodeId::from("n2");
     let mut node = fixtures::node("n2", "beta", 2);
     node.facts.version = level::first_version(level::MEMBER_KEYS);
-    let (secret_hash, facts) = ("5".repeat(64), Box::new(node.facts.clone()));
+    let secret_hash = "5".repeat(64);
+    let facts = Box::new(node.facts.clone());
     let setup = [
         Command::EstablishTrust(ClusterCaPem { certificate: String::new(), key: String::new() }),
         Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at: WallMs(u64::MAX) },
@@ -62,7 +64,8 @@ fn the_raise_lists_the_key_of_every_member_or_is_not_written() {
         let now = world.now();
         world.router.heartbeat_received(now, &other, &Heartbeat { key, ..Heartbeat::default() });
     };
-    let (own_key, other_key) = ("a".repeat(64), "b".repeat(64));
+    let own_key = "a".repeat(64);
+    let other_key = "b".repeat(64);
     world.router.set_key(own_key.clone());
     assert_eq!(heartbeat(&world).key.as_ref(), Some(&own_key));
 

@@ -24,7 +24,10 @@ impl Query {
         let mut bit = 0;
         // The question has already been parsed, so its labels are complete.
         while let Some(length) = bytes.get(at).map(|length| usize::from(*length)) {
-            let Some(label) = bytes.get_mut(at + 1..at + 1 + length).filter(|_| length > 0) else {
+            if length == 0 {
+                break;
+            }
+            let Some(label) = bytes.get_mut(at + 1..at + 1 + length) else {
                 break;
             };
             for letter in label.iter_mut().filter(|byte| byte.is_ascii_alphabetic()) {

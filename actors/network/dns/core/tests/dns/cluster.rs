@@ -411,7 +411,7 @@ fn a_run_resolves_names_but_is_in_none() {
     cluster.command(Command::raise_level(level::JOBS));
     cluster.deliver_state();
     let questions = ["web A", "www A", "tasks.web A"];
-    let before = questions.map(|it| cluster.resolve(WEB, it));
+    let before = questions.map(|question| cluster.resolve(WEB, question));
     let change = Box::new(RunChange::Start(NewRun {
         deployment: "webshop".into(),
         service: "web".into(),
@@ -429,6 +429,10 @@ fn a_run_resolves_names_but_is_in_none() {
     cluster.report(run, InstanceState::Running, &addresses);
     cluster.deliver_state();
     for source in [WEB, "10.81.0.3"] {
-        assert_eq!(questions.map(|it| cluster.resolve(source, it)), before, "from {source}");
+        assert_eq!(
+            questions.map(|question| cluster.resolve(source, question)),
+            before,
+            "from {source}"
+        );
     }
 }

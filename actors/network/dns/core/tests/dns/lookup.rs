@@ -298,7 +298,9 @@ fn explanations_match_the_answers() {
 #[test]
 fn other_services_are_known_by_their_slot_addresses() {
     let mut zone_input = zone_input();
-    for attachment in zone_input.containers.iter_mut().flat_map(|it| it.networks.values_mut()) {
+    for attachment in
+        zone_input.containers.iter_mut().flat_map(|container| container.networks.values_mut())
+    {
         attachment.slot_address = attachment.address.map(|own| own | Ipv4Addr::new(0, 95, 0, 0));
     }
     let zones = Zones::build(&zone_input, 0);

@@ -21,7 +21,8 @@ fn build(drawn: &Drawn) -> ZoneInput {
     let mut services = BTreeMap::new();
     let mut containers = Vec::new();
     for (at, (deployment, name, networks, flags, is_local)) in drawn.iter().enumerate() {
-        let (deployment, name) = (DEPLOYMENTS[*deployment], SERVICES[*name]);
+        let deployment = DEPLOYMENTS[*deployment];
+        let name = SERVICES[*name];
         let mut attachments = Vec::new();
         for (bit, network) in NETWORKS.iter().enumerate() {
             if networks >> bit & 1 == 1 {
@@ -88,7 +89,8 @@ proptest! {
         }
         for client in zone_input.containers.iter().filter(|container| container.is_local) {
             let own: BTreeSet<&Scope> = client.networks.keys().collect();
-            let Some(source) = client.networks.values().find_map(|it| it.address) else {
+            let mut attachments = client.networks.values();
+            let Some(source) = attachments.find_map(|attachment| attachment.address) else {
                 continue;
             };
             for name in questions(drawn.len()) {
@@ -116,7 +118,8 @@ proptest! {
         let zones = Zones::build(&zone_input, 1);
         for client in zone_input.containers.iter().filter(|container| container.is_local) {
             let own: BTreeSet<&Scope> = client.networks.keys().collect();
-            let Some(source) = client.networks.values().find_map(|it| it.address) else {
+            let mut attachments = client.networks.values();
+            let Some(source) = attachments.find_map(|attachment| attachment.address) else {
                 continue;
             };
             for service in &zone_input.services {

@@ -10,7 +10,8 @@ proptest! {
 
     #[test]
     fn a_change_leads_from_one_to_the_other(a in policies(), b in policies()) {
-        let (from, to) = (ruleset(&a), ruleset(&b));
+let from = ruleset(&a);
+let to = ruleset(&b);
         match diff(&from, &to) {
             Change::Nothing => prop_assert_eq!(&from, &to),
             Change::Everything => prop_assert!(!same_rules(&from, &to)),
@@ -28,7 +29,8 @@ proptest! {
 
     #[test]
     fn what_stays_allowed_keeps_its_connections(a in policies(), b in policies()) {
-        let (from, to) = (ruleset(&a), ruleset(&b));
+let from = ruleset(&a);
+let to = ruleset(&b);
         let ended = ended_flows(&from, &to, &b);
         for scope in &b.scopes {
             for other in scope.remote.iter().chain([&scope.local]) {
@@ -82,7 +84,8 @@ fn a_revoked_host_port_ends_its_connections_to_this_host_alone() {
 fn the_last_scope_of_a_block_length_ends_its_connections() {
     let after = example();
     let mut before = after.clone();
-    let (here, there) = (crate::fixture::block(1, 24), crate::fixture::block(2, 24));
+    let here = crate::fixture::block(1, 24);
+    let there = crate::fixture::block(2, 24);
     crate::fixture::add_scope(&mut before, "jaco-cccccccccc", here, &[there], false);
     let ended = ended_flows(&ruleset(&before), &ruleset(&after), &after);
     assert_eq!(ended.len(), 3, "{ended:?}");
@@ -92,9 +95,13 @@ fn the_last_scope_of_a_block_length_ends_its_connections() {
 fn only_allowed_connections_survive_a_repair() {
     let filter = FlowFilter::Forbidden(Arc::new(example()));
     // The first scope has egress and remote blocks. The second is internal and only local.
-    let (a, remote, b) = ("10.81.0.5", "10.81.0.70", "10.81.0.200");
-    let (node, outside) = ("192.168.7.2", "1.2.3.4");
-    let (mesh, mesh_of_other) = ("10.80.0.1", "10.80.0.2");
+    let a = "10.81.0.5";
+    let remote = "10.81.0.70";
+    let b = "10.81.0.200";
+    let node = "192.168.7.2";
+    let outside = "1.2.3.4";
+    let mesh = "10.80.0.1";
+    let mesh_of_other = "10.80.0.2";
     let none = None;
     for (source, destination, port, masqueraded, goes_on) in [
         (a, "10.81.0.6", Some(80), false, true),
@@ -125,7 +132,8 @@ fn only_allowed_connections_survive_a_repair() {
         ("192.168.7.77", "10.81.0.1", none, false, false),
         ("192.168.7.77", node, Some(80), false, true),
     ] {
-        let (source, destination) = (ip(source), ip(destination));
+        let source = ip(source);
+        let destination = ip(destination);
         let flow = jaco_firewall_core::Flow {
             source,
             destination,

@@ -36,7 +36,8 @@ pub(crate) fn example() -> Policy {
     add_scope(&mut policy, "jaco-aaaaaaaaaa", block(0, 26), &[block(1, 26), block(2, 26)], false);
     add_scope(&mut policy, "jaco-bbbbbbbbbb", block(3, 26), &[], true);
     attach_to_second_network(&mut policy, 1, 0, 7);
-    let (slot, container) = (ip("10.95.255.255"), host(block(1, 26), 2));
+    let slot = ip("10.95.255.255");
+    let container = host(block(1, 26), 2);
     policy.slot_targets = [(slot, container)].into();
     policy.slot_sources = [(("jaco-aaaaaaaaaa".to_owned(), container), slot)].into();
     policy.blocked = [host(block(0, 26), 9)].into();
@@ -82,8 +83,10 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
             policy.block_lengths = [26].into();
             policy.control_ports = [7000, 2375].into();
             policy.node_addresses = [ip("192.168.7.1"), ip("192.168.7.2")].into();
-            (policy.published_tcp, policy.published_udp) = (published_tcp, published_udp);
-            (policy.host_ports, policy.block_metadata) = (host_ports, block_metadata);
+            policy.published_tcp = published_tcp;
+            policy.published_udp = published_udp;
+            policy.host_ports = host_ports;
+            policy.block_metadata = block_metadata;
             for (number, (length, remotes, internal)) in (0_u32..).zip(scopes) {
                 let len = [26, 24, 25][length];
                 let remote: Vec<Prefix> =
@@ -120,7 +123,8 @@ fn attach_to_second_network(policy: &mut Policy, from: usize, to: usize, number:
 /// Returns the example policy with `count` scopes of four blocks each.
 pub(crate) fn many_scopes(count: u32) -> Policy {
     let mut policy = example();
-    (policy.bridges, policy.scopes) = (BTreeMap::new(), BTreeSet::new());
+    policy.bridges = BTreeMap::new();
+    policy.scopes = BTreeSet::new();
     for number in 0..count {
         let local = block(number * 4, 26);
         let remote: Vec<Prefix> = (1..4).map(|i| block(number * 4 + i, 26)).collect();

@@ -20,7 +20,8 @@ fn check(file: &str, policy: &Policy) {
 
 #[test]
 fn rules_do_not_depend_on_the_number_of_scopes() {
-    let (few, many) = (ruleset(&many_scopes(1)), ruleset(&many_scopes(500)));
+    let few = ruleset(&many_scopes(1));
+    let many = ruleset(&many_scopes(500));
     assert_eq!(few.chains, many.chains);
     assert_eq!(few.sets.len(), many.sets.len());
     // For each scope 2n - 1 pairs, one bridge and one gateway.

@@ -82,7 +82,8 @@ fn eval_rule(ruleset: &Ruleset, rule: &Rule, packet: &Packet) -> Option<(Verdict
             }
             Expr::Payload { base, offset, len, to } => {
                 let bytes = header(packet, *base);
-                let (from, len) = (*offset as usize, *len as usize);
+                let from = *offset as usize;
+                let len = *len as usize;
                 put(&mut registers, to.0, bytes.get(from..from + len)?);
             }
             Expr::Ct { key, to } => put(&mut registers, to.0, &ct(packet, *key).to_ne_bytes()),

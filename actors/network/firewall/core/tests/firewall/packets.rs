@@ -64,7 +64,8 @@ fn share_a_scope(policy: &Policy, a: Prefix, b: Prefix) -> bool {
 
 /// The reference model: returns true if the policy allows the packet.
 fn may_pass(policy: &Policy, packet: &Packet) -> bool {
-    let (iif, oif) = (packet.iif.as_deref(), packet.oif.as_deref());
+    let iif = packet.iif.as_deref();
+    let oif = packet.oif.as_deref();
     if let Some(iif) = iif
         && !has_valid_source(policy, iif, packet)
     {
@@ -95,7 +96,8 @@ fn may_pass(policy: &Policy, packet: &Packet) -> bool {
 
 /// Returns true if a new connection may be forwarded.
 fn may_cross(policy: &Policy, packet: &Packet, iif: &str, oif: &str) -> bool {
-    let (from, to) = (owner_of(policy, packet.source), owner_of(policy, packet.destination));
+    let from = owner_of(policy, packet.source);
+    let to = owner_of(policy, packet.destination);
     let inside = from != Owner::External && to != Owner::External;
     if inside && !is_ours(oif) {
         return false;
@@ -242,7 +244,8 @@ proptest! {
 fn drops_are_counted_under_the_right_reason() {
     let policy = example();
     let ruleset = ruleset(&policy);
-    let (a, b) = (block(0, 26), block(3, 26));
+    let a = block(0, 26);
+    let b = block(3, 26);
     let new = |iif: &str, oif: &str, source, destination| Packet {
         iif: Some(iif.to_owned()),
         oif: Some(oif.to_owned()).filter(|oif| !oif.is_empty()),
@@ -254,7 +257,8 @@ fn drops_are_counted_under_the_right_reason() {
         ct: Ct::New,
         redirected: false,
     };
-    let (bridge_a, bridge_b) = ("jaco-aaaaaaaaaa", "jaco-bbbbbbbbbb");
+    let bridge_a = "jaco-aaaaaaaaaa";
+    let bridge_b = "jaco-bbbbbbbbbb";
     let world = ip("8.8.8.8");
     let cases = [
         (new(bridge_a, bridge_b, host(a, 2), host(b, 2)), "cross_scope"),

@@ -75,7 +75,9 @@ proptest! {
                 prop_assert_eq!(world.table.as_ref(), Some(&desired), "settled on a wrong table");
             }
         }
-        (world.rejects, world.rejects_elements, world.torn) = (false, false, 0);
+world.rejects = false;
+world.rejects_elements = false;
+world.torn = 0;
         // Covers the maximum back-off and the next periodic read-back.
         world.run(70_000);
         prop_assert!(world.core.is_settled(), "{:?}", world.core.isolation());

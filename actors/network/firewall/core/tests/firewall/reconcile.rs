@@ -59,7 +59,8 @@ fn what_is_revoked_loses_its_connections() {
     policy.scopes.insert(scope);
     world.step(Input::PolicyChanged(Arc::new(policy)));
     world.run(300);
-    let (local, gone) = (block(0, 26), block(2, 26));
+    let local = block(0, 26);
+    let gone = block(2, 26);
     let between = |source, destination| FlowFilter::Between { source, destination, port: None };
     assert_eq!(world.ended, [between(local, gone), between(gone, local)]);
 }

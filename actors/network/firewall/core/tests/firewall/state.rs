@@ -132,11 +132,14 @@ fn a_container_in_several_networks_may_use_its_default_route_for_all() {
         state.blocks.insert((scope(key), node), Arc::new(block));
     }
     let here = |key: &str| state.block(&scope(key), &NodeId::from("n-1")).unwrap().net;
-    let (front, back) = (here("_default"), here("back"));
+    let front = here("_default");
+    let back = here("back");
     let bridge = |key: &str| state.scope(&scope(key)).unwrap().bridge.clone();
-    let (at_front, at_back) = (bridge("_default"), bridge("back"));
+    let at_front = bridge("_default");
+    let at_back = bridge("back");
 
-    let (in_front, in_back) = (host(front.into(), 2), host(back.into(), 2));
+    let in_front = host(front.into(), 2);
+    let in_back = host(back.into(), 2);
     let texts = (in_front.to_string(), in_back.to_string());
     run_at(&mut state, "n-1", [("_default", &texts.0), ("back", &texts.1)]);
     let local = policy_of(state.clone()).unwrap();

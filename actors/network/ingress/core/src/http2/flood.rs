@@ -229,7 +229,8 @@ mod tests {
     #[test]
     fn request_bodies_are_not_a_flood() {
         let mut guard = after_preface();
-        let (some, last) = (frame(kind::DATA, 0, 1, b"x"), frame(kind::DATA, END_STREAM, 1, &[]));
+        let some = frame(kind::DATA, 0, 1, b"x");
+        let last = frame(kind::DATA, END_STREAM, 1, &[]);
         for _ in 0..10_000 {
             assert_eq!(guard.read(Mono(1), &some).and(guard.read(Mono(1), &last)), Ok(()));
         }
@@ -239,7 +240,8 @@ mod tests {
     #[test]
     fn bandwidth_probes_are_not_a_flood() {
         let mut guard = after_preface();
-        let (data, ping) = (frame(kind::DATA, 0, 1, b"hello"), frame(kind::PING, 0, 0, &[0; 8]));
+        let data = frame(kind::DATA, 0, 1, b"hello");
+        let ping = frame(kind::PING, 0, 0, &[0; 8]);
         for turn in 0..60_000 {
             guard.wrote(&data);
             assert_eq!(guard.read(Mono(turn), &ping), Ok(()), "{turn}");
@@ -266,7 +268,8 @@ mod tests {
         let mut guard = after_preface();
         guard.read(Mono(1), &frame(kind::HEADERS, 4, 5, &[0x82])).expect("a request");
         assert_eq!(guard.goaway_frame(), Some(go_away(5, ENHANCE_YOUR_CALM)));
-        let (first, rest) = (&frame(kind::DATA, 0, 1, b"hello")[..4], &b"hello"[..]);
+        let first = &frame(kind::DATA, 0, 1, b"hello")[..4];
+        let rest = &b"hello"[..];
         guard.wrote(first);
         assert_eq!(guard.goaway_frame(), None);
         guard.wrote(&frame(kind::DATA, 0, 1, rest)[4..]);
@@ -339,66 +342,67 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn a_steady_client_is_never_a_flood(every in 56_u64..1_000, count in 1_u64..2_000) {
-            let mut guard = after_preface();
-            let reset = frame(kind::RST_STREAM, 0, 1, &[0; 4]);
-            for turn in 0..count {
-                let now = Mono(0).plus(Duration::from_millis(every * turn));
-                prop_assert_eq!(guard.read(now, &reset), Ok(()));
-            }
-        }
-
-        #[test]
-        fn a_flood_is_found_however_it_is_cut(piece in 1_usize..100) {
-            let mut guard = after_preface();
-            let bytes = frame(kind::PING, 0, 0, &[0; 8]).repeat(MAX_PINGS as usize + 1);
-            let mut found = Ok(());
-            for part in bytes.chunks(piece) {
-                found = found.and(guard.read(Mono(1), part));
-            }
-            prop_assert_eq!(found, Err(Flood::Pings));
-        }
-
-        #[test]
-        fn no_ten_seconds_have_too_many_and_eleven_are_never_looked_at(
-            steps in prop::collection::vec((0_u64..4_000, 0_usize..6, 1_u32..150), 1..60),
-        ) {
-            let mut guard = after_preface();
-            let mut all: Vec<(u64, Step)> = Vec::new();
-            let (mut now, mut written) = (0, 0);
-            for (wait, kind, count) in steps {
-                now += wait * wait / 2_000;
-                let step = STEPS[kind];
-                let count = if step == Step::Continuation { count / 25 } else { count };
-                for at in 0..count {
-                    let bytes = step.frame();
-                    if step == Step::Data {
-                        guard.wrote(&bytes);
-                        written += 1;
-                        continue;
-                    }
-                    all.resize(all.len() + std::mem::take(&mut written), (now, Step::Data));
-                    all.push((now, step));
-                    let result = guard.read(Mono(now), &bytes);
-                    let mut begins = begins(&all, now);
-                    if result.is_err() {
-                        prop_assert!(begins.any(|since| too_many(&all, since)), "at {now}");
-                        return Ok(());
-                    }
-                    // Counts only grow within a burst, so its last frame is enough to check.
-                    let is_within = at < count - 1 || begins.any(|since| !too_many(&all, since));
-                    prop_assert!(is_within, "at {now}");
+            #[test]
+            fn a_steady_client_is_never_a_flood(every in 56_u64..1_000, count in 1_u64..2_000) {
+                let mut guard = after_preface();
+                let reset = frame(kind::RST_STREAM, 0, 1, &[0; 4]);
+                for turn in 0..count {
+                    let now = Mono(0).plus(Duration::from_millis(every * turn));
+                    prop_assert_eq!(guard.read(now, &reset), Ok(()));
                 }
             }
-        }
 
-        #[test]
-        fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
-            let mut guard = after_preface();
-            let _ = guard.read(Mono(1), &bytes);
-            guard.wrote(&bytes);
-            guard.goaway_frame();
+            #[test]
+            fn a_flood_is_found_however_it_is_cut(piece in 1_usize..100) {
+                let mut guard = after_preface();
+                let bytes = frame(kind::PING, 0, 0, &[0; 8]).repeat(MAX_PINGS as usize + 1);
+                let mut found = Ok(());
+                for part in bytes.chunks(piece) {
+                    found = found.and(guard.read(Mono(1), part));
+                }
+                prop_assert_eq!(found, Err(Flood::Pings));
+            }
+
+            #[test]
+            fn no_ten_seconds_have_too_many_and_eleven_are_never_looked_at(
+                steps in prop::collection::vec((0_u64..4_000, 0_usize..6, 1_u32..150), 1..60),
+            ) {
+                let mut guard = after_preface();
+                let mut all: Vec<(u64, Step)> = Vec::new();
+    let mut now = 0;
+    let mut written = 0;
+                for (wait, kind, count) in steps {
+                    now += wait * wait / 2_000;
+                    let step = STEPS[kind];
+                    let count = if step == Step::Continuation { count / 25 } else { count };
+                    for at in 0..count {
+                        let bytes = step.frame();
+                        if step == Step::Data {
+                            guard.wrote(&bytes);
+                            written += 1;
+                            continue;
+                        }
+                        all.resize(all.len() + std::mem::take(&mut written), (now, Step::Data));
+                        all.push((now, step));
+                        let result = guard.read(Mono(now), &bytes);
+                        let mut begins = begins(&all, now);
+                        if result.is_err() {
+                            prop_assert!(begins.any(|since| too_many(&all, since)), "at {now}");
+                            return Ok(());
+                        }
+                        // Counts only grow within a burst, so its last frame is enough to check.
+                        let is_within = at < count - 1 || begins.any(|since| !too_many(&all, since));
+                        prop_assert!(is_within, "at {now}");
+                    }
+                }
+            }
+
+            #[test]
+            fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
+                let mut guard = after_preface();
+                let _ = guard.read(Mono(1), &bytes);
+                guard.wrote(&bytes);
+                guard.goaway_frame();
+            }
         }
-    }
 }

@@ -125,8 +125,8 @@ mod tests {
         .concat();
         use ParserRejection::{LongHeader, Malformed, TooMany};
         for piece in 1..=bytes.len() {
-            let (mut frames, mut rejections) =
-                (FrameScanner::of_server(), RejectionTracker::default());
+            let mut frames = FrameScanner::of_server();
+            let mut rejections = RejectionTracker::default();
             for part in bytes.chunks(piece) {
                 frames.feed(part, |part| rejections.feed(part));
             }

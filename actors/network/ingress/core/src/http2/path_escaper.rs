@@ -37,7 +37,8 @@ pub struct PathEscaper {
 
 impl Default for PathEscaper {
     fn default() -> PathEscaper {
-        let (held, marks) = (Vec::new(), VecDeque::new());
+        let held = Vec::new();
+        let marks = VecDeque::new();
         PathEscaper { skip: PREFACE_LEN as usize, held, marks, bytes: 0, count: 0 }
     }
 }
@@ -58,7 +59,9 @@ impl PathEscaper {
         } else {
             fresh
         };
-        let (mut out, mut from, mut at) = (Vec::new(), 0, 0);
+        let mut out = Vec::new();
+        let mut from = 0;
+        let mut at = 0;
         loop {
             let here = self.skip.min(bytes.len() - at);
             self.skip -= here;
@@ -94,7 +97,9 @@ impl PathEscaper {
 
     /// Returns the HEADERS frame with its path rewritten, or `None` to leave it unchanged.
     fn rewrite_frame(&mut self, frame: &[u8]) -> Option<Vec<u8>> {
-        let (flags, mut begin, mut end) = (frame[4], HEAD_LEN, frame.len());
+        let flags = frame[4];
+        let mut begin = HEAD_LEN;
+        let mut end = frame.len();
         if flags & PADDED != 0 {
             end = end.checked_sub(usize::from(*frame.get(HEAD_LEN)?))?;
             begin += 1;

@@ -56,14 +56,15 @@ fn is_text(content_type: &str) -> bool {
 
 /// Returns true if the `Accept-Encoding` values allow gzip.
 pub fn accepts_gzip<'a>(values: impl IntoIterator<Item = &'a str>) -> bool {
-    let (mut named, mut any) = (None, None);
+    let mut named = None;
+    let mut any = None;
     for coding in values.into_iter().flat_map(|value| value.split(',')) {
         let mut parts = coding.split(';').map(str::trim);
         let name = parts.next().unwrap_or_default();
         let weight = parts.find_map(|part| part.strip_prefix("q=").or(part.strip_prefix("Q=")));
         // A weight is positive if it has a non-zero digit.
         let is_wanted =
-            weight.is_none_or(|weight| weight.bytes().any(|c| (b'1'..=b'9').contains(&c)));
+            weight.is_none_or(|weight| weight.bytes().any(|digit| (b'1'..=b'9').contains(&digit)));
         if name.eq_ignore_ascii_case("gzip") || name.eq_ignore_ascii_case("x-gzip") {
             named = Some(is_wanted);
         } else if name == "*" {

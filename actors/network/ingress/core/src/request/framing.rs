@@ -107,7 +107,8 @@ impl Framing {
     /// Validates received bytes. Returns how many may be passed to the parser: those before an
     /// incomplete head, chunk size or trailer, or before the error.
     pub fn feed(&mut self, bytes: &[u8]) -> Result<usize, (usize, FramingError)> {
-        let (mut good, mut at) = (0, 0);
+        let mut good = 0;
+        let mut at = 0;
         self.repairs.clear();
         while at < bytes.len() {
             at += match &mut self.at {
@@ -255,7 +256,8 @@ impl Framing {
                     return Err(FramingError::LongTarget);
                 }
                 self.head.lines = 1;
-                (self.head.is_http10, self.head.is_raw) = (is_http10, raw > 0);
+                self.head.is_http10 = is_http10;
+                self.head.is_raw = raw > 0;
             }
             State::Header if line.is_empty() => {
                 let length = self.head.bytes + self.head.lines + 1;
@@ -336,7 +338,9 @@ fn has_below(bytes: &[u8; 8], least: u8) -> bool {
 /// Validates a request line. Returns true for HTTP/1.0, and the number of raw bytes in the target.
 fn request_line(line: &[u8]) -> Option<(bool, usize)> {
     let mut words = line.split(|byte| *byte == b' ');
-    let (method, target, version) = (words.next()?, words.next()?, words.next()?);
+    let method = words.next()?;
+    let target = words.next()?;
+    let version = words.next()?;
     if words.next().is_some() || !is_token(method) || !is_target(target) {
         return None;
     }
@@ -350,7 +354,8 @@ fn request_line(line: &[u8]) -> Option<(bool, usize)> {
 
 fn field(line: &[u8]) -> Option<(&[u8], &[u8])> {
     let colon = line.iter().position(|byte| *byte == b':')?;
-    let (name, value) = (&line[..colon], &line[colon + 1..]);
+    let name = &line[..colon];
+    let value = &line[colon + 1..];
     let is_legal = |byte: &u8| *byte == b'\t' || (*byte >= 0x20 && *byte != 0x7f);
     let (eights, rest) = value.as_chunks();
     let are_legal = |eight: &[u8; 8]| {
@@ -375,7 +380,8 @@ const TOKEN: [bool; 256] = {
         legal[byte] = (byte as u8).is_ascii_alphanumeric();
         byte += 1;
     }
-    let (marks, mut at) = (b"!#$%&'*+-.^_`|~", 0);
+    let marks = b"!#$%&'*+-.^_`|~";
+    let mut at = 0;
     while at < marks.len() {
         legal[marks[at] as usize] = true;
         at += 1;

@@ -35,9 +35,10 @@ pub fn host_of(authority: &str) -> Option<Cow<'_, str>> {
     if name.is_empty() || !name.bytes().all(is_legal) {
         return None;
     }
-    Some(match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        true => Cow::Owned(name.to_ascii_lowercase()),
-        false => Cow::Borrowed(name),
+    Some(if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        Cow::Owned(name.to_ascii_lowercase())
+    } else {
+        Cow::Borrowed(name)
     })
 }
 
@@ -144,7 +145,8 @@ pub fn expand_placeholders<'a>(value: &'a str, origin: &Origin<'_>) -> Cow<'a, s
     if !value.contains('{') {
         return Cow::Borrowed(value);
     }
-    let (mut out, mut rest) = (String::with_capacity(value.len() + 32), value);
+    let mut out = String::with_capacity(value.len() + 32);
+    let mut rest = value;
     while let Some(at) = rest.find('{') {
         out.push_str(&rest[..at]);
         rest = &rest[at..];

@@ -56,11 +56,13 @@ pub fn choose<L: Borrow<EndpointState>>(
     {
         return Ok(sticky_index);
     }
-    let (mut best, mut count) = (u8::MAX, 0_u64);
+    let mut best = u8::MAX;
+    let mut count = 0_u64;
     for at in candidates.all() {
         let tier = candidates.tier(at);
         if tier < best {
-            (best, count) = (tier, 0);
+            best = tier;
+            count = 0;
         }
         count += u64::from(tier == best);
     }
@@ -103,8 +105,8 @@ impl<L: Borrow<EndpointState>> Candidates<'_, L> {
     /// Returns the endpoints that are neither ejected nor at their limit.
     fn all(&self) -> impl Iterator<Item = usize> {
         let count = self.endpoints.len().min(self.loads.len());
-        let (now, max_concurrent) =
-            (self.selection.now, self.selection.max_concurrent.unwrap_or(u32::MAX));
+        let now = self.selection.now;
+        let max_concurrent = self.selection.max_concurrent.unwrap_or(u32::MAX);
         let mut ejections_left = count / 2;
         (0..count).filter(move |at| {
             let load = self.load(*at);

@@ -45,8 +45,10 @@ pub enum MatchError {
 impl VirtualHost {
     /// Matches a path as received from the client.
     pub fn find<'p>(&self, sent: &'p str) -> Result<RouteMatch<'p>, MatchError> {
-        let is_bad = has_nul(sent) || is_too_ambiguous(sent);
-        let path = normalise(sent).filter(|_| !is_bad).ok_or(MatchError::BadPath)?;
+        if has_nul(sent) || is_too_ambiguous(sent) {
+            return Err(MatchError::BadPath);
+        }
+        let path = normalise(sent).ok_or(MatchError::BadPath)?;
         let route = self.routes.best(&path).ok_or(MatchError::NoRoute)?;
         let mut guards =
             self.routes.guards(sent, &path, route).map_err(|EscapesRoot| MatchError::BadPath)?;
@@ -71,7 +73,10 @@ impl VirtualHost {
             return if escapes_root(rest) { Err(EscapesRoot) } else { Ok(()) };
         }
         let rest = format!("/{rest}");
-        let seen = normalise(&rest).filter(|_| !escapes_root(&rest)).ok_or(EscapesRoot)?;
+        if escapes_root(&rest) {
+            return Err(EscapesRoot);
+        }
+        let seen = normalise(&rest).ok_or(EscapesRoot)?;
         let same = format!("{prefix}{seen}");
         for other in self.routes.guards(&same, &same, route)? {
             if !guards.contains(&other) {

@@ -182,14 +182,18 @@ mod tests {
     #[test]
     fn a_backslash_can_end_a_parameter() {
         let path = "/;\\admin";
-        assert!(Interpretation::all_of(path).any(|it| it.read(path).as_deref() == Some("/admin")));
+        assert!(
+            Interpretation::all_of(path)
+                .any(|interpretation| interpretation.read(path).as_deref() == Some("/admin"))
+        );
         assert!(escapes_root("/;\\.."));
     }
 
     #[test]
     fn an_escaped_dot_can_be_a_name() {
         let path = "/admin/%2E/../x";
-        let mut readings = Interpretation::all_of(path).filter_map(|it| it.read(path));
+        let mut readings =
+            Interpretation::all_of(path).filter_map(|interpretation| interpretation.read(path));
         assert!(readings.any(|read| read == "/admin/x"));
     }
 }

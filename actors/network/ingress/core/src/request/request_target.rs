@@ -68,7 +68,8 @@ pub fn is_target(target: &[u8]) -> bool {
     let Some(colon) = target.windows(3).position(|bytes| bytes == b"://") else {
         return is_authority(target);
     };
-    let (scheme, rest) = (&target[..colon], &target[colon + 3..]);
+    let scheme = &target[..colon];
+    let rest = &target[colon + 3..];
     let path = rest.iter().position(|byte| *byte == b'/').unwrap_or(rest.len());
     let is_scheme = [&b"http"[..], b"https"].iter().any(|name| scheme.eq_ignore_ascii_case(name));
     is_scheme && is_authority(&rest[..path])

@@ -24,7 +24,8 @@ pub fn length<'a>(
     lengths: impl IntoIterator<Item = &'a [u8]>,
     codings: impl IntoIterator<Item = &'a [u8]>,
 ) -> Option<Length> {
-    let (mut lengths, mut codings) = (lengths.into_iter(), codings.into_iter());
+    let mut lengths = lengths.into_iter();
+    let mut codings = codings.into_iter();
     let declared = match (lengths.next(), codings.next()) {
         (None, None) => Length::UntilClose,
         (Some(length), None) if lengths.next().is_none() => Length::Known(number(length)?),
@@ -225,7 +226,9 @@ mod tests {
 
     /// Decodes `text` in reads of `step` bytes.
     fn read(text: &[u8], step: usize) -> Result<Option<Whole>, BadChunk> {
-        let (mut chunks, mut body, mut held) = (ChunkDecoder::default(), Vec::new(), Vec::new());
+        let mut chunks = ChunkDecoder::default();
+        let mut body = Vec::new();
+        let mut held = Vec::new();
         for piece in text.chunks(step) {
             held.extend_from_slice(piece);
             loop {

@@ -29,9 +29,12 @@ impl RetryBudget {
         let current = second(now);
         let (requests, retries) = self.0.iter().map(|slot| slot.load(Relaxed)).fold(
             (0, 0),
-            |(requests, retries), slot| match recent(slot, current) {
-                true => (requests + ((slot >> COUNT_BITS) & COUNT), retries + (slot & COUNT)),
-                false => (requests, retries),
+            |(requests, retries), slot| {
+                if recent(slot, current) {
+                    (requests + ((slot >> COUNT_BITS) & COUNT), retries + (slot & COUNT))
+                } else {
+                    (requests, retries)
+                }
             },
         );
         let is_within = (retries + 1) * REQUESTS_PER_RETRY <= requests;

@@ -53,7 +53,9 @@ pub fn redirect_location(
     if to.starts_with('/') && !redirect.to.starts_with("//") {
         to = format!("/{}", to.trim_start_matches(['/', '\\']));
     }
-    if let Some(query) = query.filter(|_| redirect.keep_query) {
+    if redirect.keep_query
+        && let Some(query) = query
+    {
         let joint = if to.contains('?') { '&' } else { '?' };
         to = format!("{to}{joint}{query}");
     }

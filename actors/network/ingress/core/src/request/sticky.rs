@@ -19,7 +19,7 @@ pub(crate) fn with_shared_cookie<'r>(
     let Some((own, target)) = default_name(route).zip(route.target.as_ref()) else { return shared };
     let siblings = routes.iter().filter(|(owner, other)| {
         owner.name == spec.name
-            && other.target.as_ref().is_some_and(|it| it.service == target.service)
+            && other.target.as_ref().is_some_and(|theirs| theirs.service == target.service)
     });
     let first = siblings.filter_map(|(_, other)| default_name(other)).min();
     if let Some(first) = first.filter(|first| *first != own)

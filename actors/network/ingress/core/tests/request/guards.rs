@@ -41,7 +41,8 @@ impl Service {
         let mut letters = path.chars();
         while let Some(letter) = letters.next() {
             let code = letters.as_str().get(..2).and_then(|code| u8::from_str_radix(code, 16).ok());
-            match code.map(char::from).filter(|_| letter == '%') {
+            let escaped = if letter == '%' { code.map(char::from) } else { None };
+            match escaped {
                 // Every server decodes unreserved characters.
                 Some(real) if self.decodes || real.is_ascii_alphanumeric() || real == '.' => {
                     text.push(real);
@@ -62,11 +63,10 @@ impl Service {
             }
         }
         let wanted = format!("/{}", names.join("/"));
-        let is_it = |file: &&String| match self.ignores_case {
-            true => file.eq_ignore_ascii_case(&wanted),
-            false => **file == wanted,
+        let is_wanted = |file: &&String| {
+            if self.ignores_case { file.eq_ignore_ascii_case(&wanted) } else { **file == wanted }
         };
-        files.iter().find(is_it)
+        files.iter().find(is_wanted)
     }
 
     /// Returns the route that is meant to protect `file` on this server.

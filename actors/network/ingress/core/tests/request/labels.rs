@@ -18,15 +18,18 @@ fn requests_go_where_the_old_proxy_sent_them_or_nowhere() {
         let outcome = compiled(services, true, level_of(title));
         let spec = outcome.spec.as_ref().unwrap_or_else(|| panic!("{title}: {outcome:#?}"));
         let mut warnings: Vec<&str> =
-            outcome.problems.warnings.iter().map(|it| &*it.message).collect();
-        let (table, whole) = (table(spec), format!("{:?}", spec.routes));
+            outcome.problems.warnings.iter().map(|warning| &*warning.message).collect();
+        let table = table(spec);
+        let whole = format!("{:?}", spec.routes);
         for (subject, wanted) in checks.lines().filter_map(|line| line.split_once(' ')) {
             let found = match subject {
-                "warns" if warnings.extract_if(.., |it| it.contains(wanted)).count() > 0 => {
+                "warns"
+                    if warnings.extract_if(.., |warning| warning.contains(wanted)).count() > 0 =>
+                {
                     continue;
                 }
                 "has" if whole.contains(wanted) => continue,
-                "says" if outcome.notices.iter().any(|it| it.contains(wanted)) => continue,
+                "says" if outcome.notices.iter().any(|notice| notice.contains(wanted)) => continue,
                 "warns" | "has" | "says" => "missing".to_owned(),
                 "exposing" => image_ports(&outcome, wanted),
                 "asks" => outcome.unconfirmed_routes.len().to_string(),
@@ -45,7 +48,10 @@ fn requests_go_where_the_old_proxy_sent_them_or_nowhere() {
 fn without_the_setting_there_is_a_notice_and_no_route() {
     for (title, services, _) in cases().filter(|(_, services, _)| !services.contains("x-jaco")) {
         let outcome = compiled(services, false, level_of(title));
-        assert!(outcome.notices.iter().any(|it| it.contains("routes_from: labels")), "{title}");
+        assert!(
+            outcome.notices.iter().any(|notice| notice.contains("routes_from: labels")),
+            "{title}"
+        );
         assert_eq!(outcome.spec.expect("a spec").routes, [], "{title}");
     }
 }
@@ -69,7 +75,8 @@ fn compiled(services: &str, routes_from_labels: bool, level: u32) -> Outcome {
     let mut files = MemFiles::default();
     files.add_directory("/app");
     files.add("/app/compose.yaml", text.as_bytes());
-    let (path, current_dir) = ("/app".into(), "/app".into());
+    let path = "/app".into();
+    let current_dir = "/app".into();
     let options = LoadOptions { path, current_dir, routes_from_labels, ..LoadOptions::default() };
     let sent = emit(&load(&options, &files).expect("a project").compose);
     let document = parse_document(&sent, "sent").expect("a document");
@@ -85,13 +92,14 @@ fn level_of(title: &str) -> u32 {
 /// Completes `PORTS: ` with the ports of the routes that depend on an image which exposes those.
 fn image_ports(outcome: &Outcome, line: &str) -> String {
     let (listed, _) = line.split_once(": ").expect("two lists");
-    let exposed: Vec<u16> = listed.split(' ').map(|it| it.parse().expect("a port")).collect();
-    let ports = outcome.image_ports.iter().filter_map(|it| it.default.choose(&exposed));
-    format!("{listed}: {}", ports.map(|it| it.to_string()).collect::<Vec<_>>().join(" "))
+    let exposed: Vec<u16> = listed.split(' ').map(|port| port.parse().expect("a port")).collect();
+    let ports = outcome.image_ports.iter().filter_map(|port| port.default.choose(&exposed));
+    format!("{listed}: {}", ports.map(|port| port.to_string()).collect::<Vec<_>>().join(" "))
 }
 
 fn table(spec: &DeploymentSpec) -> Table {
-    let route = |it: &RouteSpec| Route::new(spec.name.clone(), it, Arc::new(it.options.clone()));
+    let route =
+        |route: &RouteSpec| Route::new(spec.name.clone(), route, Arc::new(route.options.clone()));
     let sites = spec.routes.chunk_by(|a, b| a.domain == b.domain).map(|routes| VirtualHost {
         domain: routes[0].domain.clone(),
         owner: spec.name.clone(),

@@ -19,7 +19,8 @@ fn client(n: u32) -> BucketKey {
 
 #[test]
 fn a_bucket_is_empty_after_its_burst_and_says_when_it_is_not() {
-    let (mut buckets, limit) = (RateLimiter::default(), limit(2, Millis::secs(1), 3));
+    let mut buckets = RateLimiter::default();
+    let limit = limit(2, Millis::secs(1), 3);
     for _ in 0..3 {
         assert_eq!(buckets.take(&limit, BucketKey::All, NOW), Ok(()));
     }
@@ -32,7 +33,8 @@ fn a_bucket_is_empty_after_its_burst_and_says_when_it_is_not() {
 
 #[test]
 fn the_number_of_buckets_is_bounded() {
-    let (mut buckets, limit) = (RateLimiter::default(), limit(1, Millis::secs(3_600), 1));
+    let mut buckets = RateLimiter::default();
+    let limit = limit(1, Millis::secs(3_600), 1);
     for n in 0..30_000 {
         assert_eq!(buckets.take(&limit, client(n), NOW), Ok(()));
     }
@@ -58,7 +60,8 @@ fn only_safe_requests_are_retried_after_being_sent() {
 
 #[test]
 fn an_exhausted_budget_still_retries_unsent_requests() {
-    let (budget, lb) = (RetryBudget::default(), LoadBalancing::default());
+    let budget = RetryBudget::default();
+    let lb = LoadBalancing::default();
     let again = |tried| Retries::new(true, NOW).should_retry(&lb, tried, &budget, NOW);
     assert_eq!((0..50).filter(|_| again(AttemptOutcome::Lost)).count(), 3);
     assert_eq!((0..50).filter(|_| again(AttemptOutcome::Unsent)).count(), 50);
@@ -67,7 +70,8 @@ fn an_exhausted_budget_still_retries_unsent_requests() {
 
 #[test]
 fn tries_are_bounded_in_number_and_in_time() {
-    let (budget, lb) = (RetryBudget::default(), LoadBalancing::default());
+    let budget = RetryBudget::default();
+    let lb = LoadBalancing::default();
     (0..1_000).for_each(|_| budget.record_request(NOW));
     let mut retries = Retries::new(true, NOW);
     let mut again = |now| retries.should_retry(&lb, AttemptOutcome::Lost, &budget, now);
@@ -85,8 +89,10 @@ proptest! {
         per in prop::sample::select(vec![1, 60, 3_600]),
         steps in prop::collection::vec((0..400_u64, 1..40_u32), 1..40),
     ) {
-        let (mut buckets, limit) = (RateLimiter::default(), limit(requests, Millis::secs(per), burst));
-        let (mut now, mut let_in) = (NOW, Vec::new());
+let mut buckets = RateLimiter::default();
+let limit = limit(requests, Millis::secs(per), burst);
+let mut now = NOW;
+let mut let_in = Vec::new();
         for (pause, tries) in steps {
             now = Mono(now.0 + pause);
             for _ in 0..tries {
@@ -110,8 +116,10 @@ proptest! {
     fn retries_are_a_fifth_of_ten_seconds_or_three_a_second(
         steps in prop::collection::vec((0..3_000_u64, 0..60_u32, 0..60_u32), 1..40),
     ) {
-        let (budget, mut now) = (RetryBudget::default(), NOW);
-        let (mut requests, mut retries) = (Vec::new(), Vec::new());
+let budget = RetryBudget::default();
+let mut now = NOW;
+let mut requests = Vec::new();
+let mut retries = Vec::new();
         for (pause, asked, tries) in steps {
             now = Mono(now.0 + pause);
             for _ in 0..asked {

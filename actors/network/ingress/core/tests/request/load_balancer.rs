@@ -13,7 +13,9 @@ const EVERY: [LbPolicy; 4] =
 
 /// Returns the number of requests that each of `count` idle replicas receives.
 fn shares(policy: LbPolicy, count: usize, requests: u64) -> Vec<u64> {
-    let (all, loads, lb) = (endpoints(&vec![false; count]), loads(count), balancing(policy));
+    let all = endpoints(&vec![false; count]);
+    let loads = loads(count);
+    let lb = balancing(policy);
     let mut shares = vec![0; count];
     for n in 0..requests {
         let one = Selection { affinity: mix(n), ..selection(&lb, n) };
@@ -32,7 +34,8 @@ fn every_policy_shares_requests_evenly() {
             assert!(is_fair, "{policy:?}: {shares:?}");
         }
         let shares = shares(LbPolicy::RoundRobin, count, 1_000);
-        let (least, max_concurrent) = (shares.iter().min(), shares.iter().max());
+        let least = shares.iter().min();
+        let max_concurrent = shares.iter().max();
         assert!(
             max_concurrent
                 .zip(least)
@@ -44,7 +47,8 @@ fn every_policy_shares_requests_evenly() {
 
 #[test]
 fn of_two_the_less_busy_is_taken_and_the_busiest_of_all_never() {
-    let (all, loads) = (endpoints(&[false; 5]), loads(5));
+    let all = endpoints(&[false; 5]);
+    let loads = loads(5);
     for (at, load) in loads.iter().enumerate() {
         (0..at).for_each(|_| assert!(load.begin(None)));
     }
@@ -59,7 +63,9 @@ fn of_two_the_less_busy_is_taken_and_the_busiest_of_all_never() {
 
 #[test]
 fn a_busy_replica_is_skipped_and_a_full_service_differs_from_an_empty_one() {
-    let (all, loads, lb) = (endpoints(&[false; 2]), loads(2), LoadBalancing::default());
+    let all = endpoints(&[false; 2]);
+    let loads = loads(2);
+    let lb = LoadBalancing::default();
     let one = Selection { max_concurrent: Some(1), ..selection(&lb, 1) };
     assert!(loads[0].begin(Some(1)) && !loads[0].begin(Some(1)));
     for n in 0..50 {
@@ -74,7 +80,8 @@ fn a_busy_replica_is_skipped_and_a_full_service_differs_from_an_empty_one() {
 
 #[test]
 fn a_new_replica_gets_its_share_little_by_little() {
-    let (all, lb) = (endpoints(&[false; 2]), balancing(LbPolicy::Random));
+    let all = endpoints(&[false; 2]);
+    let lb = balancing(LbPolicy::Random);
     let loads = [EndpointState::new(address(0), Mono(0)), EndpointState::new(address(1), NOW)];
     let share_after = |millis: u64| {
         let now = NOW.plus(Duration::from_millis(millis));
@@ -123,8 +130,9 @@ proptest! {
         policy in 0..3_usize,
     ) {
         let count = is_ejected.len();
-        let (all, loads, lb) =
-            (endpoints(&vec![false; count]), loads(count), balancing(EVERY[policy].clone()));
+let all = endpoints(&vec![false; count]);
+let loads = loads(count);
+let lb = balancing(EVERY[policy].clone());
         is_ejected.iter().zip(&loads).filter(|(is_ejected, _)| **is_ejected).for_each(|(_, load)| eject(load));
         let mut asked = vec![false; count];
         for n in 0..2_000 {
@@ -140,9 +148,11 @@ proptest! {
     #[test]
     fn one_that_comes_or_goes_moves_only_its_own_clients(count in 2..12_usize, gone in 0..12_usize) {
         let gone = gone % count;
-        let (all, lb) = (endpoints(&vec![false; count]), balancing(LbPolicy::IpHash));
+let all = endpoints(&vec![false; count]);
+let lb = balancing(LbPolicy::IpHash);
         let some: Vec<_> = (0..count).filter(|at| *at != gone).map(|at| all[at].clone()).collect();
-        let fewer: Vec<_> = some.iter().map(|it| EndpointState::new(it.address, Mono(0))).collect();
+        let fewer: Vec<_> =
+            some.iter().map(|endpoint| EndpointState::new(endpoint.address, Mono(0))).collect();
         let loads = loads(count);
         let mut moved = 0;
         for client in 0..2_000_u64 {
@@ -166,7 +176,8 @@ proptest! {
         policy in 0..4_usize,
         number in any::<u64>(),
     ) {
-        let (all, loads) = (endpoints(&locals), loads(locals.len()));
+let all = endpoints(&locals);
+let loads = loads(locals.len());
         let lb = LoadBalancing { prefer_local: true, ..balancing(EVERY[policy].clone()) };
         let one = Selection { tried: &tried, ..selection(&lb, number) };
         let chosen = choose(&all, &loads, &one).expect("one");
@@ -184,7 +195,8 @@ proptest! {
         number in any::<u64>(),
     ) {
         let wanted = wanted % count;
-        let (all, loads) = (endpoints(&vec![false; count]), loads(count));
+let all = endpoints(&vec![false; count]);
+let loads = loads(count);
         let lb = balancing(EVERY[policy].clone());
         let one = Selection { sticky_index: Some(wanted), ..selection(&lb, number) };
         prop_assert_eq!(choose(&all, &loads, &one), Ok(wanted));

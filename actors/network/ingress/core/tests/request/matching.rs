@@ -59,7 +59,8 @@ proptest! {
         let domains: BTreeSet<String> = hosts.into_iter().chain(wild).chain(default).collect();
         let table = table(&domains, &paths);
         let exact = domains.iter().find(|domain| **domain == host);
-        let wanted = exact.or_else(|| domains.iter().find(|it| is_under_wildcard(&host, it)));
+        let wanted =
+            exact.or_else(|| domains.iter().find(|domain| is_under_wildcard(&host, domain)));
         let wanted = wanted.or_else(|| domains.get(ANY_HOST));
         let vhost = table.virtual_host(&host);
         prop_assert_eq!(vhost.map(|vhost| &vhost.domain), wanted);

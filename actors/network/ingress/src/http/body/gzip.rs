@@ -89,7 +89,9 @@ impl Gzip {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         loop {
             let Some(encoder) = &mut self.encoder else {
-                return Poll::Ready(self.trailers.take().map(|it| Ok(Frame::trailers(it))));
+                return Poll::Ready(
+                    self.trailers.take().map(|trailers| Ok(Frame::trailers(trailers))),
+                );
             };
             match Pin::new(&mut self.from).poll_frame(cx) {
                 Poll::Pending if self.unflushed == 0 => return Poll::Pending,

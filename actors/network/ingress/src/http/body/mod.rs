@@ -93,7 +93,7 @@ impl Body {
     pub(crate) fn with_timeout(mut self, timeout: Option<BodyTimeout>) -> Body {
         // A body that is already in memory never waits.
         let may_wait = !matches!(self.source, Source::Full(_));
-        self.timeout = timeout.filter(|_| may_wait).map(Box::new);
+        self.timeout = if may_wait { timeout.map(Box::new) } else { None };
         self
     }
 
@@ -189,9 +189,10 @@ impl HttpBody for Body {
                     upload.pause();
                 }
                 let is_late = |timeout: &mut BodyTimeout| timeout.poll(cx).is_ready();
-                match self.timeout.as_deref_mut().is_some_and(is_late) {
-                    true => self.abort(BodyError::IdleTimeout),
-                    false => Poll::Pending,
+                if self.timeout.as_deref_mut().is_some_and(is_late) {
+                    self.abort(BodyError::IdleTimeout)
+                } else {
+                    Poll::Pending
                 }
             }
             Poll::Ready(None) => {

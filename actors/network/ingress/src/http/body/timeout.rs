@@ -199,7 +199,10 @@ impl BodyTimeout {
                 match upload.response_activity.get() {
                     Some(response_activity) => response_activity.max(since) + *stream_idle,
                     None => {
-                        since + rate.as_ref().map_or(self.timeout, |it| it.left().min(self.timeout))
+                        since
+                            + rate
+                                .as_ref()
+                                .map_or(self.timeout, |rate| rate.left().min(self.timeout))
                     }
                 }
             }

@@ -240,11 +240,10 @@ mod tests {
     #[tokio::test]
     async fn handshakes_of_one_client_wait_for_a_permit() {
         let limiter = limiter(9, 1);
-        let (one, other) = (
-            limiter.try_acquire_client(at("192.0.2.1")),
-            limiter.try_acquire_client(at("192.0.2.1")),
-        );
-        let (one, other) = (one.expect("a permit"), other.expect("a permit"));
+        let one = limiter.try_acquire_client(at("192.0.2.1"));
+        let other = limiter.try_acquire_client(at("192.0.2.1"));
+        let one = one.expect("a permit");
+        let other = other.expect("a permit");
         let permit = one.acquire_handshake().await;
         let mut waiting = std::pin::pin!(other.acquire_handshake());
         tokio::select! {

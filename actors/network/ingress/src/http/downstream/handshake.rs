@@ -72,7 +72,8 @@ async fn establish(
     kind: ListenKind,
     node_permit: NodePermit,
 ) -> Option<Established> {
-    let (counters, config) = (&worker.shared.counters, &worker.shared.config);
+    let counters = &worker.shared.counters;
+    let config = &worker.shared.config;
     increment(&counters.connections);
     let is_balancer = in_networks(&config.proxy_protocol, from.ip().to_canonical());
     let Ok(addrs) = read_addrs(worker, &mut stream, from, is_balancer).await else {
@@ -95,7 +96,7 @@ async fn establish(
     }
     let acquire =
         with_timeout(worker, config.header_timeout, acquire_handshake(client_permit.as_ref()));
-    let Some(handshake_permit) = acquire.await else {
+    let Some(mut handshake_permit) = acquire.await else {
         increment(&counters.over_client_limit);
         reset(&stream);
         return None;
@@ -105,11 +106,10 @@ async fn establish(
         let is_http2 = is_http2.await?.ok()?;
         // The HTTP/2 preface releases the handshake permit, because gRPC clients connect long
         // before their first request.
-        let state = Arc::new(ConnectionState::new(
-            node_permit,
-            client_permit,
-            handshake_permit.filter(|_| !is_http2),
-        ));
+        if is_http2 {
+            handshake_permit = None;
+        }
+        let state = Arc::new(ConnectionState::new(node_permit, client_permit, handshake_permit));
         let info = ConnectionInfo::new(addrs, is_proxy, state);
         let ready = if is_http2 { Established::Http2 } else { Established::Http1 };
         return Some(ready(stream, info));

@@ -22,7 +22,8 @@ use tokio::io::AsyncWriteExt;
 pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: ConnectionInfo) {
     let info = Rc::new(info);
     let config = &worker.shared.config;
-    let (header, idle) = (config.header_timeout, info.idle_timeout(config));
+    let header = config.header_timeout;
+    let idle = info.idle_timeout(config);
     let timeouts = ReadTimeouts { header, idle, clock: config.clock };
     let mut client = Http1Stream::new(stream, info.state.clone(), timeouts);
     let mut stopping = pin!(Phase::stopping(worker.phase.clone()));
@@ -54,7 +55,8 @@ async fn serve_until_idle<S: DownstreamIo>(
     client: Http1Stream<S>,
     mut stopping: Pin<&mut impl Future<Output = ()>>,
 ) -> Option<Http1Stream<S>> {
-    let (state, builder) = (info.state.clone(), parser());
+    let state = info.state.clone();
+    let builder = parser();
     let clock = worker.shared.config.clock;
     let began = clock.mono();
     let service = service_fn(move |request| serve_request(worker.clone(), info.clone(), request));

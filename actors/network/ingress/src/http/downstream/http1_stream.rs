@@ -235,7 +235,8 @@ impl<S: AsyncRead + Unpin> Http1Stream<S> {
                 self.queue_placeholder();
                 continue;
             }
-            let (from, was_held) = (buf.filled().len(), !self.held.is_empty());
+            let from = buf.filled().len();
+            let was_held = !self.held.is_empty();
             ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
             if buf.filled().len() == from || is_tunnel {
                 return Poll::Ready(Ok(()));

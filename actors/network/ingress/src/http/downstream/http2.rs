@@ -41,14 +41,18 @@ where
 {
     let shared = worker.shared.clone();
     let phase = worker.phase.clone();
-    let (state, client) = (info.state.clone(), info.client);
+    let state = info.state.clone();
+    let client = info.client;
     let idle = info.idle_timeout(&shared.config);
     let info = Rc::new(info);
-    let (task_worker, task_info) = (worker.clone(), info.clone());
+    let task_worker = worker.clone();
+    let task_info = info.clone();
     let on_rejection =
         move |rejection| http2_rejections::record_rejection(&task_worker, &task_info, rejection);
     let guarded = Http2Stream::new(stream, shared.config.clock, on_rejection);
-    let (task_worker, task_info, paths) = (worker.clone(), info.clone(), guarded.clone());
+    let task_worker = worker.clone();
+    let task_info = info.clone();
+    let paths = guarded.clone();
     // Boxed, because the future is moved several times before it is spawned.
     let service = service_fn(move |mut request| {
         if let Some(framing_error) = restore_and_check_target(&paths, &mut request) {

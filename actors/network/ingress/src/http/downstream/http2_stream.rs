@@ -152,7 +152,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Http2Stream<S> {
     ) -> Poll<io::Result<usize>> {
         let mut stream = self.0.stream.borrow_mut();
         let count = ready!(Pin::new(&mut *stream).poll_write_vectored(cx, parts))?;
-        let (mut left, mut guard) = (count, self.0.guard.borrow_mut());
+        let mut left = count;
+        let mut guard = self.0.guard.borrow_mut();
         for part in parts {
             let here = part.len().min(left);
             self.wrote(&mut guard, &part[..here]);

@@ -42,7 +42,8 @@ pub(crate) async fn accept(
     if let Some(hello) = read_hello(&mut stream, &mut read).await?.filter(is_claimed) {
         return Ok(Some(StartHandshake::from_parts(hello, stream)));
     }
-    let (stream, guard) = (stream.into_std()?, Box::new(client_permit.take()));
+    let stream = stream.into_std()?;
+    let guard = Box::new(client_permit.take());
     balancer.take_over(key, Handover { stream, addrs, read, guard });
     Ok(None)
 }

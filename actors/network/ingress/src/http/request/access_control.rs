@@ -33,7 +33,8 @@ impl RequestContext {
         route: &Route,
         request: &Request<Incoming>,
     ) -> Result<(), LocalReply> {
-        let (spec, options) = (&route.spec, &route.spec.options);
+        let spec = &route.spec;
+        let options = &route.spec.options;
         if self.is_tls() || self.entrypoint.is_https || spec.tls == TlsMode::Off {
             return Ok(());
         }
@@ -118,7 +119,8 @@ impl RequestContext {
     ) -> Result<(), LocalReply> {
         let options = &route.spec.options;
         if let Some(redirect) = &options.redirect {
-            let (here, paths) = ((self.scheme(), &*self.host), (&*route.spec.path, path));
+            let here = (self.scheme(), &*self.host);
+            let paths = (&*route.spec.path, path);
             let to = redirect_location(redirect, here, paths, request.uri().query());
             let status = StatusCode::from_u16(redirect.status).unwrap_or(StatusCode::FOUND);
             return Err(LocalReply::redirect(status, &to));

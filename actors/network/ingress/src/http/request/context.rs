@@ -256,7 +256,7 @@ struct LoggedHeaders {
 impl LoggedHeaders {
     fn new(headers: &HeaderMap, is_trusted: bool) -> LoggedHeaders {
         LoggedHeaders {
-            chain: is_trusted.then(|| headers.get("x-forwarded-for").cloned()).flatten(),
+            chain: if is_trusted { headers.get("x-forwarded-for").cloned() } else { None },
             user_agent: headers.get(header::USER_AGENT).cloned(),
             referer: headers.get(header::REFERER).cloned(),
         }

@@ -78,7 +78,8 @@ impl RequestContext {
             Some(upload) => self.limit_body(options, request, upload),
             None => request.map(|_| Body::empty()),
         };
-        let (host, id) = (self.host.as_str(), &self.reply_ctx.id);
+        let host = self.host.as_str();
+        let id = &self.reply_ctx.id;
         let forward_ctx = ForwardContext {
             worker: &self.worker,
             route_state,
@@ -281,7 +282,9 @@ impl RequestContext {
         if options.response_headers != HeaderRules::default() {
             headers::apply(response.headers_mut(), &options.response_headers, &self.origin());
         }
-        if let Some(seconds) = options.hsts.filter(|_| self.entrypoint.is_https) {
+        if self.entrypoint.is_https
+            && let Some(seconds) = options.hsts
+        {
             let name = header::STRICT_TRANSPORT_SECURITY;
             headers::set(response.headers_mut(), name, &format!("max-age={seconds}"));
         }
@@ -302,7 +305,8 @@ impl RequestContext {
             let (upgrade, replica) = upgrade.zip(upgraded).ok_or_else(invalid)?;
             upgrade.accept(&mut response);
             self.downstream.state.set_tunnel();
-            let (upstreams, shared) = (upstreams.clone(), self.worker.shared.clone());
+            let upstreams = upstreams.clone();
+            let shared = self.worker.shared.clone();
             let tunnel_options = TunnelOptions {
                 idle: options.timeouts.stream_idle.std(),
                 is_websocket: upgrade.is_websocket(),

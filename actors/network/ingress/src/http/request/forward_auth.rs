@@ -97,7 +97,8 @@ impl RequestContext {
             }
         }
         headers::join_cookies(fields);
-        let (cache, authority) = (&self.downstream.forwarding_cache, self.authority(client));
+        let cache = &self.downstream.forwarding_cache;
+        let authority = self.authority(client);
         let origin = Origin { host: &authority, ..self.origin() };
         headers::forwarded(fields, &origin, &self.reply_ctx.id, cache, false);
         // Authelia and others take the first entry for the client.
@@ -108,7 +109,8 @@ impl RequestContext {
         // A WebSocket handshake uses CONNECT in HTTP/2 but GET in HTTP/1.1 (RFC 8441, 4).
         let method = if self.method == Method::CONNECT { "GET" } else { self.method.as_str() };
         headers::set(fields, X_FORWARDED_METHOD, method);
-        let uri = self.uri.query().map_or_else(|| path.to_owned(), |it| format!("{path}?{it}"));
+        let uri =
+            self.uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
         let uri = HeaderValue::try_from(uri).map_err(|_| LocalReply::bad_request("bad_path"))?;
         fields.insert(X_FORWARDED_URI, uri);
         Ok(request)
@@ -136,7 +138,8 @@ impl RequestContext {
         let absent = || LocalReply::unavailable("auth_unavailable", 5);
         let route_state = self.route_state(guard.auth_route.as_ref().ok_or_else(absent)?);
         let upstreams = self.upstreams(&route_state).await;
-        let upstreams = upstreams.filter(|it| !it.endpoints().is_empty()).ok_or_else(absent)?;
+        let upstreams =
+            upstreams.filter(|upstreams| !upstreams.endpoints().is_empty()).ok_or_else(absent)?;
         let forward_ctx = ForwardContext {
             worker: &self.worker,
             route_state: &route_state,

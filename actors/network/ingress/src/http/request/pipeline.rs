@@ -203,8 +203,9 @@ impl RequestContext {
                 return Err(misdirected());
             }
         }
-        let fallback =
-            || self.table.http_fallback(self.downstream.local.ip()).filter(|_| !self.is_tls());
+        let fallback = || {
+            if self.is_tls() { None } else { self.table.http_fallback(self.downstream.local.ip()) }
+        };
         let vhost = vhost.or_else(fallback).ok_or_else(none)?;
         vhost.find(uri.path()).map_err(|error| match error {
             MatchError::NoRoute => none(),

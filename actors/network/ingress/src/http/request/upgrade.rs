@@ -22,7 +22,8 @@ impl Upgrade {
         request: &mut Request<Incoming>,
         is_http2_upstream: bool,
     ) -> Result<Option<Upgrade>, LocalReply> {
-        let extended = request.extensions().get::<Protocol>().map(|it| it.as_str().to_owned());
+        let extended =
+            request.extensions().get::<Protocol>().map(|protocol| protocol.as_str().to_owned());
         if is_http2_upstream || extended.as_deref().is_some_and(carries_http) {
             return match extended {
                 Some(_) => Err(LocalReply::new(StatusCode::NOT_IMPLEMENTED, "upgrade")),

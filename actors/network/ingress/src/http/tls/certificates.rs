@@ -47,7 +47,9 @@ impl CertificateResolver {
         let mut now: Vec<Loaded> = Vec::new();
         for vhost in &table.virtual_hosts {
             let Some(served) = &vhost.certificate else { continue };
-            let (vhost, served, old) = (vhost.clone(), served.clone(), before.get(&vhost.domain));
+            let old = before.get(&vhost.domain);
+            let vhost = vhost.clone();
+            let served = served.clone();
             // A new host may share a wildcard certificate with the host before it.
             let same = old.or(now.last()).filter(|old| old.served == served);
             let key = match same {

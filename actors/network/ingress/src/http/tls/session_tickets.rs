@@ -132,7 +132,9 @@ mod tests {
 
     #[test]
     fn nodes_with_the_same_secret_decrypt_each_others_tickets() {
-        let (one, other, stranger) = (tickets(1).0, tickets(1).0, tickets(2).0);
+        let one = tickets(1).0;
+        let other = tickets(1).0;
+        let stranger = tickets(2).0;
         let ticket = one.encrypt(SESSION).unwrap();
         assert_eq!(other.decrypt(&ticket).as_deref(), Some(SESSION));
         assert_eq!(stranger.decrypt(&ticket), None);

@@ -77,10 +77,8 @@ impl UpstreamTls {
 
     fn config(&self, tls: &TlsParams, is_http2: bool) -> io::Result<Arc<ClientConfig>> {
         let missing = || io::Error::other("the host's trusted roots cannot be read");
-        let configs = match tls.verify {
-            true => self.verified.as_ref().ok_or_else(missing)?,
-            false => &self.unverified,
-        };
+        let configs =
+            if tls.verify { self.verified.as_ref().ok_or_else(missing)? } else { &self.unverified };
         Ok(configs[usize::from(is_http2)].clone())
     }
 }

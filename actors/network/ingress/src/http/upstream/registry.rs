@@ -128,7 +128,9 @@ impl UpstreamSet {
     pub(crate) fn is_retired(&self, at: usize, table: &Table) -> bool {
         let instance = self.service.endpoints.get(at).map(|endpoint| &endpoint.instance);
         let now = table.service(&self.service.deployment, &self.service.name);
-        now.is_none_or(|now| now.endpoints.iter().all(|it| Some(&it.instance) != instance))
+        now.is_none_or(|now| {
+            now.endpoints.iter().all(|endpoint| Some(&endpoint.instance) != instance)
+        })
     }
 
     /// Returns the address of the replica at index `at`.
@@ -196,14 +198,16 @@ impl RouteState {
         registry: &UpstreamRegistry,
     ) -> UpstreamSet {
         let instances = service.endpoints.iter().map(|endpoint| &endpoint.instance);
-        let is_sticky = self.route.spec.options.sticky.is_some();
-        let cookie_values =
-            instances.filter(|_| is_sticky).map(|it| sticky::mark(&config.cookie_key, it));
+        let cookie_values = if self.route.spec.options.sticky.is_some() {
+            instances.map(|instance| sticky::mark(&config.cookie_key, instance)).collect()
+        } else {
+            Vec::new()
+        };
         UpstreamSet {
             service: service.clone(),
             loads: registry.endpoint_states(service, port, config.clock.mono()),
             queue: registry.queue(service, port),
-            cookie_values: cookie_values.collect(),
+            cookie_values,
         }
     }
 }

@@ -99,7 +99,8 @@ pub(crate) async fn send(
     let budget = &ctx.route_state.counters.budget;
     budget.record_request(now);
     let mut retries = Retries::new(is_safe, now);
-    let (mut excluded, mut now) = (Vec::new(), now);
+    let mut excluded = Vec::new();
+    let mut now = now;
     loop {
         let (at, permit) = acquire(ctx, &excluded, now).await?;
         ctx.attempts.update(|attempts| attempts + 1);

@@ -109,7 +109,9 @@ mod tests {
 
     #[test]
     fn the_source_is_polled_first_and_after_each_wake() {
-        let (flag, task, source) = (WakeFlag::new(), Arc::new(Task::default()), Source::default());
+        let flag = WakeFlag::new();
+        let task = Arc::new(Task::default());
+        let source = Source::default();
         for _ in 0..3 {
             assert_eq!(source.poll(&flag, &task, Poll::Pending), Poll::Pending);
         }
@@ -122,7 +124,9 @@ mod tests {
 
     #[test]
     fn a_ready_source_is_polled_again() {
-        let (flag, task, source) = (WakeFlag::new(), Arc::new(Task::default()), Source::default());
+        let flag = WakeFlag::new();
+        let task = Arc::new(Task::default());
+        let source = Source::default();
         for _ in 0..3 {
             assert_eq!(source.poll(&flag, &task, Poll::Ready(())), Poll::Ready(()));
         }
@@ -133,8 +137,10 @@ mod tests {
 
     #[test]
     fn the_last_task_is_woken_even_if_its_poll_was_skipped() {
-        let (flag, source) = (WakeFlag::new(), Source::default());
-        let (first, second) = (Arc::new(Task::default()), Arc::new(Task::default()));
+        let flag = WakeFlag::new();
+        let source = Source::default();
+        let first = Arc::new(Task::default());
+        let second = Arc::new(Task::default());
         assert_eq!(source.poll(&flag, &first, Poll::Pending), Poll::Pending);
         assert_eq!(source.poll(&flag, &second, Poll::Pending), Poll::Pending);
         source.wake();
@@ -144,7 +150,8 @@ mod tests {
 
     #[test]
     fn a_wake_during_a_poll_is_not_lost() {
-        let (flag, task) = (WakeFlag::new(), Arc::new(Task::default()));
+        let flag = WakeFlag::new();
+        let task = Arc::new(Task::default());
         let waker = Waker::from(task.clone());
         let mut cx = Context::from_waker(&waker);
         let pending: Poll<()> = flag.poll(&mut cx, |cx| {

@@ -283,8 +283,10 @@ fn names_and_values() -> Rows {
 #[rustfmt::skip]
 fn pseudo_fields() -> Rows {
     let request = |of: &[(&str, &str)]| vec![with(&raw(of))];
-    let (method, scheme) = ((":method", "GET"), (":scheme", "https"));
-    let (path, authority) = ((":path", "/"), (":authority", "a.test"));
+let method = (":method", "GET");
+let scheme = (":scheme", "https");
+let path = (":path", "/");
+let authority = (":authority", "a.test");
     vec![
         ("8.3", "unknown pseudo field", more(&[(":test", "ok")]), BAD_STREAM),
         ("8.3", "that of a response", more(&[(":status", "200")]), BAD_STREAM),

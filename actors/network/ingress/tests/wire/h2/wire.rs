@@ -153,10 +153,10 @@ impl RawClient {
         tokio::time::timeout(TIMEOUT, reading).await.expect("a frame or EOF")
     }
 
-    /// Reads up to a frame for which `is_it` holds.
-    pub(crate) async fn until(&mut self, is_it: impl Fn(&Frame) -> bool) -> Option<Frame> {
+    /// Reads up to a frame for which `is_wanted` holds.
+    pub(crate) async fn until(&mut self, is_wanted: impl Fn(&Frame) -> bool) -> Option<Frame> {
         while let Some(frame) = self.next().await {
-            if is_it(&frame) {
+            if is_wanted(&frame) {
                 return Some(frame);
             }
         }

@@ -109,7 +109,8 @@ impl Net {
                         describe_change(change)
                     ));
                 }
-                let begins = changes.iter().any(|it| matches!(it, Change::EnsureDevice { .. }));
+                let begins =
+                    changes.iter().any(|change| matches!(change, Change::EnsureDevice { .. }));
                 if node.kernel.installed.device.is_none() && !begins {
                     return Some((number, Input::Applied { op, result: Err(refused()) }));
                 }
@@ -346,7 +347,8 @@ fn strange_probes_are_harmless() {
 fn a_failed_listen_does_not_abandon_another_operation() {
     let installed = Net::new(1).kernel(1).installed.clone();
     let settings = Settings { me: NodeId::new("n1"), port: 51820, mtu: None, seed: 1 };
-    let (mut core, now) = (NetmeshCore::new(settings), Now::default());
+    let mut core = NetmeshCore::new(settings);
+    let now = Now::default();
     let effects = core.set_desired(now, Some(mesh([])));
     let Effect::Observe { op, .. } = effects[0] else { panic!("{effects:?}") };
     let effects = core.step(now, Input::Observed { op, result: Ok(installed) });

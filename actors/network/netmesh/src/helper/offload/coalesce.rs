@@ -45,7 +45,7 @@ impl Coalescer {
         let flow = found.and_then(|layout| flow(packet, layout));
         // Only the newest group of a flow may grow; otherwise its segments would be reordered.
         if let (Some(layout), Some(flow)) = (found, flow)
-            && let Some(last) = self.groups.iter_mut().rev().find(|g| g.flow == Some(flow))
+            && let Some(last) = self.groups.iter_mut().rev().find(|group| group.flow == Some(flow))
             && last.can_append(packet, layout)
         {
             last.push(packet, layout);
@@ -73,7 +73,8 @@ impl Coalescer {
         for group in &mut self.groups {
             group.finish();
         }
-        let (groups, spare) = (&mut self.groups, &mut self.spare);
+        let groups = &mut self.groups;
+        let spare = &mut self.spare;
         let from = spare.len();
         spare.extend(groups.drain(..).map(|group| group.frame));
         // Buffers are reused last in, first out, which keeps their number small.
@@ -116,7 +117,8 @@ impl Group {
         let flags = packet[layout.tcp + 13];
         self.frame[HEADER + layout.tcp + 13] |= flags;
         let is_last = data.len() < self.size || flags & PSH != 0;
-        self.next = self.next.filter(|_| !is_last).map(|at| at.wrapping_add(data.len() as u32));
+        self.next =
+            if is_last { None } else { self.next.map(|at| at.wrapping_add(data.len() as u32)) };
     }
 
     /// Writes the GSO header, the length and the checksums of a frame with several segments.

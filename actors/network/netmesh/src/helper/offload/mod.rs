@@ -54,8 +54,10 @@ impl VirtioNetHeader {
         let (header, packet) = frame.split_first_chunk::<HEADER>()?;
         let [flags, gso_type, numbers @ ..] = *header;
         let number = |at: usize| u16::from_ne_bytes([numbers[at], numbers[at + 1]]);
-        let (headers, size) = (number(0), number(2));
-        let (csum_start, csum_offset) = (number(4), number(6));
+        let headers = number(0);
+        let size = number(2);
+        let csum_start = number(4);
+        let csum_offset = number(6);
         Some((VirtioNetHeader { flags, gso_type, headers, size, csum_start, csum_offset }, packet))
     }
 
@@ -79,7 +81,8 @@ struct Layout {
 impl Layout {
     /// Returns `None` for other protocols, fragments and truncated packets.
     fn of(packet: &[u8]) -> Option<Layout> {
-        let (first, protocol) = (*packet.first()?, *packet.get(9)?);
+        let first = *packet.first()?;
+        let protocol = *packet.get(9)?;
         let fragment = u16::from_be_bytes([*packet.get(6)?, *packet.get(7)?]);
         let tcp = usize::from(first & 0x0f) * 4;
         let is_tcp = first >> 4 == 4 && tcp >= 20 && protocol == TCP && fragment & 0x3fff == 0;

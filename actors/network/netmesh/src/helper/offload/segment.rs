@@ -33,7 +33,8 @@ fn finish(vnet: VirtioNetHeader, packet: &mut [u8]) {
     if vnet.flags & NEEDS_CSUM == 0 {
         return;
     }
-    let (start, at) = (usize::from(vnet.csum_start), usize::from(vnet.csum_offset));
+    let start = usize::from(vnet.csum_start);
+    let at = usize::from(vnet.csum_offset);
     // The checksum field already contains the sum of the pseudo-header.
     let Some(part) = packet.get(start..) else { return };
     let sum = match !checksum::fold(checksum::add(0, part)) {

@@ -35,10 +35,16 @@ const ROWS: usize = 21;
 
 /// All rows, and all bytes in the order of their codes.
 const TABLE: ([Row; ROWS], [u8; 256]) = {
-    let (mut rows, mut bytes) = ([EMPTY; ROWS], [0; 256]);
-    let (mut row, mut offset, mut code, mut length) = (0, 0, 0_u32, 1);
+    let mut rows = [EMPTY; ROWS];
+    let mut bytes = [0; 256];
+    let mut row = 0;
+    let mut offset = 0;
+    let mut code = 0_u32;
+    let mut length = 1;
     while length <= 30 {
-        let (first, begin, mut byte) = (code, offset, 0);
+        let first = code;
+        let begin = offset;
+        let mut byte = 0;
         while byte < 256 {
             if LENGTHS[byte] == length {
                 bytes[offset] = byte as u8;
@@ -58,7 +64,8 @@ const TABLE: ([Row; ROWS], [u8; 256]) = {
 
 /// Symbol and code length for each 8-bit prefix. The length is 0 for codes longer than 8 bits.
 static SHORT: [(u8, u8); 256] = {
-    let (mut short, mut row) = ([(0, 0); 256], 0);
+    let mut short = [(0, 0); 256];
+    let mut row = 0;
     while row < ROWS && TABLE.0[row].length <= 8 {
         let Row { first, end, length, offset } = TABLE.0[row];
         let mut bits = first >> 24;
@@ -77,7 +84,8 @@ pub(super) fn decode(coded: &[u8], mut each: impl FnMut(u8)) -> Option<()> {
     static CODES: ([Row; ROWS], [u8; 256]) = TABLE;
     let (rows, bytes) = &CODES;
     // The bit buffer is left-aligned.
-    let (mut bits, mut have) = (0_u64, 0_u32);
+    let mut bits = 0_u64;
+    let mut have = 0_u32;
     let mut rest = coded;
     loop {
         if have < 30 {

@@ -32,7 +32,8 @@ impl Repairs {
     /// repairs applied.
     pub fn write(&self, held: &[u8], good: &[u8]) -> Vec<u8> {
         let bytes = [held, good].concat();
-        let (mut out, mut from) = (Vec::with_capacity(bytes.len() + 64), 0);
+        let mut out = Vec::with_capacity(bytes.len() + 64);
+        let mut from = 0;
         for (end, repair) in &self.0 {
             let end = held.len() + end;
             match repair {
@@ -63,7 +64,9 @@ mod tests {
 
     /// Returns the parser's input when `bytes` arrive in reads of `piece` bytes.
     fn seen(bytes: &[u8], piece: usize) -> Vec<u8> {
-        let (mut framing, mut held, mut out) = (Framing::default(), Vec::new(), Vec::new());
+        let mut framing = Framing::default();
+        let mut held = Vec::new();
+        let mut out = Vec::new();
         for fresh in bytes.chunks(piece) {
             let (good, rest) = fresh.split_at(framing.feed(fresh).expect("all is clear"));
             if !good.is_empty() {

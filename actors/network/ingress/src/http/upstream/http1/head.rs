@@ -95,7 +95,8 @@ pub(super) fn read(
     bytes: &Bytes,
     is_head_request: bool,
 ) -> Result<Option<(ResponseHead, usize)>, InvalidResponse> {
-    let (mut lines, mut more) = ([const { MaybeUninit::uninit() }; INLINE_FIELDS], Vec::new());
+    let mut lines = [const { MaybeUninit::uninit() }; INLINE_FIELDS];
+    let mut more = Vec::new();
     let mut read = httparse::Response::new(&mut []);
     let parser = httparse::ParserConfig::default();
     let mut parsed = parser.parse_response_with_uninit_headers(&mut read, bytes, &mut lines);
@@ -108,7 +109,8 @@ pub(super) fn read(
         return Ok(None);
     };
     let mut parts = Response::new(()).into_parts().0;
-    parts.status = read.code.and_then(|it| StatusCode::from_u16(it).ok()).ok_or(InvalidResponse)?;
+    parts.status =
+        read.code.and_then(|code| StatusCode::from_u16(code).ok()).ok_or(InvalidResponse)?;
     parts.version = if read.version == Some(0) { Version::HTTP_10 } else { Version::HTTP_11 };
     // Store only non-standard reason phrases, which saves an allocation.
     let phrase = read.reason.filter(|phrase| parts.status.canonical_reason() != Some(phrase));
@@ -116,7 +118,8 @@ pub(super) fn read(
         parts.extensions.insert(phrase);
     }
     parts.headers = fields(bytes, read.headers)?;
-    let (status, is_http10) = (parts.status.as_u16(), parts.version == Version::HTTP_10);
+    let status = parts.status.as_u16();
+    let is_http10 = parts.version == Version::HTTP_10;
     // Most names differ in length, so a scan of the lines is cheaper than a lookup in the map.
     let all = |name: &'static str| {
         let lines = read.headers.iter().filter(move |line| line.name.eq_ignore_ascii_case(name));

@@ -65,11 +65,12 @@ pub(crate) async fn send_request(
     };
     let framing = BodyFraming::of(&request.parts.method, length);
     send_head(&connection, &request, framing).await?;
-    let (is_head_request, mut upload_task) = (request.parts.method == Method::HEAD, None);
+    let is_head_request = request.parts.method == Method::HEAD;
+    let mut upload_task = None;
     let OutgoingRequest { body, upload, response_timeout, began, continue_timeout, pool, .. } =
         request;
     let has_body = length != Some(0);
-    let continue_timeout = continue_timeout.filter(|_| has_body);
+    let continue_timeout = if has_body { continue_timeout } else { None };
     let mut waiter = HeadWaiter { began, upload, response_timeout, continue_timeout };
     loop {
         if has_body && waiter.continue_timeout.is_none() && upload_task.is_none() {
@@ -88,8 +89,9 @@ pub(crate) async fn send_request(
             }
             Ok(Some((head, rest))) => {
                 connection.unread(&rest);
-                waiter.continue_timeout =
-                    waiter.continue_timeout.filter(|_| head.parts.status != StatusCode::CONTINUE);
+                if head.parts.status == StatusCode::CONTINUE {
+                    waiter.continue_timeout = None;
+                }
             }
             Ok(None) => waiter.continue_timeout = None,
             // The upstream never received the body, so it cannot have processed the request.

@@ -38,7 +38,8 @@ pub(super) fn upload(
     framing: BodyFraming,
 ) -> UploadTask {
     let is_complete = Rc::new(Cell::new(false));
-    let (stream, completed) = (connection.stream(), is_complete.clone());
+    let stream = connection.stream();
+    let completed = is_complete.clone();
     let task = spawn_local(task::awaited("http-upload", async move {
         send(&stream, body, framing).await?;
         completed.set(true);
