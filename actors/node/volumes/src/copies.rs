@@ -2,10 +2,10 @@
 //!
 //! A volume has its role in a marker. A host directory has it in its name.
 
-mod folder;
+mod host_directory;
 mod neighbours;
 
-pub(crate) use folder::{Folder, look_up};
+pub(crate) use host_directory::{Folder, look_up};
 pub(crate) use neighbours::{Replaced, check_alone};
 
 use crate::agent::{Agent, Mounts};
