@@ -61,7 +61,7 @@ impl Directory {
         // Without NONBLOCK, opening a FIFO would wait for a writer.
         let flags = READ | OFlags::NOFOLLOW | OFlags::NONBLOCK;
         let opened =
-            self.enter(directory).and_then(|it| fs::openat(it, name, flags, Mode::empty()));
+            self.enter(directory).and_then(|parent| fs::openat(parent, name, flags, Mode::empty()));
         let Some(file) = present(opened)?.map(File::from) else {
             return Ok((Answer::Missing, Vec::new()));
         };
@@ -76,8 +76,10 @@ impl Directory {
     }
 
     fn write(&self, path: &str, bytes: &[u8]) -> Result<(), Trouble> {
-        let ((directory, name), temporary) = (split(path), random_text());
-        let (partial, directory) = (self.create(PARTIAL)?, self.create(directory)?);
+        let (directory, name) = split(path);
+        let temporary = random_text();
+        let partial = self.create(PARTIAL)?;
+        let directory = self.create(directory)?;
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let mut file =
             File::from(fs::openat(&partial, &temporary, flags, Mode::RUSR | Mode::WUSR)?);
@@ -90,12 +92,17 @@ impl Directory {
         drop(file);
         let renamed =
             written.and_then(|()| Ok(fs::renameat(&partial, &temporary, &directory, name)?));
-        renamed.inspect_err(|_| _ = fs::unlinkat(&partial, &temporary, AtFlags::empty()))?;
+        if let Err(error) = renamed {
+            // A later sweep takes it if this fails.
+            let _ = fs::unlinkat(&partial, &temporary, AtFlags::empty());
+            return Err(error.into());
+        }
         Ok(sync(&directory)?)
     }
 
     fn list(&self, top: &str) -> Result<Vec<Entry>, Trouble> {
-        let (mut entries, mut pending) = (Vec::new(), vec![String::new()]);
+        let mut entries = Vec::new();
+        let mut pending = vec![String::new()];
         while let Some(below) = pending.pop() {
             let Some(directory) = present(self.enter(&join(top, &below)))? else { continue };
             for (name, stat) in children(&directory)? {
@@ -121,21 +128,33 @@ impl Directory {
 
     /// Opens a directory below the root, or the root for an empty path.
     fn enter(&self, path: &str) -> Result<File, Errno> {
-        path.split_terminator('/').try_fold(child(&self.root, ".")?, |it, name| child(&it, name))
+        let mut directory = child(&self.root, ".")?;
+        for name in path.split_terminator('/') {
+            directory = child(&directory, name)?;
+        }
+        Ok(directory)
     }
 
     /// Like [`Directory::enter`], and durably creates the parts that are absent.
     fn create(&self, path: &str) -> Result<File, Errno> {
-        path.split_terminator('/').try_fold(child(&self.root, ".")?, |parent, name| {
-            if let Some(directory) = present(child(&parent, name))? {
-                return Ok(directory);
-            }
-            match fs::mkdirat(&parent, name, Mode::RWXU) {
-                Ok(()) | Err(Errno::EXIST) => sync(&parent).and_then(|()| child(&parent, name)),
-                Err(error) => Err(error),
-            }
-        })
+        let mut directory = child(&self.root, ".")?;
+        for name in path.split_terminator('/') {
+            directory = create_child(&directory, name)?;
+        }
+        Ok(directory)
     }
+}
+
+fn create_child(parent: &File, name: &str) -> Result<File, Errno> {
+    if let Some(directory) = present(child(parent, name))? {
+        return Ok(directory);
+    }
+    match fs::mkdirat(parent, name, Mode::RWXU) {
+        Ok(()) | Err(Errno::EXIST) => {}
+        Err(error) => return Err(error),
+    }
+    sync(parent)?;
+    child(parent, name)
 }
 
 fn child(parent: &File, name: &str) -> Result<File, Errno> {
@@ -148,10 +167,12 @@ fn children(directory: &File) -> Result<Vec<(String, Stat)>, Errno> {
     let mut children = Vec::new();
     for entry in Dir::read_from(directory)? {
         let entry = entry?;
-        if let Some(name) = entry.file_name().to_str().ok().filter(|it| !matches!(*it, "." | ".."))
-        {
-            let stat = present(fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW))?;
-            children.extend(stat.map(|stat| (name.to_owned(), stat)));
+        let Ok(name) = entry.file_name().to_str() else { continue };
+        if matches!(name, "." | "..") {
+            continue;
+        }
+        if let Some(stat) = present(fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW))? {
+            children.push((name.to_owned(), stat));
         }
     }
     Ok(children)
@@ -159,9 +180,12 @@ fn children(directory: &File) -> Result<Vec<(String, Stat)>, Errno> {
 
 /// Compares with the time of a `new` file, because a share has its own clock.
 fn remove_leftovers(partial: &File, new: &Stat) -> Result<(), Errno> {
-    let is_old = |it: &Stat| new.st_mtime.abs_diff(it.st_mtime) > LEFTOVER_AGE_SECONDS.into();
-    let mut leftovers = children(partial)?.into_iter().filter(|(_, stat)| is_old(stat));
-    leftovers.try_for_each(|(name, _)| fs::unlinkat(partial, name, AtFlags::empty()))
+    for (name, stat) in children(partial)? {
+        if new.st_mtime.abs_diff(stat.st_mtime) > LEFTOVER_AGE_SECONDS.into() {
+            fs::unlinkat(partial, name, AtFlags::empty())?;
+        }
+    }
+    Ok(())
 }
 
 /// Syncs a directory, unless its file system has no such operation.

@@ -77,7 +77,8 @@ fn parse_s3(text: &str) -> Result<S3Location, Problem> {
     let (text, query) = text.split_once('?').unwrap_or((text, ""));
     let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
     require(is_name(bucket), "has no valid name of a bucket; a server goes into `endpoint`")?;
-    let (mut endpoint, mut region) = (None, None);
+    let mut endpoint = None;
+    let mut region = None;
     for parameter in query.split_terminator('&') {
         let earlier = match parameter.split_once('=') {
             Some(("endpoint", url)) => endpoint.replace(parse_endpoint(url)?),
@@ -97,10 +98,12 @@ fn parse_s3(text: &str) -> Result<S3Location, Problem> {
 
 fn parse_endpoint(url: &str) -> Result<&str, Problem> {
     let problem = "needs an `endpoint` such as https://s3.example.com, without a path";
-    let (url, uri) = (url.trim_end_matches('/'), url.parse::<Uri>().map_err(|_| problem)?);
+    let uri = url.parse::<Uri>().map_err(|_| problem)?;
+    let url = url.trim_end_matches('/');
     let authority = url.strip_prefix("https://").or(url.strip_prefix("http://")).ok_or(problem)?;
-    require(uri.authority().is_some_and(|it| it.as_str() == authority), problem)?;
-    parse_server(authority).map(|_| url)
+    require(uri.authority().is_some_and(|parsed| parsed.as_str() == authority), problem)?;
+    parse_server(authority)?;
+    Ok(url)
 }
 
 fn parse_sftp(text: &str) -> Result<SftpLocation, Problem> {
@@ -124,15 +127,22 @@ fn parse_sftp(text: &str) -> Result<SftpLocation, Problem> {
 }
 
 fn parse_server(text: &str) -> Result<(&str, Option<u16>), Problem> {
-    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
-        Some((host, port)) => {
-            (host, Some(port.parse().ok().filter(|it| *it > 0).ok_or("has no valid port")?))
-        }
-        None => (text, None),
+    let (host, port) = match text.rsplit_once(':') {
+        // The colons in brackets are those of an IPv6 address.
+        Some((host, port)) if !text.ends_with(']') => (host, Some(parse_port(port)?)),
+        _ => (text, None),
     };
-    let address = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-    let is_address = address.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok());
-    require(is_name(host) || is_address, "has no valid host").map(|()| (host, port))
+    let address = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let is_address = address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
+    require(is_name(host) || is_address, "has no valid host")?;
+    Ok((host, port))
+}
+
+fn parse_port(text: &str) -> Result<u16, Problem> {
+    match text.parse() {
+        Ok(0) | Err(_) => Err("has no valid port"),
+        Ok(port) => Ok(port),
+    }
 }
 
 fn parse_directory(text: &str) -> Result<Location, Problem> {
@@ -146,22 +156,28 @@ fn parse_directory(text: &str) -> Result<Location, Problem> {
 fn parse_path(text: &str) -> Result<&str, Problem> {
     let path = text.trim_matches('/');
     let problem = "has a path with `.`, `..`, `//` or a control character";
-    require(path.is_empty() || is_plain(path), problem).map(|()| path)
+    require(path.is_empty() || is_plain(path), problem)?;
+    Ok(path)
 }
 
 fn is_name(text: &str) -> bool {
-    text.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && text.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it))
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || "-._".contains(character))
 }
 
 fn require(condition: bool, problem: Problem) -> Result<(), Problem> {
-    condition.then_some(()).ok_or(problem)
+    if condition { Ok(()) } else { Err(problem) }
 }
 
 impl fmt::Display for S3Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "s3://{}", crate::store::join(&self.bucket, &self.prefix))?;
-        self.endpoint.iter().try_for_each(|endpoint| write!(f, " at {endpoint}"))
+        if let Some(endpoint) = &self.endpoint {
+            write!(f, " at {endpoint}")?;
+        }
+        Ok(())
     }
 }
 
@@ -180,8 +196,8 @@ mod tests {
     #[test]
     fn each_kind_is_parsed() {
         let shown = |url: &str| match url.parse().unwrap() {
-            Location::S3(it) => format!("{it} in {}", it.region),
-            Location::Sftp(it) => format!("{it} is {}", it.path),
+            Location::S3(bucket) => format!("{bucket} in {}", bucket.region),
+            Location::Sftp(server) => format!("{server} is {}", server.path),
             Location::Directory { node, path } => format!("{} on {node}", path.display()),
         };
         for (url, expected) in [

@@ -13,7 +13,7 @@ const FILE: &str = "jaco-owner.json";
 /// The format of the file. It fixes the parameters of the hash.
 const VERSION: u32 = 1;
 
-/// The secrets of a target, which the content store holds as JSON.
+/// The secrets of a target, which the content store keeps as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Secrets {
     /// Opens all repositories in the target.
@@ -43,7 +43,7 @@ struct Record {
 /// Returns true if a password has the form of those that `jaco volume target add` makes: 128 random
 /// bits in hex.
 pub fn is_generated(password: &str) -> bool {
-    password.len() == 32 && password.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
+    password.len() == 32 && password.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// Makes `us` the owner of a new target, or checks the password of an existing one. Returns true if
@@ -58,39 +58,27 @@ pub async fn claim(
     if password.reveal().is_empty() {
         return Err(Fault::new(ErrorCode::ValidationFailed, "the target's password is empty"));
     }
-    let record = match read(store).await? {
-        // A new target would hide that the URL is wrong, or that a share is not mounted.
-        None if take_over => {
-            let hint = "check the URL; without --take-over, this place becomes a new target";
-            return Err(missing().with("hint", hint));
+    let Some(record) = read(store).await? else {
+        if take_over {
+            return Err(nothing_to_take_over());
         }
-        None => {
-            let salt = random_text();
-            let argon2id = hash(password, &salt).await?;
-            Record { version: VERSION, owner: us.clone(), salt, argon2id }
-        }
-        // The retry of a request has the new password of its first attempt.
-        Some(it) if is_new_password && hash(password, &it.salt).await? != it.argon2id => {
-            let hint =
-                format!("give it with --password-file; if no backup is there, delete {FILE}");
-            let message = "this place is a target already, and needs its password";
-            return Err(Fault::new(ErrorCode::WrongPassword, message).with("hint", hint));
-        }
-        Some(record) => {
-            if hash(password, &record.salt).await? != record.argon2id {
-                let hint = "give the password that `jaco volume target add` printed the first time";
-                let message = "the password does not open this target";
-                return Err(Fault::new(ErrorCode::WrongPassword, message).with("hint", hint));
-            }
-            if record.owner == *us || !take_over {
-                return Ok(record.owner == *us);
-            }
-            Record { owner: us.clone(), ..record }
-        }
+        let salt = random_text();
+        let argon2id = hash(password, &salt).await?;
+        write(store, &Record { version: VERSION, owner: us.clone(), salt, argon2id }).await?;
+        return Ok(true);
     };
-    let json = serde_json::to_vec_pretty(&record).expect("the record has only text and numbers");
-    // Reading it back also reveals a cluster that has claimed the target at the same time.
-    store.write_verified(FILE, json.into()).await.map(|()| true)
+    // Even a new password may match: the retry of a request has that of its first attempt.
+    if hash(password, &record.salt).await? != record.argon2id {
+        return Err(if is_new_password { needs_password() } else { wrong_password() });
+    }
+    if record.owner == *us {
+        return Ok(true);
+    }
+    if !take_over {
+        return Ok(false);
+    }
+    write(store, &Record { owner: us.clone(), ..record }).await?;
+    Ok(true)
 }
 
 /// Returns the cluster that may write. Fails if the target is gone.
@@ -101,26 +89,57 @@ pub async fn owner_of(store: &dyn Store) -> Result<Owner, Fault> {
 /// Fails if the target is gone, or if `writer` is not its owner.
 pub async fn check_owner(store: &dyn Store, writer: Option<&Owner>) -> Result<(), Fault> {
     let owner = owner_of(store).await?;
-    let Some(writer) = writer.filter(|it| **it != owner) else { return Ok(()) };
-    let other = match owner.cluster == writer.cluster {
-        true => format!("this cluster before a rescue, or another copy (epoch {})", owner.epoch),
-        false => format!("the cluster {}", owner.cluster.escape_debug()),
-    };
-    let message = format!("the target can only be read, because it belongs to {other}");
-    let hint = "if that cluster is gone, repeat `jaco volume target add` with --take-over";
-    Err(Fault::new(ErrorCode::TargetNotOwned, message).with("hint", hint))
+    match writer {
+        Some(writer) if *writer != owner => Err(not_owned(&owner, writer)),
+        _ => Ok(()),
+    }
 }
 
 async fn read(store: &dyn Store) -> Result<Option<Record>, Fault> {
     let Some(json) = store.read(FILE).await? else { return Ok(None) };
-    let record = serde_json::from_slice(&json).ok().filter(|it: &Record| it.version == VERSION);
-    record.map(Some).ok_or_else(|| {
-        let message = format!("{FILE} in the target is damaged, or from a newer release");
-        let hint = "if it is damaged, delete it and add the target again with --password-file";
-        Fault::new(ErrorCode::TargetUnavailable, message)
-            .with("reason", "damaged")
-            .with("hint", hint)
-    })
+    match serde_json::from_slice::<Record>(&json) {
+        Ok(record) if record.version == VERSION => Ok(Some(record)),
+        _ => Err(unreadable()),
+    }
+}
+
+async fn write(store: &dyn Store, record: &Record) -> Result<(), Fault> {
+    let json = serde_json::to_vec_pretty(record).expect("the record has only text and numbers");
+    // Reading it back also reveals a cluster that has claimed the target at the same time.
+    store.write_verified(FILE, json.into()).await
+}
+
+/// A new target would hide that the URL is wrong, or that a share is not mounted.
+fn nothing_to_take_over() -> Fault {
+    missing().with("hint", "check the URL; without --take-over, this place becomes a new target")
+}
+
+fn needs_password() -> Fault {
+    let hint = format!("give it with --password-file; if no backup is there, delete {FILE}");
+    Fault::new(ErrorCode::WrongPassword, "this place is a target already, and needs its password")
+        .with("hint", hint)
+}
+
+fn wrong_password() -> Fault {
+    Fault::new(ErrorCode::WrongPassword, "the password does not open this target")
+        .with("hint", "give the password that `jaco volume target add` printed the first time")
+}
+
+fn not_owned(owner: &Owner, writer: &Owner) -> Fault {
+    let other = if owner.cluster == writer.cluster {
+        format!("this cluster before a rescue, or another copy (epoch {})", owner.epoch)
+    } else {
+        format!("the cluster {}", owner.cluster.escape_debug())
+    };
+    let message = format!("the target can only be read, because it belongs to {other}");
+    let hint = "if that cluster is gone, repeat `jaco volume target add` with --take-over";
+    Fault::new(ErrorCode::TargetNotOwned, message).with("hint", hint)
+}
+
+fn unreadable() -> Fault {
+    let message = format!("{FILE} in the target is damaged, or from a newer release");
+    let hint = "if it is damaged, delete it and add the target again with --password-file";
+    Fault::new(ErrorCode::TargetUnavailable, message).with("reason", "damaged").with("hint", hint)
 }
 
 fn missing() -> Fault {
@@ -129,10 +148,12 @@ fn missing() -> Fault {
 }
 
 async fn hash(password: &SecretText, salt: &str) -> Result<String, Fault> {
-    let (password, salt) = (password.clone(), salt.to_owned());
+    let password = password.clone();
+    let salt = salt.to_owned();
     let hashed = task::blocking(move || {
         // OWASP's minimum: 19 MiB and two passes.
-        let (params, mut hash) = (Params::new(19 << 10, 2, 1, None)?, [0; 32]);
+        let params = Params::new(19 << 10, 2, 1, None)?;
+        let mut hash = [0; 32];
         Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
             .hash_password_into(password.reveal().as_bytes(), salt.as_bytes(), &mut hash)
             .map(|()| hex::encode(hash))

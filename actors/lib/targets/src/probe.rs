@@ -15,9 +15,15 @@ pub async fn probe(store: &dyn Store, may_delete: bool) -> Result<(), Fault> {
     let listed = store.list(DIRECTORY).await;
     let removed = store.remove(&path).await;
     if !listed?.iter().any(|entry| entry.path == name) {
-        let message = format!("the target does not list {path}, which was just written");
-        return Err(Fault::new(ErrorCode::TargetUnavailable, message).with("reason", "damaged"));
+        return Err(not_listed(&path));
     }
-    let hint = "let the login delete, or add the target with --no-prune";
-    removed.or_else(|fault| if may_delete { Err(fault.with("hint", hint)) } else { Ok(()) })
+    if may_delete && let Err(fault) = removed {
+        return Err(fault.with("hint", "let the login delete, or add the target with --no-prune"));
+    }
+    Ok(())
+}
+
+fn not_listed(path: &str) -> Fault {
+    let message = format!("the target does not list {path}, which was just written");
+    Fault::new(ErrorCode::TargetUnavailable, message).with("reason", "damaged")
 }

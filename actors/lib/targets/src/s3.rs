@@ -52,7 +52,8 @@ impl S3 {
         };
         let failed = |cause: String| Kind::Other.because(cause).fault(location, None);
         let bucket = bucket(location).ok_or_else(|| failed("its host is not valid".into()))?;
-        let url = bucket.base_url().as_str().parse::<Uri>().map_err(|it| failed(it.to_string()))?;
+        let url =
+            bucket.base_url().as_str().parse::<Uri>().map_err(|error| failed(error.to_string()))?;
         let client = task::blocking(move || jaco_https::client_for(&url, None)).await;
         let credentials = Credentials::new(access_key, secret_key.reveal());
         Ok(S3 { location: location.clone(), bucket, credentials, client: client.map_err(failed)? })
@@ -70,14 +71,17 @@ impl S3 {
                 return retrying(|| self.get(&key, *range)).await;
             }
             StoreRequest::Write { path } => {
-                let (key, bytes) = (key(path), payload.clone());
+                let key = key(path);
+                let bytes = payload.clone();
                 let md5 = task::blocking(move || BASE64_STANDARD.encode(Md5::digest(&bytes))).await;
-                retrying(|| self.put(&key, &md5, payload.clone())).await.map(|()| Answer::Done)?
+                retrying(|| self.put(&key, &md5, payload.clone())).await?;
+                Answer::Done
             }
             StoreRequest::List { directory } => Answer::Entries(self.list(&key(directory)).await?),
             StoreRequest::Remove { path } => {
                 let key = key(path);
-                retrying(|| self.delete(&key)).await.map(|()| Answer::Done)?
+                retrying(|| self.delete(&key)).await?;
+                Answer::Done
             }
         };
         Ok((answer, Bytes::new()))
@@ -94,17 +98,11 @@ impl S3 {
             return Ok((Answer::Missing, Bytes::new()));
         }
         refusal::check(&response)?;
-        let Some((offset, length)) = range else { return Ok((Answer::Done, response.into_body())) };
-        // A server may ignore the range, and send the whole file.
-        let start = match response.status() {
-            StatusCode::PARTIAL_CONTENT => range_start(&response),
-            _ => Some(0),
+        let bytes = match range {
+            Some((offset, length)) => bytes_in_range(&response, offset, length)?,
+            None => response.into_body(),
         };
-        let skipped = start.and_then(|start| offset.checked_sub(start));
-        let skipped =
-            skipped.ok_or_else(|| Kind::Other.because("the server sent another range"))?;
-        let (skipped, length) = extent(Some((skipped, length)), response.body().len() as u64)?;
-        Ok((Answer::Done, response.body().slice(skipped as usize..).slice(..length)))
+        Ok((Answer::Done, bytes))
     }
 
     /// The server stores the object only if it arrives whole, with this MD5.
@@ -119,15 +117,18 @@ impl S3 {
 
     async fn list(&self, directory: &str) -> Result<Vec<Entry>, Trouble> {
         let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
-        let (mut entries, mut token) = (Vec::new(), None::<String>);
+        let mut entries = Vec::new();
+        let mut token: Option<String> = None;
         loop {
             let page = retrying(|| self.page(&prefix, token.as_deref())).await?;
-            entries.extend(page.contents.into_iter().filter_map(|object| {
+            for object in &page.contents {
+                let Some(path) = object.key.strip_prefix(&prefix) else { continue };
                 // Some programs store an empty object for each directory.
-                let is_file = |path: &&str| !path.is_empty() && !path.ends_with('/');
-                let path = object.key.strip_prefix(&prefix).filter(is_file)?.to_owned();
-                Some(Entry { path, size: object.size.unwrap_or_default() })
-            }));
+                if !path.is_empty() && !path.ends_with('/') {
+                    let size = object.size.unwrap_or_default();
+                    entries.push(Entry { path: path.to_owned(), size });
+                }
+            }
             match page.next_continuation_token {
                 None => return Ok(entries),
                 next if next == token => return Err(Kind::Other.because("the list does not end")),
@@ -171,7 +172,8 @@ impl S3 {
             // The first message only names the step of the client.
             kind.because(error_chain(std::error::Error::source(&error).unwrap_or(&error)))
         })?;
-        let ((head, mut body), mut bytes) = (response.into_parts(), Vec::new());
+        let (head, mut body) = response.into_parts();
+        let mut bytes = Vec::new();
         while let Some(frame) = tokio::time::timeout(TIMEOUT, body.frame()).await.map_err(silent)? {
             let frame = frame.map_err(|error| Kind::Away.because(error_chain(&error)))?;
             bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
@@ -197,10 +199,24 @@ impl Store for S3 {
 
 fn bucket(S3Location { bucket, endpoint, region, .. }: &S3Location) -> Option<Bucket> {
     // AWS's certificates cover only one label before their own domain.
-    let is_label = bucket.chars().all(|it| matches!(it, 'a'..='z' | '0'..='9' | '-'));
+    let is_label = bucket.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '-'));
     let style = if endpoint.is_none() && is_label { UrlStyle::VirtualHost } else { UrlStyle::Path };
     let endpoint = endpoint.clone().unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
     Bucket::new(endpoint.parse().ok()?, style, bucket.clone(), region.clone()).ok()
+}
+
+/// Returns the requested bytes. A server may ignore the range, and send the whole file.
+fn bytes_in_range(response: &Response<Bytes>, offset: u64, length: u64) -> Result<Bytes, Trouble> {
+    let start = match response.status() {
+        StatusCode::PARTIAL_CONTENT => range_start(response),
+        _ => Some(0),
+    };
+    let Some(skipped) = start.and_then(|start| offset.checked_sub(start)) else {
+        return Err(Kind::Other.because("the server sent another range"));
+    };
+    let body = response.body();
+    let (skipped, length) = extent(Some((skipped, length)), body.len() as u64)?;
+    Ok(body.slice(skipped as usize..).slice(..length))
 }
 
 fn range_start(response: &Response<Bytes>) -> Option<u64> {

@@ -32,10 +32,12 @@ impl Sftp {
         login: &Login,
         host_key: Option<&str>,
     ) -> Result<(Sftp, String), Fault> {
-        let (identity, pin) = (Identity::of(login)?, host_key.map(Pin::parse).transpose()?);
+        let identity = Identity::of(login)?;
+        let pin = host_key.map(Pin::parse).transpose()?;
         let opened = retrying(|| log_in(location, &identity, pin.as_ref())).await;
         let (files, seen) = opened.map_err(|trouble| trouble.fault(location, None))?;
-        let (pin, connection) = (Pin::parse(&seen)?, Mutex::new(Some(Arc::new(files))));
+        let pin = Pin::parse(&seen)?;
+        let connection = Mutex::new(Some(Arc::new(files)));
         Ok((Sftp { location: location.clone(), identity, pin, connection }, seen))
     }
 
@@ -46,7 +48,7 @@ impl Sftp {
     ) -> Result<(Answer, Bytes), Trouble> {
         let files = self.files().await?;
         let outcome = files.perform(request, payload).await;
-        if outcome.as_ref().is_err_and(|it| it.kind == Kind::Away) {
+        if outcome.as_ref().is_err_and(|trouble| trouble.kind == Kind::Away) {
             // Another call may have connected again already.
             self.connection.lock().await.take_if(|current| Arc::ptr_eq(current, &files));
         }

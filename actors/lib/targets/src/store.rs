@@ -58,8 +58,10 @@ impl dyn Store + '_ {
     /// Returns a whole file, or `None` if it is absent.
     pub async fn read(&self, path: &str) -> Result<Option<Bytes>, Fault> {
         let request = StoreRequest::Read { path: path.to_owned(), range: None };
-        let (answer, bytes) = self.call(request, Bytes::new()).await?;
-        Ok((!matches!(answer, Answer::Missing)).then_some(bytes))
+        match self.call(request, Bytes::new()).await? {
+            (Answer::Missing, _) => Ok(None),
+            (_, bytes) => Ok(Some(bytes)),
+        }
     }
 
     pub async fn write(&self, path: &str, bytes: Bytes) -> Result<(), Fault> {
@@ -119,7 +121,7 @@ impl Store for Below {
     }
 }
 
-/// Rejects a path that is not plainly relative, and a range that no payload can hold.
+/// Rejects a path that is not plainly relative, and a range that no payload can carry.
 pub(crate) fn check(request: &StoreRequest) -> Result<(), Fault> {
     let is_valid = match request {
         StoreRequest::Read { path, range: Some((offset, length)) } => {
@@ -131,8 +133,11 @@ pub(crate) fn check(request: &StoreRequest) -> Result<(), Fault> {
         | StoreRequest::Remove { path } => is_plain(path),
         StoreRequest::List { directory } => directory.is_empty() || is_plain(directory),
     };
-    let invalid = || format!("{request:?} has an invalid path or range");
-    is_valid.then_some(()).ok_or_else(|| Fault::new(ErrorCode::ValidationFailed, invalid()))
+    if !is_valid {
+        let message = format!("{request:?} has an invalid path or range");
+        return Err(Fault::new(ErrorCode::ValidationFailed, message));
+    }
+    Ok(())
 }
 
 /// Returns true for a relative path whose parts are all names.
@@ -143,8 +148,11 @@ pub(crate) fn is_plain(path: &str) -> bool {
 
 /// Joins two paths, of which either may be empty.
 pub(crate) fn join(directory: &str, path: &str) -> String {
-    let is_joined = directory.is_empty() || path.is_empty() || directory.ends_with('/');
-    format!("{directory}{}{path}", if is_joined { "" } else { "/" })
+    if directory.is_empty() || path.is_empty() || directory.ends_with('/') {
+        format!("{directory}{path}")
+    } else {
+        format!("{directory}/{path}")
+    }
 }
 
 /// Splits a path into its directory, which may be empty, and its name.

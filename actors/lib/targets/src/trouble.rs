@@ -96,13 +96,14 @@ impl Trouble {
 
 /// Returns the offset and the length to read from a file of `size` bytes.
 pub(crate) fn extent(range: Option<(u64, u64)>, size: u64) -> Result<(u64, usize), Trouble> {
-    match range.unwrap_or((0, size)) {
-        (offset, length) if offset.saturating_add(length) > size => Err(Trouble::too_short()),
-        (_, length) if length > PAYLOAD_MAX as u64 => {
-            Err(Kind::Damaged.because(format!("the file is larger than {PAYLOAD_MAX} bytes")))
-        }
-        (offset, length) => Ok((offset, length as usize)),
+    let (offset, length) = range.unwrap_or((0, size));
+    if offset.saturating_add(length) > size {
+        return Err(Trouble::too_short());
     }
+    if length > PAYLOAD_MAX as u64 {
+        return Err(Kind::Damaged.because(format!("the file is larger than {PAYLOAD_MAX} bytes")));
+    }
+    Ok((offset, length as usize))
 }
 
 /// Repeats an attempt a few times while the server is away. Every request may be repeated.
@@ -112,8 +113,9 @@ pub(crate) async fn retrying<T, F: Future<Output = Result<T, Trouble>>>(
     let stopwatch = Stopwatch::start();
     for (repeats, pause) in RETRY_PAUSES.into_iter().enumerate() {
         let outcome = attempt().await;
-        let is_away = outcome.as_ref().is_err_and(|it| it.kind == Kind::Away);
-        if !is_away || repeats > 0 && stopwatch.elapsed() > RETRY_WINDOW {
+        let is_away = outcome.as_ref().is_err_and(|trouble| trouble.kind == Kind::Away);
+        let is_given_up = repeats > 0 && stopwatch.elapsed() > RETRY_WINDOW;
+        if !is_away || is_given_up {
             return outcome;
         }
         tokio::time::sleep(pause).await;

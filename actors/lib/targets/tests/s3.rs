@@ -19,9 +19,10 @@ async fn open(url: &str, [(_, access_key), (_, secret)]: [(&str, &str); 2]) -> A
 #[tokio::test]
 async fn s3_keeps_the_contract_and_tells_its_failures_apart() {
     let mut server = S3Server::start(Ipv4Addr::LOCALHOST).unwrap();
-    let (url, [name, secret]) = (server.url(), S3Server::KEYS);
+    let url = server.url();
+    let [name, secret] = S3Server::KEYS;
     let store = open(&url, S3Server::KEYS).await;
-    contract::holds(store.clone(), 1_001).await;
+    contract::check(store.clone(), 1_001).await;
     store.write("kept", "kept".into()).await.unwrap();
 
     for keys in [[name, ("", "wrong")], [("", "nobody"), secret]] {

@@ -19,9 +19,10 @@ pub(super) fn check(response: &Response<Bytes>) -> Result<(), Trouble> {
     let body = String::from_utf8_lossy(response.body());
     let code = word(&body, "Code").unwrap_or_default();
     let message = element(&body, "Message").unwrap_or_default().to_lowercase();
-    let says = |phrases: &[&str]| phrases.iter().any(|it| message.contains(it));
-    let region = response.headers().get("x-amz-bucket-region").and_then(|it| it.to_str().ok());
-    let region = region.filter(|it| is_word(it)).or(word(&body, "Region"));
+    let says = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
+    let region =
+        response.headers().get("x-amz-bucket-region").and_then(|value| value.to_str().ok());
+    let region = region.filter(|region| is_word(region)).or(word(&body, "Region"));
     let (kind, meaning) = match (status.as_u16(), code) {
         (416, _) => return Err(Trouble::too_short()),
         (_, "NoSuchBucket") => (Kind::Missing, "the bucket does not exist"),
@@ -62,11 +63,12 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 
 /// Returns the text of an element if it is safe to show.
 fn word<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    element(xml, name).filter(|it| is_word(it))
+    element(xml, name).filter(|text| is_word(text))
 }
 
 fn is_word(text: &str) -> bool {
-    text.len() < 50 && text.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')
+    text.len() < 50
+        && text.chars().all(|character| character.is_ascii_alphanumeric() || character == '-')
 }
 
 #[cfg(test)]

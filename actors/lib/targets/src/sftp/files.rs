@@ -51,13 +51,18 @@ impl Files {
     ) -> Result<Files, Trouble> {
         let session = RawSftpSession::new(channel.into_stream());
         session.set_timeout(TIMEOUT_SECONDS);
-        let extensions = session.init().await?.extensions.into_iter().map(|it| it.0).collect();
+        let extensions = session.init().await?.extensions.into_keys().collect();
         if !session.stat(root).await?.attrs.file_type().is_dir() {
             return Err(Kind::Missing.because("it is no directory"));
         }
-        let (root, chunks, sweeps) =
-            (root.to_owned(), Semaphore::new(CHUNKS_IN_FLIGHT), Sweeps::default());
-        Ok(Files { session, _connection: connection, root, extensions, chunks, sweeps })
+        Ok(Files {
+            session,
+            _connection: connection,
+            root: root.to_owned(),
+            extensions,
+            chunks: Semaphore::new(CHUNKS_IN_FLIGHT),
+            sweeps: Sweeps::default(),
+        })
     }
 
     pub(super) async fn perform(
@@ -68,7 +73,8 @@ impl Files {
         let answer = match request {
             StoreRequest::Read { path, range } => return self.read(path, *range).await,
             StoreRequest::Write { path } => {
-                self.write(path, payload).await.map(|()| Answer::Done)?
+                self.write(path, payload).await?;
+                Answer::Done
             }
             StoreRequest::List { directory } => Answer::Entries(self.list(directory).await?),
             StoreRequest::Remove { path } => {
@@ -112,7 +118,8 @@ impl Files {
     }
 
     async fn read_chunk(&self, file: &str, offset: u64, length: usize) -> Result<Vec<u8>, Trouble> {
-        let (_permit, mut chunk) = (self.chunks.acquire().await, Vec::new());
+        let _permit = self.chunks.acquire().await;
+        let mut chunk = Vec::new();
         // A server may send less than it was asked for.
         while chunk.len() < length {
             let rest = length - chunk.len();
@@ -147,8 +154,11 @@ impl Files {
             let _ = self.remove_leftovers(&file).await;
         }
         let filled = self.fill(&file, bytes).await;
-        filled.and(self.session.close(file).await)?;
-        let (directory, path) = (split(path).0, self.at(path));
+        let closed = self.session.close(file).await;
+        filled?;
+        closed?;
+        let (directory, _) = split(path);
+        let path = self.at(path);
         self.in_directory(directory, || self.rename(temporary, &path)).await?;
         self.sync_directory(directory).await;
         Ok(())
@@ -156,7 +166,8 @@ impl Files {
 
     async fn fill(&self, file: &str, bytes: &[u8]) -> Result<(), Error> {
         let write = |at: usize| async move {
-            let (_permit, end) = (self.chunks.acquire().await, bytes.len().min(at + CHUNK));
+            let _permit = self.chunks.acquire().await;
+            let end = bytes.len().min(at + CHUNK);
             self.session.write(file, at as u64, bytes[at..end].to_vec()).await
         };
         let starts = stream::iter((0..bytes.len()).step_by(CHUNK));
@@ -202,7 +213,11 @@ impl Files {
             match self.session.mkdir(self.at(&path), mode(0o700)).await {
                 Ok(_) => self.sync_directory(&parent).await,
                 // Version 3 has no status for a directory that exists.
-                Err(error) => _ = self.session.stat(self.at(&path)).await.map_err(|_| error)?,
+                Err(error) => {
+                    if self.session.stat(self.at(&path)).await.is_err() {
+                        return Err(error);
+                    }
+                }
             }
             parent = path;
         }
@@ -224,7 +239,9 @@ impl Files {
     async fn remove_leftovers(&self, new: &str) -> Result<(), Error> {
         let now = self.session.fstat(new).await?.attrs.mtime;
         for File { filename, attrs, .. } in self.children(PARTIAL.to_owned()).await? {
-            if now.zip(attrs.mtime).is_some_and(|(a, b)| a.abs_diff(b) > LEFTOVER_AGE_SECONDS) {
+            if let (Some(now), Some(written)) = (now, attrs.mtime)
+                && now.abs_diff(written) > LEFTOVER_AGE_SECONDS
+            {
                 self.session.remove(self.at(&join(PARTIAL, &filename))).await?;
             }
         }
@@ -232,13 +249,15 @@ impl Files {
     }
 
     async fn list(&self, top: &str) -> Result<Vec<Entry>, Error> {
-        let (mut entries, mut pending) = (Vec::new(), vec![String::new()]);
+        let mut entries = Vec::new();
+        let mut pending = vec![String::new()];
         while !pending.is_empty() {
             let batch = pending.split_off(pending.len().saturating_sub(DIRECTORIES_IN_FLIGHT));
             let lists = Vec::from_iter(batch.iter().map(|below| self.children(join(top, below))));
             for (below, children) in batch.iter().zip(try_join_all(lists).await?) {
                 for File { filename, attrs, .. } in children {
-                    let (path, kind) = (join(below, &filename), attrs.file_type());
+                    let path = join(below, &filename);
+                    let kind = attrs.file_type();
                     if kind.is_dir() && filename != PARTIAL {
                         pending.push(path);
                     } else if kind.is_file() {
@@ -263,7 +282,7 @@ impl Files {
             }
         };
         self.session.close(opened.handle).await?;
-        children.retain(|it| !matches!(it.filename.as_str(), "." | ".."));
+        children.retain(|child| !matches!(child.filename.as_str(), "." | ".."));
         if status(&end) == Some(StatusCode::Eof) { Ok(children) } else { Err(end) }
     }
 
@@ -278,7 +297,8 @@ impl Files {
             let lacks_inodes = disk.inodes > 0 && disk.inodes_avail == 0;
             if disk.flags & READ_ONLY != 0 {
                 return Kind::Denied.because("the server's file system is read-only");
-            } else if written.is_some_and(|size| free <= size || lacks_inodes) {
+            }
+            if written.is_some_and(|size| free <= size || lacks_inodes) {
                 return Kind::Full.because("the server's disk is full");
             }
         }
@@ -315,9 +335,9 @@ impl From<Error> for Trouble {
             }
             (Some(StatusCode::PermissionDenied), _) => Kind::Denied.because("permission denied"),
             (_, Error::Timeout) => Kind::Away.because("the server does not answer"),
-            (_, Error::Status(it)) => Kind::Other.because(format!(
+            (_, Error::Status(status)) => Kind::Other.because(format!(
                 "the server reports {:?}, which is also its answer when a quota is used up",
-                it.error_message
+                status.error_message
             )),
             _ => Kind::Away.because("the connection was lost"),
         }

@@ -55,15 +55,25 @@ async fn connect(
     let mut config = Config::default();
     config.keepalive_interval = Some(KEEPALIVE);
     config.nodelay = true;
-    let (address, seen) = ((location.host.trim_matches(['[', ']']), location.port), Arc::default());
+    let address = (location.host.trim_matches(['[', ']']), location.port);
+    let seen = Arc::default();
     let verifier = Verifier { pin: pin.cloned(), seen: Arc::clone(&seen) };
     let connection = client::connect(Arc::new(config), address, verifier).await;
-    if let Some((actual, pin)) = seen.get().map(Pin::of).zip(pin).filter(|(a, b)| a != *b) {
-        let cause = format!("the server's key is {}, and not the pinned {}", actual.0, pin.0);
-        return Err(Kind::HostKey.because(cause));
+    if let Some(pinned) = pin
+        && let Some(actual) = seen.get().map(Pin::of)
+        && actual != *pinned
+    {
+        return Err(other_host_key(&actual, pinned));
     }
-    let (connection, key) = (connection?, seen.get().and_then(|key| key.to_openssh().ok()));
-    Ok((connection, key.ok_or_else(|| Kind::HostKey.because("the server has shown no key"))?))
+    let connection = connection?;
+    let Some(key) = seen.get().and_then(|key| key.to_openssh().ok()) else {
+        return Err(Kind::HostKey.because("the server has shown no key"));
+    };
+    Ok((connection, key))
+}
+
+fn other_host_key(Pin(actual): &Pin, Pin(pinned): &Pin) -> Trouble {
+    Kind::HostKey.because(format!("the server's key is {actual}, and not the pinned {pinned}"))
 }
 
 async fn start_sftp(connection: Handle<Verifier>, root: &str) -> Result<Files, Trouble> {
@@ -107,32 +117,37 @@ impl Identity {
                 (connection.authenticate_password(user, password.reveal()).await?, "password")
             }
         };
-        let refusal = format!("the server refuses the user or the {proof}");
-        outcome.success().then_some(()).ok_or_else(|| Kind::LoginRefused.because(refusal))
+        if !outcome.success() {
+            let cause = format!("the server refuses the user or the {proof}");
+            return Err(Kind::LoginRefused.because(cause));
+        }
+        Ok(())
     }
 }
 
 impl Pin {
     /// Reads a fingerprint, or a line of `known_hosts`, of `ssh-keyscan` or of a `.pub` file.
     pub(super) fn parse(text: &str) -> Result<Pin, Fault> {
-        let mut words = text.split_whitespace();
-        let pin = words.find_map(|word| match word.parse::<keys::ssh_key::Fingerprint>() {
-            Ok(fingerprint) => fingerprint.is_sha256().then(|| Pin(fingerprint.to_string())),
-            Err(_) => {
-                let key = keys::parse_public_key_base64(word).ok();
-                key.filter(|it| it.algorithm() == Algorithm::Ed25519).as_ref().map(Pin::of)
-            }
-        });
-        pin.ok_or_else(|| {
-            let message = "the host key must be `ssh-ed25519 AAAA…`, or its fingerprint `SHA256:…`";
-            Fault::new(ErrorCode::ValidationFailed, message)
-                .with("hint", "the server has it in /etc/ssh/ssh_host_ed25519_key.pub")
-        })
+        text.split_whitespace().find_map(Pin::parse_word).ok_or_else(invalid_host_key)
+    }
+
+    fn parse_word(word: &str) -> Option<Pin> {
+        if let Ok(fingerprint) = word.parse::<keys::ssh_key::Fingerprint>() {
+            return if fingerprint.is_sha256() { Some(Pin(fingerprint.to_string())) } else { None };
+        }
+        let key = keys::parse_public_key_base64(word).ok()?;
+        if key.algorithm() == Algorithm::Ed25519 { Some(Pin::of(&key)) } else { None }
     }
 
     fn of(key: &PublicKey) -> Pin {
         Pin(key.fingerprint(HashAlg::Sha256).to_string())
     }
+}
+
+fn invalid_host_key() -> Fault {
+    let message = "the host key must be `ssh-ed25519 AAAA…`, or its fingerprint `SHA256:…`";
+    Fault::new(ErrorCode::ValidationFailed, message)
+        .with("hint", "the server has it in /etc/ssh/ssh_host_ed25519_key.pub")
 }
 
 impl client::Handler for Verifier {

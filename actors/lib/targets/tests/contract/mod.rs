@@ -8,8 +8,8 @@ use jaco_targets::{Store, below, check_owner, probe};
 use jaco_wire::agent::{Answer, StoreRequest};
 use std::sync::Arc;
 
-/// Checks an empty store. `many` is a number of files that one page of its lists does not hold.
-pub(crate) async fn holds(root: Arc<dyn Store>, many: usize) {
+/// Checks an empty store. `many` is a number of files that do not fit into one page of its lists.
+pub(crate) async fn check(root: Arc<dyn Store>, many: usize) {
     assert_eq!(listed(&*root, "").await, [""; 0]);
     assert_eq!(check_owner(&*root, None).await.unwrap_err().code, ErrorCode::TargetMissing);
     probe(&*root, true).await.unwrap();
@@ -20,7 +20,7 @@ pub(crate) async fn holds(root: Arc<dyn Store>, many: usize) {
     for store in [&root, &store] {
         no_path_leads_out(&**store).await;
     }
-    let write = async |it| store.write(&format!("many/new/{it}"), Bytes::new()).await;
+    let write = async |number| store.write(&format!("many/new/{number}"), Bytes::new()).await;
     stream::iter(0..many).map(write).buffer_unordered(8).try_collect::<()>().await.unwrap();
     assert_eq!(store.list("many").await.unwrap().len(), many);
 }
@@ -43,7 +43,7 @@ async fn files_are_replaced_listed_and_removed(store: &dyn Store) {
 
 async fn ranges_are_exact(store: &dyn Store) {
     // More than SFTP has in flight, and no multiple of its chunks.
-    let pack = Bytes::from_iter((0..2_500_001_u32).map(|it| (it % 251) as u8));
+    let pack = Bytes::from_iter((0..2_500_001_u32).map(|index| (index % 251) as u8));
     try_join_all(["a", "b"].map(|name| store.write_verified(name, pack.clone()))).await.unwrap();
     let read = |path: &str, offset: usize, length: usize| {
         let range = Some((offset as u64, length as u64));
@@ -66,13 +66,17 @@ async fn no_path_leads_out(store: &dyn Store) {
             store.list(path).await.err(),
             store.remove(path).await.err(),
         ];
-        assert_eq!(faults.map(|it| it.unwrap().code), [ErrorCode::ValidationFailed; 4], "{path}");
+        assert_eq!(
+            faults.map(|fault| fault.unwrap().code),
+            [ErrorCode::ValidationFailed; 4],
+            "{path}"
+        );
     }
 }
 
 pub(crate) async fn listed(store: &dyn Store, directory: &str) -> Vec<String> {
     let entries = store.list(directory).await.unwrap().into_iter();
-    let mut lines = Vec::from_iter(entries.map(|it| format!("{}: {}", it.path, it.size)));
+    let mut lines = Vec::from_iter(entries.map(|entry| format!("{}: {}", entry.path, entry.size)));
     lines.sort();
     lines
 }

@@ -22,7 +22,7 @@ async fn both(server: &SftpServer) -> [Arc<dyn Store>; 2] {
 #[tokio::test]
 async fn a_directory_keeps_the_contract() {
     let root = tempfile::tempdir().unwrap();
-    contract::holds(open(root.path()), 20).await;
+    contract::check(open(root.path()), 20).await;
     assert_eq!(fs::metadata(root.path().join("shop/db@1/a")).unwrap().len(), 2_500_001);
     assert_eq!(reason(Directory::open(&root.path().join("absent"))), "target_missing missing");
 }
@@ -30,7 +30,8 @@ async fn a_directory_keeps_the_contract() {
 #[tokio::test]
 async fn no_link_is_followed_out_of_a_directory() {
     let [root, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let (store, other) = (open(root.path()), outside.path().join("file"));
+    let store = open(root.path());
+    let other = outside.path().join("file");
     fs::write(&other, "outside").unwrap();
     symlink(&outside, root.path().join("directory")).unwrap();
     symlink(&other, root.path().join("file")).unwrap();

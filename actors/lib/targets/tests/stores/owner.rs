@@ -9,14 +9,15 @@ use jaco_targets::{Owner, check_owner, claim};
 #[tokio::test]
 async fn another_cluster_or_epoch_needs_the_password_and_reads_until_it_takes_over() {
     let root = tempfile::tempdir().unwrap();
-    let (store, password) = (open(root.path()), SecretText::new("the right one"));
+    let store = open(root.path());
+    let password = SecretText::new("the right one");
     let [first, restored, drill, other] =
         [("a", 1, 0), ("a", 2, u64::MAX), ("a", 2, 7), ("b", 1, 0)]
-            .map(|(it, epoch, lineage)| Owner { cluster: it.into(), epoch, lineage });
+            .map(|(cluster, epoch, lineage)| Owner { cluster: cluster.into(), epoch, lineage });
     let add = async |us, password, is_new, take_over| {
-        claim(&*store, us, password, is_new, take_over).await.map_err(|it| it.code)
+        claim(&*store, us, password, is_new, take_over).await.map_err(|fault| fault.code)
     };
-    let check = async |writer| check_owner(&*store, writer).await.map_err(|it| it.code);
+    let check = async |writer| check_owner(&*store, writer).await.map_err(|fault| fault.code);
 
     assert_eq!(add(&first, &password, false, true).await, Err(TargetMissing));
     assert_eq!(add(&first, &password, true, false).await, Ok(true));

@@ -20,14 +20,18 @@ async fn bucket_at(endpoint: &str) -> Arc<dyn Store> {
 async fn scripted(answers: &[(&str, &str)], calls: impl AsyncFnOnce(&dyn Store)) -> Vec<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let store = bucket_at(&format!("http://{}", listener.local_addr().unwrap())).await;
-    let (mut heads, mut payload) = (Vec::new(), Vec::new());
+    let mut heads = Vec::new();
+    let mut payload = Vec::new();
     let serve = async {
         for (status, body) in answers {
-            let (mut socket, mut head) = (listener.accept().await.unwrap().0, String::new());
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let mut head = String::new();
             while !head.ends_with("\r\n\r\n") {
                 head.push(socket.read_u8().await.unwrap().into());
             }
-            if let Some(length) = head.lines().find_map(|it| it.strip_prefix("content-length: ")) {
+            if let Some(length) =
+                head.lines().find_map(|line| line.strip_prefix("content-length: "))
+            {
                 payload.resize(length.parse().unwrap(), 0);
                 socket.read_exact(&mut payload).await.unwrap();
             }

@@ -26,7 +26,8 @@ fn key(file: &Path) -> Login {
 
 fn new_key(kind: &str, passphrase: &str) -> Login {
     let directory = tempfile::tempdir().unwrap();
-    let (file, mut command) = (directory.path().join("key"), Command::new("ssh-keygen"));
+    let file = directory.path().join("key");
+    let mut command = Command::new("ssh-keygen");
     command.args(["-q", "-a", "1", "-t", kind, "-N", passphrase, "-f"]).arg(&file);
     assert!(command.status().unwrap().success());
     key(&file)
@@ -35,14 +36,15 @@ fn new_key(kind: &str, passphrase: &str) -> Login {
 #[tokio::test]
 async fn sftp_keeps_the_contract() {
     let server = SftpServer::start(Ipv4Addr::LOCALHOST).unwrap();
-    contract::holds(open(&server).await, 101).await;
+    contract::check(open(&server).await, 101).await;
     assert_eq!(fs::metadata(server.directory().join("shop/db@1/a")).unwrap().len(), 2_500_001);
 }
 
 #[tokio::test]
 async fn a_login_is_an_ed25519_key_or_a_password() {
     let server = SftpServer::start(Ipv4Addr::LOCALHOST).unwrap();
-    let (url, password) = (server.url(), |text| Login::SshPassword(SecretText::new(text)));
+    let url = server.url();
+    let password = |text| Login::SshPassword(SecretText::new(text));
     for (login, expected) in [
         (password("wrong"), "target_unavailable login"),
         (new_key("ed25519", ""), "target_unavailable login"),
@@ -64,7 +66,9 @@ async fn a_login_is_an_ed25519_key_or_a_password() {
 #[tokio::test]
 async fn a_store_connects_again_but_only_to_the_same_server() {
     let mut server = SftpServer::start(Ipv4Addr::LOCALHOST).unwrap();
-    let (url, login, pinned) = (server.url(), key(&server.identity()), server.host_key().unwrap());
+    let url = server.url();
+    let login = key(&server.identity());
+    let pinned = server.host_key().unwrap();
     for given in [None, Some(&*pinned), Some(&format!("[nas]:22 {pinned} root@nas"))] {
         assert_eq!(log_in(&url, &login, given).await.unwrap(), pinned);
     }
