@@ -28,11 +28,22 @@ pub(crate) struct Backend {
     pub(crate) files: Files,
     /// Nothing is written after a failure.
     pub(crate) failure: Failure,
-    uploads: Mutex<VecDeque<mpsc::Receiver<Result<(), Fault>>>>,
-    held: Mutex<Vec<(FileType, Id, Bytes)>>,
+    uploads: Mutex<VecDeque<Upload>>,
+    unpublished: Mutex<Vec<Unpublished>>,
     cache: Mutex<Cache>,
     damaged: Mutex<BTreeSet<Id>>,
     hidden: Mutex<BTreeSet<Id>>,
+}
+
+/// The result of a pack that another thread writes.
+type Upload = mpsc::Receiver<Result<(), Fault>>;
+
+/// A snapshot or configuration that is only in memory.
+#[derive(Debug)]
+struct Unpublished {
+    kind: FileType,
+    id: Id,
+    bytes: Bytes,
 }
 
 impl Backend {
@@ -41,23 +52,24 @@ impl Backend {
             files: Files::new(daemon),
             failure: Failure::default(),
             uploads: Mutex::default(),
-            held: Mutex::default(),
+            unpublished: Mutex::default(),
             cache: Mutex::default(),
             damaged: Mutex::default(),
             hidden: Mutex::default(),
         })
     }
 
-    /// Returns the id of the last file that is held back.
-    pub(crate) fn last_held(&self) -> Id {
-        locked(&self.held).last().map(|(_, id, _)| *id).unwrap_or_default()
+    /// Returns the id of the last file that is only in memory.
+    pub(crate) fn last_unpublished(&self) -> Id {
+        locked(&self.unpublished).last().map(|file| file.id).unwrap_or_default()
     }
 
-    /// Writes the last file that is held back, and returns its id.
+    /// Writes the last file that is only in memory, and returns its id.
     pub(crate) fn publish(&self) -> Result<Id, Fault> {
-        let (kind, id, bytes) = locked(&self.held).pop().expect("the caller has saved a file");
+        let file = locked(&self.unpublished).pop().expect("the caller has saved a file");
         self.finish_uploads()?;
-        self.files.write(kind, &id, &[bytes]).map(|_| id)
+        self.files.write(file.kind, &file.id, &[file.bytes])?;
+        Ok(file.id)
     }
 
     /// Returns the packs of trees that were read since the last call and lack their hash.
@@ -71,10 +83,12 @@ impl Backend {
     }
 
     fn read(&self, kind: FileType, id: &Id, range: Option<(u64, u64)>) -> Result<Bytes, Fault> {
-        self.failure.note(self.files.read(kind, id, range))?.ok_or_else(|| {
-            let message = format!("the repository lacks {}", files::path(kind, id));
-            Fault::new(ErrorCode::BackupInvalid, message)
-        })
+        let bytes = self.failure.note(self.files.read(kind, id, range))?;
+        bytes.ok_or_else(|| lacking(kind, id))
+    }
+
+    fn read_unpublished(&self, id: &Id) -> Option<Bytes> {
+        locked(&self.unpublished).iter().find(|file| file.id == *id).map(|file| file.bytes.clone())
     }
 
     fn read_cached(&self, kind: FileType, id: &Id) -> Result<Bytes, Fault> {
@@ -100,7 +114,8 @@ impl Backend {
     fn start_upload(&self, id: Id, pieces: BytesList) -> Result<(), Fault> {
         let mut uploads = locked(&self.uploads);
         self.await_uploads(&mut uploads, UPLOADS - 1)?;
-        let (files, (sender, receiver)) = (self.files.clone(), mpsc::channel());
+        let files = self.files.clone();
+        let (sender, receiver) = mpsc::channel();
         let upload = move || {
             let _ = sender.send(files.write(FileType::Pack, &id, pieces.slice()).map(drop));
         };
@@ -114,11 +129,8 @@ impl Backend {
         self.await_uploads(&mut locked(&self.uploads), 0)
     }
 
-    fn await_uploads(
-        &self,
-        uploads: &mut VecDeque<mpsc::Receiver<Result<(), Fault>>>,
-        left: usize,
-    ) -> Result<(), Fault> {
+    /// Waits for the oldest uploads until only `left` of them remain.
+    fn await_uploads(&self, uploads: &mut VecDeque<Upload>, left: usize) -> Result<(), Fault> {
         for upload in uploads.drain(..uploads.len().saturating_sub(left)) {
             let ended = |_| Err(Fault::new(ErrorCode::Internal, "an upload has no result"));
             let _ = self.failure.note(upload.recv().unwrap_or_else(ended));
@@ -140,11 +152,12 @@ impl ReadBackend for Backend {
     }
 
     fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
-        let held = locked(&self.held).iter().find(|it| it.1 == *id).map(|it| it.2.clone());
-        match (held, kind) {
-            (Some(bytes), _) => Ok(bytes),
-            (None, FileType::Index) => self.read_cached(kind, id).map_err(wrap),
-            (None, _) => self.read(kind, id, None).map_err(wrap),
+        if let Some(bytes) = self.read_unpublished(id) {
+            return Ok(bytes);
+        }
+        match kind {
+            FileType::Index => self.read_cached(kind, id).map_err(wrap),
+            _ => self.read(kind, id, None).map_err(wrap),
         }
     }
 
@@ -161,11 +174,10 @@ impl ReadBackend for Backend {
         }
         // Reading whole packs saves a request for each directory.
         let pack = self.read_cached(kind, id).map_err(wrap)?;
-        let blob = pack.get(offset as usize..offset as usize + length as usize);
-        blob.map(|blob| pack.slice_ref(blob)).ok_or_else(|| {
-            let message = format!("{} of the repository is cut", files::path(kind, id));
-            wrap(Fault::new(ErrorCode::BackupInvalid, message))
-        })
+        match pack.get(offset as usize..offset as usize + length as usize) {
+            Some(blob) => Ok(pack.slice_ref(blob)),
+            None => Err(wrap(cut(kind, id))),
+        }
     }
 
     fn warmup_path(&self, kind: FileType, id: &Id) -> String {
@@ -183,7 +195,8 @@ impl WriteBackend for Backend {
     ) -> RusticResult<()> {
         match kind {
             FileType::Snapshot | FileType::Config => {
-                locked(&self.held).push((kind, *id, pieces.slice().concat().into()));
+                let bytes = pieces.slice().concat().into();
+                locked(&self.unpublished).push(Unpublished { kind, id: *id, bytes });
                 Ok(())
             }
             FileType::Pack if !is_tree => self.start_upload(*id, pieces).map_err(wrap),
@@ -195,6 +208,15 @@ impl WriteBackend for Backend {
         self.finish_uploads().map_err(wrap)?;
         self.failure.note(self.files.remove(kind, id)).map_err(wrap)
     }
+}
+
+fn lacking(kind: FileType, id: &Id) -> Fault {
+    Fault::new(ErrorCode::BackupInvalid, format!("the repository lacks {}", files::path(kind, id)))
+}
+
+fn cut(kind: FileType, id: &Id) -> Fault {
+    let message = format!("{} of the repository is cut", files::path(kind, id));
+    Fault::new(ErrorCode::BackupInvalid, message)
 }
 
 /// The first fault of a task. rustic replaces some errors and only logs others.
@@ -210,7 +232,10 @@ impl Failure {
     }
 
     pub(crate) fn check(&self) -> Result<(), Fault> {
-        self.0.get().cloned().map_or(Ok(()), Err)
+        match self.0.get() {
+            Some(fault) => Err(fault.clone()),
+            None => Ok(()),
+        }
     }
 }
 
@@ -219,7 +244,7 @@ pub(crate) fn wrap(fault: Fault) -> Box<RusticError> {
     RusticError::from(ErrorKind::Backend, fault)
 }
 
-/// Locks a mutex. A panic of its last holder fails the task elsewhere.
+/// Locks a mutex. A panic of its last owner fails the task elsewhere.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -18,7 +18,7 @@ use capture::Point;
 use jaco_model::Fault;
 use jaco_model::catalog::History;
 use jaco_model::command::Maintenance;
-use jaco_model::entity::DataPhase;
+use jaco_model::entity::{Contents, DataPhase};
 use jaco_wire::agent::{BackUpTask, Outcome, Request};
 use maintenance::Damage;
 use rustic_core::jiff::Timestamp;
@@ -27,52 +27,65 @@ use rustic_core::repofile::{SnapshotFile, SnapshotId};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use std::path::Path;
 
-/// rustic starts several threads for each processor, and each holds chunks.
+/// rustic starts several threads for each processor, and each keeps chunks.
 const PROCESSORS_MAX: usize = 4;
 
 /// Makes the backup, and then maintains the repository.
 pub(crate) fn run(daemon: &Daemon, task: BackUpTask) -> Result<Outcome, Fault> {
     limit_processors();
     let parts = Part::open_all(&task)?;
-    let mut contents = task.contents.clone();
-    // A restore replaces only directories. A single file is only in the tar of the backup.
-    for file in parts.iter().filter(|it| !it.tree.is_directory()) {
-        contents.parts.retain(|it| Path::new(&it.directory()) != file.tree.path);
-    }
+    let contents = restorable_contents(&task, &parts);
     let target = Opened::open_or_create(daemon, &task.repository)?;
     daemon.call(&Request::Opened, &[])?;
+
     daemon.call(&Request::Phase(DataPhase::Capturing), &[])?;
     let noted = damage::noted(&target.backend.files)?;
     let mut archive = Archive::open(&target, &noted, task.search_limit)?;
     let boot_id = boot_id();
-    let parent = parent(&target.snapshots()?.0, boot_id.as_deref());
+    let parent = parent(&target.snapshots()?.readable, boot_id.as_deref());
     let earlier = catalog::read(&target, None)?;
     let point = capture::capture(daemon, &task, &mut archive, parts, parent)?;
+
     daemon.call(&Request::Phase(DataPhase::Verifying), &[])?;
-    let size = point.pass.snapshot.summary.as_ref().map_or(0, |sum| sum.total_bytes_processed);
-    let history = earlier.next_history(size, point.time, task.accepted.as_deref());
+    let history = earlier.next_history(point.pass.size(), point.time, task.accepted.as_deref());
     let history = History { is_requested: task.is_requested, ..history };
     let description =
         Description { contents, paused: point.paused, boot_id, history: Some(history) };
     let snapshot = archive.publish(&point.pass, snapshot(&task, &point, &description))?;
     let damage = Damage { noted, found: std::mem::take(&mut archive.lost_files) };
-    drop((archive, point));
+    // The maintenance needs their memory.
+    drop(archive);
+    drop(point);
     let backup = describe(&snapshot);
     let shrank_from = history.shrank_from;
     daemon.call(&Request::Published { backup: Box::new(backup.clone()), shrank_from }, &[])?;
+
     let keep = if shrank_from.is_some() { None } else { task.keep };
     let task = BackUpTask { keep, ..task };
     let (backup, maintenance) = maintenance::run(daemon, &target, &task, backup, &damage);
     Ok(Outcome::BackedUp(backup, Maintenance { shrank_from, ..maintenance }))
 }
 
+/// Returns the contents without the parts that are single files. A restore replaces only
+/// directories, so such a file is only in the tar of the backup.
+fn restorable_contents(task: &BackUpTask, parts: &[Part]) -> Contents {
+    let mut contents = task.contents.clone();
+    for file in parts.iter().filter(|part| !part.tree.is_directory()) {
+        contents.parts.retain(|part| Path::new(&part.directory()) != file.tree.path);
+    }
+    contents
+}
+
 /// Confines this thread and those that it starts. rustic has no setting for their number.
 fn limit_processors() {
     let Ok(allowed) = sched_getaffinity(None) else { return };
     // Beginning with the current one spreads the agents of a host.
-    let (first, mut chosen) = (sched_getcpu(), CpuSet::new());
-    let all = (first..CpuSet::MAX_CPU).chain(0..first).filter(|it| allowed.is_set(*it));
-    all.take(PROCESSORS_MAX).for_each(|it| chosen.set(it));
+    let first = sched_getcpu();
+    let all = (first..CpuSet::MAX_CPU).chain(0..first);
+    let mut chosen = CpuSet::new();
+    for processor in all.filter(|processor| allowed.is_set(*processor)).take(PROCESSORS_MAX) {
+        chosen.set(processor);
+    }
     // Without it the backup only needs more memory.
     let _ = sched_setaffinity(None, &chosen);
 }
@@ -103,19 +116,19 @@ fn snapshot(task: &BackUpTask, point: &Point, description: &Description) -> Snap
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_model::entity::Contents;
     use rustic_core::Id;
 
     #[test]
     fn only_a_snapshot_of_this_boot_is_a_parent() {
         let id = |byte| SnapshotId::from(Id::new([byte; 32]));
-        let earlier = [(1, Some("a")), (2, Some("a")), (3, Some("b")), (4, None)].map(|it| {
-            let boot_id = it.1.map(str::to_owned);
+        let snapshot = |(byte, boot_id): (u8, Option<&str>)| {
+            let boot_id = boot_id.map(str::to_owned);
             let own =
                 Description { contents: Contents::default(), paused: None, boot_id, history: None };
             let description = serde_json::to_string(&own).ok();
-            SnapshotFile { id: id(it.0), description, ..SnapshotFile::default() }
-        });
+            SnapshotFile { id: id(byte), description, ..SnapshotFile::default() }
+        };
+        let earlier = [(1, Some("a")), (2, Some("a")), (3, Some("b")), (4, None)].map(snapshot);
         let parents = [Some("a"), Some("c"), None].map(|boot_id| parent(&earlier, boot_id));
         assert_eq!(parents, [Some(id(2)), None, None]);
     }

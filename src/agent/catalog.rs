@@ -4,7 +4,7 @@ mod trees;
 
 use crate::daemon::Daemon;
 use crate::damage::{self, Survey};
-use crate::repository::{Description, Opened, describe};
+use crate::repository::{Description, Opened, Snapshots, describe};
 use jaco_model::Fault;
 use jaco_model::catalog::{Catalog, Notes};
 use jaco_wire::agent::Repository;
@@ -23,7 +23,9 @@ pub(crate) fn list(daemon: &Daemon, repository: &Repository) -> Result<Catalog, 
         return read(&target, None);
     }
     let mut survey = Survey::of(&target)?;
-    noted.iter().for_each(|pack| survey.condemn(pack));
+    for pack in &noted {
+        survey.condemn(pack);
+    }
     read(&target, Some(&survey.losses()))
 }
 
@@ -51,11 +53,11 @@ pub(crate) fn check(daemon: &Daemon, repository: &Repository) -> Result<Catalog,
 /// Describes all snapshots. With `losses`, the files that the index uses although they are lost or
 /// damaged, it also finds out which backups lack data.
 pub(crate) fn read(target: &Opened, losses: Option<&BTreeSet<Id>>) -> Result<Catalog, Fault> {
-    let (snapshots, unreadable) = target.snapshots()?;
+    let Snapshots { readable, unreadable } = target.snapshots()?;
     let damaged_files = losses.map_or(0, BTreeSet::len);
     let mut catalog = Catalog { unreadable, damaged_files, ..Catalog::default() };
     let mut trees = None;
-    for snapshot in &snapshots {
+    for snapshot in &readable {
         let description = Description::of(snapshot);
         let mut backup = describe(snapshot);
         let mut notes = Notes {
@@ -69,11 +71,13 @@ pub(crate) fn read(target: &Opened, losses: Option<&BTreeSet<Id>>) -> Result<Cat
             notes.is_damaged = !measure.is_whole;
             backup.is_verified &= measure.is_whole;
             if notes.is_foreign {
-                (backup.contents, backup.size) = (trees.contents(snapshot), measure.size);
+                backup.contents = trees.contents(snapshot);
+                backup.size = measure.size;
             }
         }
         catalog.insert(backup, notes);
     }
     // A file that the target has failed to send is not damaged.
-    target.backend.failure.check().map(|()| catalog)
+    target.backend.failure.check()?;
+    Ok(catalog)
 }

@@ -15,20 +15,26 @@ use std::path::Path;
 
 pub(crate) fn run(actions: &[CopyAction]) -> Result<(), Fault> {
     for (index, action) in actions.iter().enumerate() {
-        let (verb, path, done) = match action {
-            CopyAction::Mark { file, marker } => ("write", file, mark(file, marker)),
-            CopyAction::Rename { from, to } => {
-                ("rename", from, rename(from, to, &actions[index..]))
+        match action {
+            CopyAction::Mark { file, marker } => {
+                mark(file, marker).map_err(failed("write", file))?
             }
-            CopyAction::Remove(path) => ("remove", path, remove(path)),
-        };
-        done.map_err(|error| {
-            let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-            let code = if is_full { ErrorCode::NoSpace } else { ErrorCode::StorageFailed };
-            Fault::new(code, format!("cannot {verb} {path:?}: {error}"))
-        })?;
+            CopyAction::Rename { from, to } => {
+                rename(from, to, &actions[index..]).map_err(failed("rename", from))?;
+            }
+            CopyAction::Remove(path) => remove(path).map_err(failed("remove", path))?,
+        }
     }
     Ok(())
+}
+
+/// Returns the conversion of an error of `verb` on that path.
+fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Fault {
+    move |error| {
+        let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        let code = if is_full { ErrorCode::NoSpace } else { ErrorCode::StorageFailed };
+        Fault::new(code, format!("cannot {verb} {path:?}: {error}"))
+    }
 }
 
 fn mark(file: &Path, marker: &Marker) -> io::Result<()> {
@@ -41,17 +47,21 @@ fn rename(from: &Path, to: &Path, later: &[CopyAction]) -> io::Result<()> {
         fs::rename(from, to)?;
     }
     // An earlier agent may have ended between its rename and its sync.
-    sync_parent(from).and_then(|()| sync_parent(to))
+    sync_parent(from)?;
+    sync_parent(to)
 }
 
 /// Returns true if a later action has already moved another copy to `path`. Repeating the task would
 /// otherwise move that copy away, if there was nothing to move away the first time.
 fn is_replaced(path: &Path, later: &[CopyAction]) -> io::Result<bool> {
-    let source = later.iter().find_map(|action| match action {
-        CopyAction::Rename { from, to } if to == path => Some(from),
-        _ => None,
-    });
-    source.map_or(Ok(false), |source| Ok(!is_present(source)?))
+    for action in later {
+        if let CopyAction::Rename { from, to } = action
+            && to == path
+        {
+            return Ok(!is_present(from)?);
+        }
+    }
+    Ok(false)
 }
 
 fn is_present(path: &Path) -> io::Result<bool> {
@@ -59,7 +69,8 @@ fn is_present(path: &Path) -> io::Result<bool> {
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
-    open_parent(path)?.map_or(Ok(()), |parent| parent.sync_all())
+    let Some(parent) = open_parent(path)? else { return Ok(()) };
+    parent.sync_all()
 }
 
 fn open_parent(path: &Path) -> io::Result<Option<File>> {

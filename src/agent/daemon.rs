@@ -28,7 +28,10 @@ impl Daemon {
         payload: &[&[u8]],
     ) -> Result<(Answer, Vec<u8>), Fault> {
         let idle = self.idle().pop();
-        let connection = idle.map_or_else(|| self.connect(), Ok)?;
+        let connection = match idle {
+            Some(connection) => connection,
+            None => self.connect()?,
+        };
         connection.send(request, payload)?;
         let (reply, payload) = connection.receive::<Reply>()?;
         self.idle().push(connection);
@@ -51,7 +54,7 @@ pub(crate) struct Connection(UnixStream);
 
 impl Connection {
     pub(crate) fn send(&self, message: &impl Serialize, payload: &[&[u8]]) -> Result<(), Fault> {
-        let start = encode(message, payload.iter().map(|it| it.len()).sum()).map_err(lost)?;
+        let start = encode(message, payload.iter().map(|piece| piece.len()).sum()).map_err(lost)?;
         let mut pieces = std::iter::once(start.as_slice()).chain(payload.iter().copied());
         pieces.try_for_each(|piece| (&self.0).write_all(piece)).map_err(lost)
     }
@@ -61,7 +64,8 @@ impl Connection {
         let mut start = [0; 8];
         (&self.0).read_exact(&mut start).map_err(lost)?;
         let lengths = Lengths::decode(start).map_err(lost)?;
-        let (message, payload) = (self.read(lengths.message)?, self.read(lengths.payload)?);
+        let message = self.read(lengths.message)?;
+        let payload = self.read(lengths.payload)?;
         // The parser's error could quote the password.
         let message = serde_json::from_slice(&message)
             .map_err(|_| lost(io::Error::other("a message is not valid")))?;

@@ -9,7 +9,7 @@ mod survey;
 use crate::backend::Files;
 use crate::daemon::Daemon;
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{Answer, Repository, StoreRequest};
+use jaco_wire::agent::{Repository, StoreRequest};
 use rustic_core::Id;
 use std::collections::BTreeSet;
 
@@ -24,10 +24,7 @@ pub(crate) const PACK_DETAIL: &str = "pack";
 
 /// Returns the ids in all notes.
 pub(crate) fn noted(files: &Files) -> Result<BTreeSet<Id>, Fault> {
-    let request = StoreRequest::List { directory: DIRECTORY.to_owned() };
-    let (Answer::Entries(entries), _) = files.call(request, &[])? else {
-        return Err(Fault::new(ErrorCode::Internal, "the daemon has sent no listing"));
-    };
+    let entries = files.list_directory(DIRECTORY)?;
     Ok(entries.iter().filter_map(|entry| entry.path.parse().ok()).collect())
 }
 

@@ -53,9 +53,8 @@ impl Agent {
 
     fn work(self: Arc<Self>) -> Result<(), Fault> {
         self.first.send(&Request::Task, &[])?;
-        let Answer::Task(task) = self.first.receive::<Reply>()?.0? else {
-            return Err(defect("it has received no task"));
-        };
+        let (reply, _) = self.first.receive::<Reply>()?;
+        let Answer::Task(task) = reply? else { return Err(defect("it has received no task")) };
         let is_server = matches!(*task, Task::Serve { .. });
         let agent = Arc::clone(&self);
         let started = jaco_kit::task::thread(Branch::Root, "task", move || {
@@ -66,8 +65,10 @@ impl Agent {
             self.finish(Err(defect(&format!("it cannot start a thread: {error}"))));
         }
         match self.first.receive::<Reply>() {
+            Ok((reply, _)) => reply.map(drop),
+            // A server has no result: the daemon ends it by closing this connection.
             Err(_) if is_server => Ok(()),
-            reply => reply?.0.map(drop),
+            Err(fault) => Err(fault),
         }
     }
 

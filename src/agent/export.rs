@@ -23,16 +23,25 @@ pub(crate) fn run(
 ) -> Result<(), Fault> {
     let snapshot = Snapshot::open(daemon, repository, backup)?;
     let mut output = Output::new(daemon, &snapshot);
-    if is_dump { dump(&snapshot, &mut output) } else { tar(&snapshot, &mut output) }?;
+    if is_dump {
+        dump(&snapshot, &mut output)?;
+    } else {
+        tar(&snapshot, &mut output)?;
+    }
     output.flush()
 }
 
 fn dump(snapshot: &Snapshot, output: &mut Output<'_>) -> Result<(), Fault> {
-    let Some(name) = &snapshot.contents.dump else {
-        return Err(Fault::new(ErrorCode::NotFound, "the backup has no dump; omit `--dump`"));
-    };
+    let Some(name) = &snapshot.contents.dump else { return Err(no_dump()) };
     let file = snapshot.find(&format!("dumps/{name}"))?;
-    snapshot.pieces(&file)?.into_iter().try_for_each(|piece| output.add_piece(piece))
+    for piece in snapshot.pieces(&file)? {
+        output.add_piece(piece)?;
+    }
+    Ok(())
+}
+
+fn no_dump() -> Fault {
+    Fault::new(ErrorCode::NotFound, "the backup has no dump; omit `--dump`")
 }
 
 fn tar(snapshot: &Snapshot, output: &mut Output<'_>) -> Result<(), Fault> {
@@ -43,15 +52,18 @@ fn tar(snapshot: &Snapshot, output: &mut Output<'_>) -> Result<(), Fault> {
             // A tar has no type for sockets.
             Step::Leaf(path, node) if node.node_type != NodeType::Socket => {
                 let identity = Identity::of(&node);
-                if let Some(first) = identity.and_then(|it| first_names.get(&it)) {
+                if let Some(first) = identity.and_then(|identity| first_names.get(&identity)) {
                     output.add(Entry::of(&path, &node).linked_to(first).encode())?;
                     continue;
                 }
-                match node.is_file() {
-                    true => add_file(output, &path, &node, &snapshot.pieces(&node)?)?,
-                    false => output.add(Entry::of(&path, &node).encode())?,
+                if node.is_file() {
+                    add_file(output, &path, &node, &snapshot.pieces(&node)?)?;
+                } else {
+                    output.add(Entry::of(&path, &node).encode())?;
                 }
-                first_names.extend(identity.map(|it| (it, path)));
+                if let Some(identity) = identity {
+                    first_names.insert(identity, path);
+                }
             }
             Step::Leaf(..) | Step::Leave(..) => {}
         }
@@ -65,13 +77,16 @@ fn add_file(
     node: &Node,
     pieces: &[Piece],
 ) -> Result<(), Fault> {
-    let runs = || pieces.chunk_by(|a, b| a.is_hole && b.is_hole);
+    let runs = || pieces.chunk_by(|piece, next| piece.is_hole && next.is_hole);
     let holes = Vec::from_iter(runs().filter_map(hole));
     let map = if holes.is_empty() { Vec::new() } else { sparse_map(&holes, node.meta.size) };
     let omitted: u64 = holes.iter().map(|hole| hole.end - hole.start).sum();
     let size = map.len() as u64 + node.meta.size - omitted;
-    let entry = Entry::of(path, node).with_size(size);
-    output.add(if holes.is_empty() { entry } else { entry.sparse() }.encode())?;
+    let mut entry = Entry::of(path, node).with_size(size);
+    if !holes.is_empty() {
+        entry = entry.sparse();
+    }
+    output.add(entry.encode())?;
     output.add(map)?;
     for run in runs() {
         match hole(run) {
@@ -87,14 +102,17 @@ fn add_file(
 
 /// Returns the whole blocks of a run of zeros. GNU tar reads the data between holes by blocks.
 fn hole(run: &[Piece]) -> Option<Range<u64>> {
-    let (first, last) = (run.first().filter(|it| it.is_hole)?, run.last()?);
-    let blocks = first.offset.next_multiple_of(BLOCK)..(last.offset + last.length) / BLOCK * BLOCK;
-    (!blocks.is_empty()).then_some(blocks)
+    let first = run.first()?;
+    let last = run.last()?;
+    let start = first.offset.next_multiple_of(BLOCK);
+    let end = (last.offset + last.length) / BLOCK * BLOCK;
+    if first.is_hole && start < end { Some(start..end) } else { None }
 }
 
 /// Returns the list of a file's data in GNU's sparse format 1.0: a count, then offsets and lengths.
 fn sparse_map(holes: &[Range<u64>], size: u64) -> Vec<u8> {
-    let (mut map, mut start) = (format!("{}\n", holes.len() + 1), 0);
+    let mut map = format!("{}\n", holes.len() + 1);
+    let mut start = 0;
     for hole in holes.iter().chain([&(size..size)]) {
         let _ = write!(map, "{start}\n{}\n", hole.start - start);
         start = hole.end;

@@ -13,6 +13,7 @@ mod daemon;
 mod damage;
 mod entry;
 mod export;
+mod parallel;
 mod point;
 mod present;
 mod repository;

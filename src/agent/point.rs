@@ -18,9 +18,9 @@ use jaco_model::{ErrorCode, Fault};
 use std::io;
 use std::path::Path;
 
-pub(crate) use entry::{Entry, Stat};
+pub(crate) use entry::{Entry, SPECIAL_BITS, Stat};
 pub(crate) use exclude::Excludes;
-pub(crate) use pause::{Listing, Part, Spooled, rehearse, under_pause};
+pub(crate) use pause::{Listed, Listing, Part, Spooled, rehearse, under_pause};
 pub(crate) use tar::list as list_tar;
 pub(crate) use tree::{Tree, open_directory};
 pub(crate) use trust::boot_id;

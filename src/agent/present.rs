@@ -26,7 +26,7 @@ impl Found<'_> {
 }
 
 /// Calls `visit` for each entry below `directory`, a directory after its entries. An entry for
-/// which `is_skipped` holds is left out with all below it, and so is one that vanishes.
+/// which `is_skipped` is true is left out with all below it, and so is one that vanishes.
 pub(crate) fn visit_below(
     directory: &File,
     path: &Path,
@@ -54,7 +54,7 @@ pub(crate) fn visit_below(
     Ok(())
 }
 
-/// Tells if a file has changed after `since`. A directory does not count, because it holds no data
+/// Tells if a file has changed after `since`. A directory does not count, because it has no data
 /// and its own rename changes it.
 pub(crate) fn find_writes(directory: &Path, since: WallMs) -> Result<Outcome, Fault> {
     let since_ns = i128::from(since.0) * 1_000_000;
@@ -63,11 +63,12 @@ pub(crate) fn find_writes(directory: &Path, since: WallMs) -> Result<Outcome, Fa
         is_written |= !found.is_directory() && found.stat.ctime > since_ns;
         Ok(())
     };
-    open_directory(CWD, directory.as_os_str())
-        .map_err(io::Error::from)
-        .and_then(|root| visit_below(&root, Path::new(""), &mut |_| false, &mut note))
-        .map_err(|error| {
-            Fault::new(ErrorCode::StorageFailed, format!("cannot read a copy: {error}"))
-        })?;
+    let root = open_directory(CWD, directory.as_os_str());
+    let root = root.map_err(|error| unreadable_copy(error.into()))?;
+    visit_below(&root, Path::new(""), &mut |_| false, &mut note).map_err(unreadable_copy)?;
     Ok(if is_written { Outcome::Written } else { Outcome::Done })
+}
+
+fn unreadable_copy(error: io::Error) -> Fault {
+    Fault::new(ErrorCode::StorageFailed, format!("cannot read a copy: {error}"))
 }

@@ -41,13 +41,13 @@ fn open_through(
     wanted: &jaco_wire::agent::Repository,
 ) -> Result<Option<Repository<OpenStatus>>, Fault> {
     let closed = closed(backend.clone()).map_err(fault)?;
-    match closed.config_id().map_err(fault)? {
-        None if wanted.must_exist => Err(missing("the repository is gone from its target")),
-        None => Ok(None),
-        Some(_) => {
-            closed.open(&Credentials::password(wanted.password.reveal())).map(Some).map_err(fault)
+    if closed.config_id().map_err(fault)?.is_none() {
+        if wanted.must_exist {
+            return Err(missing("the repository is gone from its target"));
         }
+        return Ok(None);
     }
+    closed.open(&Credentials::password(wanted.password.reveal())).map(Some).map_err(fault)
 }
 
 pub(crate) fn closed(backend: Arc<dyn WriteBackend>) -> RusticResult<Repository<()>> {
@@ -67,6 +67,14 @@ fn missing(message: &str) -> Fault {
 pub(crate) struct Opened {
     pub(crate) backend: Arc<Backend>,
     pub(crate) repository: Repository<OpenStatus>,
+}
+
+/// The snapshots of a repository.
+pub(crate) struct Snapshots {
+    /// The oldest comes first.
+    pub(crate) readable: Vec<SnapshotFile>,
+    /// The ids of those whose file is damaged.
+    pub(crate) unreadable: Vec<String>,
 }
 
 impl Opened {
@@ -92,7 +100,7 @@ impl Opened {
     }
 
     /// Returns the repository with this agent's sizes of packs and chunks. They are not stored,
-    /// because the backend holds the configuration back.
+    /// because the backend keeps the configuration in memory.
     pub(crate) fn tuned(&self, chunker: Chunker) -> Result<Repository<OpenStatus>, Fault> {
         let config = ConfigFile {
             chunker: Some(chunker),
@@ -113,9 +121,8 @@ impl Opened {
         closed.init_with_config(&key, &KeyOptions::default(), config).map_err(fault)
     }
 
-    /// Returns the snapshots, oldest first, and the ids of those whose file is damaged. These must
-    /// prevent neither a list nor a new backup.
-    pub(crate) fn snapshots(&self) -> Result<(Vec<SnapshotFile>, Vec<String>), Fault> {
+    /// Reads all snapshots. A damaged one must prevent neither a list nor a new backup.
+    pub(crate) fn snapshots(&self) -> Result<Snapshots, Fault> {
         let mut unread = self.checked(self.backend.list(FileType::Snapshot))?;
         let ids = unread.iter().map(|id| (*id).into()).collect();
         let files = self.checked(self.repository.stream_files_list::<SnapshotFile>(ids))?.flatten();
@@ -131,12 +138,14 @@ impl Opened {
             unread.retain(|id| present.contains(id));
         }
         self.backend.failure.check()?;
-        Ok((snapshots, unread.iter().map(|id| id.to_hex().as_str().to_owned()).collect()))
+        let unreadable = unread.iter().map(|id| id.to_hex().as_str().to_owned()).collect();
+        Ok(Snapshots { readable: snapshots, unreadable })
     }
 
     /// Returns the first fault of the task, even if rustic has ignored it, or else the result.
     pub(crate) fn checked<T>(&self, result: RusticResult<T>) -> Result<T, Fault> {
-        self.backend.failure.check().and(result.map_err(fault))
+        self.backend.failure.check()?;
+        result.map_err(fault)
     }
 }
 
@@ -151,7 +160,8 @@ fn create(backend: &Arc<Backend>, password: &str) -> Result<Repository<OpenStatu
     let closed = closed(backend.clone()).map_err(fault)?;
     let repository = closed.init(&key, &KeyOptions::default(), &ConfigOptions::default());
     let repository = repository.map_err(fault)?;
-    backend.publish().map(|_| repository)
+    backend.publish()?;
+    Ok(repository)
 }
 
 /// The JSON in the description of a snapshot, which marks it as JACO's own.
@@ -174,15 +184,16 @@ impl Description {
 
 /// Describes a snapshot of JACO or of another program.
 pub(crate) fn describe(snapshot: &SnapshotFile) -> Backup {
-    let (own, summary) = (Description::of(snapshot), snapshot.summary.as_ref());
+    let own = Description::of(snapshot);
+    let summary = snapshot.summary.as_ref();
     Backup {
         id: snapshot.id.to_hex().as_str().to_owned(),
         time: WallMs(snapshot.time.timestamp().as_millisecond().try_into().unwrap_or(0)),
-        size: summary.map_or(0, |it| it.total_bytes_processed),
-        added: summary.map_or(0, |it| it.data_added_packed),
-        paused: own.as_ref().and_then(|it| it.paused),
+        size: summary.map_or(0, |summary| summary.total_bytes_processed),
+        added: summary.map_or(0, |summary| summary.data_added_packed),
+        paused: own.as_ref().and_then(|own| own.paused),
         is_verified: own.is_some(),
-        contents: own.map(|it| it.contents).unwrap_or_default(),
+        contents: own.map(|own| own.contents).unwrap_or_default(),
     }
 }
 
@@ -194,9 +205,17 @@ pub(crate) fn fault(error: impl Into<Box<RusticError>>) -> Fault {
         return fault.clone();
     }
     if error.is_incorrect_password() {
-        return Fault::new(ErrorCode::WrongPassword, "the password does not open the repository")
-            .with("hint", "add the target again with `--password-file` and its first password");
+        return wrong_password();
     }
+    damaged(&error)
+}
+
+fn wrong_password() -> Fault {
+    Fault::new(ErrorCode::WrongPassword, "the password does not open the repository")
+        .with("hint", "add the target again with `--password-file` and its first password")
+}
+
+fn damaged(error: &RusticError) -> Fault {
     // The rest of rustic's text is advice about its own command line.
     let text = error.display_log();
     let text = text.trim_start_matches("Error: ").split(" (kind: ").next().unwrap_or_default();

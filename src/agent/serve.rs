@@ -9,11 +9,12 @@ use std::path::Path;
 /// Answers requests until the daemon has closed all connections.
 pub(crate) fn run(daemon: &Daemon, directory: &Path, connections: usize) -> Result<(), Fault> {
     let directory = &Directory::open(directory)?;
-    let reversed = (0..connections).map(|_| {
+    let mut reversed = Vec::new();
+    for _ in 0..connections {
         let connection = daemon.connect()?;
-        connection.send(&Request::Serve, &[]).map(|()| connection)
-    });
-    let reversed = reversed.collect::<Result<Vec<_>, Fault>>()?;
+        connection.send(&Request::Serve, &[])?;
+        reversed.push(connection);
+    }
     std::thread::scope(|scope| {
         for connection in reversed {
             scope.spawn(move || while answer(&connection, directory).is_ok() {});

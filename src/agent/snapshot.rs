@@ -7,6 +7,7 @@ use crate::backend::locked;
 use crate::catalog::infer_contents;
 use crate::daemon::Daemon;
 use crate::damage::PACK_DETAIL;
+use crate::parallel::in_parallel;
 use crate::repository::{self, Description, fault};
 use bytes::Bytes;
 use jaco_model::entity::Contents;
@@ -64,20 +65,16 @@ impl Snapshot {
         repository: &jaco_wire::agent::Repository,
         id: &str,
     ) -> Result<Snapshot, Fault> {
-        let absent = || {
-            Fault::new(ErrorCode::NotFound, format!("the target has no backup {id}"))
-                .with("hint", "`jaco volume backups` lists those that it has")
-        };
-        let opened = repository::open(daemon, repository)?.ok_or_else(absent)?;
+        let opened = repository::open(daemon, repository)?.ok_or_else(|| no_backup(id))?;
         let mut ids = opened.list::<SnapshotId>().map_err(fault)?;
-        if !ids.any(|it| it.to_hex().as_str() == id) {
-            return Err(absent());
+        if !ids.any(|listed| listed.to_hex().as_str() == id) {
+            return Err(no_backup(id));
         }
         let file = opened.get_snapshot_from_str(id, |_| true).map_err(fault)?;
         // rustic_core decodes only what it has read itself, so it gets a backend that reads ahead.
         let packs = Arc::new(Packs::of(daemon));
         let repository = repository::closed(packs.clone())
-            .and_then(|it| it.open(&Credentials::Masterkey(opened.key())))
+            .and_then(|closed| closed.open(&Credentials::Masterkey(opened.key())))
             .and_then(Repository::to_indexed)
             .map_err(fault)?;
         let root = Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() };
@@ -95,7 +92,7 @@ impl Snapshot {
 
     /// Returns the repository whose index has a blob. A damaged pack leaves the index whole, and an
     /// older backup may need only those of its blobs that are sound.
-    fn holder_of(&self, blob: &impl PackedId) -> &Repository<IndexedFullStatus> {
+    fn repository_with(&self, blob: &impl PackedId) -> &Repository<IndexedFullStatus> {
         if self.repository.get_index_entry(blob).is_ok() {
             return &self.repository;
         }
@@ -110,35 +107,42 @@ impl Snapshot {
 
     /// Returns the entry at a path with `/` between its names.
     pub(crate) fn find(&self, path: &str) -> Result<Node, Fault> {
-        path.split('/').try_fold(self.root.clone(), |directory, name| {
-            let found = self.entries(&directory)?.into_iter().find(|it| *it.name() == *name);
-            found
-                .ok_or_else(|| Fault::new(ErrorCode::NotFound, format!("the backup has no {path}")))
-        })
+        let mut node = self.root.clone();
+        for name in path.split('/') {
+            let found = self.entries(&node)?.into_iter().find(|entry| *entry.name() == *name);
+            node = found.ok_or_else(|| no_entry(path))?;
+        }
+        Ok(node)
     }
 
     fn entries(&self, directory: &Node) -> Result<Vec<Node>, Fault> {
-        let Some(tree) = directory.subtree.filter(|_| directory.is_dir()) else {
-            return Err(invalid(format_args!("{:?} is not a directory", directory.name())));
+        let tree = match directory.subtree {
+            Some(tree) if directory.is_dir() => tree,
+            _ => return Err(invalid(format_args!("{:?} is not a directory", directory.name()))),
         };
-        let holder = self.holder_of(&tree);
-        let read = holder.get_tree(&tree).map_err(fault);
-        match (read, holder.get_index_entry(&tree)) {
-            (Err(cause), Ok(entry)) if cause.code == ErrorCode::BackupInvalid => {
-                Err(damaged(entry.pack))
-            }
-            (read, _) => Ok(read?.nodes),
+        let repository = self.repository_with(&tree);
+        let cause = match repository.get_tree(&tree) {
+            Ok(read) => return Ok(read.nodes),
+            Err(error) => fault(error),
+        };
+        if cause.code == ErrorCode::BackupInvalid
+            && let Ok(entry) = repository.get_index_entry(&tree)
+        {
+            return Err(damaged(entry.pack));
         }
+        Err(cause)
     }
 
     /// Returns the blobs of a file in order, without reading them.
     pub(crate) fn pieces(&self, file: &Node) -> Result<Vec<Piece>, Fault> {
-        let (mut pieces, mut offset) = (Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut offset = 0;
         for &id in file.content.iter().flatten() {
-            let entry = self.holder_of(&id).get_index_entry(&id).map_err(|_| {
+            let entry = self.repository_with(&id).get_index_entry(&id).map_err(|_| {
                 invalid(format_args!("the repository lacks data of {:?}", file.name()))
             })?;
-            let (stored, length) = (entry.location, u64::from(entry.data_length()));
+            let stored = entry.location;
+            let length = u64::from(entry.data_length());
             let span = Span { pack: entry.pack, offset: stored.offset, length: stored.length };
             let is_hole =
                 span.length <= entry.data_length() / HOLE_RATIO && self.is_hole(id, length);
@@ -146,7 +150,8 @@ impl Snapshot {
             offset += length;
         }
         if offset != file.meta.size {
-            let (name, size) = (file.name(), file.meta.size);
+            let name = file.name();
+            let size = file.meta.size;
             return Err(invalid(format_args!("it has {offset} of the {size} bytes of {name:?}")));
         }
         Ok(pieces)
@@ -166,22 +171,8 @@ impl Snapshot {
         deliver: impl Fn(&Piece, &T, &Bytes) -> Result<(), Fault> + Sync,
     ) -> Result<(), Fault> {
         wanted.sort_by_key(|(piece, _)| piece.span);
-        let requests = coalesce(&wanted);
-        let readers = requests.len().min(READERS);
-        let queue = Mutex::new(requests.into_iter());
-        let next = || locked(&queue).next();
-        let read_all = || {
-            let mut requests = std::iter::from_fn(next);
-            let read =
-                requests.try_for_each(|(span, wanted)| self.read_span(span, wanted, &deliver));
-            // After an error, the other readers stop too.
-            locked(&queue).by_ref().for_each(drop);
-            read
-        };
-        std::thread::scope(|scope| {
-            let readers = Vec::from_iter((0..readers).map(|_| scope.spawn(read_all)));
-            let mut ended = readers.into_iter().map(|reader| reader.join());
-            ended.try_for_each(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        in_parallel(READERS, coalesce(&wanted), |(span, wanted)| {
+            self.read_span(span, wanted, &deliver)
         })
     }
 
@@ -191,8 +182,8 @@ impl Snapshot {
         wanted: &[(Piece, T)],
         deliver: &impl Fn(&Piece, &T, &Bytes) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let _held = self.packs.hold(span).map_err(fault)?;
-        for uses in wanted.chunk_by(|(a, _), (b, _)| a.id == b.id) {
+        let _loaded = self.packs.load(span).map_err(fault)?;
+        for uses in wanted.chunk_by(|(piece, _), (next, _)| piece.id == next.id) {
             let bytes = self.decode(&uses[0].0)?;
             uses.iter().try_for_each(|(piece, user)| deliver(piece, user, &bytes))?;
         }
@@ -203,7 +194,7 @@ impl Snapshot {
         let is_sound = |bytes: &Bytes| {
             bytes.len() as u64 == *length && id.blob_matches_reader(*length, &mut bytes.as_ref())
         };
-        let bytes = self.holder_of(id).cat_blob(BlobType::Data, id.to_hex().as_str());
+        let bytes = self.repository_with(id).cat_blob(BlobType::Data, id.to_hex().as_str());
         bytes.ok().filter(is_sound).ok_or_else(|| damaged(span.pack))
     }
 }
@@ -213,20 +204,39 @@ fn coalesce<T>(mut wanted: &[(Piece, T)]) -> Vec<(Span, &[(Piece, T)])> {
     let mut requests = Vec::new();
     while let Some((first, _)) = wanted.first() {
         let mut span = first.span;
-        let joins = |(Piece { span: next, .. }, _): &&(Piece, T)| {
-            let is_near =
-                next.pack == span.pack && next.offset <= span.end().saturating_add(GAP_MAX);
-            let joins = is_near && next.end() - span.offset <= SPAN_MAX.max(span.length);
-            if joins {
-                span.length = span.length.max(next.end() - span.offset);
-            }
-            joins
-        };
-        let (joined, rest) = wanted.split_at(wanted.iter().take_while(joins).count());
+        let mut count = 0;
+        for (piece, _) in wanted {
+            let Some(wider) = widen(span, piece.span) else { break };
+            span = wider;
+            count += 1;
+        }
+        let (joined, rest) = wanted.split_at(count);
         requests.push((span, joined));
         wanted = rest;
     }
     requests
+}
+
+/// Returns a span that also covers `next`, unless that is too far away or makes it too long.
+fn widen(span: Span, next: Span) -> Option<Span> {
+    let is_near = next.pack == span.pack && next.offset <= span.end().saturating_add(GAP_MAX);
+    if !is_near {
+        return None;
+    }
+    let length = next.end() - span.offset;
+    if length > SPAN_MAX.max(span.length) {
+        return None;
+    }
+    Some(Span { length: length.max(span.length), ..span })
+}
+
+fn no_backup(id: &str) -> Fault {
+    Fault::new(ErrorCode::NotFound, format!("the target has no backup {id}"))
+        .with("hint", "`jaco volume backups` lists those that it has")
+}
+
+fn no_entry(path: &str) -> Fault {
+    Fault::new(ErrorCode::NotFound, format!("the backup has no {path}"))
 }
 
 fn damaged(pack: PackId) -> Fault {
@@ -261,7 +271,8 @@ mod tests {
         let piece =
             |span| Piece { offset: 0, length: 1, is_hole: false, id: DataId::default(), span };
         let wanted = spans.map(|span| (piece(span), ()));
-        let requests = Vec::from_iter(coalesce(&wanted).iter().map(|(span, it)| (*span, it.len())));
+        let requests =
+            Vec::from_iter(coalesce(&wanted).iter().map(|(span, pieces)| (*span, pieces.len())));
         let joined = span(1, 0, 200 + GAP_MAX);
         assert_eq!(requests, [(joined, 3), (spans[3], 1), (spans[4], 1), (spans[5], 1)]);
     }

@@ -10,7 +10,8 @@ mod task;
 pub use frame::{Lengths, PAYLOAD_MAX, encode};
 pub use message::{Answer, Entry, Outcome, Reply, Request, Source, StoreRequest};
 pub use task::{
-    BackUpTask, CopyAction, OverwriteTask, OverwrittenPlace, Place, Repository, RestoreTask, Task,
+    BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,
+    Repository, RestoreTask, RestoredPlace, Task,
 };
 
 /// The argument of `jacod` that runs the agent. The path of the socket follows.

@@ -15,9 +15,10 @@ pub(super) struct Cache {
 
 impl Cache {
     pub(super) fn get(&mut self, id: &Id) -> Option<Bytes> {
-        let file = self.files.remove(self.files.iter().rposition(|it| it.0 == *id)?)?;
-        self.files.push_back(file.clone());
-        Some(file.1)
+        let index = self.files.iter().rposition(|(cached, _)| cached == id)?;
+        let (id, file) = self.files.remove(index)?;
+        self.files.push_back((id, file.clone()));
+        Some(file)
     }
 
     pub(super) fn insert(&mut self, id: Id, file: Bytes) {
@@ -37,7 +38,8 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_file_makes_room() {
-        let (mut cache, half) = (Cache::default(), Bytes::from(vec![0; BYTES_MAX / 2]));
+        let mut cache = Cache::default();
+        let half = Bytes::from(vec![0; BYTES_MAX / 2]);
         let ids = [1, 2, 3].map(|byte| Id::new([byte; 32]));
         cache.insert(ids[0], half.clone());
         cache.insert(ids[1], half.clone());

@@ -3,7 +3,7 @@
 use crate::daemon::Daemon;
 use bytes::Bytes;
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{Answer, Request, StoreRequest};
+use jaco_wire::agent::{Answer, Entry, Request, StoreRequest};
 use rustic_core::{FileType, Id};
 
 /// The files of a repository, by their type and id.
@@ -19,19 +19,18 @@ impl Files {
     pub(crate) fn list(&self, kind: FileType) -> Result<Vec<(Id, u32)>, Fault> {
         if kind == FileType::Config {
             let config = self.read(kind, &Id::default(), None)?;
-            return Ok(config.iter().map(|it| (Id::default(), it.len() as u32)).collect());
+            return Ok(config.iter().map(|file| (Id::default(), file.len() as u32)).collect());
         }
-        let directory = kind.dirname();
-        let request = StoreRequest::List { directory: directory.to_owned() };
-        let (Answer::Entries(entries), _) = self.call(request, &[])? else {
-            return Err(Fault::new(ErrorCode::Internal, "the daemon has sent no listing"));
-        };
-        let files = entries.into_iter().filter_map(|entry| {
-            let id = entry.path.rsplit('/').next()?.parse().ok()?;
-            let is_in_place = path(kind, &id) == format!("{directory}/{}", entry.path);
-            is_in_place.then_some((id, u32::try_from(entry.size).ok()?))
-        });
-        Ok(files.collect())
+        let entries = self.list_directory(kind.dirname())?;
+        Ok(entries.iter().filter_map(|entry| identify(kind, entry)).collect())
+    }
+
+    /// Returns the files at any depth below a directory of the repository.
+    pub(crate) fn list_directory(&self, directory: &str) -> Result<Vec<Entry>, Fault> {
+        match self.call(StoreRequest::List { directory: directory.to_owned() }, &[])? {
+            (Answer::Entries(entries), _) => Ok(entries),
+            _ => Err(Fault::new(ErrorCode::Internal, "the daemon has sent no listing")),
+        }
     }
 
     /// Returns the file or `(offset, length)` of it, or `None` if it is absent.
@@ -41,24 +40,24 @@ impl Files {
         id: &Id,
         range: Option<(u64, u64)>,
     ) -> Result<Option<Bytes>, Fault> {
-        let (answer, bytes) = self.call(StoreRequest::Read { path: path(kind, id), range }, &[])?;
-        Ok((!matches!(answer, Answer::Missing)).then(|| bytes.into()))
+        match self.call(StoreRequest::Read { path: path(kind, id), range }, &[])? {
+            (Answer::Missing, _) => Ok(None),
+            (_, bytes) => Ok(Some(bytes.into())),
+        }
     }
 
     /// Writes a file, reads it back and returns it.
     pub(crate) fn write(&self, kind: FileType, id: &Id, pieces: &[Bytes]) -> Result<Bytes, Fault> {
-        let pieces: Vec<&[u8]> = pieces.iter().map(|it| &it[..]).collect();
+        let pieces: Vec<&[u8]> = pieces.iter().map(|piece| &piece[..]).collect();
         self.call(StoreRequest::Write { path: path(kind, id) }, &pieces)?;
-        let is_equal = |stored: &Bytes| {
-            let rest = pieces.iter().try_fold(&stored[..], |rest, piece| rest.strip_prefix(*piece));
-            rest.is_some_and(<[u8]>::is_empty)
-        };
-        self.read(kind, id, None)?.filter(is_equal).ok_or_else(|| {
-            // Some credentials cannot delete. The next backup ignores or repairs what stays.
-            let _ = self.remove(kind, id);
-            let message = format!("the target has not stored {} as it was sent", path(kind, id));
-            Fault::new(ErrorCode::BackupFailed, message).with("hint", "check the target's storage")
-        })
+        if let Some(stored) = self.read(kind, id, None)?
+            && consists_of(&stored, &pieces)
+        {
+            return Ok(stored);
+        }
+        // Some credentials cannot delete. The next backup ignores or repairs what stays.
+        let _ = self.remove(kind, id);
+        Err(not_stored(kind, id))
     }
 
     pub(crate) fn remove(&self, kind: FileType, id: &Id) -> Result<(), Fault> {
@@ -74,13 +73,37 @@ impl Files {
     }
 }
 
+/// Returns the id and the size of a listed file, if it is where the repository has that id.
+fn identify(kind: FileType, entry: &Entry) -> Option<(Id, u32)> {
+    let id = entry.path.rsplit('/').next()?.parse().ok()?;
+    if path(kind, &id) != format!("{}/{}", kind.dirname(), entry.path) {
+        return None;
+    }
+    Some((id, u32::try_from(entry.size).ok()?))
+}
+
+fn consists_of(file: &[u8], pieces: &[&[u8]]) -> bool {
+    let mut rest = file;
+    for piece in pieces {
+        let Some(after) = rest.strip_prefix(*piece) else { return false };
+        rest = after;
+    }
+    rest.is_empty()
+}
+
+fn not_stored(kind: FileType, id: &Id) -> Fault {
+    let message = format!("the target has not stored {} as it was sent", path(kind, id));
+    Fault::new(ErrorCode::BackupFailed, message).with("hint", "check the target's storage")
+}
+
 /// Returns true if a file has the SHA-256 that is its name.
 pub(crate) fn has_hash(mut file: &[u8], id: &Id) -> bool {
     id.blob_matches_reader(file.len() as u64, &mut file)
 }
 
 pub(super) fn path(kind: FileType, id: &Id) -> String {
-    let (directory, name) = (kind.dirname(), id.to_hex());
+    let directory = kind.dirname();
+    let name = id.to_hex();
     match kind {
         FileType::Config => directory.to_owned(),
         FileType::Pack => format!("{directory}/{}/{}", &name[..2], name.as_str()),

@@ -6,7 +6,7 @@ use super::source::{Items, Source};
 use crate::point::Entry;
 use crate::repository::Opened;
 use jaco_model::{ErrorCode, Fault, Millis};
-use rustic_core::repofile::{Chunker, SnapshotFile, SnapshotId};
+use rustic_core::repofile::{Chunker, Node, SnapshotFile, SnapshotId};
 use rustic_core::{
     BackupOptions, Id, IndexedFullStatus, ParentOptions, RepairSnapshotsOptions, Repository,
     RusticResult,
@@ -20,8 +20,10 @@ pub(super) struct Archive<'a> {
     target: &'a Opened,
     /// It has the blobs of the passes so far.
     indexed: Repository<IndexedFullStatus>,
-    /// The bytes that the passes have added, before and after compression.
-    added: (u64, u64),
+    /// The bytes that the passes have added, before compression.
+    added: u64,
+    /// The same after compression.
+    added_packed: u64,
     /// The files of the repository that were found missing or damaged.
     pub(super) lost_files: BTreeSet<Id>,
     search_limit: Millis,
@@ -48,7 +50,7 @@ impl<'a> Archive<'a> {
     ) -> Result<Archive<'a>, Fault> {
         let lost_files = repair::if_needed(target, noted, search_limit)?;
         let indexed = indexed(target, FILES)?;
-        Ok(Archive { target, indexed, added: (0, 0), lost_files, search_limit })
+        Ok(Archive { target, indexed, added: 0, added_packed: 0, lost_files, search_limit })
     }
 
     /// Stores the items. A file with the same stamp in one of `parents` is not read.
@@ -86,10 +88,10 @@ impl<'a> Archive<'a> {
         self.indexed = indexed(self.target, STREAMS)?;
         let source = Source::new(items, self.target.backend.failure.clone());
         let snapshot = self.archive(&source, &[])?;
-        let size = snapshot.summary.as_ref().map_or(0, |it| it.total_bytes_processed);
+        let size = bytes_processed(&snapshot);
         let options = RepairSnapshotsOptions::default().delete(false);
         self.target.checked(self.indexed.repair_snapshots(&options, vec![snapshot], false))?;
-        let repaired = self.target.backend.last_held().into();
+        let repaired = self.target.backend.last_unpublished().into();
         self.indexed = indexed(self.target, FILES)?;
         Ok((size, repaired))
     }
@@ -101,11 +103,11 @@ impl<'a> Archive<'a> {
         snapshot: SnapshotFile,
     ) -> Result<SnapshotFile, Fault> {
         if !pass.is_whole() {
-            let message = "the stored tree differs from the listing, so the backup was discarded";
-            return Err(Fault::new(ErrorCode::BackupIncomplete, message));
+            return Err(incomplete_tree());
         }
         let mut summary = pass.snapshot.summary.clone().unwrap_or_default();
-        (summary.data_added, summary.data_added_packed) = self.added;
+        summary.data_added = self.added;
+        summary.data_added_packed = self.added_packed;
         let snapshot =
             SnapshotFile { tree: pass.snapshot.tree, summary: Some(summary), ..snapshot };
         self.target.checked(self.indexed.save_snapshots(vec![snapshot.clone()]))?;
@@ -121,9 +123,11 @@ impl<'a> Archive<'a> {
         let snapshot =
             self.indexed.archive(&options, source, SnapshotFile::default(), &["/".into()]);
         let snapshot = self.target.checked(snapshot)?;
-        if let Some(summary) = snapshot.summary.as_ref().filter(|it| it.data_added > 0) {
-            self.added.0 += summary.data_added;
-            self.added.1 += summary.data_added_packed;
+        if let Some(summary) = &snapshot.summary
+            && summary.data_added > 0
+        {
+            self.added += summary.data_added;
+            self.added_packed += summary.data_added_packed;
             self.indexed = indexed(self.target, FILES)?;
         }
         Ok(snapshot)
@@ -131,26 +135,45 @@ impl<'a> Archive<'a> {
 
     /// Reads a tree back. A file whose blobs do not add up to its size counts as absent.
     fn read(&self, snapshot: &SnapshotFile) -> Result<(Digest, StoredFiles), Fault> {
-        let (mut all, mut files) = (Digest::default(), Vec::new());
+        let mut all = Digest::default();
+        let mut files = Vec::new();
         let mut directories = vec![(PathBuf::new(), snapshot.tree)];
         while let Some((directory, tree)) = directories.pop() {
             for node in self.target.checked(self.indexed.get_tree(&tree))?.nodes {
                 let path = directory.join(node.name());
-                let blobs =
-                    node.content.iter().flatten().map(|id| self.indexed.get_index_entry(id));
-                let size: RusticResult<u64> =
-                    blobs.map(|it| Ok(u64::from(it?.data_length()))).sum();
-                if self.target.checked(size)? == node.meta.size {
+                if self.target.checked(self.stored_size(&node))? == node.meta.size {
                     let digest = Digest::of(&path, &node);
                     all.include(digest);
-                    files.extend(node.is_file().then_some(digest));
+                    if node.is_file() {
+                        files.push(digest);
+                    }
                 }
-                directories.extend(node.subtree.map(|tree| (path, tree)));
+                if let Some(subtree) = node.subtree {
+                    directories.push((path, subtree));
+                }
             }
         }
         files.sort_unstable();
         Ok((all, StoredFiles(files)))
     }
+
+    /// Returns the bytes of a node's blobs. Fails if the index lacks one.
+    fn stored_size(&self, node: &Node) -> RusticResult<u64> {
+        let mut size = 0;
+        for blob in node.content.iter().flatten() {
+            size += u64::from(self.indexed.get_index_entry(blob)?.data_length());
+        }
+        Ok(size)
+    }
+}
+
+fn incomplete_tree() -> Fault {
+    let message = "the stored tree differs from the listing, so the backup was discarded";
+    Fault::new(ErrorCode::BackupIncomplete, message)
+}
+
+fn bytes_processed(snapshot: &SnapshotFile) -> u64 {
+    snapshot.summary.as_ref().map_or(0, |summary| summary.total_bytes_processed)
 }
 
 /// Databases change their files in place, and fixed chunks save the scan for boundaries.
@@ -164,6 +187,11 @@ fn indexed(target: &Opened, chunker: Chunker) -> Result<Repository<IndexedFullSt
 }
 
 impl Pass {
+    /// Returns the bytes of the files in the tree.
+    pub(super) fn size(&self) -> u64 {
+        bytes_processed(&self.snapshot)
+    }
+
     /// Returns true if the tree has every item.
     pub(super) fn is_whole(&self) -> bool {
         self.stored == self.listed

@@ -5,10 +5,11 @@
 
 use super::archive::{Archive, Pass};
 use super::digest::Digest;
+use super::dump::StoredDump;
 use super::source::Items;
 use super::{dump, items};
 use crate::daemon::Daemon;
-use crate::point::{self, Entry, Part};
+use crate::point::{self, Entry, Listing, Part};
 use jaco_kit::Stopwatch;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
@@ -36,10 +37,15 @@ pub(super) fn capture(
     mut parts: Vec<Part>,
     earlier: Option<SnapshotId>,
 ) -> Result<Point, Fault> {
-    let dump = task.contents.dump.as_ref().map(|name| dump::store(daemon, archive, name, task.now));
-    let mut run = Run { daemon, archive, dump: dump.transpose()?, earlier };
+    let dump = match &task.contents.dump {
+        Some(name) => Some(dump::store(daemon, archive, name, task.now)?),
+        None => None,
+    };
+    let mut run = Run { daemon, archive, dump, earlier };
+    if parts.is_empty() {
+        return run.live(&parts);
+    }
     match &task.capture {
-        _ if parts.is_empty() => run.live(&parts),
         Capture::Pause { max_pause } | Capture::Stop { max_pause } => {
             run.paused(&mut parts, *max_pause)
         }
@@ -51,7 +57,7 @@ pub(super) fn capture(
 struct Run<'a, 'b> {
     daemon: &'a Daemon,
     archive: &'a mut Archive<'b>,
-    dump: Option<(Entry, SnapshotId)>,
+    dump: Option<StoredDump>,
     earlier: Option<SnapshotId>,
 }
 
@@ -66,58 +72,79 @@ impl Run<'_, '_> {
         }
         self.daemon.call(&Request::Pause, &[])?;
         let listings = point::under_pause(parts, is_stored, limit);
-        let (paused, listings) = match (listings, self.resume()) {
-            // This fault has the remedies. Any other may only follow from a broken pause.
-            (Err(fault), _) if fault.code == ErrorCode::PauseTooLong => return Err(fault),
-            (listings, resumed) => (resumed?, listings?),
-        };
+        let resumed = self.resume();
+        // This fault has the remedies. Any other may only follow from a broken pause.
+        if let Err(fault) = &listings
+            && fault.code == ErrorCode::PauseTooLong
+        {
+            return Err(fault.clone());
+        }
+        let paused = resumed?;
+        let listings = listings?;
         let time = self.captured()?;
-        let listings: Vec<_> = listings.into_iter().map(Arc::new).collect();
-        let all = || self.joined(parts, |index, _| items::listed(&listings[index]));
-        let mut digest = Digest::default();
-        all().flatten().for_each(|item| digest.include(Digest::of(&item.path, &item.node)));
-        let pass = match first.is_whole() && digest == first.stored {
-            true => first,
-            false => {
-                let items = all();
-                self.archive.add(items, &[first.snapshot.id])?
-            }
-        };
+        let pass = self.listed_pass(first, parts, listings)?;
         Ok(Point { pass, time, paused: Some(paused) })
     }
 
     fn live(&mut self, parts: &[Part]) -> Result<Point, Fault> {
         let first = self.first_pass(parts, None)?;
-        let pass = match first.is_whole() {
-            true => first,
-            false => self.live_pass(&first, parts, |_| None)?,
-        };
+        let pass = if first.is_whole() { first } else { self.live_pass(&first, parts, |_| None)? };
         Ok(Point { pass, time: self.captured()?, paused: None })
     }
 
     /// Takes the part at `path` from the tar. Nothing is paused, so the others are read live.
     fn tar(&mut self, parts: &[Part], path: &Path, into: &str) -> Result<Point, Fault> {
         let first = self.first_pass(parts, Some(path))?;
-        let part = parts.iter().find(|it| it.tree.path == path).expect("each place is a part");
+        let part = parts.iter().find(|part| part.tree.path == path).expect("each place is a part");
         let listing =
             Arc::new(point::list_tar(part, into, dump::output(self.daemon, Source::Tar))?);
-        let early = (parts.len() == 1).then(|| self.captured()).transpose()?;
-        let tar = |part: &Part| (part.tree.path == path).then(|| items::listed(&listing));
-        let pass = self.live_pass(&first, parts, tar)?;
-        Ok(Point { pass, time: early.map_or_else(|| self.captured(), Ok)?, paused: None })
+        let from_tar = |part: &Part| {
+            if part.tree.path == path { Some(items::listed(&listing)) } else { None }
+        };
+        if parts.len() == 1 {
+            // The tar is spooled, and no other volume remains to be read.
+            let time = self.captured()?;
+            return Ok(Point {
+                pass: self.live_pass(&first, parts, from_tar)?,
+                time,
+                paused: None,
+            });
+        }
+        let pass = self.live_pass(&first, parts, from_tar)?;
+        Ok(Point { pass, time: self.captured()?, paused: None })
     }
 
     /// Stores the files with trusted stamps, except those of the part at `omitted`.
     fn first_pass(&mut self, parts: &[Part], omitted: Option<&Path>) -> Result<Pass, Fault> {
-        let (dump, parent) = self.dump.clone().unzip();
+        let dump = self.dump.as_ref();
         let items = || {
-            let trees = parts.iter().map(|it| &it.tree).filter(|it| omitted != Some(&it.path));
-            items::joined(
-                dump.as_ref(),
-                trees.map(|it| (it.path.clone(), items::settled(it))).collect(),
-            )
+            let trees = parts.iter().map(|part| &part.tree);
+            let included = trees.filter(|tree| omitted != Some(&tree.path));
+            let settled = included.map(|tree| (tree.path.clone(), items::settled(tree)));
+            items::joined(dump.map(|dump| &dump.entry), settled.collect())
         };
+        let parent = dump.map(|dump| dump.snapshot);
         self.archive.add_after(items, parent.as_slice(), self.earlier)
+    }
+
+    /// Stores the listings of a pause, unless the first pass has exactly their entries.
+    fn listed_pass(
+        &mut self,
+        first: Pass,
+        parts: &[Part],
+        listings: Vec<Listing>,
+    ) -> Result<Pass, Fault> {
+        let listings = Vec::from_iter(listings.into_iter().map(Arc::new));
+        let all = || self.joined(parts, |index, _| items::listed(&listings[index]));
+        let mut listed = Digest::default();
+        for item in all().flatten() {
+            listed.include(Digest::of(&item.path, &item.node));
+        }
+        if first.is_whole() && listed == first.stored {
+            return Ok(first);
+        }
+        let items = all();
+        self.archive.add(items, &[first.snapshot.id])
     }
 
     /// Stores the files that the first pass lacks. `listed` returns the items of a part from a tar.
@@ -136,16 +163,13 @@ impl Run<'_, '_> {
                 return Ok(pass);
             }
         }
-        let message =
-            format!("in {LIVE_ATTEMPTS} attempts, files have shrunk while they were read");
-        Err(Fault::new(ErrorCode::BackupIncomplete, message)
-            .with("hint", "use `capture: pause`, or omit such files with `backup.exclude`"))
+        Err(files_have_shrunk())
     }
 
     fn joined(&self, parts: &[Part], of: impl Fn(usize, &Part) -> Items) -> Items {
         let parts =
-            parts.iter().enumerate().map(|(index, it)| (it.tree.path.clone(), of(index, it)));
-        items::joined(self.dump.as_ref().map(|(entry, _)| entry), parts.collect())
+            parts.iter().enumerate().map(|(index, part)| (part.tree.path.clone(), of(index, part)));
+        items::joined(self.dump.as_ref().map(|dump| &dump.entry), parts.collect())
     }
 
     /// Ends the pause, and returns its length.
@@ -161,7 +185,8 @@ impl Run<'_, '_> {
         let (Answer::Time(time), _) = self.daemon.call(&Request::Captured, &[])? else {
             return Err(Fault::new(ErrorCode::Internal, "the daemon has sent no time"));
         };
-        self.daemon.call(&Request::Phase(DataPhase::Uploading), &[]).map(|_| time)
+        self.daemon.call(&Request::Phase(DataPhase::Uploading), &[])?;
+        Ok(time)
     }
 }
 
@@ -169,11 +194,21 @@ impl Run<'_, '_> {
 /// several are.
 fn part_at(task: &BackUpTask, into: &str) -> Result<PathBuf, Fault> {
     let service = task.group.split(['/', '@']).nth(1);
-    let parts = task.places.iter().map(|it| &it.part);
-    let parts = parts.filter(|it| Path::new(&it.target) == Path::new(into));
-    let part = parts.max_by_key(|it| Some(it.service.as_str()) == service);
-    part.map(|it| it.directory().into()).ok_or_else(|| {
-        let message = format!("`capture.into` is {into:?}, where the group has no volume");
-        Fault::new(ErrorCode::BackupFailed, message)
-    })
+    let parts = task.places.iter().map(|place| &place.part);
+    let mounted = parts.filter(|part| Path::new(&part.target) == Path::new(into));
+    match mounted.max_by_key(|part| Some(part.service.as_str()) == service) {
+        Some(part) => Ok(part.directory().into()),
+        None => Err(no_volume_at(into)),
+    }
+}
+
+fn no_volume_at(into: &str) -> Fault {
+    let message = format!("`capture.into` is {into:?}, where the group has no volume");
+    Fault::new(ErrorCode::BackupFailed, message)
+}
+
+fn files_have_shrunk() -> Fault {
+    let message = format!("in {LIVE_ATTEMPTS} attempts, files have shrunk while they were read");
+    Fault::new(ErrorCode::BackupIncomplete, message)
+        .with("hint", "use `capture: pause`, or omit such files with `backup.exclude`")
 }

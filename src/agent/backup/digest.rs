@@ -10,7 +10,8 @@ pub(super) struct Digest(u128);
 
 impl Digest {
     pub(super) fn of(path: &Path, node: &Node) -> Digest {
-        let (meta, mut bytes) = (&node.meta, Vec::with_capacity(512));
+        let meta = &node.meta;
+        let mut bytes = Vec::with_capacity(512);
         let mut add = |field: &[u8]| {
             bytes.extend_from_slice(&field.len().to_le_bytes());
             bytes.extend_from_slice(field);

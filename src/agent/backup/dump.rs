@@ -13,13 +13,19 @@ use rustix::fs::FileType;
 use std::io::{self, Cursor, Read};
 use std::path::PathBuf;
 
-/// Stores the dump. Returns its entry, and a snapshot that has its contents.
+/// A dump that the repository has.
+pub(super) struct StoredDump {
+    pub(super) entry: Entry,
+    /// A snapshot in memory that has the contents of the entry.
+    pub(super) snapshot: SnapshotId,
+}
+
 pub(super) fn store(
     daemon: &Daemon,
     archive: &mut Archive<'_>,
     name: &str,
     now: WallMs,
-) -> Result<(Entry, SnapshotId), Fault> {
+) -> Result<StoredDump, Fault> {
     let directory = PathBuf::from("dumps");
     let stat = Stat {
         mode: FileType::RegularFile.as_raw_mode() | 0o600,
@@ -37,11 +43,16 @@ pub(super) fn store(
         // The defect that `add_stream` needs: a repeated directory becomes a node without a tree.
         items::directory(directory),
     ];
-    match archive.add_stream(Box::new(items.into_iter().map(Ok)))? {
-        (0, _) => Err(Fault::new(ErrorCode::BackupFailed, "the dump is empty")
-            .with("hint", "`backup.dump.command` must print it to its standard output")),
-        (size, snapshot) => Ok((Entry { stat: Stat { size, ..stat }, ..entry }, snapshot)),
+    let (size, snapshot) = archive.add_stream(Box::new(items.into_iter().map(Ok)))?;
+    if size == 0 {
+        return Err(empty_dump());
     }
+    Ok(StoredDump { entry: Entry { stat: Stat { size, ..stat }, ..entry }, snapshot })
+}
+
+fn empty_dump() -> Fault {
+    Fault::new(ErrorCode::BackupFailed, "the dump is empty")
+        .with("hint", "`backup.dump.command` must print it to its standard output")
 }
 
 /// Returns the pieces of a command's output. They end with a fault unless its exit code is 0.

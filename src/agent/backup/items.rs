@@ -2,11 +2,11 @@
 
 use super::archive::StoredFiles;
 use super::source::{Content, Item, Items};
-use crate::point::{Entry, Listing, Spooled, Tree, unreadable};
+use crate::point::{Entry, Listed, Listing, Spooled, Tree, unreadable};
 use jaco_model::Fault;
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{Seek, SeekFrom};
+use std::io::{self, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ pub(super) fn joined(dump: Option<&Entry>, parts: Vec<(PathBuf, Items)>) -> Item
     });
     let mut seen = BTreeSet::from([PathBuf::new()]);
     Box::new(dump.into_iter().chain(parts).flat_map(move |(path, items)| {
-        let above = path.ancestors().skip(1).map(Path::to_owned);
-        let above: Vec<_> = above.filter(|it| seen.insert(it.clone())).collect();
-        above.into_iter().rev().map(|it| Ok(directory(it))).chain(items)
+        let mut above = Vec::from_iter(path.ancestors().skip(1).map(Path::to_owned));
+        above.retain(|ancestor| seen.insert(ancestor.clone()));
+        above.into_iter().rev().map(directory).map(Ok).chain(items)
     }))
 }
 
@@ -30,49 +30,59 @@ pub(super) fn directory(path: PathBuf) -> Item {
 
 /// Returns a running service's files, of which only those with trusted stamps are stored.
 pub(super) fn settled(tree: &Arc<Tree>) -> Items {
-    let (entries, tree) = (tree.walk(), tree.clone());
-    Box::new(entries.map(move |entry| {
-        let entry = entry?;
-        let mut item = Item::new(&entry, true, Content::Stored);
-        if entry.stat.is_file() {
-            let tree = tree.clone();
-            item.content = match tree.is_settled(&entry) {
-                true => Content::sized(entry.stat.size, move || tree.open_settled(&entry)),
-                false => Content::Later,
-            };
-        }
-        Ok(item)
-    }))
+    let entries = tree.walk();
+    let tree = tree.clone();
+    Box::new(entries.map(move |entry| Ok(settled_item(&tree, entry?))))
+}
+
+fn settled_item(tree: &Arc<Tree>, entry: Entry) -> Item {
+    if !entry.stat.is_file() {
+        return Item::new(&entry, true, Content::Stored);
+    }
+    if !tree.is_settled(&entry) {
+        return Item::new(&entry, true, Content::Later);
+    }
+    let item = Item::new(&entry, true, Content::Stored);
+    let tree = tree.clone();
+    Item { content: Content::sized(entry.stat.size, move || tree.open_settled(&entry)), ..item }
 }
 
 /// Returns a running service's files as they are when they are read.
 pub(super) fn live(tree: &Arc<Tree>, stored: &Arc<StoredFiles>) -> Items {
-    let (entries, tree, stored) = (tree.walk(), tree.clone(), stored.clone());
-    let item = move |entry: Entry| -> Result<Option<Item>, Fault> {
-        if !entry.stat.is_file() || stored.has(&entry) {
-            return Ok(Some(Item::new(&entry, true, Content::Stored)));
-        }
-        // The open file outlasts a rename or removal before the archiver reads it.
-        let Some((file, stat)) = tree.open_file(&entry.path)? else { return Ok(None) };
-        let content = Content::sized(stat.size, move || Ok(Some(file)));
-        Ok(Some(Item::new(&Entry { stat, ..entry }, false, content)))
-    };
+    let entries = tree.walk();
+    let tree = tree.clone();
+    let stored = stored.clone();
+    let item = move |entry| live_item(&tree, &stored, entry);
     Box::new(entries.filter_map(move |entry| entry.and_then(&item).transpose()))
+}
+
+/// Returns `None` for a file that has vanished.
+fn live_item(tree: &Tree, stored: &StoredFiles, entry: Entry) -> Result<Option<Item>, Fault> {
+    if !entry.stat.is_file() || stored.has(&entry) {
+        return Ok(Some(Item::new(&entry, true, Content::Stored)));
+    }
+    // The open file outlasts a rename or removal before the archiver reads it.
+    let Some((file, stat)) = tree.open_file(&entry.path)? else { return Ok(None) };
+    let content = Content::sized(stat.size, move || Ok(Some(file)));
+    Ok(Some(Item::new(&Entry { stat, ..entry }, false, content)))
 }
 
 /// Returns the files of a point. None is read from its volume.
 pub(super) fn listed(listing: &Arc<Listing>) -> Items {
     let listing = listing.clone();
-    Box::new((0..listing.len()).map(move |index| {
-        let (entry, Some(copy)) = &listing[index] else {
-            return Ok(Item::new(&listing[index].0, true, Content::Stored));
-        };
-        let (Spooled { path, offset, is_trusted }, name) = ((**copy).clone(), entry.path.clone());
-        let content = Content::sized(entry.stat.size, move || {
-            let file =
-                File::open(path).and_then(|mut it| it.seek(SeekFrom::Start(offset)).and(Ok(it)));
-            file.map(Some).map_err(|error| unreadable(&name, error))
-        });
-        Ok(Item::new(entry, is_trusted, content))
-    }))
+    Box::new((0..listing.len()).map(move |index| Ok(listed_item(&listing[index]))))
+}
+
+fn listed_item(Listed { entry, copy }: &Listed) -> Item {
+    let Some(copy) = copy else { return Item::new(entry, true, Content::Stored) };
+    let Spooled { path, offset, is_trusted } = (**copy).clone();
+    let shown = entry.path.clone();
+    let open = move || open_at(&path, offset).map(Some).map_err(|error| unreadable(&shown, error));
+    Item::new(entry, is_trusted, Content::sized(entry.stat.size, open))
+}
+
+fn open_at(path: &Path, offset: u64) -> io::Result<File> {
+    let mut file = File::open(path)?;
+    file.seek(SeekFrom::Start(offset))?;
+    Ok(file)
 }

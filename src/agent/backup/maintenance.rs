@@ -97,7 +97,8 @@ impl Maintainer<'_> {
     fn prune_and_check(&self) -> Result<(), Fault> {
         let pruned = if self.task.keep.is_some() { prune(self.target) } else { Ok(()) };
         // The check may mend what has made the prune fail.
-        self.read_tenth().and_then(|()| check(self.target)).and(pruned)
+        let checked = self.read_tenth().and_then(|()| check(self.target));
+        checked.and(pruned)
     }
 
     /// Reads back the packs of this week, and removes damaged ones from the index.
@@ -114,23 +115,29 @@ impl Maintainer<'_> {
 /// Marks unused packs, and deletes those that were marked 23 h ago. A restore that has begun before
 /// can still read them.
 fn prune(target: &Opened) -> Result<(), Fault> {
-    let (repository, options) = (target.tuned(Chunker::FixedSize)?, PruneOptions::default());
+    let repository = target.tuned(Chunker::FixedSize)?;
+    let options = PruneOptions::default();
     let plan = target.checked(repository.prune_plan(&options))?;
     target.checked(repository.prune(&options, plan))
 }
 
 /// Checks that the index has each tree and blob of each snapshot.
 fn check(target: &Opened) -> Result<(), Fault> {
-    let is_whole = || {
-        let results = target.checked(target.repository.check(CheckOptions::default()));
-        results.map(|results| results.is_ok().is_ok())
-    };
-    if is_whole()? || repair::anyway(target).and_then(|()| is_whole())? {
+    if passes_check(target)? {
+        return Ok(());
+    }
+    repair::anyway(target)?;
+    if passes_check(target)? {
         return Ok(());
     }
     // The file that had the data is unknown, but any note makes a list name the backups.
     damage::note(&target.backend.files, [&Id::default()]);
     Err(incomplete("the repository lacks data of older backups"))
+}
+
+fn passes_check(target: &Opened) -> Result<bool, Fault> {
+    let results = target.checked(target.repository.check(CheckOptions::default()))?;
+    Ok(results.is_ok().is_ok())
 }
 
 fn ensure_none_lost(files: usize) -> Result<(), Fault> {
@@ -143,7 +150,10 @@ fn ensure_none_lost(files: usize) -> Result<(), Fault> {
 }
 
 fn ensure_whole(catalog: &Catalog) -> Result<(), Fault> {
-    catalog.damage().map_or(Ok(()), |cause| Err(incomplete(&cause)))
+    match catalog.damage() {
+        Some(cause) => Err(incomplete(&cause)),
+        None => Ok(()),
+    }
 }
 
 fn incomplete(message: &str) -> Fault {

@@ -49,6 +49,8 @@ fn rebuild(target: &Opened, survey: &Survey) -> Result<(), Fault> {
     }
     target.backend.hide(unsound.into_iter().chain(survey.unreadable_indexes.iter().copied()));
     target.checked(target.repository.repair_index(&RepairIndexOptions::default(), false))?;
-    let mut indexes = survey.unreadable_indexes.iter();
-    indexes.try_for_each(|id| target.backend.files.remove(FileType::Index, id))
+    for index in &survey.unreadable_indexes {
+        target.backend.files.remove(FileType::Index, index)?;
+    }
+    Ok(())
 }

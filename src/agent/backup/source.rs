@@ -37,6 +37,19 @@ impl Item {
     pub(super) fn new(entry: &Entry, is_trusted: bool, content: Content) -> Item {
         Item { path: entry.path.clone(), node: entry.node(is_trusted), content }
     }
+
+    /// Returns `None` for an item that is left for a later pass.
+    fn into_entry(self, failure: &Failure) -> Option<ReadSourceEntry<Unopened>> {
+        let Item { path, node, content } = self;
+        let open = match content {
+            Content::Later => return None,
+            Content::Stored => None,
+            Content::Read(open) => {
+                Some(Unopened { path: path.clone(), open, failure: failure.clone() })
+            }
+        };
+        Some(ReadSourceEntry { path, node, open })
+    }
 }
 
 impl Content {
@@ -45,7 +58,10 @@ impl Content {
         size: u64,
         open: impl FnOnce() -> Result<Option<R>, Fault> + Send + 'static,
     ) -> Content {
-        Content::Read(Box::new(move || Ok(open()?.map(|it| Box::new(Exact(it.take(size))) as _))))
+        Content::Read(Box::new(move || {
+            let Some(reader) = open()? else { return Ok(None) };
+            Ok(Some(Box::new(Exact(reader.take(size)))))
+        }))
     }
 
     /// Reads to the end.
@@ -81,21 +97,18 @@ impl ReadSource for Source {
     }
 
     fn entries(&self) -> Self::Iter {
-        let (failure, listed) = (self.failure.clone(), self.listed.clone());
+        let failure = self.failure.clone();
+        let listed = self.listed.clone();
         let items = locked(&self.items).take().into_iter().flatten();
-        let entries = items.map_while(move |item| {
-            let Item { path, node, content } = failure.check().and(failure.note(item)).ok()?;
-            locked(&listed).include(Digest::of(&path, &node));
-            let open = match content {
-                Content::Later => return Some(None),
-                Content::Stored => None,
-                Content::Read(open) => {
-                    Some(Unopened { path: path.clone(), open, failure: failure.clone() })
-                }
-            };
-            Some(Some(Ok(ReadSourceEntry { path, node, open })))
+        let until_failure = items.map_while(move |item| {
+            let earlier = failure.check();
+            let item = failure.note(item);
+            let item = earlier.and(item).ok()?;
+            locked(&listed).include(Digest::of(&item.path, &item.node));
+            Some(item)
         });
-        Box::new(entries.flatten())
+        let failure = self.failure.clone();
+        Box::new(until_failure.filter_map(move |item| item.into_entry(&failure)).map(Ok))
     }
 }
 
@@ -131,7 +144,7 @@ impl Read for Reader {
         self.failure.check().map_err(io::Error::other)?;
         match self.contents.read(buffer) {
             Err(error) if !matches!(error.kind(), Interrupted | UnexpectedEof) => {
-                let fault = error.downcast().unwrap_or_else(|it| unreadable(&self.path, it));
+                let fault = error.downcast().unwrap_or_else(|error| unreadable(&self.path, error));
                 self.failure.note(Err(fault)).map_err(io::Error::other)
             }
             result => result,
@@ -143,11 +156,10 @@ struct Exact<R>(io::Take<R>);
 
 impl<R: Read> Read for Exact<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self.0.read(buffer)? {
-            0 if self.0.limit() > 0 && !buffer.is_empty() => {
-                Err(io::ErrorKind::UnexpectedEof.into())
-            }
-            count => Ok(count),
+        let count = self.0.read(buffer)?;
+        if count == 0 && self.0.limit() > 0 && !buffer.is_empty() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        Ok(count)
     }
 }

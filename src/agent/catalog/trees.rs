@@ -93,14 +93,10 @@ impl Trees {
 /// The tree lacks the path of a named volume. Nor does it tell an anonymous volume from a host
 /// directory, so both count as the latter, which needs more rights.
 pub(crate) fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> Contents {
-    let entries = |tree: Option<TreeId>| {
-        let read = tree.and_then(|tree| repository.get_tree(&tree).ok());
-        read.map(|read| read.nodes).unwrap_or_default()
-    };
-    let name = |node: &Node| node.name().to_string_lossy().into_owned();
-    let root = entries(Some(snapshot.tree));
+    let root = entries(repository, Some(snapshot.tree));
     let below = |directory: &str| {
-        entries(root.iter().find(|node| name(node) == directory).and_then(|node| node.subtree))
+        let node = root.iter().find(|node| name(node) == directory);
+        entries(repository, node.and_then(|node| node.subtree))
     };
     let mut parts = Vec::new();
     let group_service = snapshot.hostname.split(['/', '@']).nth(1).unwrap_or_default();
@@ -109,7 +105,7 @@ pub(crate) fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> C
         parts.push(Part { kind, service: group_service.into(), target: String::new() });
     }
     for service in below("mounts") {
-        for mount in entries(service.subtree).iter().filter(|node| node.is_dir()) {
+        for mount in entries(repository, service.subtree).iter().filter(|node| node.is_dir()) {
             let target = format!("/{}", name(mount).replace("%2F", "/").replace("%25", "%"));
             parts.push(Part {
                 kind: PartKind::Folder,
@@ -120,4 +116,14 @@ pub(crate) fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> C
     }
     let dump = below("dumps").iter().find(|node| node.is_file()).map(name);
     Contents { parts, dump, ..Contents::default() }
+}
+
+/// Returns no entries for a tree that is absent or cannot be read.
+fn entries(repository: &Indexed, tree: Option<TreeId>) -> Vec<Node> {
+    let Some(tree) = tree else { return Vec::new() };
+    repository.get_tree(&tree).map(|tree| tree.nodes).unwrap_or_default()
+}
+
+fn name(node: &Node) -> String {
+    node.name().to_string_lossy().into_owned()
 }

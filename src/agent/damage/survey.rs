@@ -30,7 +30,8 @@ impl Survey {
         survey.unreadable_indexes.extend(&ids);
         let ids = ids.into_iter().map(Into::into).collect();
         let files = target.checked(target.repository.stream_files_list::<IndexFile>(ids))?;
-        let (mut in_use, mut marked) = (Vec::new(), Vec::new());
+        let mut in_use = Vec::new();
+        let mut marked = Vec::new();
         for (id, file) in files.flatten() {
             survey.unreadable_indexes.remove(&*id);
             in_use.extend(file.packs.iter().map(|pack| (*pack.id, pack.pack_size())));

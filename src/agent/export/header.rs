@@ -52,7 +52,8 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let (mut header, mut records) = (Header::new_ustar(), Records::default());
+        let mut header = Header::new_ustar();
+        let mut records = Records::default();
         self.put_names(&mut header, &mut records);
         self.put_numbers(&mut header, &mut records);
         for attribute in &self.node.meta.extended_attributes {
@@ -66,7 +67,8 @@ impl<'a> Entry<'a> {
     }
 
     fn put_names(&self, header: &mut Header, records: &mut Records) {
-        let (path, fields) = (self.path.as_os_str().as_bytes(), header.as_old_mut());
+        let path = self.path.as_os_str().as_bytes();
+        let fields = header.as_old_mut();
         if self.is_sparse {
             records.add("GNU.sparse.major", b"1");
             records.add("GNU.sparse.minor", b"0");
@@ -96,7 +98,8 @@ impl<'a> Entry<'a> {
         header.set_size(fitted("size", self.size, LONG_MAX));
         header.set_mode(permissions(self.node));
         let time = meta.mtime.unwrap_or_default();
-        let (seconds, fraction) = (time.as_second(), time.subsec_nanosecond());
+        let seconds = time.as_second();
+        let fraction = time.subsec_nanosecond();
         let field = seconds.clamp(0, LONG_MAX as i64);
         header.set_mtime(field as u64);
         if field != seconds || fraction != 0 {
@@ -127,7 +130,8 @@ struct Records(Vec<u8>);
 impl Records {
     fn add(&mut self, key: &str, value: &[u8]) {
         // The length of a record includes its own digits.
-        let (rest, digits) = (key.len() + value.len() + 3, |it: usize| it.to_string().len());
+        let digits = |number: usize| number.to_string().len();
+        let rest = key.len() + value.len() + 3;
         let length = rest + digits(rest + digits(rest));
         self.0.extend([format!("{length} {key}=").as_bytes(), value, b"\n"].concat());
     }
@@ -136,7 +140,8 @@ impl Records {
         if self.0.is_empty() {
             return Vec::new();
         }
-        let (mut header, size) = (Header::new_ustar(), self.0.len() as u64);
+        let size = self.0.len() as u64;
+        let mut header = Header::new_ustar();
         put(&mut header.as_old_mut().name, b"PaxHeader");
         header.set_entry_type(EntryType::XHeader);
         header.set_mode(0o600);

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 /// The most collected bytes.
 const BYTES_MAX: usize = 32 << 20;
 
-/// The most bytes of a frame, which the daemon holds in memory.
+/// The most bytes of a frame, which the daemon keeps in memory.
 const FRAME_MAX: usize = 1 << 20;
 
 pub(super) struct Output<'a> {

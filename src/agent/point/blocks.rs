@@ -78,7 +78,8 @@ impl Blocks {
     }
 
     pub(super) fn segments(&mut self) -> impl Iterator<Item = Segment<'_>> {
-        let (offsets, size) = ((0..).step_by(SEGMENT_BYTES), self.size);
+        let size = self.size;
+        let offsets = (0..).step_by(SEGMENT_BYTES);
         self.segments.iter_mut().zip(offsets).map(move |(hashes, offset)| Segment {
             offset,
             end: size.min(offset + SEGMENT_BYTES as u64),
@@ -103,34 +104,51 @@ impl Segment<'_> {
         }
         self.hashes.resize(left(offset).div_ceil(BLOCK_BYTES), hasher.zeros);
         let mut buffer = vec![0; left(offset).min(BLOCKS_PER_READ * BLOCK_BYTES)];
-        let (mut copied, mut may_be_cached) = (buffer.clone(), true);
+        let mut copied = buffer.clone();
+        let mut may_be_cached = true;
         for hashes in self.hashes.chunks_mut(BLOCKS_PER_READ) {
             buffer.truncate(left(offset));
             copied.truncate(left(offset));
-            let has_zeros = hashes.iter().all(|it| *it == hasher.zeros);
+            let has_zeros = hashes.iter().all(|hash| *hash == hasher.zeros);
             if has_holes && has_zeros && is_hole(file, offset, buffer.len()) {
                 offset += buffer.len() as u64;
                 continue;
             }
             file.read_exact_at(&mut buffer, offset).map_err(UpdateError::Read)?;
-            let is_tried = may_be_cached && !has_zeros;
-            let is_cached = is_tried && read_cached(copy, &mut copied, offset);
-            // A miss can start to read ahead, so the segment risks only one.
-            may_be_cached &= is_cached || !is_tried;
+            let mut is_cached = false;
+            if may_be_cached && !has_zeros {
+                is_cached = read_cached(copy, &mut copied, offset);
+                // A miss can start to read ahead, so the segment risks only one.
+                may_be_cached = is_cached;
+            }
             let blocks = buffer.chunks(BLOCK_BYTES).zip(copied.chunks(BLOCK_BYTES));
-            for ((block, copied), old) in blocks.zip(hashes) {
-                if !(is_cached && block == copied)
-                    && let new = hash(&hasher.key, block)
-                    && new != *old
-                {
-                    copy.write_all_at(block, offset).map_err(UpdateError::Write)?;
-                    *old = new;
+            for ((block, copied), stored) in blocks.zip(hashes) {
+                let is_unchanged = is_cached && block == copied;
+                if !is_unchanged {
+                    update_block(copy, offset, block, stored, hasher)
+                        .map_err(UpdateError::Write)?;
                 }
                 offset += block.len() as u64;
             }
         }
         Ok(())
     }
+}
+
+/// Writes a block to the copy, unless it has the hash of the one that is `stored` there.
+fn update_block(
+    copy: &File,
+    offset: u64,
+    block: &[u8],
+    stored: &mut Hash,
+    hasher: &Hasher,
+) -> io::Result<()> {
+    let new = hash(&hasher.key, block);
+    if new != *stored {
+        copy.write_all_at(block, offset)?;
+        *stored = new;
+    }
+    Ok(())
 }
 
 fn is_hole(file: &File, offset: u64, length: usize) -> bool {
@@ -182,17 +200,18 @@ mod tests {
 
     #[test]
     fn a_copy_follows_a_file_that_grows_and_shrinks() {
-        let (mut pair, segment) = (Pair::new(), SEGMENT_BYTES);
+        let mut pair = Pair::new();
         for (byte, size) in [(1, 5), (1, 3 * BLOCK_BYTES), (0, 2 * BLOCK_BYTES + 1), (2, 0)] {
             assert!(pair.update(&vec![byte; size]) == vec![byte; size], "{size}");
         }
-        let large = [vec![0; segment], vec![3; BLOCK_BYTES + 1]].concat();
+        let large = [vec![0; SEGMENT_BYTES], vec![3; BLOCK_BYTES + 1]].concat();
         assert!(pair.update(&large) == large);
     }
 
     #[test]
     fn a_block_that_was_cut_without_an_update_is_written_again() {
-        let (mut pair, contents) = (Pair::new(), vec![1; BLOCK_BYTES]);
+        let mut pair = Pair::new();
+        let contents = vec![1; BLOCK_BYTES];
         pair.update(&contents);
         pair.blocks.resize(&pair.copy, 10).unwrap();
         assert!(pair.update(&contents) == contents);
@@ -200,7 +219,8 @@ mod tests {
 
     #[test]
     fn a_copy_that_is_not_cached_is_updated_by_its_hashes() {
-        let (mut pair, mut contents) = (Pair::new(), vec![1; 2 * BLOCK_BYTES]);
+        let mut pair = Pair::new();
+        let mut contents = vec![1; 2 * BLOCK_BYTES];
         pair.update(&contents);
         pair.copy.sync_data().unwrap();
         rustix::fs::fadvise(&pair.copy, 0, None, rustix::fs::Advice::DontNeed).unwrap();
@@ -210,7 +230,8 @@ mod tests {
 
     #[test]
     fn a_copy_follows_data_that_moves_into_a_hole_and_leaves_one() {
-        let (mut pair, size) = (Pair::new(), SEGMENT_BYTES + 1);
+        let mut pair = Pair::new();
+        let size = SEGMENT_BYTES + 1;
         for (at, hashed) in [(SEGMENT_BYTES, [0, 1]), (5 * BLOCK_BYTES + 1, [1024, 1])] {
             pair.file.set_len(0).and_then(|()| pair.file.set_len(size as u64)).unwrap();
             pair.file.write_all_at(&[1], at as u64).unwrap();
@@ -223,7 +244,8 @@ mod tests {
 
     #[test]
     fn only_changed_blocks_are_written() {
-        let (mut pair, mut contents) = (Pair::new(), vec![1; 2 * BLOCK_BYTES]);
+        let mut pair = Pair::new();
+        let mut contents = vec![1; 2 * BLOCK_BYTES];
         pair.update(&contents);
         pair.copy.write_all_at(&[9], 0).unwrap();
         contents[BLOCK_BYTES] = 2;

@@ -7,6 +7,10 @@ use std::ffi::OsStr;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 
+/// The bits for setuid, setgid and sticky in a mode of Go, which restic stores, and in one of Unix.
+pub(crate) const SPECIAL_BITS: [(u32, u32); 3] =
+    [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
+
 /// A file of any type. It is half the size of a node, because the pause lists all into memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Entry {
@@ -44,8 +48,9 @@ impl Stat {
     pub(crate) fn at(directory: impl AsFd, name: &OsStr) -> rustix::io::Result<Stat> {
         let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH;
         let stat = rustix::fs::statx(directory, name, flags, StatxFlags::BASIC_STATS)?;
-        let nanos =
-            |it: StatxTimestamp| i128::from(it.tv_sec) * 1_000_000_000 + i128::from(it.tv_nsec);
+        let nanos = |time: StatxTimestamp| {
+            i128::from(time.tv_sec) * 1_000_000_000 + i128::from(time.tv_nsec)
+        };
         Ok(Stat {
             device: makedev(stat.stx_dev_major, stat.stx_dev_minor),
             inode: stat.stx_ino,
@@ -80,7 +85,7 @@ impl Stat {
     }
 
     pub(super) fn has_stamp_of(&self, other: &Stat) -> bool {
-        let stamp = |it: &Stat| (it.identity(), it.size, it.mtime, it.ctime);
+        let stamp = |stat: &Stat| (stat.identity(), stat.size, stat.mtime, stat.ctime);
         stamp(self) == stamp(other)
     }
 }
@@ -106,11 +111,11 @@ impl Entry {
             FileType::Fifo => (NodeType::Fifo, 1 << 25),
             _ => (NodeType::File, 0),
         };
-        let flags = [(0o4000, 1 << 23), (0o2000, 1 << 22), (0o1000, 1 << 20)];
-        let flags: u32 = flags.iter().filter(|it| stat.mode & it.0 != 0).map(|it| it.1).sum();
+        let special = SPECIAL_BITS.iter().filter(|(_, unix)| stat.mode & unix != 0);
+        let special_bits: u32 = special.map(|(go, _)| go).sum();
         let links = if node_type == NodeType::Dir { 0 } else { stat.links };
         let mut meta = Metadata {
-            mode: Some(type_bits | flags | (stat.mode & 0o777)),
+            mode: Some(type_bits | special_bits | (stat.mode & 0o777)),
             mtime: Some(timestamp(stat.mtime)),
             // The real one would make each backup store new trees.
             atime: Some(timestamp(stat.mtime)),

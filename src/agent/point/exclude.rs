@@ -26,32 +26,43 @@ impl Excludes {
         target: &str,
         subpath: &Path,
     ) -> Result<Excludes, Fault> {
-        let (mut absolute, mut anywhere) = (Vec::new(), Vec::new());
+        let mut absolute = Vec::new();
+        let mut anywhere = Vec::new();
         for text in patterns {
-            let (list, prefix) =
-                if text.starts_with('/') { (&mut absolute, "") } else { (&mut anywhere, "**/") };
-            let pattern = Pattern::new(&format!("{prefix}{}", text.trim_end_matches('/')));
-            list.push(pattern.map_err(|error| {
-                let message = format!("`backup.exclude` has the pattern {text:?}: {}", error.msg);
-                Fault::new(ErrorCode::ValidationFailed, message)
-            })?);
+            if text.starts_with('/') {
+                absolute.push(parse("", text)?);
+            } else {
+                anywhere.push(parse("**/", text)?);
+            }
         }
         Ok(Excludes { target: target.into(), subpath: subpath.into(), absolute, anywhere })
     }
 
     /// Returns true if a pattern matches this path below the part's root, or a directory above it.
     pub(crate) fn matches(&self, path: &Path) -> bool {
-        let matches = |pattern: &Pattern, path: &Path| {
-            path.ancestors().any(|it| pattern.matches_with(&it.to_string_lossy(), OPTIONS))
-        };
-        let mounted = || {
-            Some(PathBuf::from_iter(
-                self.target.iter().chain(path.strip_prefix(&self.subpath).ok()?),
-            ))
-        };
-        self.anywhere.iter().any(|it| matches(it, path))
-            || self.absolute.iter().any(|it| mounted().is_some_and(|path| matches(it, &path)))
+        if matches_any(&self.anywhere, path) {
+            return true;
+        }
+        if self.absolute.is_empty() {
+            return false;
+        }
+        // The container sees only the files below the subpath.
+        let Ok(mounted) = path.strip_prefix(&self.subpath) else { return false };
+        matches_any(&self.absolute, &PathBuf::from_iter(self.target.iter().chain(mounted)))
     }
+}
+
+fn parse(prefix: &str, text: &str) -> Result<Pattern, Fault> {
+    Pattern::new(&format!("{prefix}{}", text.trim_end_matches('/'))).map_err(|error| {
+        let message = format!("`backup.exclude` has the pattern {text:?}: {}", error.msg);
+        Fault::new(ErrorCode::ValidationFailed, message)
+    })
+}
+
+fn matches_any(patterns: &[Pattern], path: &Path) -> bool {
+    patterns.iter().any(|pattern| {
+        path.ancestors().any(|above| pattern.matches_with(&above.to_string_lossy(), OPTIONS))
+    })
 }
 
 #[cfg(test)]

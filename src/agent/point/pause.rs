@@ -9,9 +9,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The entries of a part at the point, in the order of [`Tree::walk`]. Each file that the
-/// repository lacks has a copy.
-pub(crate) type Listing = Vec<(Entry, Option<Box<Spooled>>)>;
+/// The entries of a part at the point, in the order of [`Tree::walk`].
+pub(crate) type Listing = Vec<Listed>;
+
+/// An entry at the point.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) entry: Entry,
+    /// The contents of a file that the repository lacks.
+    pub(crate) copy: Option<Box<Spooled>>,
+}
 
 /// The contents of a file in a spool.
 #[derive(Clone, Debug)]
@@ -31,14 +38,16 @@ pub(crate) struct Part {
 impl Part {
     /// Opens the places of a task, in the order of a backup's tree.
     pub(crate) fn open_all(task: &BackUpTask) -> Result<Vec<Part>, Fault> {
-        task.places.iter().try_for_each(|it| Directory::remove_stale(&it.work, &task.group))?;
+        for place in &task.places {
+            Directory::remove_stale(&place.work, &task.group)?;
+        }
         let mut parts = Vec::new();
         for place in &task.places {
             let directory = Directory::create(&place.work, &task.group)?;
             let tree = Arc::new(Tree::open(place, &task.exclude, directory.path())?);
             parts.push(Part { tree, spool: Spool::new(directory)? });
         }
-        parts.sort_by(|a, b| a.tree.path.cmp(&b.tree.path));
+        parts.sort_by(|one, other| one.tree.path.cmp(&other.tree.path));
         Ok(parts)
     }
 }
@@ -57,13 +66,20 @@ impl Pass {
 
     /// Fails once a pause has lasted too long.
     pub(super) fn check(&self) -> Result<(), Fault> {
-        match self {
-            Pass::Paused { since, limit, touched_bytes } if since.elapsed() > limit.std() => {
-                Err(too_long("has taken", *limit, *touched_bytes))
-            }
-            _ => Ok(()),
+        if let Pass::Paused { since, limit, touched_bytes } = self
+            && since.elapsed() > limit.std()
+        {
+            return Err(too_long("has taken", *limit, *touched_bytes));
         }
+        Ok(())
     }
+}
+
+/// The work that a pause would have.
+#[derive(Default)]
+struct Prediction {
+    time: Duration,
+    bytes: u64,
 }
 
 /// Fills the spools while the service runs. Fails if the pause would exceed `limit`.
@@ -75,37 +91,40 @@ pub(crate) fn rehearse(
     let first = Stopwatch::start();
     live_pass(parts, &is_stored)?;
     // Docker syncs a file after it has frozen a container, which would wait for all these writes.
-    parts.iter().try_for_each(|part| part.spool.sync())?;
+    for part in &*parts {
+        part.spool.sync()?;
+    }
     if first.elapsed() <= limit.std() / 20 {
         return Ok(());
     }
     // The first pass has written all blocks. Only the second does the work of the pause.
-    match live_pass(parts, &is_stored)? {
-        (time, bytes) if time > limit.std() => {
-            Err(too_long("would take", limit, bytes).with("predicted", Millis::from(time)))
-        }
-        _ => Ok(()),
+    let Prediction { time, bytes } = live_pass(parts, &is_stored)?;
+    if time > limit.std() {
+        return Err(too_long("would take", limit, bytes).with("predicted", Millis::from(time)));
     }
+    Ok(())
 }
 
-/// Returns the time and the bytes that a pause would take now.
-fn live_pass(
-    parts: &mut [Part],
-    is_stored: impl Fn(&Entry) -> bool,
-) -> Result<(Duration, u64), Fault> {
-    let (mut time, mut bytes) = (Duration::ZERO, 0);
+/// Updates the spools while the service runs, and measures the work that a pause would repeat.
+fn live_pass(parts: &mut [Part], is_stored: impl Fn(&Entry) -> bool) -> Result<Prediction, Fault> {
+    let mut prediction = Prediction::default();
     for Part { tree, spool } in parts {
         let listing = Stopwatch::start();
-        let is_touched = |entry: &Entry| entry.stat.is_file() && !is_stored(entry);
-        let touched = tree.walk().filter(|it| it.as_ref().map_or(true, is_touched));
-        let touched = touched.collect::<Result<Vec<_>, _>>()?;
-        time += listing.elapsed();
+        let mut touched = Vec::new();
+        for entry in tree.walk() {
+            let entry = entry?;
+            if entry.stat.is_file() && !is_stored(&entry) {
+                touched.push(entry);
+            }
+        }
+        prediction.time += listing.elapsed();
         let reading = Stopwatch::start();
         let amount = spool.refresh(tree, touched.iter(), &Pass::Live)?;
-        time += reading.elapsed().mul_f64(amount.untrusted as f64 / amount.all.max(1) as f64);
-        bytes += amount.untrusted;
+        let untrusted_share = amount.untrusted as f64 / amount.all.max(1) as f64;
+        prediction.time += reading.elapsed().mul_f64(untrusted_share);
+        prediction.bytes += amount.untrusted;
     }
-    Ok((time, bytes))
+    Ok(prediction)
 }
 
 /// Lists the parts and copies their touched files. The writers have just been paused or stopped.
@@ -114,22 +133,25 @@ pub(crate) fn under_pause(
     is_stored: impl Fn(&Entry) -> bool,
     limit: Millis,
 ) -> Result<Vec<Listing>, Fault> {
-    let (since, mut touched_bytes, mut listings) = (Stopwatch::start(), 0, Vec::new());
+    let since = Stopwatch::start();
+    let mut touched_bytes = 0;
+    let mut listings = Vec::new();
     for Part { tree, spool } in parts {
-        let (mut listing, mut touched) = (Listing::new(), Vec::new());
+        let mut listing = Listing::new();
+        let mut touched = Vec::new();
         for entry in tree.walk() {
             let entry = entry?;
             if entry.stat.is_file() && !is_stored(&entry) {
                 touched.push(listing.len());
                 touched_bytes += entry.stat.data_bytes();
             }
-            listing.push((entry, None));
+            listing.push(Listed { entry, copy: None });
             Pass::Paused { since, limit, touched_bytes }.check()?;
         }
         let pass = Pass::Paused { since, limit, touched_bytes };
-        spool.refresh(tree, touched.iter().map(|index| &listing[*index].0), &pass)?;
+        spool.refresh(tree, touched.iter().map(|index| &listing[*index].entry), &pass)?;
         for index in touched {
-            let (entry, copy) = &mut listing[index];
+            let Listed { entry, copy } = &mut listing[index];
             *copy = Some(Box::new(spool.copy_of(entry)));
         }
         listings.push(listing);

@@ -5,16 +5,14 @@ mod directory;
 use super::blocks::{Blocks, Hasher, Segment, UpdateError};
 use super::pause::{Pass, Spooled};
 use super::{Entry, Stat, Tree, unreadable};
-use crate::backend::locked;
+use crate::parallel::in_parallel;
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};
 use rustix::fs::{ioctl_ficlone, syncfs};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::panic::resume_unwind;
-use std::path::PathBuf;
-use std::sync::Mutex;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) use directory::{Directory, unwritable};
@@ -49,6 +47,12 @@ struct Reading<'a> {
     is_lost: AtomicBool,
 }
 
+/// A file that a pass reads, and the copy that it updates.
+struct Stale<'a> {
+    reading: Reading<'a>,
+    copy: FileCopy,
+}
+
 /// The bytes of the files that a pass has read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Amount {
@@ -73,34 +77,57 @@ impl Spool {
         pass: &Pass,
     ) -> Result<Amount, Fault> {
         self.passes += 1;
-        let mut old = std::mem::take(&mut self.copies);
-        let mut stale = Vec::new();
-        let touched: BTreeMap<_, _> = touched.map(|it| (it.stat.identity(), it)).collect();
-        for (identity, entry) in touched {
-            let copy = old.remove(&identity).unwrap_or_default();
-            if copy.trusted.is_some_and(|it| it.has_stamp_of(&entry.stat)) {
-                self.copies.insert(identity, copy);
-            } else {
-                // The flush that trust needs would lengthen the pause.
-                let is_settled = pass.is_live() && tree.is_settled(entry);
-                stale
-                    .push((Reading { tree, pass, entry, is_settled, is_lost: false.into() }, copy));
-            }
-        }
-        old.values().for_each(|copy| discard(copy, pass));
+        let mut stale = self.take_stale(tree, touched, pass);
         if self.can_clone {
-            let unwritten = stale.iter_mut().filter(|(_, copy)| copy.blocks.size == 0);
-            in_parallel(unwritten.collect(), |(reading, copy)| self.clone_file(reading, copy))?;
+            let unwritten = stale.iter_mut().filter(|stale| stale.copy.blocks.size == 0);
+            in_parallel(processors(), unwritten.collect(), |stale| self.clone_file(stale))?;
         }
         self.copy_blocks(&mut stale)?;
-        let mut amount = Amount::default();
-        for (Reading { entry, is_settled, is_lost, .. }, copy) in stale {
-            let trusted = (is_settled && !is_lost.into_inner()).then_some(entry.stat);
-            amount.all += entry.stat.data_bytes();
-            amount.untrusted += if trusted.is_none() { entry.stat.data_bytes() } else { 0 };
-            self.copies.insert(entry.stat.identity(), FileCopy { trusted, ..copy });
+        Ok(self.keep(stale))
+    }
+
+    /// Takes out the copies that need an update, and discards those of files that are not touched.
+    fn take_stale<'a, 'b: 'a>(
+        &mut self,
+        tree: &'a Tree,
+        touched: impl Iterator<Item = &'b Entry>,
+        pass: &'a Pass,
+    ) -> Vec<Stale<'a>> {
+        let mut old = std::mem::take(&mut self.copies);
+        let mut stale = Vec::new();
+        let touched = BTreeMap::from_iter(touched.map(|entry| (entry.stat.identity(), entry)));
+        for (identity, entry) in touched {
+            let copy = old.remove(&identity).unwrap_or_default();
+            if copy.trusted.is_some_and(|stat| stat.has_stamp_of(&entry.stat)) {
+                self.copies.insert(identity, copy);
+                continue;
+            }
+            // The flush that trust needs would lengthen the pause.
+            let is_settled = pass.is_live() && tree.is_settled(entry);
+            let reading = Reading { tree, pass, entry, is_settled, is_lost: false.into() };
+            stale.push(Stale { reading, copy });
         }
-        Ok(amount)
+        for copy in old.values() {
+            discard(copy, pass);
+        }
+        stale
+    }
+
+    /// Puts the updated copies back, each with its stamp if that is trusted.
+    fn keep(&mut self, updated: Vec<Stale<'_>>) -> Amount {
+        let mut amount = Amount::default();
+        for Stale { reading, mut copy } in updated {
+            let stat = reading.entry.stat;
+            amount.all += stat.data_bytes();
+            if reading.is_settled && !reading.is_lost.into_inner() {
+                copy.trusted = Some(stat);
+            } else {
+                copy.trusted = None;
+                amount.untrusted += stat.data_bytes();
+            }
+            self.copies.insert(stat.identity(), copy);
+        }
+        amount
     }
 
     /// Writes the copies to the disk, with all else that waits for it.
@@ -124,7 +151,7 @@ impl Spool {
     }
 
     /// Replaces the copy by a reflink, or by an empty file if the kernel refuses.
-    fn clone_file(&self, reading: &Reading<'_>, copy: &mut FileCopy) -> Result<(), Fault> {
+    fn clone_file(&self, Stale { reading, copy }: &mut Stale<'_>) -> Result<(), Fault> {
         discard(copy, reading.pass);
         *copy = FileCopy { path: self.new_path(reading.entry), ..FileCopy::default() };
         let Some(file) = reading.open()? else { return Ok(()) };
@@ -136,23 +163,26 @@ impl Spool {
         reading.close(&file)
     }
 
-    fn copy_blocks(&self, stale: &mut [(Reading<'_>, FileCopy)]) -> Result<(), Fault> {
-        let growth = stale.iter().filter(|(_, copy)| !copy.is_reflink).map(|(reading, copy)| {
-            reading.entry.stat.data_bytes().saturating_sub(copy.blocks.size)
-        });
-        self.directory.check_room(growth.sum())?;
+    /// Updates the copies that are no reflinks, if the disk has room for their growth.
+    fn copy_blocks(&self, stale: &mut [Stale<'_>]) -> Result<(), Fault> {
+        let mut growth = 0;
+        for Stale { reading, copy } in stale.iter().filter(|stale| !stale.copy.is_reflink) {
+            growth += reading.entry.stat.data_bytes().saturating_sub(copy.blocks.size);
+        }
+        self.directory.check_room(growth)?;
         let mut segments = Vec::new();
-        for (reading, copy) in stale.iter_mut().filter(|(_, copy)| !copy.is_reflink) {
+        for Stale { reading, copy } in stale.iter_mut().filter(|stale| !stale.copy.is_reflink) {
             reading.pass.check()?;
             if copy.path.as_os_str().is_empty() {
                 copy.path = self.new_path(reading.entry);
             }
-            let (file, size) = (directory::open(&copy.path)?, reading.entry.stat.size);
-            copy.blocks.resize(&file, size).map_err(unwritable)?;
-            let (reading, path) = (&*reading, &copy.path);
-            segments.extend(copy.blocks.segments().map(|segment| (reading, path, segment)));
+            let file = directory::open(&copy.path)?;
+            copy.blocks.resize(&file, reading.entry.stat.size).map_err(unwritable)?;
+            for segment in copy.blocks.segments() {
+                segments.push((&*reading, &copy.path, segment));
+            }
         }
-        in_parallel(segments, |(reading, path, segment)| {
+        in_parallel(processors(), segments, |(reading, path, segment)| {
             reading.copy(segment, &directory::open(path)?, &self.hasher)
         })
     }
@@ -163,7 +193,9 @@ impl Reading<'_> {
         let Some(file) = self.open()? else { return Ok(()) };
         match segment.update(&file, self.tree.has_holes(self.entry), copy, hasher) {
             Ok(()) => self.close(&file),
-            Err(UpdateError::Read(it)) if it.kind() == io::ErrorKind::UnexpectedEof => self.lose(),
+            Err(UpdateError::Read(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                self.lose()
+            }
             Err(UpdateError::Read(error)) => Err(unreadable(&self.entry.path, error)),
             Err(UpdateError::Write(error)) => Err(unwritable(error)),
         }
@@ -172,13 +204,15 @@ impl Reading<'_> {
     fn open(&self) -> Result<Option<File>, Fault> {
         self.pass.check()?;
         let opened = self.tree.open_file(&self.entry.path)?;
-        match opened.filter(|(_, stat)| stat.identity() == self.entry.stat.identity()) {
-            Some((file, _)) if self.is_settled => {
-                self.tree.flush(&file, self.entry).map(|()| Some(file))
-            }
-            Some((file, _)) => Ok(Some(file)),
-            None => self.lose().map(|()| None),
+        let is_listed = |(_, stat): &(File, Stat)| stat.identity() == self.entry.stat.identity();
+        let Some((file, _)) = opened.filter(is_listed) else {
+            self.lose()?;
+            return Ok(None);
+        };
+        if self.is_settled {
+            self.tree.flush(&file, self.entry)?;
         }
+        Ok(Some(file))
     }
 
     fn close(&self, file: &File) -> Result<(), Fault> {
@@ -192,10 +226,13 @@ impl Reading<'_> {
         if self.pass.is_live() {
             return Ok(());
         }
-        let message = format!("{:?} has changed while the service was held", self.entry.path);
-        Err(Fault::new(ErrorCode::ForeignWriter, message)
-            .with("hint", "stop the program that writes to it, or omit it with `backup.exclude`"))
+        Err(changed_under_pause(&self.entry.path))
     }
+}
+
+fn changed_under_pause(path: &Path) -> Fault {
+    Fault::new(ErrorCode::ForeignWriter, format!("{path:?} has changed while the service was held"))
+        .with("hint", "stop the program that writes to it, or omit it with `backup.exclude`")
 }
 
 /// Frees the room of a copy, unless that would lengthen the pause.
@@ -206,21 +243,6 @@ fn discard(copy: &FileCopy, pass: &Pass) {
     }
 }
 
-/// Performs the jobs on all of the agent's processors, until one fails.
-fn in_parallel<T: Send>(
-    jobs: Vec<T>,
-    perform: impl Fn(T) -> Result<(), Fault> + Sync,
-) -> Result<(), Fault> {
-    let count = std::thread::available_parallelism().map_or(1, usize::from).min(jobs.len());
-    let queue = Mutex::new(jobs.into_iter());
-    let work = || {
-        let result = std::iter::from_fn(|| locked(&queue).next()).try_for_each(&perform);
-        result.inspect_err(|_| *locked(&queue) = Vec::new().into_iter())
-    };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
-        threads
-            .into_iter()
-            .try_for_each(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)))
-    })
+fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }

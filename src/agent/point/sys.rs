@@ -31,10 +31,10 @@ impl MappedByte {
         // SAFETY: the kernel chooses the address, so no memory in use is replaced.
         let address =
             unsafe { mmap(anywhere, 1, PROT_READ_WRITE, MAP_SHARED, file.as_raw_fd(), 0) };
-        match address.addr() {
-            usize::MAX => Err(io::Error::last_os_error()),
-            _ => Ok(MappedByte(address)),
+        if address.addr() == usize::MAX {
+            return Err(io::Error::last_os_error());
         }
+        Ok(MappedByte(address))
     }
 
     pub(super) fn write(&mut self, value: u8) {

@@ -3,7 +3,7 @@
 //! The tar is spooled, because its entries come in any order and those of a restic tree are sorted.
 
 use super::spool::unwritable;
-use super::{Entry, Listing, Part, Spooled, Stat, unreadable};
+use super::{Entry, Listed, Listing, Part, Spooled, Stat, unreadable};
 use jaco_model::{ErrorCode, Fault};
 use rustix::fs::{FileType, makedev};
 use std::collections::BTreeMap;
@@ -14,8 +14,15 @@ use tar::EntryType;
 
 const BLOCK_BYTES: u64 = 512;
 
-/// The entries by their path in the tar, each with the offset of its contents.
-type Members = BTreeMap<PathBuf, (Entry, u64)>;
+/// The members by their path in the tar.
+type Members = BTreeMap<PathBuf, Member>;
+
+#[derive(Clone)]
+struct Member {
+    entry: Entry,
+    /// The position of its contents in the tar.
+    offset: u64,
+}
 
 /// Spools the output of the command, which has the mount at `into`, and lists it.
 pub(crate) fn list(
@@ -24,50 +31,69 @@ pub(crate) fn list(
     output: impl Iterator<Item = Result<Vec<u8>, Fault>>,
 ) -> Result<Listing, Fault> {
     let path = part.spool.directory.path().join("tar");
-    let mut file = File::create(&path).map_err(unwritable)?;
+    spool(part, &path, output)?;
+    let Some(root) = part.tree.walk().next().transpose()? else {
+        return Err(unreadable(&part.tree.path, io::ErrorKind::NotADirectory));
+    };
+    let members = read(&path).and_then(|members| complete(members, Path::new(into), &root));
+    let members = members.map_err(|error| unusable(into, &error))?;
+    let mut listing = Listing::new();
+    for (name, Member { entry, offset }) in members {
+        let entry = Entry { path: part.tree.path.iter().chain(&name).collect(), ..entry };
+        let is_root = name.as_os_str().is_empty();
+        if !is_root && part.tree.is_excluded(&entry.path) {
+            continue;
+        }
+        let mut copy = None;
+        if entry.stat.is_file() {
+            copy = Some(Box::new(Spooled { path: path.clone(), offset, is_trusted: false }));
+        }
+        listing.push(Listed { entry, copy });
+    }
+    Ok(listing)
+}
+
+fn spool(
+    part: &Part,
+    path: &Path,
+    output: impl Iterator<Item = Result<Vec<u8>, Fault>>,
+) -> Result<(), Fault> {
+    let mut file = File::create(path).map_err(unwritable)?;
     for piece in output {
         let piece = piece?;
         part.spool.directory.check_room(piece.len() as u64)?;
         file.write_all(&piece).map_err(unwritable)?;
     }
-    let root = part.tree.walk().next();
-    let root =
-        root.unwrap_or_else(|| Err(unreadable(&part.tree.path, io::ErrorKind::NotADirectory)))?;
-    let members =
-        read(&path).and_then(|it| complete(it, Path::new(into), root)).map_err(|error| {
-            let message = format!("the output of `capture.tar` is not usable: {error}");
-            Fault::new(ErrorCode::BackupFailed, message).with(
-                "hint",
-                format!("the command must print one whole tar of {into}, and no more"),
-            )
-        })?;
-    let listed = members.into_iter().filter_map(|(name, (entry, offset))| {
-        let is_root = name.as_os_str().is_empty();
-        let entry = Entry { path: part.tree.path.iter().chain(&name).collect(), ..entry };
-        let copy = || Box::new(Spooled { path: path.clone(), offset, is_trusted: false });
-        let copy = entry.stat.is_file().then(copy);
-        (is_root || !part.tree.is_excluded(&entry.path)).then_some((entry, copy))
-    });
-    Ok(listed.collect())
+    Ok(())
+}
+
+fn unusable(into: &str, error: &io::Error) -> Fault {
+    let message = format!("the output of `capture.tar` is not usable: {error}");
+    let hint = format!("the command must print one whole tar of {into}, and no more");
+    Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
 }
 
 fn read(path: &Path) -> io::Result<Members> {
     let file = File::open(path)?;
-    let (length, mut end, mut members) = (file.metadata()?.len(), 0, Members::new());
+    let length = file.metadata()?.len();
     let mut archive = tar::Archive::new(file);
+    let mut members = Members::new();
+    let mut end = 0;
     for member in archive.entries_with_seek()? {
         let mut member = member?;
-        let (name, offset) = (relative(&member.path()?)?, member.raw_file_position());
+        let name = relative(&member.path()?)?;
+        let offset = member.raw_file_position();
         end = offset.saturating_add(member.size());
         let found = match member.header().entry_type() {
             EntryType::XGlobalHeader => continue,
             EntryType::Link => {
                 let first = relative(&member.link_name()?.unwrap_or_default())?;
-                let first = members.get(&first).cloned();
-                first
-                    .ok_or_else(|| io::Error::other(format!("{name:?} links to no earlier file")))?
+                let Some(first) = members.get(&first) else {
+                    return Err(io::Error::other(format!("{name:?} links to no earlier file")));
+                };
+                first.clone()
             }
-            _ => (entry(&mut member)?, offset),
+            _ => Member { entry: entry(&mut member)?, offset },
         };
         members.insert(name, found);
     }
@@ -75,17 +101,17 @@ fn read(path: &Path) -> io::Result<Members> {
         return Err(io::Error::other("it is empty"));
     }
     // The crate takes the end of the file for the block of zeros that ends a tar.
-    match end.div_ceil(BLOCK_BYTES) < length / BLOCK_BYTES {
-        true => Ok(members),
-        false => Err(io::Error::other("it is cut")),
+    if end.div_ceil(BLOCK_BYTES) >= length / BLOCK_BYTES {
+        return Err(io::Error::other("it is cut"));
     }
+    Ok(members)
 }
 
 fn relative(path: &Path) -> io::Result<PathBuf> {
-    if path.components().any(|it| it == Component::ParentDir) {
+    if path.components().any(|component| component == Component::ParentDir) {
         return Err(io::Error::other(format!("{path:?} leaves the mount")));
     }
-    Ok(path.components().filter(|it| matches!(it, Component::Normal(_))).collect())
+    Ok(path.components().filter(|component| matches!(component, Component::Normal(_))).collect())
 }
 
 fn entry(member: &mut tar::Entry<'_, File>) -> io::Result<Entry> {
@@ -108,8 +134,9 @@ fn entry(member: &mut tar::Entry<'_, File>) -> io::Result<Entry> {
         if key.starts_with("GNU.sparse.") {
             return Err(unsupported());
         }
-        let name = key.strip_prefix("SCHILY.xattr.");
-        xattrs.extend(name.map(|name| (name.to_owned(), extension.value_bytes().to_vec())));
+        if let Some(name) = key.strip_prefix("SCHILY.xattr.") {
+            xattrs.push((name.to_owned(), extension.value_bytes().to_vec()));
+        }
     }
     let number = |field: io::Result<Option<u32>>| field.ok().flatten().unwrap_or(0);
     let stat = Stat {
@@ -127,24 +154,44 @@ fn entry(member: &mut tar::Entry<'_, File>) -> io::Result<Entry> {
     Ok(Entry { path: PathBuf::new(), stat, link, xattrs })
 }
 
-/// Counts hard links, and adds the directories that the tar lacks, with the root's owner and mode.
-fn complete(mut members: Members, into: &Path, root: Entry) -> io::Result<Members> {
-    // `tar -c /data` puts the path of the mount before each name.
-    let into = relative(into)?;
-    if members.contains_key(&into) && members.keys().all(|name| name.starts_with(&into)) {
-        let below = |name: PathBuf| name.iter().skip(into.iter().count()).collect();
-        members = members.into_iter().map(|(name, member)| (below(name), member)).collect();
+/// Makes a tree of the members of a tar.
+fn complete(members: Members, into: &Path, root: &Entry) -> io::Result<Members> {
+    let mut members = below_mount(members, &relative(into)?);
+    count_links(&mut members);
+    add_directories(&mut members, root)?;
+    Ok(members)
+}
+
+/// Removes the path of the mount, which `tar -c /data` puts before each name.
+fn below_mount(members: Members, into: &Path) -> Members {
+    if !members.contains_key(into) || !members.keys().all(|name| name.starts_with(into)) {
+        return members;
     }
+    let below = |name: PathBuf| name.iter().skip(into.iter().count()).collect();
+    members.into_iter().map(|(name, member)| (below(name), member)).collect()
+}
+
+fn count_links(members: &mut Members) {
     let mut links = BTreeMap::<u64, u32>::new();
-    members.values().for_each(|(entry, _)| *links.entry(entry.stat.inode).or_default() += 1);
-    members.values_mut().for_each(|(entry, _)| entry.stat.links = links[&entry.stat.inode]);
-    for name in members.keys().cloned().collect::<Vec<_>>() {
-        for parent in name.ancestors().skip(usize::from(!name.as_os_str().is_empty())) {
-            let (entry, _) = members.entry(parent.into()).or_insert_with(|| (root.clone(), 0));
-            if entry.stat.kind() != FileType::Directory {
-                return Err(io::Error::other(format!("{parent:?} must be a directory")));
+    for Member { entry, .. } in members.values() {
+        *links.entry(entry.stat.inode).or_default() += 1;
+    }
+    for Member { entry, .. } in members.values_mut() {
+        entry.stat.links = links[&entry.stat.inode];
+    }
+}
+
+/// Adds the directories that the tar lacks, with the root's owner and mode.
+fn add_directories(members: &mut Members, root: &Entry) -> io::Result<()> {
+    for name in Vec::from_iter(members.keys().cloned()) {
+        // The root has no parent, and must be a directory itself.
+        for directory in name.parent().unwrap_or(&name).ancestors() {
+            let made_up = || Member { entry: root.clone(), offset: 0 };
+            let member = members.entry(directory.into()).or_insert_with(made_up);
+            if member.entry.stat.kind() != FileType::Directory {
+                return Err(io::Error::other(format!("{directory:?} must be a directory")));
             }
         }
     }
-    Ok(members)
+    Ok(())
 }

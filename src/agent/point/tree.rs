@@ -31,13 +31,15 @@ impl Tree {
     /// `work` is an existing directory for the test of the file system.
     pub(super) fn open(place: &Place, exclude: &[String], work: &Path) -> Result<Tree, Fault> {
         let path = PathBuf::from(place.part.directory());
-        let (mut root, mut single) = (open_directory(CWD, place.directory.as_os_str()), None);
+        let mut root = open_directory(CWD, place.directory.as_os_str());
+        let mut single = None;
         // The state guesses the type from the name, and takes `Caddyfile` for a directory.
         if place.part.kind == PartKind::Folder
             && matches!(root, Err(Errno::NOTDIR))
             && let Some((above, name)) = place.directory.parent().zip(place.directory.file_name())
         {
-            (root, single) = (open_directory(CWD, above.as_os_str()), Some(name.to_owned()));
+            root = open_directory(CWD, above.as_os_str());
+            single = Some(name.to_owned());
         }
         let root = root.map_err(|error| unreadable(&path, error))?;
         let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
@@ -60,19 +62,22 @@ impl Tree {
 
     /// Opens the regular file that is at this path now, if any.
     pub(crate) fn open_file(&self, path: &Path) -> Result<Option<(File, Stat)>, Fault> {
-        let open = || {
-            let mut names = self.below_root(path).iter();
-            let (name, mut parent) =
-                (names.next_back().or(self.single.as_deref()).unwrap_or_default(), None);
-            for name in names {
-                parent = Some(open_directory(parent.as_ref().unwrap_or(&self.root), name)?);
-            }
-            // It may have become a FIFO, which would block.
-            let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-            let file = openat(parent.as_ref().unwrap_or(&self.root), name, flags, Mode::empty())?;
-            Stat::of(&file).map(|stat| (File::from(file), stat))
-        };
-        Ok(unless_gone(open(), path)?.filter(|(_, stat)| stat.is_file()))
+        let opened = unless_gone(self.open_entry(path), path)?;
+        Ok(opened.filter(|(_, stat)| stat.is_file()))
+    }
+
+    fn open_entry(&self, path: &Path) -> rustix::io::Result<(File, Stat)> {
+        let mut names = self.below_root(path).iter();
+        let name = names.next_back().or(self.single.as_deref()).unwrap_or_default();
+        let mut parent = None;
+        for directory in names {
+            parent = Some(open_directory(parent.as_ref().unwrap_or(&self.root), directory)?);
+        }
+        // It may have become a FIFO, which would block.
+        let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let file = openat(parent.as_ref().unwrap_or(&self.root), name, flags, Mode::empty())?;
+        let stat = Stat::of(&file)?;
+        Ok((file.into(), stat))
     }
 
     /// Returns true if the stamp is trusted for a read that follows [`Tree::flush`].
@@ -90,8 +95,12 @@ impl Tree {
 
     /// Opens and flushes a settled file. Returns `None` if its stamp has changed.
     pub(crate) fn open_settled(&self, entry: &Entry) -> Result<Option<File>, Fault> {
-        let opened = self.open_file(&entry.path)?.filter(|it| it.1.has_stamp_of(&entry.stat));
-        opened.map(|(file, _)| self.flush(&file, entry).map(|()| file)).transpose()
+        let Some((file, stat)) = self.open_file(&entry.path)? else { return Ok(None) };
+        if !stat.has_stamp_of(&entry.stat) {
+            return Ok(None);
+        }
+        self.flush(&file, entry)?;
+        Ok(Some(file))
     }
 
     fn below_root<'a>(&self, path: &'a Path) -> &'a Path {

@@ -36,17 +36,24 @@ pub(super) struct Trust {
 #[derive(Debug, Default)]
 struct Flushes {
     /// The start of the last flush of the whole file system.
-    whole: Option<(i128, Stopwatch)>,
+    whole: Option<Start>,
     single_since: u32,
+}
+
+/// One instant by the host's clock, which can be set, and by a stopwatch.
+#[derive(Debug)]
+struct Start {
+    wall_nanos: i128,
+    since: Stopwatch,
 }
 
 impl Flushes {
     /// Returns true if the last flush of the whole file system has followed a change at `ctime`.
     fn covers(&self, ctime: i128) -> bool {
+        let Some(Start { wall_nanos, since }) = &self.whole else { return false };
         // If the clock was set back since, later changes have times before the recorded one.
-        self.whole.as_ref().is_some_and(|(at, since)| {
-            ctime + AGE_NANOS <= (now() - since.elapsed().as_nanos().cast_signed()).min(*at)
-        })
+        let by_present_clock = now() - since.elapsed().as_nanos().cast_signed();
+        ctime + AGE_NANOS <= by_present_clock.min(*wall_nanos)
     }
 }
 
@@ -55,11 +62,13 @@ impl Trust {
     pub(super) fn of(root: &File, work: &Path) -> io::Result<Trust> {
         let device = root.metadata()?.dev();
         let is_known = KNOWN.contains(&(rustix::fs::fstatfs(root)?.f_type as u32));
-        let sees_writes = match fs::metadata(work)?.dev() == device {
-            true => sees_mapped_writes(&work.join("mmap")).unwrap_or(false),
-            false => is_known,
+        let sees_writes = if fs::metadata(work)?.dev() == device {
+            sees_mapped_writes(&work.join("mmap")).unwrap_or(false)
+        } else {
+            is_known
         };
-        Ok(Trust { device: sees_writes.then_some(device), is_known, flushes: Mutex::default() })
+        let device = if sees_writes { Some(device) } else { None };
+        Ok(Trust { device, is_known, flushes: Mutex::default() })
     }
 
     /// Returns true if the stamp is trusted for a read that follows [`Trust::flush`].
@@ -80,7 +89,7 @@ impl Trust {
             return Ok(());
         }
         if self.is_known && flushes.single_since >= SINGLE_FLUSHES {
-            let whole = Some((now(), Stopwatch::start()));
+            let whole = Some(Start { wall_nanos: now(), since: Stopwatch::start() });
             rustix::fs::syncfs(file)?;
             *flushes = Flushes { whole, single_since: 0 };
             return Ok(());
@@ -94,8 +103,9 @@ impl Trust {
 /// Returns the id of the host's boot. A crash can lose data and keep the stamp, so stamps of
 /// another boot are not trusted.
 pub(crate) fn boot_id() -> Option<String> {
-    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    Some(id.trim().to_owned()).filter(|it| !it.is_empty())
+    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let id = text.trim();
+    if id.is_empty() { None } else { Some(id.to_owned()) }
 }
 
 fn now() -> i128 {
@@ -122,8 +132,8 @@ mod tests {
     #[test]
     fn a_flush_covers_no_change_after_the_clock_was_set_back() {
         let before_the_step = now() + 30 * AGE_NANOS;
-        let flushes =
-            Flushes { whole: Some((before_the_step, Stopwatch::start())), single_since: 0 };
+        let start = Start { wall_nanos: before_the_step, since: Stopwatch::start() };
+        let flushes = Flushes { whole: Some(start), single_since: 0 };
         assert!(flushes.covers(now() - 30 * AGE_NANOS) && !flushes.covers(now()));
     }
 

@@ -40,12 +40,9 @@ impl Walk {
     }
 
     fn advance(&mut self) -> Result<Option<Entry>, Fault> {
-        if !std::mem::replace(&mut self.has_begun, true) {
-            let name = self.tree.single.as_deref().unwrap_or(OsStr::new("."));
-            let root = visit(&self.tree.root, name, &self.tree.path);
-            let (entry, directory) = root.map_err(|error| unreadable(&self.tree.path, error))?;
-            self.open.extend(directory);
-            return Ok(Some(entry).filter(|it| it.stat.kind() != FileType::Socket));
+        if !self.has_begun {
+            self.has_begun = true;
+            return self.visit_root();
         }
         while let Some(parent) = self.open.last_mut() {
             let Some(name) = parent.names.next() else {
@@ -53,16 +50,28 @@ impl Walk {
                 continue;
             };
             let path = parent.path.join(&name);
-            if !self.tree.is_excluded(&path)
-                && let Some((entry, directory)) =
-                    unless_gone(visit(&parent.file, &name, &path), &path)?
-                && entry.stat.kind() != FileType::Socket
-            {
+            if self.tree.is_excluded(&path) {
+                continue;
+            }
+            let visited = unless_gone(visit(&parent.file, &name, &path), &path)?;
+            let Some((entry, directory)) = visited else { continue };
+            if entry.stat.kind() != FileType::Socket {
                 self.open.extend(directory);
                 return Ok(Some(entry));
             }
         }
         Ok(None)
+    }
+
+    fn visit_root(&mut self) -> Result<Option<Entry>, Fault> {
+        let name = self.tree.single.as_deref().unwrap_or(OsStr::new("."));
+        let root = visit(&self.tree.root, name, &self.tree.path);
+        let (entry, directory) = root.map_err(|error| unreadable(&self.tree.path, error))?;
+        if entry.stat.kind() == FileType::Socket {
+            return Ok(None);
+        }
+        self.open.extend(directory);
+        Ok(Some(entry))
     }
 }
 
@@ -80,10 +89,11 @@ fn visit(parent: &File, name: &OsStr, path: &Path) -> SystemResult<(Entry, Optio
         Entry { path: path.to_owned(), stat, link: PathBuf::new(), xattrs: xattrs(parent, name)? };
     let mut directory = None;
     if stat.kind() == FileType::Symlink {
-        let link = readlinkat(parent, name, Vec::new());
-        // The name is no link any more.
-        let link =
-            link.map_err(|error| if error == Errno::INVAL { Errno::NOENT } else { error })?;
+        let link = match readlinkat(parent, name, Vec::new()) {
+            // The name is no link any more.
+            Err(Errno::INVAL) => return Err(Errno::NOENT),
+            link => link?,
+        };
         entry.link = OsString::from_vec(link.into_bytes()).into();
     } else if stat.kind() == FileType::Directory {
         let file = open_directory(parent, name)?;

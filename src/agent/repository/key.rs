@@ -18,27 +18,41 @@ type Keys = (Vec<u8>, Vec<u8>, Vec<u8>);
 /// Returns the master key for a new repository, once a key file has it.
 pub(super) fn find_or_add(files: &Files, password: &str) -> Result<MasterKey, Fault> {
     // An interrupted creation may have left a key, and restic uses the first one that it opens.
+    match find(files, password)? {
+        Some(key) => Ok(key),
+        None => add(files, password),
+    }
+}
+
+fn find(files: &Files, password: &str) -> Result<Option<MasterKey>, Fault> {
     for (id, _) in files.list(FileType::Key)? {
-        let file = files.read(FileType::Key, &id, None)?;
-        let file = file.and_then(|it| serde_json::from_slice::<KeyFile>(&it).ok());
-        if let Some(key) = file.and_then(|it| it.key_from_password(&password).ok()) {
-            return Ok(master_key(key.to_keys()));
+        if let Some(json) = files.read(FileType::Key, &id, None)?
+            && let Ok(file) = serde_json::from_slice::<KeyFile>(&json)
+            && let Ok(key) = file.key_from_password(&password)
+        {
+            return Ok(Some(master_key(key.to_keys())));
         }
     }
+    Ok(None)
+}
+
+fn add(files: &Files, password: &str) -> Result<MasterKey, Fault> {
     // Nobody guesses a random password. Any other gets about the cost that restic chooses.
-    let (n, p) = if jaco_targets::is_generated(password) { (1 << 10, 1) } else { (1 << 15, 4) };
+    let (cost, parallelism) =
+        if jaco_targets::is_generated(password) { (1 << 10, 1) } else { (1 << 15, 4) };
     let mut file = KeyFile {
         hostname: None,
         username: None,
         created: None,
         kdf: "scrypt".to_owned(),
-        n,
+        n: cost,
         r: 8,
-        p,
+        p: parallelism,
         data: Vec::new(),
         salt: random::<64>()?.to_vec(),
     };
-    let (key, derived) = (MasterKey::new(), file.kdf_key(&password).map_err(fault)?);
+    let key = MasterKey::new();
+    let derived = file.kdf_key(&password).map_err(fault)?;
     let json = serde_json::to_vec(&key).expect("a key is JSON");
     file.data = encrypt(derived.to_keys(), &json)?;
     file.key_from_data(&derived).map_err(fault)?;
@@ -54,9 +68,9 @@ fn master_key(parts: Keys) -> MasterKey {
 }
 
 /// Returns the nonce, the ciphertext and the MAC, as restic stores them.
-fn encrypt((aes, k, r): Keys, text: &[u8]) -> Result<Vec<u8>, Fault> {
-    let (cipher, nonce) =
-        (Aes256CtrPoly1305Aes::new(Key::from_slice(&[aes, k, r].concat())), random::<16>()?);
+fn encrypt((aes, mac_k, mac_r): Keys, text: &[u8]) -> Result<Vec<u8>, Fault> {
+    let cipher = Aes256CtrPoly1305Aes::new(Key::from_slice(&[aes, mac_k, mac_r].concat()));
+    let nonce = random::<16>()?;
     let sealed = cipher.encrypt(&nonce.into(), text).expect("the text is short");
     Ok([&nonce[..], &sealed].concat())
 }

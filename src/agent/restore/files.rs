@@ -77,17 +77,21 @@ impl<'a> Files<'a> {
         self.snapshot.read(std::mem::take(&mut self.pieces), |piece, new, bytes| {
             write(&new.file, piece.offset, bytes).map_err(failed("write", &new.path))
         })?;
-        let mut collected = self.collected.drain(..);
-        collected.try_for_each(|(new, node)| metadata::apply(&new.file, &node, &new.path))
+        for (new, node) in self.collected.drain(..) {
+            metadata::apply(&new.file, &node, &new.path)?;
+        }
+        Ok(())
     }
 }
 
 /// Writes all but the blocks of zeros.
 fn write(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
     let write = |from, to| file.write_all_at(&bytes[from..to], offset + from as u64);
-    let (mut unwritten, mut at) = (0, 0);
+    let mut unwritten = 0;
+    let mut at = 0;
     while at < bytes.len() {
-        let end = bytes.len().min(at + BLOCK - ((offset + at as u64) % BLOCK as u64) as usize);
+        let rest_of_block = BLOCK - ((offset + at as u64) % BLOCK as u64) as usize;
+        let end = bytes.len().min(at + rest_of_block);
         if bytes[at..end] == [0; BLOCK][..end - at] {
             write(unwritten, at)?;
             unwritten = end;

@@ -56,10 +56,13 @@ fn set_attributes(
     shown: &Path,
     set: impl Fn(&str, &[u8]) -> rustix::io::Result<()>,
 ) -> Result<(), Fault> {
-    node.meta.extended_attributes.iter().try_for_each(|it| {
-        set(&it.name, it.value.as_deref().unwrap_or_default())
-            .map_err(|error| failed(&format!("set the attribute {:?} of", it.name), shown)(error))
-    })
+    for attribute in &node.meta.extended_attributes {
+        if let Err(error) = set(&attribute.name, attribute.value.as_deref().unwrap_or_default()) {
+            let verb = format!("set the attribute {:?} of", attribute.name);
+            return Err(failed(&verb, shown)(error));
+        }
+    }
+    Ok(())
 }
 
 fn mode(node: &Node) -> Mode {
@@ -67,13 +70,16 @@ fn mode(node: &Node) -> Mode {
 }
 
 fn times(node: &Node) -> Timestamps {
+    Timestamps {
+        last_access: timespec(node.meta.atime.or(node.meta.mtime)),
+        last_modification: timespec(node.meta.mtime),
+    }
+}
+
+/// A time that the backup lacks stays as it is.
+fn timespec(time: Option<Timestamp>) -> Timespec {
     const SECOND: i128 = 1_000_000_000;
-    let convert = |time: Option<Timestamp>| match time.map(Timestamp::as_nanosecond) {
-        Some(it) => {
-            Timespec { tv_sec: it.div_euclid(SECOND) as i64, tv_nsec: it.rem_euclid(SECOND) as i64 }
-        }
-        None => Timespec { tv_sec: 0, tv_nsec: fs::UTIME_OMIT },
-    };
-    let (modified, accessed) = (node.meta.mtime, node.meta.atime.or(node.meta.mtime));
-    Timestamps { last_access: convert(accessed), last_modification: convert(modified) }
+    let Some(time) = time else { return Timespec { tv_sec: 0, tv_nsec: fs::UTIME_OMIT } };
+    let nanos = time.as_nanosecond();
+    Timespec { tv_sec: nanos.div_euclid(SECOND) as i64, tv_nsec: nanos.rem_euclid(SECOND) as i64 }
 }

@@ -12,11 +12,10 @@ use crate::present::{Found, visit_below};
 use crate::snapshot::{Snapshot, Step, Walk};
 use jaco_model::entity::{Marker, Role};
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{CopyAction, OverwriteTask, OverwrittenPlace};
+use jaco_wire::agent::{CopyAction, MarkerFile, OverwriteTask, OverwrittenPlace};
 use rustix::fs::{self, AtFlags};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -54,8 +53,11 @@ pub(crate) fn run(daemon: &Daemon, task: &OverwriteTask) -> Result<(), Fault> {
 
 /// Gives the volumes a role. No container starts on one that is `filling`, whatever the state says.
 fn mark(task: &OverwriteTask, role: Role) -> Result<(), Fault> {
-    let markers = task.places.iter().filter_map(|place| place.marker.clone());
-    let action = |(file, marker)| CopyAction::Mark { file, marker: Marker { role, ..marker } };
+    let markers = task.places.iter().filter_map(|place| place.marker.as_ref());
+    let action = |MarkerFile { file, marker }: &MarkerFile| CopyAction::Mark {
+        file: file.clone(),
+        marker: Marker { role, epoch: marker.epoch },
+    };
     change::run(&Vec::from_iter(markers.map(action)))
 }
 
@@ -83,19 +85,16 @@ impl<'a> Place<'a> {
 
     /// Returns the bytes on the disk that [`Place::empty`] would free.
     fn bytes_freed(&self) -> io::Result<u64> {
-        let (mut bytes, mut linked) = (0, BTreeSet::new());
+        let mut bytes = 0;
+        let mut linked = BTreeSet::new();
         let mut count = |found: &Found<'_>| {
             if found.stat.links <= 1 || linked.insert(found.stat.identity()) {
                 bytes += found.stat.allocated;
             }
             Ok(())
         };
-        visit_below(
-            &self.destination.root,
-            Path::new(""),
-            &mut |path| self.stays(path),
-            &mut count,
-        )?;
+        let mut stays = |path: &Path| self.stays(path);
+        visit_below(&self.destination.root, Path::new(""), &mut stays, &mut count)?;
         Ok(bytes)
     }
 
@@ -103,7 +102,13 @@ impl<'a> Place<'a> {
     fn empty(&mut self) -> io::Result<()> {
         let mut kept = BTreeSet::new();
         let mut mounted_files = Vec::new();
-        let mut is_kept = |path: &Path| self.stays(path) && kept.insert(path.to_owned());
+        let mut is_kept = |path: &Path| {
+            let stays = self.stays(path);
+            if stays {
+                kept.insert(path.to_owned());
+            }
+            stays
+        };
         let mut remove = |found: &Found<'_>| {
             let flags = if found.is_directory() { AtFlags::REMOVEDIR } else { AtFlags::empty() };
             match fs::unlinkat(found.parent, found.name, flags) {
@@ -120,36 +125,48 @@ impl<'a> Place<'a> {
     }
 }
 
+/// The bytes that the parts on one file system need, and those that their present files take.
+struct Balance<'a> {
+    /// The first of these parts, which errors name.
+    destination: &'a Destination,
+    needed: u64,
+    freed: u64,
+}
+
 /// Checks that each file system has room for its parts once their present files are gone.
 fn check_room(snapshot: &Snapshot, places: &[Place<'_>]) -> Result<(), Fault> {
-    let mut by_device: BTreeMap<u64, (&Destination, u64, u64)> = BTreeMap::new();
+    let mut by_device = BTreeMap::new();
     for place in places {
         let destination = &place.destination;
         let shown = Path::new(&destination.name);
         let device = destination.root.metadata().map_err(failed("examine", shown))?.dev();
-        let (_, needed, freed) = by_device.entry(device).or_insert((destination, 0, 0));
-        *needed += room::size_below(snapshot, &destination.node)?;
-        *freed += place.bytes_freed().map_err(failed("examine", shown))?;
+        let balance =
+            by_device.entry(device).or_insert(Balance { destination, needed: 0, freed: 0 });
+        balance.needed += room::size_below(snapshot, &destination.node)?;
+        balance.freed += place.bytes_freed().map_err(failed("examine", shown))?;
     }
-    by_device.into_values().try_for_each(|(destination, needed, freed)| {
-        check_disk(&destination.root, needed, freed, Path::new(&destination.name))
-    })
+    by_device.into_values().try_for_each(check_disk)
 }
 
-fn check_disk(root: &File, needed: u64, freed: u64, shown: &Path) -> Result<(), Fault> {
-    let disk = fs::fstatvfs(root).map_err(failed("examine the disk of", shown))?;
+fn check_disk(Balance { destination, needed, freed }: Balance<'_>) -> Result<(), Fault> {
+    let shown = Path::new(&destination.name);
+    let disk = fs::fstatvfs(&destination.root).map_err(failed("examine the disk of", shown))?;
     let room = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(freed);
     // Some file systems, such as those of FUSE, report no size.
     if needed <= room || disk.f_blocks == 0 {
         return Ok(());
     }
+    Err(no_room(shown, needed, room))
+}
+
+fn no_room(shown: &Path, needed: u64, room: u64) -> Fault {
     let message = format!(
         "the restore of {shown:?} needs {} MiB, and its disk has {} MiB even without the present data",
         needed.div_ceil(1 << 20),
         room >> 20,
     );
     let hint = "make room, or choose another node with `--node`";
-    Err(Fault::new(ErrorCode::NoSpace, message).with("hint", hint))
+    Fault::new(ErrorCode::NoSpace, message).with("hint", hint)
 }
 
 /// Reads and verifies the data of each file of a part.

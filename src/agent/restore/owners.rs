@@ -1,7 +1,7 @@
 //! Shifts the ids of users and groups between engines with different ranges of `userns-remap`, so
 //! that the containers see the owners that they saw before.
 
-use jaco_model::spec::IdShift;
+use jaco_wire::agent::IdShifts;
 use rustic_core::repofile::Node;
 
 pub(super) const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl_default"];
@@ -14,8 +14,9 @@ const ACL_GROUP: [u8; 2] = [0x08, 0];
 /// Capabilities that were set in a user namespace end with the id of its root, at this offset.
 const CAPABILITY_ROOT: usize = 20;
 
-pub(super) fn shift(node: &mut Node, from: IdShift, to: IdShift) {
-    let (user, group) = (|id| moved(id, from.uid, to.uid), |id| moved(id, from.gid, to.gid));
+pub(super) fn shift(node: &mut Node, IdShifts { from, to }: IdShifts) {
+    let user = |id| moved(id, from.uid, to.uid);
+    let group = |id| moved(id, from.gid, to.gid);
     node.meta.uid = node.meta.uid.map(user);
     node.meta.gid = node.meta.gid.map(group);
     for attribute in &mut node.meta.extended_attributes {

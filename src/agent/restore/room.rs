@@ -26,14 +26,17 @@ pub(super) fn check_all(snapshot: &Snapshot, destinations: &[Destination]) -> Re
 
 /// Returns the bytes on a disk, without holes and further links.
 pub(super) fn size_below(snapshot: &Snapshot, directory: &Node) -> Result<u64, Fault> {
-    let (mut bytes, mut seen) = (0, BTreeSet::new());
+    let mut bytes = 0;
+    let mut seen = BTreeSet::new();
     for step in Walk::below(snapshot, directory)? {
         match step? {
             Step::Enter(..) => bytes += BLOCK,
             Step::Leaf(_, node) if node.is_file() => {
-                if Identity::of(&node).is_none_or(|it| seen.insert(it)) {
-                    let pieces = snapshot.pieces(&node)?.into_iter().filter(|it| !it.is_hole);
-                    bytes += pieces.map(|it| it.length).sum::<u64>().next_multiple_of(BLOCK);
+                let is_first_name =
+                    Identity::of(&node).is_none_or(|identity| seen.insert(identity));
+                if is_first_name {
+                    let data = snapshot.pieces(&node)?.into_iter().filter(|piece| !piece.is_hole);
+                    bytes += data.map(|piece| piece.length).sum::<u64>().next_multiple_of(BLOCK);
                 }
             }
             Step::Leaf(..) | Step::Leave(..) => {}
@@ -52,6 +55,10 @@ pub(super) fn check(file: &File, bytes: u64, shown: &Path) -> Result<(), Fault> 
     if bytes <= room || usable == 0 {
         return Ok(());
     }
+    Err(no_room(shown, bytes, room))
+}
+
+fn no_room(shown: &Path, bytes: u64, room: u64) -> Fault {
     let message = format!(
         "the restore of {shown:?} needs {} MiB, and its disk is 90 % full after {} MiB",
         bytes.div_ceil(1 << 20),
@@ -59,5 +66,5 @@ pub(super) fn check(file: &File, bytes: u64, shown: &Path) -> Result<(), Fault> 
     );
     let hint = "make room, choose another node with `--node`, or replace the present data for good \
                 with `--overwrite`";
-    Err(Fault::new(ErrorCode::NoSpace, message).with("hint", hint))
+    Fault::new(ErrorCode::NoSpace, message).with("hint", hint)
 }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 
 pub(super) struct Packs {
     target: Arc<Backend>,
-    held: Mutex<Vec<(Span, Bytes)>>,
+    loaded: Mutex<Vec<(Span, Bytes)>>,
 }
 
 /// Bytes of a pack.
@@ -30,29 +30,32 @@ impl Span {
 }
 
 /// Keeps a span in memory until it is dropped.
-pub(super) struct Held<'a>(&'a Packs, Span);
+pub(super) struct Loaded<'a> {
+    packs: &'a Packs,
+    span: Span,
+}
 
-impl Drop for Held<'_> {
+impl Drop for Loaded<'_> {
     fn drop(&mut self) {
-        locked(&self.0.held).retain(|(span, _)| *span != self.1);
+        locked(&self.packs.loaded).retain(|(span, _)| *span != self.span);
     }
 }
 
 impl Packs {
     pub(super) fn of(daemon: &Daemon) -> Packs {
-        Packs { target: Backend::new(daemon), held: Mutex::default() }
+        Packs { target: Backend::new(daemon), loaded: Mutex::default() }
     }
 
-    pub(super) fn hold(&self, span: Span) -> RusticResult<Held<'_>> {
+    pub(super) fn load(&self, span: Span) -> RusticResult<Loaded<'_>> {
         let Span { pack, offset, length } = span;
         let bytes = self.target.read_partial(FileType::Pack, &pack, false, offset, length)?;
-        locked(&self.held).push((span, bytes));
-        Ok(Held(self, span))
+        locked(&self.loaded).push((span, bytes));
+        Ok(Loaded { packs: self, span })
     }
 
-    fn held(&self, wanted: Span) -> Option<Bytes> {
-        let held = locked(&self.held);
-        let mut of_pack = held.iter().filter(|(span, _)| span.pack == wanted.pack);
+    fn find_loaded(&self, wanted: Span) -> Option<Bytes> {
+        let loaded = locked(&self.loaded);
+        let mut of_pack = loaded.iter().filter(|(span, _)| span.pack == wanted.pack);
         of_pack.find_map(|(span, bytes)| {
             let start = wanted.offset.checked_sub(span.offset)? as usize;
             bytes.get(start..start + wanted.length as usize).map(|blob| bytes.slice_ref(blob))
@@ -81,8 +84,10 @@ impl ReadBackend for Packs {
         offset: u32,
         length: u32,
     ) -> RusticResult<Bytes> {
-        let held = self.held(Span { pack: (*id).into(), offset, length });
-        held.map_or_else(|| self.target.read_partial(kind, id, is_tree, offset, length), Ok)
+        match self.find_loaded(Span { pack: (*id).into(), offset, length }) {
+            Some(bytes) => Ok(bytes),
+            None => self.target.read_partial(kind, id, is_tree, offset, length),
+        }
     }
 
     fn warmup_path(&self, kind: FileType, id: &Id) -> String {

@@ -1,20 +1,30 @@
 //! Visits the entries of a backup depth first. It rejects names that would leave their directory.
 
 use super::{Snapshot, invalid};
+use crate::point::SPECIAL_BITS;
 use jaco_model::Fault;
 use rustic_core::repofile::Node;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
-/// The bits for setuid, setgid and sticky in a mode of Go, which restic stores, and in one of Unix.
-const SPECIAL_BITS: [(u32, u32); 3] = [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
-
 /// The entries below a directory, with paths relative to it.
 pub(crate) struct Walk<'a> {
     snapshot: &'a Snapshot,
     path: PathBuf,
-    /// The entered directories with their remaining entries.
-    levels: Vec<(Node, std::vec::IntoIter<Node>)>,
+    /// The entered directories, the innermost last.
+    levels: Vec<Level>,
+}
+
+struct Level {
+    directory: Node,
+    remaining: std::vec::IntoIter<Node>,
+}
+
+impl Level {
+    fn of(snapshot: &Snapshot, directory: &Node) -> Result<Level, Fault> {
+        let remaining = snapshot.entries(directory)?.into_iter();
+        Ok(Level { directory: directory.clone(), remaining })
+    }
 }
 
 /// An event of a [`Walk`].
@@ -29,7 +39,7 @@ pub(crate) enum Step {
 
 impl<'a> Walk<'a> {
     pub(crate) fn below(snapshot: &'a Snapshot, directory: &Node) -> Result<Walk<'a>, Fault> {
-        let levels = vec![(directory.clone(), snapshot.entries(directory)?.into_iter())];
+        let levels = vec![Level::of(snapshot, directory)?];
         Ok(Walk { snapshot, path: PathBuf::new(), levels })
     }
 
@@ -43,7 +53,7 @@ impl<'a> Walk<'a> {
         if !node.is_dir() {
             return Ok(Step::Leaf(path, node));
         }
-        self.levels.push((node.clone(), self.snapshot.entries(&node)?.into_iter()));
+        self.levels.push(Level::of(self.snapshot, &node)?);
         self.path.clone_from(&path);
         Ok(Step::Enter(path, node))
     }
@@ -53,10 +63,10 @@ impl Iterator for Walk<'_> {
     type Item = Result<Step, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if let Some(node) = self.levels.last_mut()?.1.next() {
+        if let Some(node) = self.levels.last_mut()?.remaining.next() {
             return Some(self.visit(node));
         }
-        let step = Step::Leave(self.path.clone(), self.levels.pop()?.0);
+        let step = Step::Leave(self.path.clone(), self.levels.pop()?.directory);
         self.path.pop();
         Some(Ok(step))
     }
@@ -74,15 +84,16 @@ pub(crate) struct Identity {
 impl Identity {
     /// Returns `None` for an entry with only one name.
     pub(crate) fn of(node: &Node) -> Option<Identity> {
-        (node.meta.links > 1 && node.meta.inode != 0).then(|| {
-            let mut content = blake3::Hasher::new();
-            content.update(node.node_type.to_string().as_bytes());
-            for id in node.content.iter().flatten() {
-                content.update(id.to_hex().as_bytes());
-            }
-            let content = content.finalize().into();
-            Identity { device: node.meta.device_id, inode: node.meta.inode, content }
-        })
+        if node.meta.links <= 1 || node.meta.inode == 0 {
+            return None;
+        }
+        let mut content = blake3::Hasher::new();
+        content.update(node.node_type.to_string().as_bytes());
+        for id in node.content.iter().flatten() {
+            content.update(id.to_hex().as_bytes());
+        }
+        let content = content.finalize().into();
+        Some(Identity { device: node.meta.device_id, inode: node.meta.inode, content })
     }
 }
 

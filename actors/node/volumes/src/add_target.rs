@@ -12,7 +12,7 @@ use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::rpc::{Call, Method};
 use jaco_state::host_of;
 use jaco_targets::{
-    Login, Secrets, Store, check_owner, claim, is_append_only, probe, set_append_only,
+    Login, Owner, Secrets, Store, check_owner, claim, is_append_only, probe, set_append_only,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -31,7 +31,8 @@ impl Call for ProbeTarget {
 
 impl ProbeTarget {
     pub(crate) async fn serve(self, volumes: Volumes) -> Result<(), Fault> {
-        let (worker, target) = (volumes.worker.clone(), self.target);
+        let worker = volumes.worker.clone();
+        let target = self.target;
         let probed = worker.run(async move {
             let Secrets { login, .. } = volumes.secrets(&target).await?;
             let (store, _) =
@@ -40,6 +41,23 @@ impl ProbeTarget {
         });
         probed.await
     }
+}
+
+/// The secrets that a target is added with.
+struct ChosenSecrets {
+    secrets: Secrets,
+    /// Neither the request nor the target's record has a password.
+    is_password_new: bool,
+}
+
+/// The relation of this cluster to a target that is being added.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ownership {
+    Ours,
+    /// The target is new, or is taken over.
+    ToClaim,
+    /// Another cluster owns it, so this one only reads.
+    Foreign,
 }
 
 impl Volumes {
@@ -62,76 +80,82 @@ impl Volumes {
         nodes: Vec<NodeId>,
     ) -> Result<(BackupTarget, bool), Fault> {
         let state = self.state();
-        let (us, old) =
-            (owner(&state)?, state.backup_targets.get(&request.name).map(AsRef::as_ref));
-        let (secrets, is_password_new) = self.choose_secrets(&request, new_password, old).await?;
-        let on_same_server = old.filter(|old| server_of(&old.url) == server_of(&request.url));
-        let pinned = on_same_server.and_then(|old| old.host_key.as_deref());
-        let pinned = request.host_key.as_deref().or(pinned);
+        let us = owner(&state)?;
+        let old = state.backup_targets.get(&request.name).map(AsRef::as_ref);
+        let chosen = self.choose_secrets(&request, new_password, old).await?;
+        let ChosenSecrets { secrets, is_password_new } = &chosen;
+        let pinned = pinned_key(&request, old);
         let (store, host_key) = self.connect(&request.url, &secrets.login, pinned).await?;
-        if let Some(old) = old.filter(|old| old.url != request.url) {
+        if let Some(old) = old
+            && old.url != request.url
+        {
             check_moved(&*store, old).await?;
         }
         let was_append_only = old.is_some_and(|old| !old.prune) || is_append_only(&*store).await?;
-        let claim = |take_over| claim(&*store, &us, &secrets.password, is_password_new, take_over);
-        let repositories = old.map(|it| it.repositories.clone()).unwrap_or_default();
-        // A target that has had backups is not made anew in the place of a share that is not mounted.
-        let may_be_new =
-            !request.take_over && (repositories.is_empty() || request.password.is_some());
-        let (is_owned, must_claim) = match check_owner(&*store, None).await {
-            Ok(()) => claim(false).await.map(|it| (it, !it && request.take_over))?,
-            Err(fault) if fault.code == ErrorCode::TargetMissing && may_be_new => (false, true),
-            Err(fault) => return Err(fault),
-        };
-        let json = serde_json::to_vec(&secrets).expect("secrets are only text");
+        let ownership = find_ownership(&*store, &us, &chosen, &request, old).await?;
+
+        let json = serde_json::to_vec(secrets).expect("secrets are only text");
         let target = BackupTarget {
             name: request.name.clone(),
             url: request.url.clone(),
             secret: self.content.add(json).await?,
             host_key,
             prune: request.prune && (request.resume_pruning || !was_append_only),
-            owned_in: (is_owned || must_claim).then_some(us.epoch),
-            repositories,
-            created_at: old.map_or_else(|| self.cluster.now(), |it| it.created_at),
+            owned_in: if ownership == Ownership::Foreign { None } else { Some(us.epoch) },
+            repositories: old.map(|old| old.repositories.clone()).unwrap_or_default(),
+            created_at: old.map_or_else(|| self.cluster.now(), |old| old.created_at),
         };
         try_out(&*store, &target).await?;
         self.content.replicate(&target.secret).await?;
-        let others = nodes.iter().filter(|node| Some(*node) != self.cluster.me().as_ref());
-        try_join_all(Vec::from_iter(others.map(|node| self.probe_from(node, &target)))).await?;
-        if target.owned_in.is_some() {
+        self.probe_from_others(&nodes, &target).await?;
+
+        if ownership != Ownership::Foreign {
             set_append_only(&*store, !target.prune).await?;
         }
-        if must_claim && !claim(request.take_over).await? {
-            return Err(Fault::new(
-                ErrorCode::TargetNotOwned,
-                "another cluster has just claimed it",
-            ));
+        if ownership == Ownership::ToClaim
+            && !claim(&*store, &us, &secrets.password, *is_password_new, request.take_over).await?
+        {
+            return Err(claimed_meanwhile());
         }
-        Ok((target, is_password_new))
+        Ok((target, *is_password_new))
     }
 
-    /// Returns the secrets, and true if the password is new. A target that is added again keeps
-    /// those that the request lacks, but its login goes to no other server.
+    /// A target that is added again keeps the secrets that the request lacks, but its login goes to
+    /// no other server.
     async fn choose_secrets(
         &self,
         request: &AddTargetRequest,
         new_password: SecretText,
         old: Option<&BackupTarget>,
-    ) -> Result<(Secrets, bool), Fault> {
+    ) -> Result<ChosenSecrets, Fault> {
         let kept = match old {
             Some(old) if request.password.is_none() => Some(self.secrets(old).await?),
             // The request may be the repair of secrets that are lost.
             Some(old) if request.login == Login::None => self.secrets(old).await.ok(),
             _ => None,
         };
-        let (kept_password, mut kept_login) = kept.map(|it| (it.password, it.login)).unzip();
-        if old.is_some_and(|old| server_of(&old.url) != server_of(&request.url)) {
-            kept_login = None;
+        let mut password = request.password.clone();
+        let mut login = request.login.clone();
+        if let Some(kept) = kept {
+            password.get_or_insert(kept.password);
+            if login == Login::None && old.is_some_and(|old| is_on_same_server(old, request)) {
+                login = kept.login;
+            }
         }
-        let given_login = Some(request.login.clone()).filter(|it| *it != Login::None);
-        let password = request.password.clone().or(kept_password);
-        let (is_new, login) = (password.is_none(), given_login.or(kept_login).unwrap_or_default());
-        Ok((Secrets { password: password.unwrap_or(new_password), login }, is_new))
+        let is_password_new = password.is_none();
+        let secrets = Secrets { password: password.unwrap_or(new_password), login };
+        Ok(ChosenSecrets { secrets, is_password_new })
+    }
+
+    async fn probe_from_others(
+        &self,
+        nodes: &[NodeId],
+        target: &BackupTarget,
+    ) -> Result<(), Fault> {
+        let me = self.cluster.me();
+        let others = nodes.iter().filter(|node| Some(*node) != me.as_ref());
+        let probes = Vec::from_iter(others.map(|node| self.probe_from(node, target)));
+        try_join_all(probes).await.map(drop)
     }
 
     async fn probe_from(&self, node: &NodeId, target: &BackupTarget) -> Result<(), Fault> {
@@ -142,6 +166,50 @@ impl Volumes {
             Fault { message, ..fault }.with("host", host)
         })
     }
+}
+
+/// Checks the password of an existing target, and writes nothing.
+async fn find_ownership(
+    store: &dyn Store,
+    us: &Owner,
+    chosen: &ChosenSecrets,
+    request: &AddTargetRequest,
+    old: Option<&BackupTarget>,
+) -> Result<Ownership, Fault> {
+    // A target that has had backups is not made anew in the place of a share that is not mounted.
+    let has_had_backups = old.is_some_and(|old| !old.repositories.is_empty());
+    let may_be_new = !request.take_over && (!has_had_backups || request.password.is_some());
+    match check_owner(store, None).await {
+        Ok(()) => {}
+        Err(fault) if fault.code == ErrorCode::TargetMissing && may_be_new => {
+            return Ok(Ownership::ToClaim);
+        }
+        Err(fault) => return Err(fault),
+    }
+    if claim(store, us, &chosen.secrets.password, chosen.is_password_new, false).await? {
+        Ok(Ownership::Ours)
+    } else if request.take_over {
+        Ok(Ownership::ToClaim)
+    } else {
+        Ok(Ownership::Foreign)
+    }
+}
+
+fn claimed_meanwhile() -> Fault {
+    Fault::new(ErrorCode::TargetNotOwned, "another cluster has just claimed it")
+}
+
+/// Returns the key that the server must have: that of the request, or else the one on record.
+fn pinned_key<'a>(request: &'a AddTargetRequest, old: Option<&'a BackupTarget>) -> Option<&'a str> {
+    if let Some(given) = &request.host_key {
+        return Some(given);
+    }
+    let old = old?;
+    if is_on_same_server(old, request) { old.host_key.as_deref() } else { None }
+}
+
+fn is_on_same_server(old: &BackupTarget, request: &AddTargetRequest) -> bool {
+    server_of(&old.url) == server_of(&request.url)
 }
 
 /// Returns the parts of a URL that name the server: all but its path.
@@ -204,7 +272,7 @@ mod tests {
         old.repositories = ["gone/db".to_owned(), "shop/db".to_owned()].into();
         let check = async || check_moved(&*store, &old).await.map_err(|fault| fault.code);
         assert_eq!(check().await, Err(ErrorCode::AlreadyExists));
-        let us = jaco_targets::Owner { cluster: "c".to_owned(), epoch: 1, lineage: 0 };
+        let us = Owner { cluster: "c".to_owned(), epoch: 1, lineage: 0 };
         claim(&*store, &us, &SecretText::new("sesame"), true, false).await.unwrap();
         assert_eq!(check().await, Err(ErrorCode::AlreadyExists));
         store.write("shop/db/config", "x".into()).await.unwrap();

@@ -65,30 +65,17 @@ impl Agent {
         mut mounts: Mounts,
         task: Task,
     ) -> Result<Agent, Fault> {
-        let (failure, may_write) = match task {
-            Task::BackUp(_) => (ErrorCode::BackupFailed, false),
-            Task::List(_) | Task::Check(_) | Task::Export { .. } => {
-                (ErrorCode::RestoreFailed, false)
-            }
-            Task::FindWrites { .. } => (ErrorCode::RestoreFailed, false),
-            Task::Restore(_) | Task::Overwrite(_) | Task::Change(_) => {
-                (ErrorCode::RestoreFailed, true)
-            }
-            Task::Serve { .. } => (ErrorCode::TargetUnavailable, true),
-        };
-        let has_trusted_attributes = match task {
-            Task::BackUp(_) => volumes.state().feature_level() >= level::TRUSTED_ATTRIBUTES,
-            Task::Restore(_) | Task::Overwrite(_) => true,
-            _ => false,
-        };
-        let (engine, socket) = (volumes.engine().await?, volumes.sockets.listen()?);
+        let failure = failure_code(&task);
+        let has_trusted_attributes = needs_trusted_attributes(volumes, &task);
+        let engine = volumes.engine().await?;
+        let socket = volumes.sockets.listen()?;
         mounts.socket(socket.path(), SOCKET);
         let plan = AgentPlan {
             name: socket.name().to_owned(),
             owner: volumes.sockets.owner().to_owned(),
             arguments: vec![VERB.to_owned(), SOCKET.to_owned()],
             mounts: mounts.into_list(),
-            may_write,
+            may_write: may_write(&task),
             has_trusted_attributes,
         };
         let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
@@ -96,10 +83,10 @@ impl Agent {
             greeted = timeout(CONNECT_TIMEOUT, hand_over(&socket, task)) => greeted,
             end = container.ended() => return Err(death(failure, Some(end))),
         };
-        match greeted {
-            Ok(Ok(first)) => Ok(Agent { first, socket, container, failure }),
-            _ => Err(death(failure, timeout(EXPLAIN_TIMEOUT, container.ended()).await.ok())),
-        }
+        let Ok(Ok(first)) = greeted else {
+            return Err(explain_death(failure, &mut container).await);
+        };
+        Ok(Agent { first, socket, container, failure })
     }
 
     /// Answers the requests of the task until it ends. `store` has the task's repository.
@@ -138,12 +125,39 @@ impl Agent {
         };
         let result = match result {
             Some(result) => result,
-            None => Err(death(failure, timeout(EXPLAIN_TIMEOUT, container.ended()).await.ok())),
+            None => Err(explain_death(failure, &mut container).await),
         };
         // The agent exits once this connection closes.
         drop(first);
         container.remove().await;
         result
+    }
+}
+
+/// Returns the code of the error if the agent of a task dies.
+fn failure_code(task: &Task) -> ErrorCode {
+    match task {
+        Task::BackUp(_) => ErrorCode::BackupFailed,
+        Task::Serve { .. } => ErrorCode::TargetUnavailable,
+        Task::List(_)
+        | Task::Check(_)
+        | Task::Export { .. }
+        | Task::FindWrites { .. }
+        | Task::Restore(_)
+        | Task::Overwrite(_)
+        | Task::Change(_) => ErrorCode::RestoreFailed,
+    }
+}
+
+fn may_write(task: &Task) -> bool {
+    matches!(task, Task::Restore(_) | Task::Overwrite(_) | Task::Change(_) | Task::Serve { .. })
+}
+
+fn needs_trusted_attributes(volumes: &Volumes, task: &Task) -> bool {
+    match task {
+        Task::BackUp(_) => volumes.state().feature_level() >= level::TRUSTED_ATTRIBUTES,
+        Task::Restore(_) | Task::Overwrite(_) => true,
+        _ => false,
     }
 }
 
@@ -196,6 +210,12 @@ pub(crate) fn split(reply: Result<(Answer, Bytes), Fault>) -> (Reply, Bytes) {
 
 pub(crate) fn unexpected(message: &impl std::fmt::Debug) -> Fault {
     Fault::new(ErrorCode::Internal, format!("the volume agent has sent {message:?} out of turn"))
+}
+
+/// Waits for the engine to tell why an agent has ended without a result.
+async fn explain_death(code: ErrorCode, container: &mut AgentContainer) -> Fault {
+    let end = timeout(EXPLAIN_TIMEOUT, container.ended()).await.ok();
+    death(code, end)
 }
 
 /// Describes an agent that has ended without a result.

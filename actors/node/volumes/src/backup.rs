@@ -12,12 +12,13 @@ use crate::volumes::{Volumes, id_shift};
 use jaco_model::catalog::shrinkage;
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::{
-    Backup, Contents, DataOperation, DataPhase, ForgottenBackup, GroupRecord, Part,
+    Backup, Contents, DataOperation, DataPhase, ForgottenBackup, GroupKey, GroupRecord,
 };
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_state::{DataGroup, State};
 use jaco_wire::agent::{BackUpTask, Outcome, Task};
+use parts::Found;
 use session::BackupSession;
 use std::sync::OnceLock;
 use tokio::sync::Mutex;
@@ -30,7 +31,11 @@ const CHECK_EVERY: Millis = Millis::secs(7 * 86_400 - 12 * 3_600);
 const SEARCH_SHARE: u64 = 4;
 
 /// A backup that exists, and the work after it.
-type Stored = (Backup, Maintenance);
+#[derive(Debug, PartialEq)]
+struct Stored {
+    backup: Backup,
+    maintenance: Maintenance,
+}
 
 /// The results so far. They outlast the session, which a timeout drops.
 #[derive(Default)]
@@ -47,16 +52,17 @@ pub(crate) async fn run(
     operation: &DataOperation,
     stop: impl Future<Output = Fault>,
 ) -> Result<DataReport, Fault> {
-    let group = volumes.state().group(&operation.group);
-    let Some((mut spec, mut group)) = group.and_then(|it| Some((it.backup.clone()?, it))) else {
-        let message = format!("{} was changed or removed meanwhile", operation.group);
-        return Err(Fault::new(ErrorCode::BackupFailed, message));
+    let Some(mut group) = volumes.state().group(&operation.group) else {
+        return Err(changed_meanwhile(&operation.group));
+    };
+    let Some(mut spec) = group.backup.clone() else {
+        return Err(changed_meanwhile(&operation.group));
     };
     if volumes.state().is_requested(operation) && volumes.state().lacks_backup_container(&group) {
         omit_commands(&mut group, &mut spec);
     }
-    let (record, results) =
-        (volumes.state().data_groups.get(&group.key).cloned(), Results::default());
+    let record = volumes.state().data_groups.get(&group.key).cloned();
+    let results = Results::default();
     // Dropping the backup ends its agent, its hold and its commands.
     let result = tokio::select! {
         biased;
@@ -64,18 +70,18 @@ pub(crate) async fn run(
         fault = stop => Err(fault),
         () = tokio::time::sleep(spec.timeout.std()) => Err(too_slow(spec.timeout)),
     };
-    let result = result.or_else(|fault| cut_short(results.published.into_inner(), fault));
+    let result = match result {
+        Ok(stored) => Ok(stored),
+        Err(fault) => cut_short(results.published.into_inner(), fault),
+    };
     let late_hook = hooks::after(volumes, &group.key).await.err();
-    let (backup, mut maintenance) =
-        with_hook(result, results.failed_hook.into_inner().or(late_hook))?;
+    let failed_hook = results.failed_hook.into_inner().or(late_hook);
+    let Stored { backup, mut maintenance } = with_hook(result, failed_hook)?;
+
     let state = volumes.state();
-    let doubt = record.as_ref().and_then(|record| record.shrank_from);
-    if maintenance.shrank_from == doubt && state.accepted_backup(&group.key, &spec.to).is_some() {
-        // The agent has handed on a shrinking that a user has accepted meanwhile.
-        maintenance.shrank_from = None;
-    }
+    let is_accepted = state.accepted_backup(&group.key, &spec.to).is_some();
     maintenance.shrank_from =
-        maintenance.shrank_from.max(shrank_from(record.as_deref(), backup.size));
+        size_in_doubt(maintenance.shrank_from, is_accepted, record.as_deref(), backup.size);
     maintenance.forgotten = results.forgotten.into_inner();
     if state.feature_level() < level::BACKUP_FINDINGS {
         maintenance.forgotten.clear();
@@ -83,9 +89,27 @@ pub(crate) async fn run(
     Ok(DataReport::BackedUp { operation: operation.id, backup, maintenance })
 }
 
+/// Returns the size from which the backups have shrunk, by the agent's finding or by the group's
+/// `record` from before this backup, which has `size`.
+fn size_in_doubt(
+    found: Option<u64>,
+    is_accepted: bool,
+    record: Option<&GroupRecord>,
+    size: u64,
+) -> Option<u64> {
+    let by_record = shrank_from(record, size);
+    if is_accepted && found == record.and_then(|record| record.shrank_from) {
+        // The agent has handed on a shrinking that a user has accepted meanwhile.
+        return by_record;
+    }
+    found.max(by_record)
+}
+
 /// Leaves a backup only its files, which are at rest while the service does not run.
 fn omit_commands(group: &mut DataGroup, spec: &mut BackupSpec) {
-    (spec.dump, spec.before, spec.after) = (None, None, None);
+    spec.dump = None;
+    spec.before = None;
+    spec.after = None;
     if matches!(group.capture, Capture::Tar { .. }) {
         group.capture = Capture::default();
     }
@@ -94,18 +118,20 @@ fn omit_commands(group: &mut DataGroup, spec: &mut BackupSpec) {
 /// Blames the maintenance for a fault after the backup was published. A check that outlasts the
 /// timeout or the agent's memory stays due, and would otherwise fail every later backup.
 fn cut_short(published: Option<Stored>, fault: Fault) -> Result<Stored, Fault> {
-    let Some((backup, maintenance)) = published else { return Err(fault) };
-    Ok((backup, Maintenance { fault: Some(fault), ..maintenance }))
+    let Some(mut stored) = published else { return Err(fault) };
+    stored.maintenance.fault = Some(fault);
+    Ok(stored)
 }
 
 /// Adds the error of the `after` hook, which never discards a backup.
 fn with_hook(result: Result<Stored, Fault>, hook: Option<Fault>) -> Result<Stored, Fault> {
     let Some(mut hook) = hook else { return result };
-    let (backup, maintenance) = result.map_err(|fault| fault.with("after", &hook.message))?;
-    if let Some(other) = &maintenance.fault {
+    let mut stored = result.map_err(|fault| fault.with("after", &hook.message))?;
+    if let Some(other) = &stored.maintenance.fault {
         hook.message = format!("{}; so has the prune or check: {}", hook.message, other.message);
     }
-    Ok((backup, Maintenance { fault: Some(hook), ..maintenance }))
+    stored.maintenance.fault = Some(hook);
+    Ok(stored)
 }
 
 async fn back_up(
@@ -115,21 +141,24 @@ async fn back_up(
     spec: &BackupSpec,
     results: &Results,
 ) -> Result<Stored, Fault> {
-    let (id, name) = (operation.id, group.key.to_string());
+    let id = operation.id;
+    let name = group.key.to_string();
     volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Capturing }).await?;
     let (store, repository) = volumes.open_repository(&operation.target, &name, true).await?;
-    let (engine, state) = (volumes.engine().await?, volumes.state());
-    let parts = match spec.files {
-        true => parts::find(&engine, &state, group, &operation.node).await?,
-        false => Vec::new(),
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
+    let parts = if spec.files {
+        parts::find(&engine, &state, group, &operation.node).await?
+    } else {
+        Vec::new()
     };
     let mut mounts = Mounts::default();
     let places = parts::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
     let shift = id_shift(&engine, &state, &group.key).await?;
     hooks::before(volumes, &group.key, spec).await?;
 
-    let (now, record) =
-        (volumes.cluster.now(), state.data_groups.get(&group.key).map(AsRef::as_ref));
+    let now = volumes.cluster.now();
+    let record = state.data_groups.get(&group.key).map(AsRef::as_ref);
     let session =
         BackupSession::new(volumes, id, group, &parts, repository.must_exist, now, results);
     let task = BackUpTask {
@@ -138,20 +167,14 @@ async fn back_up(
         places,
         capture: group.capture.clone(),
         exclude: spec.exclude.clone(),
-        contents: contents(
-            &state,
-            group,
-            spec,
-            parts.iter().map(|it| it.part.clone()).collect(),
-            shift,
-        ),
+        contents: contents(&state, group, spec, &parts, shift),
         now,
         timezone: spec.timezone.clone(),
         keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
         is_requested: state.is_requested(operation),
         accepted: state.accepted_backup(&group.key, &operation.target).map(str::to_owned),
         search_limit: Millis(spec.timeout.0 / SEARCH_SHARE),
-        is_check_due: record.is_some_and(|it| is_check_due(it, now)),
+        is_check_due: record.is_some_and(|record| is_check_due(record, now)),
     };
     let agent = Agent::start(volumes, mounts, Task::BackUp(task)).await?;
     let outcome = tokio::select! {
@@ -159,7 +182,7 @@ async fn back_up(
         never = session.report_phases() => match never {},
     };
     match outcome {
-        Outcome::BackedUp(backup, maintenance) => Ok((backup, maintenance)),
+        Outcome::BackedUp(backup, maintenance) => Ok(Stored { backup, maintenance }),
         other => Err(unexpected(&other)),
     }
 }
@@ -168,19 +191,19 @@ fn contents(
     state: &State,
     group: &DataGroup,
     spec: &BackupSpec,
-    parts: Vec<Part>,
+    parts: &[Found],
     id_shift: IdShift,
 ) -> Contents {
     let revision = state.current(&group.key.deployment);
-    let pin =
-        revision.and_then(|it| it.images.get(&group.key.service)).cloned().unwrap_or_default();
+    let pin = revision.and_then(|revision| revision.images.get(&group.key.service));
+    let pin = pin.cloned().unwrap_or_default();
     Contents {
         capture: if spec.files { group.capture.as_str() } else { "dump" }.to_owned(),
-        revision: revision.map_or(0, |it| it.number.0),
+        revision: revision.map_or(0, |revision| revision.number.0),
         image: pin.reference,
         image_digest: pin.digest,
-        parts,
-        dump: spec.dump.as_ref().map(|it| it.name.clone()),
+        parts: parts.iter().map(|found| found.part.clone()).collect(),
+        dump: spec.dump.as_ref().map(|dump| dump.name.clone()),
         id_shift,
     }
 }
@@ -189,8 +212,9 @@ fn contents(
 ///
 /// A failed attempt may have stored a backup without a report, so the next one forgets nothing.
 fn retention(keep: Retention, may_delete: bool, record: Option<&GroupRecord>) -> Option<Retention> {
-    let is_sound = record.is_some_and(|it| it.shrank_from.is_none() && it.failures.is_none());
-    (may_delete && is_sound).then_some(keep)
+    let is_sound =
+        record.is_some_and(|record| record.shrank_from.is_none() && record.failures.is_none());
+    if may_delete && is_sound { Some(keep) } else { None }
 }
 
 /// Returns the size of the last recorded backup if `size` is less than half of it.
@@ -199,7 +223,12 @@ fn shrank_from(record: Option<&GroupRecord>, size: u64) -> Option<u64> {
 }
 
 fn is_check_due(record: &GroupRecord, now: WallMs) -> bool {
-    now.0.saturating_sub(record.maintained_at.unwrap_or(record.since).0) >= CHECK_EVERY.0
+    let last_check = record.maintained_at.unwrap_or(record.since);
+    now.0.saturating_sub(last_check.0) >= CHECK_EVERY.0
+}
+
+fn changed_meanwhile(group: &GroupKey) -> Fault {
+    Fault::new(ErrorCode::BackupFailed, format!("{group} was changed or removed meanwhile"))
 }
 
 fn too_slow(timeout: Millis) -> Fault {
@@ -230,8 +259,9 @@ mod tests {
 
     #[test]
     fn nothing_is_forgotten_while_the_size_is_in_doubt() {
-        let forgets =
-            |may_delete, it| retention(Retention::default(), may_delete, Some(&it)).is_some();
+        let forgets = |may_delete, record| {
+            retention(Retention::default(), may_delete, Some(&record)).is_some()
+        };
         let failures = Some(Failures { count: 1, at: WallMs(0), fault: too_slow(Millis(1)) });
         assert!(forgets(true, record()));
         assert!(!forgets(false, record()));
@@ -244,29 +274,35 @@ mod tests {
     fn each_weekly_backup_checks_the_repository_and_each_seventh_nightly_one() {
         let day = 86_400_000;
         let checked = GroupRecord { maintained_at: Some(WallMs(7 * day + 60_000)), ..record() };
-        let due =
-            |it: &GroupRecord| [6, 7, 13, 14].map(|days| is_check_due(it, WallMs(days * day)));
+        let due = |record: &GroupRecord| {
+            [6, 7, 13, 14].map(|days| is_check_due(record, WallMs(days * day)))
+        };
         assert_eq!(due(&record()), [false, true, true, true]);
         assert_eq!(due(&checked), [false, false, false, true]);
     }
 
     #[test]
     fn a_failed_after_hook_is_reported_and_keeps_the_backup() {
-        let (hook, slow) = (Fault::new(ErrorCode::HookFailed, "exit 1"), too_slow(Millis(1)));
-        let stored = |fault| Ok((samples::backup(1), Maintenance { fault, ..Default::default() }));
+        let hook = Fault::new(ErrorCode::HookFailed, "exit 1");
+        let slow = too_slow(Millis(1));
+        let stored = |fault| {
+            let maintenance = Maintenance { fault, ..Default::default() };
+            Ok(Stored { backup: samples::backup(1), maintenance })
+        };
         assert_eq!(with_hook(stored(None), Some(hook.clone())), stored(Some(hook.clone())));
-        let both = with_hook(stored(Some(slow.clone())), Some(hook.clone())).unwrap().1.fault;
-        assert!(both.unwrap().message.ends_with(&slow.message));
+        let both = with_hook(stored(Some(slow.clone())), Some(hook.clone())).unwrap();
+        assert!(both.maintenance.fault.unwrap().message.ends_with(&slow.message));
         assert_eq!(with_hook(Err(slow.clone()), Some(hook)), Err(slow.with("after", "exit 1")));
     }
 
     #[test]
     fn a_fault_after_the_snapshot_fails_only_the_maintenance() {
-        let (backup, fault) = (samples::backup(1), too_slow(Millis(1)));
-        let shrunk = Maintenance { shrank_from: Some(9), ..Maintenance::default() };
-        let expected =
-            (backup.clone(), Maintenance { fault: Some(fault.clone()), ..shrunk.clone() });
-        assert_eq!(cut_short(Some((backup, shrunk)), fault.clone()), Ok(expected));
+        let fault = too_slow(Millis(1));
+        let shrunk = |fault| {
+            let maintenance = Maintenance { shrank_from: Some(9), fault, ..Maintenance::default() };
+            Stored { backup: samples::backup(1), maintenance }
+        };
+        assert_eq!(cut_short(Some(shrunk(None)), fault.clone()), Ok(shrunk(Some(fault.clone()))));
         assert_eq!(cut_short(None, fault.clone()), Err(fault));
     }
 }

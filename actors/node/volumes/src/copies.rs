@@ -5,7 +5,7 @@
 mod host_directory;
 mod neighbours;
 
-pub(crate) use host_directory::{Folder, look_up};
+pub(crate) use host_directory::{HostDirectory, look_up};
 pub(crate) use neighbours::{Replaced, check_alone};
 
 use crate::agent::{Agent, Mounts};
@@ -23,24 +23,25 @@ const CLOCK_ALLOWANCE: Millis = Millis::secs(10);
 
 /// Acts on the new roles of this node's copies of a volume or directory, and reports them.
 pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
-    let (engine, state, me) = (volumes.engine().await?, volumes.state(), volumes.cluster.me());
-    let mut copies = Vec::from_iter(state.copies_named(name).filter(|it| {
-        Some(&it.key.node) == me.as_ref() && matches!(it.role, Role::Primary | Role::Retired)
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
+    let me = volumes.cluster.me();
+    let mut copies = Vec::from_iter(state.copies_named(name).filter(|copy| {
+        Some(&copy.key.node) == me.as_ref() && matches!(copy.role, Role::Primary | Role::Retired)
     }));
-    let primary = copies.iter().find(|it| it.role == Role::Primary).copied();
-    copies.retain(|it| !it.is_marked);
+    let primary = copies.iter().find(|copy| copy.role == Role::Primary).copied();
+    copies.retain(|copy| !copy.is_marked);
     // The report of the primary starts the service, so it comes last.
-    copies.sort_by_key(|it| it.role == Role::Primary);
+    copies.sort_by_key(|copy| copy.role == Role::Primary);
     for copy in &copies {
         volumes.own_copies.remove(&copy.key.numbered()).await?;
     }
-    match name.starts_with('/') {
-        true => rename(volumes, &engine, name, primary, &copies).await?,
-        false => {
-            let mut mounts = Mounts::default();
-            let actions = marks(&engine, &copies, &mut mounts).await?;
-            change(volumes, mounts, actions).await?;
-        }
+    if name.starts_with('/') {
+        rename(volumes, &engine, name, primary, &copies).await?;
+    } else {
+        let mut mounts = Mounts::default();
+        let actions = marks(&engine, &copies, &mut mounts).await?;
+        change(volumes, mounts, actions).await?;
     }
     for copy in copies {
         // The switch retires whatever the node should have, which may have been deleted.
@@ -56,7 +57,7 @@ pub(crate) async fn exists(engine: &Engine, copy: &VolumeCopy) -> Result<bool, F
     if !copy.is_folder() {
         return has_volume(engine, &copy.location()).await;
     }
-    let path = Folder::find(engine, &copy.key.name).await?.numbered(copy.key.number);
+    let path = HostDirectory::find(engine, &copy.key.name).await?.numbered(copy.key.number);
     Ok(look_up(engine, &path).await? != PathContent::Missing)
 }
 
@@ -71,7 +72,7 @@ pub(crate) async fn marks(
     mounts: &mut Mounts,
 ) -> Result<Vec<CopyAction>, Fault> {
     let mut actions = Vec::new();
-    for copy in copies.iter().filter(|it| !it.is_folder()) {
+    for copy in copies.iter().filter(|copy| !copy.is_folder()) {
         let layout = engine.volume_layout(&copy.location()).await.map_err(engine_fault)?;
         if let Some(VolumeLayout::Below(above)) = layout {
             let file = mounts.writable(AgentSource::Path(above)).join(Marker::FILE);
@@ -89,53 +90,63 @@ async fn rename(
     primary: Option<&VolumeCopy>,
     unmarked: &[&VolumeCopy],
 ) -> Result<(), Fault> {
-    let folder = Folder::find(engine, name).await?;
+    let directory = HostDirectory::find(engine, name).await?;
     // Only the node that the data has moved to was checked before the switch.
     if primary.is_none()
         && let Some(retired) = unmarked.first()
-        && let Some(obstacle) = obstacle_to_rename(volumes, engine, &folder, retired).await?
+        && let Some(obstacle) = obstacle_to_rename(volumes, engine, &directory, retired).await?
     {
         tracing::warn!(path = name, obstacle, "a replaced directory keeps its name");
         return Ok(());
     }
     let mut present = BTreeSet::new();
-    for number in unmarked.iter().map(|it| it.key.number) {
-        if look_up(engine, &folder.numbered(number)).await? != PathContent::Missing {
+    for number in unmarked.iter().map(|copy| copy.key.number) {
+        if look_up(engine, &directory.numbered(number)).await? != PathContent::Missing {
             present.insert(number);
         }
     }
     let mut mounts = Mounts::default();
-    let actions = folder.mount(engine, &mut mounts).await?.renames(primary, unmarked, &present);
+    let actions = directory.mount(engine, &mut mounts).await?.renames(primary, unmarked, &present);
     change(volumes, mounts, actions).await?;
     // The agent skips a rename onto a directory that someone has created meanwhile.
-    let Some(new) = primary.filter(|it| !it.is_marked) else { return Ok(()) };
-    let left = folder.numbered(new.key.number);
-    match look_up(engine, &left).await? {
-        PathContent::Missing => Ok(()),
-        _ => Err(Fault::new(ErrorCode::RestoreFailed, format!("cannot rename {left} to {name}"))),
+    if let Some(new) = primary
+        && !new.is_marked
+    {
+        let left = directory.numbered(new.key.number);
+        if look_up(engine, &left).await? != PathContent::Missing {
+            return Err(not_renamed(&left, name));
+        }
     }
+    Ok(())
+}
+
+fn not_renamed(from: &str, to: &str) -> Fault {
+    Fault::new(ErrorCode::RestoreFailed, format!("cannot rename {from} to {to}"))
 }
 
 /// Returns a mount point or another owner's directory in the directory that a copy stands for.
 async fn obstacle_to_rename(
     volumes: &Volumes,
     engine: &Engine,
-    folder: &Folder,
+    directory: &HostDirectory,
     copy: &VolumeCopy,
 ) -> Result<Option<String>, Fault> {
-    if let Some(point) = folder.mount_point().await {
+    if let Some(point) = directory.mount_point().await {
         return Ok(Some(point));
     }
     let CopyKey { name, node, .. } = &copy.key;
     let replaced = Replaced::find(engine, &volumes.state(), &copy.group, node, name).await?;
-    Ok(replaced.and_then(|mut replaced| replaced.foreign.pop()).map(|(other, _)| other.path))
+    Ok(replaced.and_then(|mut replaced| replaced.foreign.pop()).map(|foreign| foreign.other.path))
 }
 
 /// Removes a copy, and reports that it is gone.
 pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault> {
-    let (engine, note) = (volumes.engine().await?, key.numbered());
-    let copy = volumes.state().volume_copies.get(key).cloned();
-    let Some(copy) = copy.filter(|it| it.role == Role::Removing) else { return Ok(()) };
+    let engine = volumes.engine().await?;
+    let note = key.numbered();
+    let Some(copy) = volumes.state().volume_copies.get(key).cloned() else { return Ok(()) };
+    if copy.role != Role::Removing {
+        return Ok(());
+    }
     // The note keeps a removal that was cut from being taken for a write.
     if copy.is_expired && !volumes.own_copies.has(&note).await? {
         if was_written(volumes, &engine, &copy).await? {
@@ -146,17 +157,26 @@ pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault
         }
     }
     let is_own = !needs_note(&copy) || volumes.own_copies.has(&note).await?;
-    if is_own && copy.is_folder() {
-        let (folder, mut mounts) = (Folder::find(&engine, &key.name).await?, Mounts::default());
-        if look_up(&engine, &folder.numbered(key.number)).await? != PathContent::Missing {
-            let path = folder.mount(&engine, &mut mounts).await?.numbered(key.number);
-            change(volumes, mounts, vec![CopyAction::Remove(path.into())]).await?;
-        }
-    } else if is_own {
-        engine.remove_volume(&copy.location()).await.map_err(engine_fault)?;
+    if is_own {
+        delete(volumes, &engine, &copy).await?;
     }
     volumes.own_copies.remove(&note).await?;
     volumes.report(DataReport::Marked { copy: key.clone(), role: Role::Removing }).await
+}
+
+/// Deletes the data of a copy, if it exists.
+async fn delete(volumes: &Volumes, engine: &Engine, copy: &VolumeCopy) -> Result<(), Fault> {
+    if !copy.is_folder() {
+        engine.remove_volume(&copy.location()).await.map_err(engine_fault)?;
+        return Ok(());
+    }
+    let directory = HostDirectory::find(engine, &copy.key.name).await?;
+    if look_up(engine, &directory.numbered(copy.key.number)).await? == PathContent::Missing {
+        return Ok(());
+    }
+    let mut mounts = Mounts::default();
+    let path = directory.mount(engine, &mut mounts).await?.numbered(copy.key.number);
+    change(volumes, mounts, vec![CopyAction::Remove(path.into())]).await
 }
 
 /// Returns true if a file of a copy has changed since its retirement: by a container that JACO does
@@ -166,7 +186,9 @@ async fn was_written(volumes: &Volumes, engine: &Engine, copy: &VolumeCopy) -> R
         return Ok(false);
     }
     let source = if copy.is_folder() {
-        AgentSource::Path(Folder::find(engine, &copy.key.name).await?.numbered(copy.key.number))
+        AgentSource::Path(
+            HostDirectory::find(engine, &copy.key.name).await?.numbered(copy.key.number),
+        )
     } else {
         AgentSource::Volume(copy.location())
     };
@@ -192,5 +214,6 @@ async fn change(volumes: &Volumes, mounts: Mounts, actions: Vec<CopyAction>) -> 
     if actions.is_empty() {
         return Ok(());
     }
-    Agent::start(volumes, mounts, Task::Change(actions)).await?.run(None, &()).await.map(drop)
+    let agent = Agent::start(volumes, mounts, Task::Change(actions)).await?;
+    agent.run(None, &()).await.map(drop)
 }

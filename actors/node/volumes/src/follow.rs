@@ -8,9 +8,11 @@ use futures_util::stream::FuturesUnordered;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, DataPhase, DataWork};
 use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// The longest wait before a change of copies is tried again.
@@ -19,12 +21,13 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 impl Volumes {
     /// Runs for the life of the daemon. While there is no work, only a new state wakes it.
     pub async fn run(self) {
-        let (mut states, mut jobs) = (self.cluster.states(), FuturesUnordered::new());
+        let mut states = self.cluster.states();
+        let mut jobs = FuturesUnordered::new();
         let mut running = BTreeSet::from([Work::Recover]);
         let mut unstarted = vec![Work::Recover];
         loop {
             let state = states.borrow_and_update().clone();
-            let me = self.cluster.me().filter(|_| !*self.is_closing.borrow());
+            let me = if *self.is_closing.borrow() { None } else { self.cluster.me() };
             if let Some(me) = &me {
                 unstarted.extend(next_work(&state, me, &running));
                 for work in unstarted.drain(..) {
@@ -63,22 +66,9 @@ impl Volumes {
     }
 
     async fn operate(self, operation: Arc<DataOperation>) -> Result<DataReport, Fault> {
-        let (id, mut closing) = (operation.id, self.is_closing.subscribe());
-        let is_wanted = |current: &Arc<DataOperation>| {
-            current.phase == DataPhase::Waiting
-                || is_performed(current.phase)
-                || current.is_overwriting()
-        };
-        let stop = async {
-            tokio::select! {
-                () = self.until(|state| !state.data_operations.get(&id).is_some_and(is_wanted)) => {
-                    Fault::new(ErrorCode::RunCanceled, "the cluster has ended the operation")
-                }
-                () = async { drop(closing.wait_for(|it| *it).await) } => {
-                    self.interrupted(&operation, "was stopped")
-                }
-            }
-        };
+        // It outlives `stop`, so that a daemon that stops also waits for the `after` hook.
+        let mut closing = self.is_closing.subscribe();
+        let stop = self.until_stopped(&operation, &mut closing);
         match &operation.work {
             DataWork::Backup(_) => backup::run(&self, &operation, stop).await,
             DataWork::Restore(work) => tokio::select! {
@@ -92,25 +82,49 @@ impl Volumes {
         }
     }
 
-    async fn conclude(&self, operation: &DataOperation, result: Result<DataReport, Fault>) {
-        if let (Err(fault), DataWork::Restore(work)) = (&result, &operation.work) {
-            self.report_if_damage(&operation.target, &work.repository, fault).await;
-        }
-        let report = result.unwrap_or_else(|mut fault| {
-            // The step that met a lost engine reports a missing socket or a killed agent.
-            if self.driver().is_ok_and(|it| it.engine().is_none()) {
-                let lost = format!("the Docker Engine on {} does not answer", self.host());
-                fault.message = format!("{lost}: {}", fault.message);
+    /// Waits until the cluster ends an operation or the daemon stops, and returns the reason.
+    async fn until_stopped(
+        &self,
+        operation: &DataOperation,
+        closing: &mut watch::Receiver<bool>,
+    ) -> Fault {
+        let is_ended = |state: &State| {
+            let current = state.data_operations.get(&operation.id);
+            current.is_none_or(|current| !is_wanted(current))
+        };
+        let closed = async { drop(closing.wait_for(|is_closing| *is_closing).await) };
+        tokio::select! {
+            () = self.until(is_ended) => {
+                Fault::new(ErrorCode::RunCanceled, "the cluster has ended the operation")
             }
-            let (id, group) = (operation.id, &operation.group);
-            tracing::warn!(id, %group, %fault, "an operation on volumes has failed");
-            DataReport::Failed { operation: id, fault }
-        });
+            () = closed => self.interrupted(operation, "was stopped"),
+        }
+    }
+
+    async fn conclude(&self, operation: &DataOperation, result: Result<DataReport, Fault>) {
+        let report = match result {
+            Ok(report) => report,
+            Err(fault) => self.failure_report(operation, fault).await,
+        };
         if let Err(fault) = self.report(report).await {
             tracing::warn!(id = operation.id, %fault, "cannot report an operation on volumes");
             // The operation is chosen again.
             sleep(Duration::from_secs(5)).await;
         }
+    }
+
+    async fn failure_report(&self, operation: &DataOperation, mut fault: Fault) -> DataReport {
+        let DataOperation { id, group, target, work, .. } = operation;
+        if let DataWork::Restore(work) = work {
+            self.report_if_damage(target, &work.repository, &fault).await;
+        }
+        // The step that met a lost engine reports a missing socket or a killed agent.
+        if self.driver().is_ok_and(|driver| driver.engine().is_none()) {
+            let lost = format!("the Docker Engine on {} does not answer", self.host());
+            fault.message = format!("{lost}: {}", fault.message);
+        }
+        tracing::warn!(id, %group, %fault, "an operation on volumes has failed");
+        DataReport::Failed { operation: *id, fault }
     }
 
     fn interrupted(&self, operation: &DataOperation, cause: &str) -> Fault {
@@ -123,14 +137,23 @@ impl Volumes {
     }
 }
 
+/// Returns true while the state expects this node to work on an operation.
+fn is_wanted(operation: &DataOperation) -> bool {
+    operation.phase == DataPhase::Waiting
+        || is_performed(operation.phase)
+        || operation.is_overwriting()
+}
+
 /// Repeats work that cannot be given up until it succeeds. Each attempt reads the state anew.
 async fn repeat<F: Future<Output = Result<(), Fault>>>(work: &Work, attempt: impl Fn() -> F) {
-    let (mut delay, mut last) = (Duration::from_secs(1), None);
+    let mut delay = Duration::from_secs(1);
+    let mut last = None;
     while let Err(fault) = attempt().await {
         if last.as_ref() != Some(&fault) {
             tracing::warn!(?work, %fault, "work on volumes has failed, and is tried again");
         }
         sleep(delay).await;
-        (delay, last) = (RETRY_DELAY_MAX.min(delay * 2), Some(fault));
+        delay = RETRY_DELAY_MAX.min(delay * 2);
+        last = Some(fault);
     }
 }

@@ -28,7 +28,9 @@ impl Volumes {
             let records = self.records();
             if let Some(records) = &records {
                 let fault = self.update_keeper(records).await.err();
-                if let Some(new) = fault.as_ref().filter(|new| last_fault.as_ref() != Some(*new)) {
+                if let Some(new) = &fault
+                    && fault != last_fault
+                {
                     tracing::warn!(reason = new.reason, "cannot protect volumes from a prune");
                 }
                 last_fault = fault;
@@ -40,7 +42,8 @@ impl Volumes {
     /// Returns `None` for a node that is no member, or that may go back to a version which would
     /// leave the keeper in place.
     fn records(&self) -> Option<Records> {
-        let (state, me) = (self.state(), self.cluster.me()?);
+        let state = self.state();
+        let me = self.cluster.me()?;
         if !state.nodes.contains_key(&me) || state.feature_level() < level::VOLUME_BACKUPS {
             return None;
         }

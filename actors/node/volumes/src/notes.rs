@@ -38,9 +38,11 @@ impl Notes {
     pub(crate) async fn all(&self) -> Vec<Vec<u8>> {
         let directory = self.0.clone();
         task::blocking(move || {
-            let files = fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+            let files = entries.map(|entry| entry.path());
             // A file with an extension is the rest of a write that was cut.
-            files.filter(|it| it.extension().is_none()).filter_map(|it| fs::read(it).ok()).collect()
+            let whole = files.filter(|file| file.extension().is_none());
+            whole.filter_map(|file| fs::read(file).ok()).collect()
         })
         .await
     }

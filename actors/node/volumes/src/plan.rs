@@ -4,7 +4,7 @@
 //! `plan_tests.rs`.
 
 use jaco_model::NodeId;
-use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role};
+use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role, VolumeCopy};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -32,33 +32,45 @@ pub(crate) fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) ->
         _ => None,
     }));
     let mut next = BTreeSet::new();
-    for copy in state.volume_copies.values().filter(|it| it.key.node == *me && !it.is_marked) {
-        next.extend(match copy.role {
-            Role::Filling => None,
-            Role::Primary | Role::Retired => Some(Work::Mark(copy.key.name.clone())),
-            // The agent of a restore that has just failed may still write to it.
-            Role::Removing if copy.epoch == 0 && busy.contains(&&copy.group) => None,
-            Role::Removing => Some(Work::Remove(copy.key.clone())),
-        });
-    }
-    let is_due = |it: &&DataOperation| it.node == *me && !running.contains(&Work::Recover);
-    let mut operations = Vec::from_iter(state.open_operations().filter(is_due));
-    // Users wait for a restore.
-    operations.sort_by_key(|it| is_backup(it));
-    for operation in operations {
-        if busy.contains(&&operation.group) {
-            continue;
+    for copy in state.volume_copies.values() {
+        if copy.key.node == *me && !copy.is_marked {
+            next.extend(work_on_copy(copy, &busy));
         }
-        if is_performed(operation.phase) {
-            next.insert(Work::Abandon(operation.id));
-        } else if is_urgent(state, operation)
-            || busy.len() < OPERATIONS_MAX && may_begin(state, operation)
-        {
-            busy.push(&operation.group);
-            next.insert(Work::Operate(operation.id, operation.group.clone()));
+    }
+    if !running.contains(&Work::Recover) {
+        for operation in operations_of(state, me) {
+            if busy.contains(&&operation.group) {
+                continue;
+            }
+            let has_room = busy.len() < OPERATIONS_MAX;
+            if is_performed(operation.phase) {
+                next.insert(Work::Abandon(operation.id));
+            } else if is_urgent(state, operation) || (has_room && may_begin(state, operation)) {
+                busy.push(&operation.group);
+                next.insert(Work::Operate(operation.id, operation.group.clone()));
+            }
         }
     }
     next.difference(running).cloned().collect()
+}
+
+/// Returns the work for a copy that is not marked. `busy` has the groups whose operations run.
+fn work_on_copy(copy: &VolumeCopy, busy: &[&GroupKey]) -> Option<Work> {
+    match copy.role {
+        Role::Filling => None,
+        Role::Primary | Role::Retired => Some(Work::Mark(copy.key.name.clone())),
+        // The agent of a restore that has just failed may still write to it.
+        Role::Removing if copy.epoch == 0 && busy.contains(&&copy.group) => None,
+        Role::Removing => Some(Work::Remove(copy.key.clone())),
+    }
+}
+
+/// Returns the open operations of a node. Backups come last, because users wait for a restore.
+fn operations_of<'a>(state: &'a State, me: &NodeId) -> Vec<&'a DataOperation> {
+    let mut operations = Vec::from_iter(state.open_operations());
+    operations.retain(|operation| operation.node == *me);
+    operations.sort_by_key(|operation| is_backup(operation));
+    operations
 }
 
 /// Returns true for the phases in which an operation needs its node's agent.

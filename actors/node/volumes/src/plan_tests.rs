@@ -9,8 +9,12 @@ use std::sync::Arc;
 
 fn plan(operations: &[DataOperation], copies: &[VolumeCopy], running: &[Work]) -> Vec<Work> {
     let mut state = State::default();
-    state.data_operations.extend(operations.iter().map(|it| (it.id, Arc::new(it.clone()))));
-    state.volume_copies.extend(copies.iter().map(|it| (it.key.clone(), Arc::new(it.clone()))));
+    state
+        .data_operations
+        .extend(operations.iter().map(|operation| (operation.id, Arc::new(operation.clone()))));
+    state
+        .volume_copies
+        .extend(copies.iter().map(|copy| (copy.key.clone(), Arc::new(copy.clone()))));
     next_work(&state, &"me".into(), &running.iter().cloned().collect())
 }
 
@@ -53,7 +57,8 @@ fn the_copies_of_a_name_are_marked_together() {
     let marked = VolumeCopy { is_marked: true, ..copy("x", 1, Role::Primary) };
     let mut foreign = copy("y", 1, Role::Primary);
     foreign.key.node = "other".into();
-    let (old, new) = (copy("v", 0, Role::Retired), copy("v", 1, Role::Primary));
+    let old = copy("v", 0, Role::Retired);
+    let new = copy("v", 1, Role::Primary);
     let all = [old, new, copy("w", 1, Role::Filling), marked, foreign];
     assert_eq!(plan(&[], &all, &[Work::Recover]), [Work::Mark("v".to_owned())]);
 }
@@ -62,7 +67,7 @@ fn the_copies_of_a_name_are_marked_together() {
 fn a_copy_is_not_removed_under_the_agent_that_fills_it() {
     let unused = copy("v", 2, Role::Removing);
     let expired = VolumeCopy { epoch: 1, ..copy("v", 1, Role::Removing) };
-    let removals = [&expired, &unused].map(|it| Work::Remove(it.key.clone()));
+    let removals = [&expired, &unused].map(|copy| Work::Remove(copy.key.clone()));
     let all = [unused, expired];
     assert_eq!(plan(&[], &all, &[operate(1, "db")]), removals[..1]);
     assert_eq!(plan(&[], &all, &[]), removals);

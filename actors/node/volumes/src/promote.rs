@@ -1,8 +1,8 @@
 //! Confirms that this node can switch to retired copies. It changes nothing, so that the services
 //! stop only for copies that are still there.
 
-use crate::copies::{self, Folder};
-use crate::restore::replaced_anonymous;
+use crate::copies::{self, HostDirectory};
+use crate::restore::{recorded_copy, replaced_anonymous};
 use crate::volumes::Volumes;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, VolumeCopy};
@@ -13,19 +13,19 @@ pub(crate) async fn confirm(
     volumes: &Volumes,
     operation: &DataOperation,
 ) -> Result<DataReport, Fault> {
-    let (engine, state) = (volumes.engine().await?, volumes.state());
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
     let mut promoted = Vec::new();
     for key in operation.incoming() {
-        let copy = state.volume_copies.get(key).ok_or_else(|| {
-            Fault::new(ErrorCode::RestoreFailed, format!("{} was removed meanwhile", key.name))
-        })?;
+        let copy = recorded_copy(&state, key)?;
         if !copies::exists(&engine, copy).await? {
             return Err(gone(&volumes.host(), copy));
         }
         if copy.is_folder() {
-            Folder::find(&engine, &key.name).await?.check_replaceable(&engine, &state, key).await?;
+            let directory = HostDirectory::find(&engine, &key.name).await?;
+            directory.check_replaceable(&engine, &state, key).await?;
         }
-        promoted.push(&**copy);
+        promoted.push(copy);
     }
     copies::check_alone(&engine, &state, operation).await?;
     let anonymous = replaced_anonymous(&engine, &promoted).await?;

@@ -84,12 +84,16 @@ impl Volumes {
 
     /// Waits until this node runs few enough agents for requests, each of which takes memory.
     async fn admit_reader(&self) -> Result<SemaphorePermit<'_>, Fault> {
-        let permit = tokio::time::timeout(ADMIT_TIMEOUT, self.readers.acquire()).await;
-        permit.ok().and_then(Result::ok).ok_or_else(|| {
-            let message = format!("{} reads {READERS_MAX} backups already", self.host());
-            Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
-        })
+        match tokio::time::timeout(ADMIT_TIMEOUT, self.readers.acquire()).await {
+            Ok(Ok(permit)) => Ok(permit),
+            _ => Err(too_many_readers(&self.host())),
+        }
     }
+}
+
+fn too_many_readers(host: &str) -> Fault {
+    let message = format!("{host} reads {READERS_MAX} backups already");
+    Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
 }
 
 struct Export(mpsc::Sender<Vec<u8>>);

@@ -15,13 +15,12 @@ pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
     pay_owed_hooks(volumes).await;
     let needed = BTreeSet::from_iter(volumes.state().data_groups.keys().map(ToString::to_string));
     let pruned = engine.retain_work_volumes(|group| needed.contains(group)).await;
-    match removed.and(pruned) {
-        Err(_) if volumes.driver()?.engine().is_none() => Err(jaco_runtime::engine_unavailable()),
-        // A container that the engine cannot remove must not hold up all backups.
-        Err(fault) => {
-            tracing::warn!(fault = %engine_fault(fault), "cannot clean up after a volume agent");
-            Ok(())
+    if let Err(fault) = removed.and(pruned) {
+        if volumes.driver()?.engine().is_none() {
+            return Err(jaco_runtime::engine_unavailable());
         }
-        Ok(()) => Ok(()),
+        // A container that the engine cannot remove must not block all backups.
+        tracing::warn!(fault = %engine_fault(fault), "cannot clean up after a volume agent");
     }
+    Ok(())
 }

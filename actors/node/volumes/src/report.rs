@@ -2,7 +2,7 @@
 
 use crate::volumes::Volumes;
 use jaco_model::command::{Command, DataReport};
-use jaco_model::entity::{DataPhase, Role};
+use jaco_model::entity::{DataPhase, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 use std::time::Duration;
@@ -36,9 +36,7 @@ impl Volumes {
     /// Returns once this node's state shows the report. It outlasts any time without a leader.
     pub(crate) async fn report(&self, report: DataReport) -> Result<(), Fault> {
         loop {
-            let node = self.cluster.me().ok_or_else(|| {
-                Fault::new(ErrorCode::NodeFenced, "this node is no longer a member")
-            })?;
+            let Some(node) = self.cluster.me() else { return Err(no_member()) };
             let command = Command::ReportData { node, report: Box::new(report.clone()) };
             match self.cluster.propose(command).await {
                 Ok(()) => break,
@@ -52,10 +50,15 @@ impl Volumes {
     }
 }
 
+fn no_member() -> Fault {
+    Fault::new(ErrorCode::NodeFenced, "this node is no longer a member")
+}
+
 /// Returns true if the state is past the point at which the report changes it.
 fn is_shown(state: &State, report: &DataReport) -> bool {
-    let has_reached =
-        |id: &u64, phase| state.data_operations.get(id).is_none_or(|it| it.phase >= phase);
+    let has_reached = |id: &u64, phase| {
+        state.data_operations.get(id).is_none_or(|operation| operation.phase >= phase)
+    };
     match report {
         DataReport::Phase { operation, phase } => has_reached(operation, *phase),
         // Nothing on this node reads it before the next operation.
@@ -65,13 +68,23 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
         | DataReport::Failed { operation, .. }
         | DataReport::Overwritten { operation } => {
             let operation = state.data_operations.get(operation);
-            operation.is_none_or(|op| op.phase >= DataPhase::Switched && !op.is_overwriting())
+            operation.is_none_or(|operation| {
+                operation.phase >= DataPhase::Switched && !operation.is_overwriting()
+            })
         }
         DataReport::Kept { copy } => {
             state.volume_copies.get(copy).is_none_or(|copy| !copy.is_expired)
         }
-        DataReport::Marked { copy, role } => state.volume_copies.get(copy).is_none_or(|it| {
-            it.is_marked || it.role != *role && (it.role, *role) != (Role::Retired, Role::Removing)
-        }),
+        DataReport::Marked { copy, role } => {
+            state.volume_copies.get(copy).is_none_or(|copy| is_past_mark(copy, *role))
+        }
     }
+}
+
+/// Returns true if the report of `reported` has marked a copy, or no longer applies to it.
+fn is_past_mark(copy: &VolumeCopy, reported: Role) -> bool {
+    // A retired copy that the node lacks is reported as removed.
+    let is_gone = copy.role == Role::Retired && reported == Role::Removing;
+    let applies = copy.role == reported || is_gone;
+    copy.is_marked || !applies
 }

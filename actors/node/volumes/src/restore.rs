@@ -6,7 +6,7 @@
 mod overwrite;
 
 use crate::agent::{Agent, Mounts};
-use crate::copies::{self, Folder};
+use crate::copies::{self, HostDirectory};
 use crate::volumes::{Volumes, engine_fault, id_shift};
 use jaco_model::command::DataReport;
 use jaco_model::entity::{
@@ -15,7 +15,7 @@ use jaco_model::entity::{
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::{FREE_COPY_DETAIL, State};
-use jaco_wire::agent::{RestoreTask, Task};
+use jaco_wire::agent::{IdShifts, RestoreTask, RestoredPlace, Task};
 use std::path::PathBuf;
 
 /// Performs this node's step before the switch, or that after it, and returns its report.
@@ -51,32 +51,54 @@ async fn fill(
 ) -> Result<Vec<(Part, String)>, Fault> {
     let (store, repository) =
         volumes.open_repository(&operation.target, &work.repository, false).await?;
-    let (engine, state) = (volumes.engine().await?, volumes.state());
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
     check_names(volumes, &engine, work).await?;
-    let (mut mounts, mut places, mut copies) = (Mounts::default(), Vec::new(), Vec::new());
+    let mut mounts = Mounts::default();
+    let mut places = Vec::new();
+    let mut copies = Vec::new();
     for (saved, key) in &work.copies {
-        let copy = state.volume_copies.get(key).ok_or_else(|| {
-            Fault::new(ErrorCode::RestoreFailed, format!("{} was removed meanwhile", key.name))
-        })?;
-        let directory = match copy.is_folder() {
-            true => prepare_folder(volumes, &engine, &state, copy, &mut mounts).await?,
-            false => prepare_volume(volumes, &engine, &state, copy, &mut mounts).await?,
+        let copy = recorded_copy(&state, key)?;
+        let directory = if copy.is_folder() {
+            prepare_directory(volumes, &engine, &state, copy, &mut mounts).await?
+        } else {
+            prepare_volume(volumes, &engine, &state, copy, &mut mounts).await?
         };
-        places.push((saved.clone(), directory));
-        copies.push(&**copy);
+        places.push(RestoredPlace { saved: saved.clone(), directory });
+        copies.push(copy);
     }
     let marks = copies::marks(&engine, &copies, &mut mounts).await?;
-    let id_shifts =
-        (work.backup.contents.id_shift, id_shift(&engine, &state, &operation.group).await?);
+    let id_shifts = id_shifts(&engine, &state, operation, work).await?;
     let task = RestoreTask { repository, backup: work.backup.id.clone(), marks, places, id_shifts };
-    Agent::start(volumes, mounts, Task::Restore(task)).await?.run(Some(&*store), &()).await?;
+    let agent = Agent::start(volumes, mounts, Task::Restore(task)).await?;
+    agent.run(Some(&*store), &()).await?;
     replaced_anonymous(&engine, &copies).await
+}
+
+/// Returns the record of a copy that an operation names.
+pub(crate) fn recorded_copy<'a>(state: &'a State, key: &CopyKey) -> Result<&'a VolumeCopy, Fault> {
+    let Some(copy) = state.volume_copies.get(key) else {
+        let message = format!("{} was removed meanwhile", key.name);
+        return Err(Fault::new(ErrorCode::RestoreFailed, message));
+    };
+    Ok(copy)
+}
+
+async fn id_shifts(
+    engine: &Engine,
+    state: &State,
+    operation: &DataOperation,
+    work: &RestoreWork,
+) -> Result<IdShifts, Fault> {
+    let to = id_shift(engine, state, &operation.group).await?;
+    Ok(IdShifts { from: work.backup.contents.id_shift, to })
 }
 
 /// Fails if a volume has the name of a new copy, and tells the next restore which number is free.
 /// An earlier cluster has left that volume, or a restore after the backup that this one is from.
 async fn check_names(volumes: &Volumes, engine: &Engine, work: &RestoreWork) -> Result<(), Fault> {
-    let (mut taken, mut free) = (None, 0);
+    let mut taken = None;
+    let mut free = 0;
     for (_, key) in &work.copies {
         let mut number = key.number;
         while !key.name.starts_with('/')
@@ -87,11 +109,17 @@ async fn check_names(volumes: &Volumes, engine: &Engine, work: &RestoreWork) -> 
         }
         free = free.max(number);
     }
-    let Some(name) = taken.map(CopyKey::numbered) else { return Ok(()) };
-    let host = volumes.host();
+    match taken {
+        Some(key) => Err(unrecorded_volume(&volumes.host(), &key.numbered(), free)),
+        None => Ok(()),
+    }
+}
+
+fn unrecorded_volume(host: &str, name: &str, free_number: u32) -> Fault {
     let message = format!("{host} has a volume {name} that this cluster has no record of");
-    let fault = Fault::new(ErrorCode::RestoreFailed, message).with(FREE_COPY_DETAIL, free);
-    Err(fault.with("hint", "repeat the restore, which then fills a copy with another number"))
+    Fault::new(ErrorCode::RestoreFailed, message)
+        .with(FREE_COPY_DETAIL, free_number)
+        .with("hint", "repeat the restore, which then fills a copy with another number")
 }
 
 async fn prepare_volume(
@@ -114,17 +142,17 @@ async fn prepare_volume(
     })
 }
 
-async fn prepare_folder(
+async fn prepare_directory(
     volumes: &Volumes,
     engine: &Engine,
     state: &State,
     copy: &VolumeCopy,
     mounts: &mut Mounts,
 ) -> Result<PathBuf, Fault> {
-    let folder = Folder::find(engine, &copy.key.name).await?;
-    folder.check_replaceable(engine, state, &copy.key).await?;
+    let directory = HostDirectory::find(engine, &copy.key.name).await?;
+    directory.check_replaceable(engine, state, &copy.key).await?;
     copies::note_as_own(volumes, &copy.key).await?;
-    Ok(folder.mount(engine, mounts).await?.numbered(copy.key.number).into())
+    Ok(directory.mount(engine, mounts).await?.numbered(copy.key.number).into())
 }
 
 /// Returns the anonymous volumes on this node that the copies replace.

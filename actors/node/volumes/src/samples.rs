@@ -11,8 +11,15 @@ pub(crate) fn group(service: &str) -> GroupKey {
 }
 
 pub(crate) fn backup(size: u64) -> Backup {
-    let (id, contents) = (String::new(), Contents::default());
-    Backup { id, time: WallMs(0), size, added: 0, paused: None, is_verified: true, contents }
+    Backup {
+        id: String::new(),
+        time: WallMs(0),
+        size,
+        added: 0,
+        paused: None,
+        is_verified: true,
+        contents: Contents::default(),
+    }
 }
 
 /// Returns a backup in progress.
@@ -31,11 +38,10 @@ pub(crate) fn operation(id: u64, service: &str, phase: DataPhase) -> DataOperati
 }
 
 pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation {
-    let (repository, copies) = (group(service).to_string(), Vec::new());
     let work = RestoreWork {
-        repository,
+        repository: group(service).to_string(),
         backup: backup(1),
-        copies,
+        copies: Vec::new(),
         is_first: false,
         skips_jobs: false,
         overwritten: Vec::new(),

@@ -19,10 +19,13 @@ impl Targets for Volumes {
         name: &str,
         to_write: bool,
     ) -> BoxFuture<'static, Result<Arc<dyn Store>, Fault>> {
-        let (volumes, worker, name) = (self.clone(), self.worker.clone(), name.to_owned());
+        let volumes = self.clone();
+        let worker = self.worker.clone();
+        let name = name.to_owned();
         let open = async move {
             let target = volumes.state().find_target(&name)?.clone();
-            Ok(volumes.open_root(&target, to_write).await?.0)
+            let (root, _) = volumes.open_root(&target, to_write).await?;
+            Ok(root)
         };
         Box::pin(async move { worker.run(open).await })
     }
@@ -52,7 +55,8 @@ impl Volumes {
         let (root, _) =
             self.connect(&target.url, &secrets.login, target.host_key.as_deref()).await?;
         let us = owner(&self.state())?;
-        check_owner(&*root, to_write.then_some(&us)).await?;
+        let writer = if to_write { Some(&us) } else { None };
+        check_owner(&*root, writer).await?;
         if to_write && !target.prune {
             // Version 0.6.0 has kept this only in the record.
             set_append_only(&*root, true).await?;
@@ -61,22 +65,13 @@ impl Volumes {
     }
 
     pub(crate) async fn secrets(&self, target: &BackupTarget) -> Result<Secrets, Fault> {
-        let name = &target.name;
-        let unreadable = |cause: Fault| {
-            let message = format!("cannot read the password of target {name}: {}", cause.message);
-            let again = format!(
-                "if it is lost, as after `jaco cluster reset-keys`, add the target again with its \
-                 login: `jaco volume target add {name} URL --password-file FILE`"
-            );
-            let hint = cause.detail("hint").unwrap_or(&again);
-            Fault::new(ErrorCode::TargetUnavailable, message)
-                .with("target", name)
-                .with("hint", hint)
-        };
         let json = self.content.read(target.secret.clone(), OBJECT_MAX).await;
+        let json = json.map_err(|error| unreadable_secrets(&target.name, &error.into()))?;
         // The parser's error could quote a secret.
-        serde_json::from_slice(&json.map_err(|error| unreadable(error.into()))?)
-            .map_err(|_| unreadable(Fault::new(ErrorCode::VersionSkew, "their form is unknown")))
+        serde_json::from_slice(&json).map_err(|_| {
+            let cause = Fault::new(ErrorCode::VersionSkew, "their form is unknown");
+            unreadable_secrets(&target.name, &cause)
+        })
     }
 
     /// Like [`jaco_targets::connect`], also for a directory.
@@ -91,20 +86,35 @@ impl Volumes {
             return jaco_targets::connect(&location, login, host_key).await;
         };
         if *login != Login::None || host_key.is_some() {
-            let message = "a dir:// target takes no credentials and no host key";
-            return Err(Fault::new(ErrorCode::ValidationFailed, message));
+            return Err(needless_credentials());
         }
         let state = self.state();
-        let found = state.nodes.values().find(|it| it.name.as_str() == node);
-        let found = found.ok_or_else(|| {
-            let hint = "if the directory is on another node, add the target again with that URL";
-            Fault::new(ErrorCode::UnknownHost, format!("the target's node {node} is no member"))
-                .with("hint", hint)
-                .suggesting(node, state.nodes.values().map(|it| it.name.as_str()))
-        })?;
+        let Some(found) = state.nodes.values().find(|member| member.name.as_str() == node) else {
+            return Err(unknown_node(&state, node));
+        };
         let path = path.display().to_string();
         Ok((Arc::new(DirectoryStore::open(self.cluster.rpc(), &found.id, path)), None))
     }
+}
+
+fn unreadable_secrets(target: &str, cause: &Fault) -> Fault {
+    let message = format!("cannot read the password of target {target}: {}", cause.message);
+    let again = format!(
+        "if it is lost, as after `jaco cluster reset-keys`, add the target again with its login: \
+         `jaco volume target add {target} URL --password-file FILE`"
+    );
+    let hint = cause.detail("hint").unwrap_or(&again);
+    Fault::new(ErrorCode::TargetUnavailable, message).with("target", target).with("hint", hint)
+}
+
+fn needless_credentials() -> Fault {
+    Fault::new(ErrorCode::ValidationFailed, "a dir:// target takes no credentials and no host key")
+}
+
+fn unknown_node(state: &State, node: &str) -> Fault {
+    Fault::new(ErrorCode::UnknownHost, format!("the target's node {node} is no member"))
+        .with("hint", "if the directory is on another node, add the target again with that URL")
+        .suggesting(node, state.nodes.values().map(|member| member.name.as_str()))
 }
 
 /// Returns this cluster as the owner of a target.

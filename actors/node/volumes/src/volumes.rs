@@ -48,7 +48,7 @@ pub struct Volumes {
     pub(crate) own_copies: Notes,
     /// The restores whose parts this node has overwritten.
     pub(crate) overwrites: Notes,
-    /// True once the daemon stops. Each operation holds a receiver.
+    /// True once the daemon stops. Each operation has a receiver.
     pub(crate) is_closing: watch::Sender<bool>,
 }
 
@@ -78,9 +78,10 @@ impl Volumes {
 
     /// Adds the handlers of the calls about targets.
     pub fn register(&self, handlers: &mut Handlers) {
-        handlers.call(self.clone(), |volumes, _, it: ProbeTarget| it.serve(volumes));
-        handlers
-            .stream(self.clone(), |volumes, _, it: ServeDirectory, input| it.serve(volumes, input));
+        handlers.call(self.clone(), |volumes, _, call: ProbeTarget| call.serve(volumes));
+        handlers.stream(self.clone(), |volumes, _, call: ServeDirectory, input| {
+            call.serve(volumes, input)
+        });
     }
 
     /// Ends the running operations, so that no service stays paused until its deadline.
@@ -136,8 +137,10 @@ pub(crate) async fn id_shift(
     state: &State,
     key: &GroupKey,
 ) -> Result<IdShift, Fault> {
-    let service = state.current(&key.deployment).and_then(|it| it.spec.services.get(&key.service));
-    if service.is_some_and(|it| it.container.security.userns_host) {
+    let service = state
+        .current(&key.deployment)
+        .and_then(|revision| revision.spec.services.get(&key.service));
+    if service.is_some_and(|service| service.container.security.userns_host) {
         return Ok(IdShift::default());
     }
     engine.remapped_root().await.map_err(engine_fault)

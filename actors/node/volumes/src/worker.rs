@@ -33,7 +33,8 @@ impl Worker {
         F: Future<Output = Result<(), Fault>> + Send + 'static,
     {
         let (sender, items) = mpsc::channel(QUEUED_ITEMS);
-        let (worker, work) = (self.clone(), produce(sender));
+        let worker = self.clone();
+        let work = produce(sender);
         let started = async move {
             let ended = worker.start_task(work).await?;
             Ok::<_, Fault>(stream::try_unfold((items, ended), |(mut items, ended)| async move {

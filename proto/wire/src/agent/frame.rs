@@ -16,16 +16,18 @@ pub struct Lengths {
 }
 
 impl Lengths {
-    pub fn decode([a, b, c, d, payload @ ..]: [u8; 8]) -> io::Result<Lengths> {
-        let length = |bytes| u32::from_be_bytes(bytes) as usize;
-        Lengths { message: length([a, b, c, d]), payload: length(payload) }.checked()
+    pub fn decode(start: [u8; 8]) -> io::Result<Lengths> {
+        let (fields, _) = start.as_chunks();
+        let message = u32::from_be_bytes(fields[0]) as usize;
+        let payload = u32::from_be_bytes(fields[1]) as usize;
+        Lengths { message, payload }.checked()
     }
 
     fn checked(self) -> io::Result<Lengths> {
-        match self.message <= MESSAGE_MAX && self.payload <= PAYLOAD_MAX {
-            true => Ok(self),
-            false => Err(io::Error::new(io::ErrorKind::InvalidData, "a frame is too large")),
+        if self.message > MESSAGE_MAX || self.payload > PAYLOAD_MAX {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a frame is too large"));
         }
+        Ok(self)
     }
 }
 
@@ -33,7 +35,7 @@ impl Lengths {
 pub fn encode(message: &impl Serialize, payload: usize) -> io::Result<Vec<u8>> {
     let message = serde_json::to_vec(message)?;
     let lengths = Lengths { message: message.len(), payload }.checked()?;
-    let lengths = [lengths.message, lengths.payload].map(|it| (it as u32).to_be_bytes());
+    let lengths = [lengths.message, lengths.payload].map(|length| (length as u32).to_be_bytes());
     Ok([lengths.as_flattened(), &message].concat())
 }
 

@@ -96,10 +96,25 @@ pub struct RestoreTask {
     pub backup: String,
     /// The markers of the new volumes, which are written before any file.
     pub marks: Vec<CopyAction>,
-    /// Each part of the backup, and a directory that is absent or empty.
-    pub places: Vec<(Part, PathBuf)>,
-    /// The containers' root at the backup, and on this node.
-    pub id_shifts: (IdShift, IdShift),
+    pub places: Vec<RestoredPlace>,
+    pub id_shifts: IdShifts,
+}
+
+/// A part of a backup, and the directory of its new copy.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RestoredPlace {
+    pub saved: Part,
+    /// It is absent or empty.
+    pub directory: PathBuf,
+}
+
+/// The host's ids of the containers' root, which differ between ranges of `userns-remap`.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct IdShifts {
+    /// At the backup.
+    pub from: IdShift,
+    /// On this node.
+    pub to: IdShift,
 }
 
 /// Empties directories that are in use, fills them from a backup, and syncs their file systems.
@@ -111,8 +126,7 @@ pub struct OverwriteTask {
     pub places: Vec<OverwrittenPlace>,
     /// The files that stay, as in [`jaco_model::spec::BackupSpec::exclude`].
     pub exclude: Vec<String>,
-    /// The containers' root at the backup, and on this node.
-    pub id_shifts: (IdShift, IdShift),
+    pub id_shifts: IdShifts,
     /// Only read all of the backup and check the room, and change no file.
     pub is_trial: bool,
 }
@@ -129,7 +143,14 @@ pub struct OverwrittenPlace {
     /// The relative paths of other owners' data, which stays.
     pub foreign: Vec<PathBuf>,
     /// The marker of a volume. It says `filling` until the files are whole, and then this.
-    pub marker: Option<(PathBuf, Marker)>,
+    pub marker: Option<MarkerFile>,
+}
+
+/// A marker, and the file that stores it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MarkerFile {
+    pub file: PathBuf,
+    pub marker: Marker,
 }
 
 /// A durable change to a copy or its marker.

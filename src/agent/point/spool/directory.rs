@@ -61,16 +61,20 @@ fn of_group(work: &Path, group: &str) -> PathBuf {
 /// Counts as `df` does, without the blocks that are reserved for root.
 fn check_room(used: u64, available: u64, bytes: u64) -> Result<(), Fault> {
     let room = ((used + available) / 100 * FULL_PERCENT).saturating_sub(used);
-    if bytes <= room {
-        return Ok(());
+    if bytes > room {
+        return Err(no_room(bytes, room));
     }
+    Ok(())
+}
+
+fn no_room(bytes: u64, room: u64) -> Fault {
     let message = format!(
         "the backup needs {} more on the node's disk, which has {} until it is \
          {FULL_PERCENT} % full",
         mebibytes(bytes),
         mebibytes(room)
     );
-    Err(Fault::new(ErrorCode::NoSpace, message).with("bytes", bytes).with("hint", HINT))
+    Fault::new(ErrorCode::NoSpace, message).with("bytes", bytes).with("hint", HINT)
 }
 
 /// Opens a file of a spool for writing, and creates it if needed.

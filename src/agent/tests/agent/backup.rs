@@ -58,8 +58,8 @@ impl Site {
     }
 
     fn place(&self, key: &str) -> Place {
-        let (kind, target) = (PartKind::Volume(key.to_owned()), format!("/srv/{key}"));
-        let part = Part { kind, service: "db".into(), target };
+        let kind = PartKind::Volume(key.to_owned());
+        let part = Part { kind, service: "db".into(), target: format!("/srv/{key}") };
         let directory = self.volumes.path().join(key);
         Place { part, directory, subpath: PathBuf::new(), work: self.work() }
     }
@@ -95,7 +95,7 @@ impl Site {
         self.run_with(task, |_, _| None)
     }
 
-    /// Also checks what holds for every run: no spool stays, and only a success adds a snapshot.
+    /// Also checks the rules of every run: no spool stays, and only a success adds a snapshot.
     fn run_with(
         &self,
         task: BackUpTask,
@@ -132,7 +132,7 @@ impl Site {
     /// Returns the files below a directory of the repository.
     fn stored(&self, directory: &str) -> Vec<PathBuf> {
         let paths = below(&self.daemon.repository().join(directory));
-        paths.into_iter().filter(|it| it.is_file()).collect()
+        paths.into_iter().filter(|path| path.is_file()).collect()
     }
 
     /// Runs restic, which must succeed, and returns its output.
@@ -162,7 +162,7 @@ fn below(directory: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         paths.push(entry.path());
-        if entry.file_type().is_ok_and(|it| it.is_dir()) {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             paths.extend(below(&entry.path()));
         }
     }

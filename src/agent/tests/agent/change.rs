@@ -33,7 +33,8 @@ fn a_repeated_switch_changes_nothing_more() {
 #[test]
 fn a_removal_follows_no_link_and_enters_no_mount() {
     let daemon = TestDaemon::new();
-    let (copy, other) = (daemon.path("copy"), daemon.path("other"));
+    let copy = daemon.path("copy");
+    let other = daemon.path("other");
     create_varied(&copy).unwrap();
     fs::create_dir_all(other.join("kept")).unwrap();
     symlink(&other, copy.join("link")).unwrap();

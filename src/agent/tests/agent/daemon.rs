@@ -155,7 +155,8 @@ pub(crate) fn receive<T: DeserializeOwned>(mut stream: &UnixStream) -> Option<(T
     let mut start = [0; 8];
     stream.read_exact(&mut start).ok()?;
     let lengths = Lengths::decode(start).expect("the lengths are valid");
-    let (mut message, mut payload) = (vec![0; lengths.message], vec![0; lengths.payload]);
+    let mut message = vec![0; lengths.message];
+    let mut payload = vec![0; lengths.payload];
     stream.read_exact(&mut message).and_then(|()| stream.read_exact(&mut payload)).ok()?;
     Some((serde_json::from_slice(&message).expect("the message is valid"), payload))
 }

@@ -34,17 +34,19 @@ fn a_directory_is_served_on_each_connection_also_after_a_fault() {
     let daemon = TestDaemon::new();
     let task = Task::Serve { directory: daemon.repository(), connections: 2 };
     let (agent, listener, first) = start(&daemon, task);
-    let [a, b] = [(); 2].map(|()| listener.accept().unwrap().0);
-    assert!([&a, &b].iter().all(|it| matches!(receive(it), Some((Request::Serve, _)))));
+    let [reader, writer] = [(); 2].map(|()| listener.accept().unwrap().0);
+    for connection in [&reader, &writer] {
+        assert!(matches!(receive(connection), Some((Request::Serve, _))));
+    }
     let call = |stream, request: StoreRequest, payload: &[u8]| {
         send(stream, &request, payload);
         let (reply, payload) = receive::<Reply>(stream).unwrap();
         reply.map(|_| payload)
     };
-    call(&b, StoreRequest::Write { path: "../beside".into() }, b"text").unwrap_err();
-    call(&b, StoreRequest::Write { path: "a/b".into() }, b"text").unwrap();
+    call(&writer, StoreRequest::Write { path: "../beside".into() }, b"text").unwrap_err();
+    call(&writer, StoreRequest::Write { path: "a/b".into() }, b"text").unwrap();
     let read = StoreRequest::Read { path: "a/b".into(), range: Some((1, 2)) };
-    assert_eq!(call(&a, read, &[]).unwrap(), b"ex");
+    assert_eq!(call(&reader, read, &[]).unwrap(), b"ex");
     drop(first);
     agent.join().unwrap().unwrap();
 

@@ -43,10 +43,11 @@ fn a_dump_is_exported_as_it_was_printed() {
     let mut task = backup_task(&daemon, &[]);
     task.contents.dump = Some("all.sql".to_owned());
     let mut unread = dump.clone();
-    let backup = id_of(daemon.run_with(Task::BackUp(task), |request, _| {
-        let is_read = matches!(request, Request::Read(Source::Dump));
-        is_read.then(|| Ok((Answer::Done, std::mem::take(&mut unread))))
-    }));
+    let print = |request: &Request, _: &[u8]| match request {
+        Request::Read(Source::Dump) => Some(Ok((Answer::Done, std::mem::take(&mut unread)))),
+        _ => None,
+    };
+    let backup = id_of(daemon.run_with(Task::BackUp(task), print));
     assert!(export(&daemon, &backup, true).unwrap() == dump);
 }
 
@@ -54,7 +55,9 @@ fn a_dump_is_exported_as_it_was_printed() {
 fn backups_are_listed_oldest_first() {
     let daemon = TestDaemon::new();
     let list = |must_exist| match daemon.run(Task::List(repository(must_exist)))? {
-        Outcome::Listed(catalog) => Ok(Vec::from_iter(catalog.backups.into_iter().map(|it| it.id))),
+        Outcome::Listed(catalog) => {
+            Ok(Vec::from_iter(catalog.backups.into_iter().map(|backup| backup.id)))
+        }
         other => Err(Fault::new(ErrorCode::Internal, format!("{other:?}"))),
     };
     assert_eq!(list(false), Ok(Vec::new()));

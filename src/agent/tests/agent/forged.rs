@@ -23,9 +23,14 @@ pub(crate) fn forge(daemon: &TestDaemon, entries: &[(&str, &str, NodeType)]) -> 
     let source = Source(entries.collect());
     let backends = RepositoryBackends::new(Arc::new(Files(daemon.repository())), None);
     let snapshot = Repository::new(&RepositoryOptions::default().no_cache(true), &backends)
-        .and_then(|it| it.open(&Credentials::password(PASSWORD))?.to_indexed_ids())
-        .and_then(|it| {
-            it.archive(&BackupOptions::default(), &source, SnapshotFile::default(), &["/".into()])
+        .and_then(|closed| closed.open(&Credentials::password(PASSWORD))?.to_indexed_ids())
+        .and_then(|indexed| {
+            indexed.archive(
+                &BackupOptions::default(),
+                &source,
+                SnapshotFile::default(),
+                &["/".into()],
+            )
         });
     snapshot.expect("the repository exists").id.to_hex().as_str().to_owned()
 }
@@ -50,7 +55,8 @@ struct Files(PathBuf);
 
 impl Files {
     fn path(&self, kind: FileType, id: &Id) -> PathBuf {
-        let (directory, name) = (self.0.join(kind.dirname()), id.to_hex());
+        let directory = self.0.join(kind.dirname());
+        let name = id.to_hex();
         match kind {
             FileType::Config => directory,
             FileType::Pack => directory.join(&name[..2]).join(name.as_str()),
@@ -70,7 +76,7 @@ impl ReadBackend for Files {
         Ok(match kind {
             FileType::Config => vec![(Id::default(), 0)],
             FileType::Key => {
-                keys.filter_map(|it| Some((it.file_name().to_str()?.parse().ok()?, 0))).collect()
+                keys.filter_map(|key| Some((key.file_name().to_str()?.parse().ok()?, 0))).collect()
             }
             _ => Vec::new(),
         })

@@ -6,7 +6,9 @@ use crate::daemon::{TestDaemon, repository};
 use crate::trees::{Mount, back_up, create_varied, describe, noise, part};
 use jaco_model::entity::{Marker, Role};
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_wire::agent::{Outcome, OverwriteTask, OverwrittenPlace, Request, StoreRequest, Task};
+use jaco_wire::agent::{
+    MarkerFile, Outcome, OverwriteTask, OverwrittenPlace, Request, StoreRequest, Task,
+};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
@@ -19,7 +21,10 @@ fn task(daemon: &TestDaemon, backup: &str, directory: &str, is_trial: bool) -> T
         target: "/data".to_owned(),
         subpath: PathBuf::new(),
         foreign: vec!["sites/wiki".into()],
-        marker: Some((daemon.path("marker"), Marker { role: Role::Primary, epoch: 3 })),
+        marker: Some(MarkerFile {
+            file: daemon.path("marker"),
+            marker: Marker { role: Role::Primary, epoch: 3 },
+        }),
     };
     Task::Overwrite(OverwriteTask {
         repository: repository(true),
@@ -51,7 +56,8 @@ fn the_files_of_the_backup_take_the_place_of_all_others() {
     write(&daemon, "outside/file", "another's");
     fs::remove_dir_all(daemon.path("data/closed")).unwrap();
     symlink(daemon.path("outside"), daemon.path("data/closed")).unwrap();
-    let (damaged, outside) = (describe(&daemon.path("data")), describe(&daemon.path("outside")));
+    let damaged = describe(&daemon.path("data"));
+    let outside = describe(&daemon.path("outside"));
 
     daemon.run(task(&daemon, &backup, "data", true)).unwrap();
     assert_eq!(describe(&daemon.path("data")).unwrap(), damaged.unwrap());

@@ -5,7 +5,7 @@ use crate::forged::forge;
 use crate::trees::{Mount, back_up, create_varied, describe, noise, part};
 use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
-use jaco_wire::agent::{Answer, Request, RestoreTask, StoreRequest, Task};
+use jaco_wire::agent::{Answer, IdShifts, Request, RestoreTask, RestoredPlace, StoreRequest, Task};
 use rustic_core::repofile::NodeType;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use std::fs;
@@ -13,18 +13,19 @@ use std::os::unix::fs::MetadataExt;
 
 /// Returns the restore of volumes into `new/<key>`.
 fn task(daemon: &TestDaemon, backup: &str, keys: &[&str]) -> Task {
-    shifted_task(daemon, backup, keys, Default::default())
+    shifted_task(daemon, backup, keys, IdShifts::default())
 }
 
-fn shifted_task(
-    daemon: &TestDaemon,
-    backup: &str,
-    keys: &[&str],
-    id_shifts: (IdShift, IdShift),
-) -> Task {
-    let places = keys.iter().map(|key| (part(key), daemon.path("new").join(key))).collect();
-    let (repository, backup) = (repository(true), backup.to_owned());
-    Task::Restore(RestoreTask { repository, backup, marks: Vec::new(), places, id_shifts })
+fn shifted_task(daemon: &TestDaemon, backup: &str, keys: &[&str], id_shifts: IdShifts) -> Task {
+    let place =
+        |key: &&str| RestoredPlace { saved: part(key), directory: daemon.path("new").join(key) };
+    Task::Restore(RestoreTask {
+        repository: repository(true),
+        backup: backup.to_owned(),
+        marks: Vec::new(),
+        places: keys.iter().map(place).collect(),
+        id_shifts,
+    })
 }
 
 /// Backs up the volume `data` with this many files of that size.
@@ -51,8 +52,8 @@ fn every_kind_of_file_returns_with_its_metadata() {
     // Nothing of the new parent is inherited: this ACL gives the user 5 all rights.
     let entries = [(1_u8, 0xff_u8), (2, 5), (4, 0xff), (0x10, 0xff), (0x20, 0xff)];
     let entries = entries.map(|(tag, id)| [tag, 0, 7, 0, id, 0, 0, 0]);
-    let (acl, flags) =
-        ([&[2, 0, 0, 0], entries.as_flattened()].concat(), rustix::fs::XattrFlags::CREATE);
+    let acl = [&[2, 0, 0, 0], entries.as_flattened()].concat();
+    let flags = rustix::fs::XattrFlags::CREATE;
     fs::create_dir(daemon.path("new")).unwrap();
     rustix::fs::setxattr(daemon.path("new"), "system.posix_acl_default", &acl, flags).unwrap();
 
@@ -74,7 +75,8 @@ fn owners_acls_and_capabilities_follow_the_range_of_the_engine() {
         fs::write(&file, "").unwrap();
         std::os::unix::fs::chown(&file, Some(uid + 999), Some(gid + 998)).unwrap();
         let entries = [(1_u32, 0), (2, uid + 5), (4, 0), (8, gid + 6), (0x10, 0), (0x20, 0)];
-        let acl = [2].into_iter().chain(entries.into_iter().flat_map(|it| [it.0 | 4 << 16, it.1]));
+        let acl =
+            [2].into_iter().chain(entries.into_iter().flat_map(|(tag, id)| [tag | 4 << 16, id]));
         for (name, words) in [
             ("system.posix_acl_access", acl.collect()),
             ("security.capability", vec![0x0300_0001, 1 << 10, 0, 0, 0, uid]),
@@ -93,8 +95,9 @@ fn owners_acls_and_capabilities_follow_the_range_of_the_engine() {
     let backup = back_up(&daemon, &["data"]);
     for to in [ranges[1], ranges[2]] {
         create("expected", to);
-        daemon.run(shifted_task(&daemon, &backup, &["data"], (ranges[0], to))).unwrap();
-        let [restored, expected] = ["new/data", "expected"].map(|it| daemon.path(it));
+        let id_shifts = IdShifts { from: ranges[0], to };
+        daemon.run(shifted_task(&daemon, &backup, &["data"], id_shifts)).unwrap();
+        let [restored, expected] = ["new/data", "expected"].map(|root| daemon.path(root));
         assert_eq!(describe(&restored).unwrap(), describe(&expected).unwrap());
         [restored, expected].iter().try_for_each(fs::remove_dir_all).unwrap();
     }
@@ -174,7 +177,9 @@ fn damaged_data_and_a_lost_target_are_fatal() {
 
     fs::remove_dir_all(daemon.path("new")).unwrap();
     let away = Fault::new(ErrorCode::TargetUnavailable, "away");
-    let fail = |request: &Request, _: &[u8]| reads_data(request).then(|| Err(away.clone()));
+    let fail = |request: &Request, _: &[u8]| {
+        if reads_data(request) { Some(Err(away.clone())) } else { None }
+    };
     assert_eq!(daemon.run_with(task(&daemon, &backup, &["data"]), fail).unwrap_err(), away);
 }
 
@@ -196,9 +201,12 @@ fn no_name_or_link_of_a_backup_leads_out_of_the_directory() {
     let (daemon, _) = with_files(0, 0);
     let outside = daemon.path("outside");
     fs::create_dir(&outside).unwrap();
-    let (before, absolute) = (describe(&outside).unwrap(), format!("{}/a", outside.display()));
-    let (file, link) = (|| NodeType::File, NodeType::from_link);
-    let (name, twice) = (ErrorCode::BackupInvalid, ErrorCode::RestoreFailed);
+    let before = describe(&outside).unwrap();
+    let absolute = format!("{}/a", outside.display());
+    let file = || NodeType::File;
+    let link = NodeType::from_link;
+    let name = ErrorCode::BackupInvalid;
+    let twice = ErrorCode::RestoreFailed;
     for (entries, code) in [
         (vec![("a", "../../outside/a", file())], name),
         (vec![("a", r"..\x2f..\x2foutside\x2fa", file())], name),

@@ -41,7 +41,7 @@ pub(crate) fn backup_task(daemon: &TestDaemon, keys: &[&str]) -> BackUpTask {
         capture: Capture::default(),
         exclude: Vec::new(),
         contents: Contents {
-            parts: keys.iter().map(|it| part(it)).collect(),
+            parts: keys.iter().map(|key| part(key)).collect(),
             ..Contents::default()
         },
         now: WallMs(1_800_000_000_000),
@@ -75,7 +75,8 @@ pub(crate) fn noise(seed: usize, length: usize) -> Vec<u8> {
 
 /// Creates a directory with all that a backup keeps.
 pub(crate) fn create_varied(root: &Path) -> io::Result<()> {
-    let (long, odd) = ("long/".repeat(30), OsStr::from_bytes(b"caf\xe9 \\ \"\n"));
+    let long = "long/".repeat(30);
+    let odd = OsStr::from_bytes(b"caf\xe9 \\ \"\n");
     for directory in ["shared/empty", "closed", &long] {
         fs::create_dir_all(root.join(directory))?;
     }
@@ -122,26 +123,32 @@ pub(crate) fn create_varied(root: &Path) -> io::Result<()> {
 
 /// Describes a directory and all below it.
 pub(crate) fn describe(root: &Path) -> io::Result<BTreeMap<PathBuf, String>> {
-    let (mut all, mut pending) = (BTreeMap::new(), vec![PathBuf::new()]);
+    let mut all = BTreeMap::new();
+    let mut pending = vec![PathBuf::new()];
     while let Some(name) = pending.pop() {
         let path = root.join(&name);
-        let it = path.symlink_metadata()?;
-        let content = if it.is_dir() {
-            pending.extend(fs::read_dir(&path)?.flatten().map(|it| name.join(it.file_name())));
+        let meta = path.symlink_metadata()?;
+        let content = if meta.is_dir() {
+            pending
+                .extend(fs::read_dir(&path)?.flatten().map(|entry| name.join(entry.file_name())));
             String::new()
-        } else if it.is_file() {
+        } else if meta.is_file() {
             blake3::hash(&fs::read(&path)?).to_string()
         } else {
-            format!("{:?} {}", path.read_link().ok(), it.rdev())
+            format!("{:?} {}", path.read_link().ok(), meta.rdev())
         };
-        let numbers = (it.uid(), it.gid(), it.nlink(), it.mtime(), it.mtime_nsec());
-        all.insert(name, format!("{:o} {numbers:?} {content} {:?}", it.mode(), attributes(&path)?));
+        let numbers = (meta.uid(), meta.gid(), meta.nlink(), meta.mtime(), meta.mtime_nsec());
+        all.insert(
+            name,
+            format!("{:o} {numbers:?} {content} {:?}", meta.mode(), attributes(&path)?),
+        );
     }
     Ok(all)
 }
 
 fn attributes(path: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
-    let (mut names, mut value) = ([0; 1024], [0; 1024]);
+    let mut names = [0; 1024];
+    let mut value = [0; 1024];
     let length = rustix::fs::llistxattr(path, &mut names)?;
     let names = String::from_utf8_lossy(&names[..length]).into_owned();
     let read = |name: &str| {

@@ -36,7 +36,8 @@ impl Mounts {
 
     /// A source gets only one mount, because a rename cannot cross two.
     fn add(&mut self, source: AgentSource, is_writable: bool) -> PathBuf {
-        let is_same = |it: &&AgentMount| it.source == source && it.is_writable == is_writable;
+        let is_same =
+            |mount: &&AgentMount| mount.source == source && mount.is_writable == is_writable;
         if let Some(known) = self.0.iter().find(is_same) {
             return known.target.clone().into();
         }

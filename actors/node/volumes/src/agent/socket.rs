@@ -99,11 +99,14 @@ mod tests {
     async fn a_long_directory_has_private_sockets_and_loses_only_old_ones() {
         let root = tempfile::tempdir().unwrap();
         let directory = root.path().join("x".repeat(200));
-        let (old, new) = (Sockets::new(directory.clone()), Sockets::new(directory.clone()));
-        let new = Sockets { owner: "new".to_owned(), ..new };
+        let old = Sockets::new(directory.clone());
+        let new = Sockets { owner: "new".to_owned(), ..Sockets::new(directory.clone()) };
         let sockets = [old.listen().unwrap(), new.listen().unwrap()];
         new.remove_others();
-        assert_eq!(sockets.each_ref().map(|it| it.path.try_exists().unwrap()), [false, true]);
+        assert_eq!(
+            sockets.each_ref().map(|socket| socket.path.try_exists().unwrap()),
+            [false, true]
+        );
         assert_eq!(directory.metadata().unwrap().permissions().mode() & 0o777, 0o700);
         drop(sockets);
         assert_eq!(fs::read_dir(directory).unwrap().count(), 0);

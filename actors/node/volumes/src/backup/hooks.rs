@@ -2,7 +2,7 @@
 //!
 //! An `after` hook is written down before anything else runs, so that it also follows a crash.
 
-use crate::volumes::{Volumes, engine_fault};
+use crate::volumes::Volumes;
 use jaco_model::entity::{Desired, GroupKey, Instance, InstanceState};
 use jaco_model::spec::BackupSpec;
 use jaco_model::{ErrorCode, Fault, ServiceName};
@@ -29,7 +29,7 @@ pub(super) async fn before(
         volumes.owed_hooks.write(&key.to_string(), note).await?;
     }
     let Some(command) = &spec.before else { return Ok(()) };
-    run(volumes, &instance, command).await.map_err(|it| failed("before", it))
+    run(volumes, &instance, command).await.map_err(|cause| failed("before", cause))
 }
 
 /// Runs the group's `after` hook if it is owed. One that has failed is not owed any more.
@@ -37,15 +37,24 @@ pub(super) async fn after(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault
     let Some((_, command)) = owed(volumes).await.into_iter().find(|(of, _)| of == key) else {
         return Ok(());
     };
-    let ran = async {
-        // After a timeout, the error of the hook tells that the container does not run.
-        let _ = timeout(RESUME_TIMEOUT, until_running(volumes, key)).await;
-        let Some(instance) = replica(volumes, key, &key.service) else { return Ok(()) };
-        let late = || Fault::new(ErrorCode::HookFailed, "it has not ended within 10 minutes");
-        timeout(AFTER_TIMEOUT, run(volumes, &instance, &command)).await.map_err(|_| late())?
-    };
-    let ran = ran.await.map_err(|it| failed("after", it));
-    ran.and(volumes.owed_hooks.remove(&key.to_string()).await)
+    let ran = run_after_resume(volumes, key, &command).await;
+    let removed = volumes.owed_hooks.remove(&key.to_string()).await;
+    ran.map_err(|cause| failed("after", cause))?;
+    removed
+}
+
+async fn run_after_resume(
+    volumes: &Volumes,
+    key: &GroupKey,
+    command: &[String],
+) -> Result<(), Fault> {
+    // After a timeout, the error of the hook tells that the container does not run.
+    let _ = timeout(RESUME_TIMEOUT, until_running(volumes, key)).await;
+    let Some(instance) = replica(volumes, key, &key.service) else { return Ok(()) };
+    match timeout(AFTER_TIMEOUT, run(volumes, &instance, command)).await {
+        Ok(ran) => ran,
+        Err(_) => Err(Fault::new(ErrorCode::HookFailed, "it has not ended within 10 minutes")),
+    }
 }
 
 /// Runs the `after` hooks that an earlier daemon has not run.
@@ -63,15 +72,19 @@ pub(super) fn replica(
     key: &GroupKey,
     service: &ServiceName,
 ) -> Option<Instance> {
-    let (state, me) = (volumes.state(), volumes.cluster.me()?);
+    let state = volumes.state();
+    let me = volumes.cluster.me()?;
     let mut instances = state.group_instances(&state.group(key)?);
-    instances.retain(|it| {
-        (&it.service, &it.node, it.desired) == (service, &me, Desired::Run)
-            && it.run.is_none()
-            && it.status.state != InstanceState::Completed
+    instances.retain(|instance| {
+        instance.service == *service
+            && instance.node == me
+            && instance.desired == Desired::Run
+            && instance.run.is_none()
+            && instance.status.state != InstanceState::Completed
     });
-    let rank =
-        |it: &&Instance| (it.status.state.has_process(), it.slot == key.slot, it.id.generation);
+    let rank = |instance: &&Instance| {
+        (instance.status.state.has_process(), instance.slot == key.slot, instance.id.generation)
+    };
     instances.into_iter().max_by_key(rank).cloned()
 }
 
@@ -82,15 +95,18 @@ async fn owed(volumes: &Volumes) -> Vec<Owed> {
 
 async fn until_running(volumes: &Volumes, key: &GroupKey) {
     while let Some(instance) = replica(volumes, key, &key.service) {
-        let status = async {
-            let engine = volumes.engine().await?;
-            engine.container_state(&instance.id.to_string()).await.map_err(engine_fault)
-        };
-        if status.await.is_ok_and(|it| it.as_deref() == Some("running")) {
+        if is_running(volumes, &instance).await {
             return;
         }
         sleep(Duration::from_millis(200)).await;
     }
+}
+
+/// Returns false also if the engine does not answer.
+async fn is_running(volumes: &Volumes, instance: &Instance) -> bool {
+    let Ok(engine) = volumes.engine().await else { return false };
+    let status = engine.container_state(&instance.id.to_string()).await;
+    status.is_ok_and(|status| status.as_deref() == Some("running"))
 }
 
 async fn run(volumes: &Volumes, instance: &Instance, command: &[String]) -> Result<(), Fault> {

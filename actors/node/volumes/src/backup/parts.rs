@@ -32,41 +32,54 @@ pub(super) async fn find(
     group: &DataGroup,
     me: &NodeId,
 ) -> Result<Vec<Found>, Fault> {
-    let lacks = |what: String| {
-        let message =
-            format!("{} has no {what}, so there is nothing to back up", host_of(state, me));
-        let hint = "see `jaco volume ls`; `jaco volume restore` brings lost data back";
-        Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
-    };
     let mut found = Vec::new();
-    // A service with `order: start-first` mounts a named anonymous volume only after a restore.
-    let is_kept = |(part, source): &(Part, PartSource)| {
-        part.kind != PartKind::Anonymous
-            || state.primary_copy(&source.copy_name(part), me).is_some()
-            || service_of(state, &group.key, part).is_none_or(|it| !it.has_explicit_start_first())
-    };
-    for (part, source) in group.parts.iter().filter(|it| is_kept(it)) {
-        match locate(engine, state, me, part, source).await? {
-            Some(it) => found.push(it),
-            None if is_expected(state, group, part) => return Err(lacks(source.copy_name(part))),
-            None => {}
+    for (part, source) in &group.parts {
+        if !is_kept(state, &group.key, me, part, source) {
+            continue;
+        }
+        if let Some(located) = locate(engine, state, me, part, source).await? {
+            found.push(located);
+        } else if is_expected(state, group, part) {
+            return Err(nothing_to_back_up(state, me, &source.copy_name(part)));
         }
     }
     let revision = state.current(&group.key.deployment);
-    for service in group.services.iter().filter_map(|it| revision?.spec.services.get(it)) {
-        let undeclared = undeclared(engine, state, group, me, service).await?;
-        for (part, source) in undeclared.into_iter().filter(is_kept) {
-            found.extend(locate(engine, state, me, &part, &source).await?);
+    for service in group.services.iter().filter_map(|name| revision?.spec.services.get(name)) {
+        for (part, source) in undeclared(engine, state, group, me, service).await? {
+            if is_kept(state, &group.key, me, &part, &source) {
+                found.extend(locate(engine, state, me, &part, &source).await?);
+            }
         }
     }
     if found.is_empty() {
-        return Err(lacks(format!("volume of {}", group.key)));
+        return Err(nothing_to_back_up(state, me, &format!("volume of {}", group.key)));
     }
-    // A state from an old cluster backup may take a retired copy for the current data.
-    let volumes = found.iter().filter(|it| it.layout.is_some()).map(|it| it.source.clone());
-    let checked = engine.require_primaries(volumes.collect()).await;
-    checked.map_err(|it| Fault::new(ErrorCode::BackupFailed, it.reason))?;
+    require_primaries(engine, &found).await?;
     Ok(found)
+}
+
+/// Returns false for an anonymous volume that ends with its container. A service with
+/// `order: start-first` mounts a named one only after a restore.
+fn is_kept(state: &State, group: &GroupKey, me: &NodeId, part: &Part, source: &PartSource) -> bool {
+    part.kind != PartKind::Anonymous
+        || state.primary_copy(&source.copy_name(part), me).is_some()
+        || service_of(state, group, part).is_none_or(|service| !service.has_explicit_start_first())
+}
+
+/// Fails if a marker says that a volume is not the primary. A state from an old cluster backup may
+/// take a retired copy for the current data.
+async fn require_primaries(engine: &Engine, parts: &[Found]) -> Result<(), Fault> {
+    let volumes = parts.iter().filter(|found| found.layout.is_some());
+    let names = volumes.map(|found| found.source.clone()).collect();
+    let checked = engine.require_primaries(names).await;
+    checked.map_err(|fault| Fault::new(ErrorCode::BackupFailed, fault.reason))
+}
+
+fn nothing_to_back_up(state: &State, me: &NodeId, missing: &str) -> Fault {
+    let message =
+        format!("{} has no {missing}, so there is nothing to back up", host_of(state, me));
+    let hint = "see `jaco volume ls`; `jaco volume restore` brings lost data back";
+    Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
 }
 
 /// Mounts the parts, and a work volume if one of them has no room for work files beside it.
@@ -85,11 +98,14 @@ pub(super) async fn mount(
                 let above = mounts.writable(AgentSource::Path(above.clone()));
                 (above.join(VolumeLayout::FILES), above.join(WORK))
             }
-            other => {
-                let kind = if other.is_some() { AgentSource::Volume } else { AgentSource::Path };
+            _ => {
+                let source = match layout {
+                    Some(_) => AgentSource::Volume(source.clone()),
+                    None => AgentSource::Path(source.clone()),
+                };
                 let work = engine.ensure_work_volume(&group.to_string()).await;
                 let work = work.map_err(engine_fault)?;
-                (mounts.readable(kind(source.clone())), mounts.writable(AgentSource::Volume(work)))
+                (mounts.readable(source), mounts.writable(AgentSource::Volume(work)))
             }
         };
         let subpath = subpath_of(state, group, part);
@@ -100,12 +116,13 @@ pub(super) async fn mount(
 
 /// Returns false for a service that only reads, and so needs no pause.
 pub(super) fn may_write(service: &ServiceSpec, parts: &[Found]) -> bool {
-    let is_writable = |it: &Mount| {
-        !it.read_only && !matches!(it.kind, MountKind::Tmpfs { .. } | MountKind::Image { .. })
+    let is_writable = |mount: &Mount| {
+        !mount.read_only && !matches!(mount.kind, MountKind::Tmpfs { .. } | MountKind::Image { .. })
     };
-    let mut anonymous = parts.iter().map(|it| &it.part).filter(|it| it.kind == PartKind::Anonymous);
-    service.container.mounts.iter().any(is_writable)
-        || anonymous.any(|it| it.service == service.name)
+    let is_own_anonymous = |Found { part, .. }: &Found| {
+        part.kind == PartKind::Anonymous && part.service == service.name
+    };
+    service.container.mounts.iter().any(is_writable) || parts.iter().any(is_own_anonymous)
 }
 
 fn service_of<'a>(state: &'a State, group: &GroupKey, part: &Part) -> Option<&'a ServiceSpec> {
@@ -121,7 +138,7 @@ pub(crate) fn subpath_of(state: &State, group: &GroupKey, part: &Part) -> PathBu
 fn subpath(group: &GroupKey, service: &ServiceSpec, part: &Part) -> Option<PathBuf> {
     let GroupKey { deployment, slot, .. } = group;
     let container = Task { deployment, service, slot, node: None, instance: None }.with_mounts();
-    match &container.mounts.iter().find(|it| it.target == part.target)?.kind {
+    match &container.mounts.iter().find(|mount| mount.target == part.target)?.kind {
         MountKind::Volume { subpath, .. } => subpath.as_ref().map(PathBuf::from),
         _ => None,
     }
@@ -136,8 +153,10 @@ async fn locate(
 ) -> Result<Option<Found>, Fault> {
     let found = |source, layout| Found { part: part.clone(), source, layout };
     if let PartSource::Folder(path) = source {
-        let exists = look_up(engine, path).await? != PathContent::Missing;
-        return Ok(exists.then(|| found(path.clone(), None)));
+        if look_up(engine, path).await? == PathContent::Missing {
+            return Ok(None);
+        }
+        return Ok(Some(found(path.clone(), None)));
     }
     let Some(name) = volume_location(state, &source.copy_name(part), me) else { return Ok(None) };
     let layout = engine.volume_layout(&name).await.map_err(engine_fault)?;
@@ -146,23 +165,30 @@ async fn locate(
 
 /// Returns false for a part that may not have been created yet, such as that of a job that never ran.
 fn is_expected(state: &State, group: &DataGroup, part: &Part) -> bool {
-    let is_mounted_by = |it: &Instance| {
-        // The anonymous volumes of a run have no name, and end with it.
-        let is_own =
-            it.service == part.service && (part.kind != PartKind::Anonymous || it.run.is_none());
-        // After a failed rollout, the instance that runs may lack a new mount.
-        let container = state.spec_of(it).map(|spec| state.task(it, spec).with_mounts());
-        is_own
-            && it.status.state.has_process()
-            && container.is_some_and(|it| it.mounts.iter().any(|it| it.target == part.target))
-    };
-    last_parts(state, group).iter().any(|it| it.directory() == part.directory())
-        || state.group_instances(group).into_iter().any(is_mounted_by)
+    let was_saved =
+        last_parts(state, group).iter().any(|last| last.directory() == part.directory());
+    was_saved
+        || state.group_instances(group).into_iter().any(|instance| uses(state, instance, part))
+}
+
+/// Returns true if an instance has a process with the part mounted.
+fn uses(state: &State, instance: &Instance, part: &Part) -> bool {
+    if instance.service != part.service || !instance.status.state.has_process() {
+        return false;
+    }
+    // The anonymous volumes of a run have no name, and end with it.
+    if part.kind == PartKind::Anonymous && instance.run.is_some() {
+        return false;
+    }
+    // After a failed rollout, the instance that runs may lack a new mount.
+    let Some(spec) = state.spec_of(instance) else { return false };
+    let container = state.task(instance, spec).with_mounts();
+    container.mounts.iter().any(|mount| mount.target == part.target)
 }
 
 fn last_parts<'a>(state: &'a State, group: &DataGroup) -> &'a [Part] {
-    let last = state.data_groups.get(&group.key).and_then(|it| it.last_backup.as_ref());
-    last.map_or(&[], |it| &it.contents.parts)
+    let last = state.data_groups.get(&group.key).and_then(|record| record.last_backup.as_ref());
+    last.map_or(&[], |backup| &backup.contents.parts)
 }
 
 /// Returns the anonymous volumes that a service may have although its spec has no mount there: those
@@ -174,29 +200,46 @@ async fn undeclared(
     me: &NodeId,
     service: &ServiceSpec,
 ) -> Result<Vec<(Part, PartSource)>, Fault> {
-    let (deployment, own) = (&group.key.deployment, &service.name);
+    let deployment = &group.key.deployment;
     let replica = match &group.key.slot {
-        Slot::Index(index) => name::replica_id(deployment, own, *index),
-        Slot::Node(host) => name::global_replica_id(deployment, own, host),
+        Slot::Index(index) => name::replica_id(deployment, &service.name, *index),
+        Slot::Node(host) => name::global_replica_id(deployment, &service.name, host),
     };
-    let arch = state.nodes.get(me).map_or("", |it| &it.facts.platform.arch);
-    let pin =
-        state.current(deployment).and_then(|it| it.images.get(own)).map(|it| it.for_arch(arch));
-    let of_image = engine.image_volumes(&pin.unwrap_or_default()).await.map_err(engine_fault)?;
+    let mut targets = image_targets(engine, state, group, me, service).await?;
+    for copy in state.restored_anonymous(&replica, me) {
+        targets.insert(copy.part.target.clone());
+    }
+    targets.retain(|target| !is_declared(service, Path::new(target)));
+    let part = |target| Part { kind: PartKind::Anonymous, service: service.name.clone(), target };
+    let with_source = |target| (part(target), PartSource::Anonymous(replica.clone()));
+    Ok(targets.into_iter().map(with_source).collect())
+}
+
+/// Returns the paths at which the image of a service has volumes.
+async fn image_targets(
+    engine: &Engine,
+    state: &State,
+    group: &DataGroup,
+    me: &NodeId,
+    service: &ServiceSpec,
+) -> Result<BTreeSet<String>, Fault> {
+    let arch = state.nodes.get(me).map_or("", |node| &node.facts.platform.arch);
+    let revision = state.current(&group.key.deployment);
+    let pin = revision.and_then(|revision| revision.images.get(&service.name));
+    let image = pin.map(|pin| pin.for_arch(arch)).unwrap_or_default();
+    if let Some(targets) = engine.image_volumes(&image).await.map_err(engine_fault)? {
+        return Ok(targets);
+    }
     // The image of a stopped service may have been pruned.
-    let mut targets = of_image.unwrap_or_else(|| {
-        let saved = last_parts(state, group).iter();
-        let saved = saved.filter(|it| it.kind == PartKind::Anonymous && it.service == *own);
-        saved.map(|it| it.target.clone()).collect::<BTreeSet<_>>()
-    });
-    targets.extend(state.restored_anonymous(&replica, me).iter().map(|it| it.part.target.clone()));
+    let is_own = |part: &&Part| part.kind == PartKind::Anonymous && part.service == service.name;
+    Ok(last_parts(state, group).iter().filter(is_own).map(|part| part.target.clone()).collect())
+}
+
+/// Returns true if the spec of a service has a mount or a file at this path.
+fn is_declared(service: &ServiceSpec, target: &Path) -> bool {
     let container = &service.container;
-    let taken = container.mounts.iter().map(|it| &it.target);
-    let taken =
-        Vec::from_iter(taken.chain(container.files.iter().map(|it| &it.target)).map(Path::new));
-    let free = targets.into_iter().filter(|it| !taken.contains(&Path::new(it)));
-    let part = |target| Part { kind: PartKind::Anonymous, service: own.clone(), target };
-    Ok(free.map(|target| (part(target), PartSource::Anonymous(replica.clone()))).collect())
+    container.mounts.iter().any(|mount| Path::new(&mount.target) == target)
+        || container.files.iter().any(|file| Path::new(&file.target) == target)
 }
 
 #[cfg(test)]
@@ -230,9 +273,10 @@ mod tests {
 
     #[test]
     fn the_subpath_is_that_of_the_mount_at_the_target() {
-        let (group, part) = (samples::group("web"), part(PartKind::Volume("data".to_owned())));
+        let group = samples::group("web");
+        let part = part(PartKind::Volume("data".to_owned()));
         let found =
-            [None, Some("a/b")].map(|it| subpath(&group, &service(volume(it), false), &part));
+            [None, Some("a/b")].map(|inner| subpath(&group, &service(volume(inner), false), &part));
         assert_eq!(found, [None, Some("a/b".into())]);
     }
 }

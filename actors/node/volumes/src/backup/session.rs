@@ -1,12 +1,12 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
 use super::parts::{Found, may_write};
-use super::{Results, hooks};
+use super::{Results, Stored, hooks};
 use crate::agent::{Session, unexpected};
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use jaco_model::command::{DataReport, Maintenance};
-use jaco_model::entity::DataPhase;
+use jaco_model::entity::{DataPhase, ForgottenBackup, GroupKey, Instance};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_runtime::{CommandOutput, Hold, HoldKind};
@@ -23,11 +23,18 @@ pub(super) struct BackupSession<'a> {
     parts: &'a [Found],
     is_repository_recorded: bool,
     phase: watch::Sender<DataPhase>,
-    /// The time of the point, and its hold while that lasts.
-    point: Mutex<(WallMs, Option<Hold>)>,
+    point: Mutex<Point>,
     dump: Mutex<Option<CommandOutput>>,
     tar: Mutex<Option<CommandOutput>>,
     results: &'a Results,
+}
+
+/// The instant that a backup shows.
+struct Point {
+    /// The start of the pause, or else that of the backup.
+    time: WallMs,
+    /// `None` before the pause and after it.
+    hold: Option<Hold>,
 }
 
 impl<'a> BackupSession<'a> {
@@ -47,7 +54,7 @@ impl<'a> BackupSession<'a> {
             parts,
             is_repository_recorded,
             phase: watch::Sender::new(DataPhase::Capturing),
-            point: Mutex::new((now, None)),
+            point: Mutex::new(Point { time: now, hold: None }),
             dump: Mutex::default(),
             tar: Mutex::default(),
             results,
@@ -56,8 +63,9 @@ impl<'a> BackupSession<'a> {
 
     /// Reports the phases beside the backup, which therefore goes on without a leader.
     pub(super) async fn report_phases(&self) -> Infallible {
-        let (mut phases, mut reported) = (self.phase.subscribe(), DataPhase::Capturing);
-        while let Ok(phase) = phases.wait_for(move |it| *it > reported).await.map(|it| *it) {
+        let mut phases = self.phase.subscribe();
+        let mut reported = DataPhase::Capturing;
+        while let Ok(phase) = phases.wait_for(move |new| *new > reported).await.map(|new| *new) {
             reported = phase;
             // The last report of the operation meets the same error.
             let _ =
@@ -72,29 +80,38 @@ impl<'a> BackupSession<'a> {
             Capture::Stop { max_pause } => (HoldKind::Stop, max_pause),
             Capture::Live | Capture::Tar { .. } => return Err(unexpected(&Request::Pause)),
         };
-        let (state, me) = (self.volumes.state(), self.volumes.cluster.me());
-        let mut instances = state.group_instances(self.group);
-        instances.retain(|it| {
-            Some(&it.node) == me.as_ref()
-                && state.spec_of(it).is_none_or(|it| may_write(it, self.parts))
-        });
-        let sources = Vec::from_iter(self.parts.iter().map(|it| it.source.clone()));
-        let instances = Vec::from_iter(instances.into_iter().cloned());
-        let hold = self.volumes.driver()?.hold(&instances, &sources, kind, limit.std()).await?;
+        let writers = self.writers();
+        let sources = Vec::from_iter(self.parts.iter().map(|found| found.source.clone()));
+        let hold = self.volumes.driver()?.hold(&writers, &sources, kind, limit.std()).await?;
         let now = self.volumes.cluster.now();
-        *self.point.lock().await = (now, Some(hold));
+        *self.point.lock().await = Point { time: now, hold: Some(hold) };
         Ok(now)
     }
 
+    /// Returns the group's instances on this node, but for those that only read.
+    fn writers(&self) -> Vec<Instance> {
+        let state = self.volumes.state();
+        let me = self.volumes.cluster.me();
+        let mut instances = state.group_instances(self.group);
+        instances.retain(|instance| {
+            Some(&instance.node) == me.as_ref()
+                && state.spec_of(instance).is_none_or(|service| may_write(service, self.parts))
+        });
+        instances.into_iter().cloned().collect()
+    }
+
     async fn resume(&self) -> Result<Millis, Fault> {
-        let hold = self.point.lock().await.1.take();
-        let held = hold.ok_or_else(|| unexpected(&Request::Resume))?.release().await?;
-        Ok(held.into())
+        let hold = self.point.lock().await.hold.take();
+        let Some(hold) = hold else { return Err(unexpected(&Request::Resume)) };
+        Ok(hold.release().await?.into())
     }
 
     /// Returns the next bytes of a command's output, or none at its successful end.
     async fn read(&self, source: Source) -> Result<Bytes, Fault> {
-        let mut slot = if source == Source::Dump { &self.dump } else { &self.tar }.lock().await;
+        let mut slot = match source {
+            Source::Dump => self.dump.lock().await,
+            Source::Tar => self.tar.lock().await,
+        };
         let output = match &mut *slot {
             Some(output) => output,
             None => slot.insert(self.start(source).await?),
@@ -103,42 +120,49 @@ impl<'a> BackupSession<'a> {
     }
 
     async fn start(&self, source: Source) -> Result<CommandOutput, Fault> {
-        let DataGroup { key, services, capture, backup, .. } = self.group;
-        let (service, command, user) = match (source, capture, backup.as_ref().map(|it| &it.dump)) {
-            (Source::Dump, _, Some(Some(dump))) => {
-                (&key.service, &dump.command, dump.user.as_deref())
-            }
-            (Source::Tar, Capture::Tar { command, .. }, _) => {
-                let revision = self.volumes.state().current(&key.deployment).cloned();
-                let spec_of = |name: &ServiceName| revision.as_ref()?.spec.services.get(name);
-                let own =
-                    services.iter().find(|it| spec_of(it).is_some_and(|it| it.capture.is_some()));
-                (own.unwrap_or(&key.service), command, None)
-            }
+        let DataGroup { key, capture, backup, .. } = self.group;
+        let dump = backup.as_ref().and_then(|backup| backup.dump.as_ref());
+        let (service, command, user) = match (source, dump, capture) {
+            (Source::Dump, Some(dump), _) => (&key.service, &dump.command, dump.user.as_deref()),
+            (Source::Tar, _, Capture::Tar { command, .. }) => (self.tar_service(), command, None),
             _ => return Err(unexpected(&Request::Read(source))),
         };
-        let instance = hooks::replica(self.volumes, key, service).ok_or_else(|| {
-            let name = format!("{}/{service}", key.deployment);
-            let message = format!("{name} does not run, and its backup needs a command in it");
-            let hint = format!(
-                "see `jaco why {name}`; unless `backup.files` is false, `jaco volume backup` \
-                 stores the files of a service that does not run"
-            );
-            Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
-        })?;
+        let Some(instance) = hooks::replica(self.volumes, key, service) else {
+            return Err(not_running(key, service));
+        };
         self.volumes.driver()?.run_for_output(&instance, command, user).await
     }
+
+    /// Returns the service of the group whose spec has the `capture`.
+    fn tar_service(&self) -> &ServiceName {
+        let DataGroup { key, services, .. } = self.group;
+        let state = self.volumes.state();
+        let Some(revision) = state.current(&key.deployment) else { return &key.service };
+        let has_capture = |name: &&ServiceName| {
+            revision.spec.services.get(*name).is_some_and(|service| service.capture.is_some())
+        };
+        services.iter().find(has_capture).unwrap_or(&key.service)
+    }
+}
+
+fn not_running(group: &GroupKey, service: &ServiceName) -> Fault {
+    let name = format!("{}/{service}", group.deployment);
+    let message = format!("{name} does not run, and its backup needs a command in it");
+    let hint = format!(
+        "see `jaco why {name}`; unless `backup.files` is false, `jaco volume backup` stores the \
+         files of a service that does not run"
+    );
+    Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
 }
 
 impl Session for BackupSession<'_> {
     async fn answer(&self, request: Request, _: Bytes) -> Result<(Answer, Bytes), Fault> {
-        let done = |()| Answer::Done;
         let answer = match request {
             Request::Read(source) => return Ok((Answer::Done, self.read(source).await?)),
             Request::Opened if self.is_repository_recorded => Answer::Done,
             Request::Opened => {
-                let report = DataReport::Opened { operation: self.operation };
-                self.volumes.report(report).await.map(done)?
+                self.volumes.report(DataReport::Opened { operation: self.operation }).await?;
+                Answer::Done
             }
             Request::Phase(phase) => {
                 self.phase.send_replace(phase);
@@ -150,15 +174,16 @@ impl Session for BackupSession<'_> {
                 if let Err(fault) = hooks::after(self.volumes, &self.group.key).await {
                     self.results.failed_hook.get_or_init(|| fault);
                 }
-                Answer::Time(self.point.lock().await.0)
+                Answer::Time(self.point.lock().await.time)
             }
             Request::Published { backup, shrank_from } => {
                 let maintenance = Maintenance { shrank_from, ..Maintenance::default() };
-                self.results.published.get_or_init(|| (*backup, maintenance));
+                self.results.published.get_or_init(|| Stored { backup: *backup, maintenance });
                 Answer::Done
             }
             Request::Forgot(backup) => {
-                let (group, id, time) = (&self.group.key, &backup.id, backup.time);
+                let group = &self.group.key;
+                let ForgottenBackup { id, time } = &backup;
                 tracing::info!(%group, id, %time, "a backup was forgotten");
                 self.results.forgotten.lock().await.push(backup);
                 Answer::Done

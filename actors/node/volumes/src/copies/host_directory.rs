@@ -12,13 +12,15 @@ use std::path::Path;
 
 /// The plain path of a host directory, on the host or in an agent. It need not exist.
 #[derive(Debug)]
-pub(crate) struct Folder(String);
+pub(crate) struct HostDirectory(String);
 
-impl Folder {
+impl HostDirectory {
     /// Follows links, so that a copy is on the disk of the data and a link to it stays valid.
-    pub(crate) async fn find(engine: &Engine, path: &str) -> Result<Folder, Fault> {
+    pub(crate) async fn find(engine: &Engine, path: &str) -> Result<HostDirectory, Fault> {
         let mut real = engine.real_paths([path.to_owned()].into()).await.map_err(engine_fault)?;
-        real.remove(path).map(Folder).ok_or_else(|| refusal(format!("{path} is no directory")))
+        real.remove(path)
+            .map(HostDirectory)
+            .ok_or_else(|| refusal(format!("{path} is no directory")))
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -48,28 +50,21 @@ impl Folder {
         new: &CopyKey,
     ) -> Result<(), Fault> {
         if let Some(point) = self.mount_point().await {
-            let hint = "`jaco volume restore --overwrite` replaces the files in it, and keeps no \
-                        retired copy";
-            let message =
-                format!("{} cannot be replaced, because {point} is a mount point", self.0);
-            return Err(refusal(message).with("hint", hint));
+            return Err(has_mount_point(&self.0, &point));
         }
         // The switch gives the directory in use one of these numbers.
-        let current = state.primary_copy(&new.name, &new.node).map_or(0, |it| it.key.number);
+        let current =
+            state.primary_copy(&new.name, &new.node).map_or(0, |primary| primary.key.number);
         let mut paths = vec![self.replaced_by(new.number)];
         for number in [current, new.number, new.number + 1, new.number + 2] {
             let record = state.volume_copies.get(&CopyKey { number, ..new.clone() });
-            if record.is_none_or(|it| matches!(it.role, Role::Primary | Role::Filling)) {
+            if record.is_none_or(|copy| matches!(copy.role, Role::Primary | Role::Filling)) {
                 paths.push(self.numbered(number));
             }
         }
         for path in paths {
             if look_up(engine, &path).await? != PathContent::Missing {
-                let fault = refusal(format!("the restore needs the name {path}, which is taken"));
-                return Err(fault.with(
-                    "hint",
-                    "it may have newer data than any backup; move it away, and try again",
-                ));
+                return Err(name_taken(&path));
             }
         }
         Ok(())
@@ -80,12 +75,12 @@ impl Folder {
         &self,
         engine: &Engine,
         mounts: &mut Mounts,
-    ) -> Result<Folder, Fault> {
+    ) -> Result<HostDirectory, Fault> {
         for above in Path::new(&self.0).ancestors().skip(1).filter_map(Path::to_str) {
             if look_up(engine, above).await? != PathContent::Missing {
                 let inside = mounts.writable(AgentSource::Path(above.to_owned()));
                 let rest = self.0[above.len()..].trim_start_matches('/');
-                return Ok(Folder(inside.join(rest).display().to_string()));
+                return Ok(HostDirectory(inside.join(rest).display().to_string()));
             }
         }
         Err(refusal(format!("{} has no directory above it", self.0)))
@@ -101,17 +96,20 @@ impl Folder {
     ) -> Vec<CopyAction> {
         let rename = |from: &str, to: &str| CopyAction::Rename { from: from.into(), to: to.into() };
         // Of several, the newest one that has no numbered name is the one with the plain name.
-        let retired = unmarked.iter().filter(|it| it.role == Role::Retired).map(|it| it.key.number);
-        let aside = retired.filter(|it| !present.contains(it)).max().map(|it| self.numbered(it));
-        match primary.map(|it| it.key.number) {
-            None => Vec::from_iter(aside.map(|aside| rename(&self.0, &aside))),
-            Some(new) if present.contains(&new) => {
-                let aside = aside.unwrap_or_else(|| self.replaced_by(new));
-                vec![rename(&self.0, &aside), rename(&self.numbered(new), &self.0)]
-            }
+        let retired = unmarked.iter().filter(|copy| copy.role == Role::Retired);
+        let numbers = retired.map(|copy| copy.key.number);
+        let in_place = numbers.filter(|number| !present.contains(number)).max();
+        let aside = in_place.map(|number| self.numbered(number));
+        let Some(primary) = primary else {
+            return Vec::from_iter(aside.map(|aside| rename(&self.0, &aside)));
+        };
+        let new = primary.key.number;
+        if !present.contains(&new) {
             // The plain name is the primary's already.
-            Some(_) => Vec::new(),
+            return Vec::new();
         }
+        let aside = aside.unwrap_or_else(|| self.replaced_by(new));
+        vec![rename(&self.0, &aside), rename(&self.numbered(new), &self.0)]
     }
 }
 
@@ -124,8 +122,20 @@ pub(crate) async fn look_up(engine: &Engine, path: &str) -> Result<PathContent, 
 /// Returns a mount point of `/proc/self/mountinfo` that is `path` or below it.
 fn mount_within(table: &str, path: &str) -> Option<String> {
     let points = table.lines().filter_map(|line| line.split(' ').nth(4));
-    let mut points = points.map(|it| it.replace(r"\040", " ").replace(r"\134", r"\"));
+    let mut points = points.map(|point| point.replace(r"\040", " ").replace(r"\134", r"\"));
     points.find(|point| Path::new(point).starts_with(path))
+}
+
+fn has_mount_point(path: &str, point: &str) -> Fault {
+    let hint =
+        "`jaco volume restore --overwrite` replaces the files in it, and keeps no retired copy";
+    refusal(format!("{path} cannot be replaced, because {point} is a mount point"))
+        .with("hint", hint)
+}
+
+fn name_taken(path: &str) -> Fault {
+    refusal(format!("the restore needs the name {path}, which is taken"))
+        .with("hint", "it may have newer data than any backup; move it away, and try again")
 }
 
 fn refusal(message: String) -> Fault {
@@ -140,10 +150,11 @@ mod tests {
     /// Plans for copies that are all unmarked.
     fn renames(primary: Option<u32>, retired: &[u32], present: &[u32]) -> String {
         let primary = primary.map(|number| copy("/d", number, Role::Primary));
-        let retired = Vec::from_iter(retired.iter().map(|it| copy("/d", *it, Role::Retired)));
+        let retired =
+            Vec::from_iter(retired.iter().map(|number| copy("/d", *number, Role::Retired)));
         let unmarked = Vec::from_iter(retired.iter().chain(&primary));
         let present = present.iter().copied().collect();
-        let actions = Folder("d".to_owned()).renames(primary.as_ref(), &unmarked, &present);
+        let actions = HostDirectory("d".to_owned()).renames(primary.as_ref(), &unmarked, &present);
         let show = |action: &CopyAction| match action {
             CopyAction::Rename { from, to } => format!("{}>{}", from.display(), to.display()),
             other => panic!("{other:?}"),

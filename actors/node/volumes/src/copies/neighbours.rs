@@ -18,8 +18,15 @@ pub(crate) struct Replaced {
     pub(crate) source: String,
     /// The path of its files without links.
     real: PathBuf,
-    /// The data of others in it, each with its relative path.
-    pub(crate) foreign: Vec<(ForeignPath, PathBuf)>,
+    pub(crate) foreign: Vec<Foreign>,
+}
+
+/// The data of another owner inside a volume or host directory.
+#[derive(Debug)]
+pub(crate) struct Foreign {
+    pub(crate) other: ForeignPath,
+    /// Its path relative to that volume or directory.
+    pub(crate) inner: PathBuf,
 }
 
 impl Replaced {
@@ -38,7 +45,9 @@ impl Replaced {
         };
         let Some(source) = source else { return Ok(None) };
         let mut candidates = state.foreign_paths(group, node);
-        candidates.iter_mut().for_each(|other| decode_target_path(state, other));
+        for other in &mut candidates {
+            decode_target_path(state, other);
+        }
         let paths = candidates.iter().map(|other| other.path.clone()).chain([source.clone()]);
         let real_paths = engine.real_paths(paths.collect()).await.map_err(engine_fault)?;
         let Some(real) = real_paths.get(&source).map(PathBuf::from) else { return Ok(None) };
@@ -51,7 +60,7 @@ impl Replaced {
             // Deployments that name the same directory share it on purpose.
             let is_shared = inner == Path::new("") && !matches!(other.owner, PathOwner::Target(_));
             if !is_shared && look_up(engine, &other.path).await? == PathContent::Present {
-                foreign.push((other, inner.to_owned()));
+                foreign.push(Foreign { other, inner: inner.to_owned() });
             }
         }
         Ok(Some(Replaced { source, real, foreign }))
@@ -59,9 +68,9 @@ impl Replaced {
 
     /// Fails if it has data of others that a switch would retire, or an overwrite could not leave.
     fn check_own(&self, group: &GroupKey, is_overwritten: bool) -> Result<(), Fault> {
-        let is_endangered = |inner: &Path| !is_overwritten || inner == Path::new("");
-        match self.foreign.iter().find(|(_, inner)| is_endangered(inner)) {
-            Some((other, _)) => Err(other.refusal(group, &self.source)),
+        let is_endangered = |foreign: &&Foreign| !is_overwritten || foreign.inner == Path::new("");
+        match self.foreign.iter().find(is_endangered) {
+            Some(foreign) => Err(foreign.other.refusal(group, &self.source)),
             None => Ok(()),
         }
     }
@@ -71,7 +80,7 @@ impl Replaced {
         let Ok(inner) = Path::new(&mount.real).strip_prefix(&self.real) else {
             return mount.source == self.source;
         };
-        self.foreign.iter().all(|(_, foreign)| !inner.starts_with(foreign))
+        self.foreign.iter().all(|foreign| !inner.starts_with(&foreign.inner))
     }
 }
 
@@ -91,11 +100,10 @@ pub(crate) async fn check_alone(
         };
         replaced.check_own(group, operation.overwritten().iter().any(|part| part.name == name))?;
         // The state has the containers of the cluster stopped, or refuses because of them.
-        let mut foreign = writers.iter().filter(|writer| writer.instance.is_none());
-        if let Some(writer) = foreign
-            .find(|writer| writer.mounts.iter().any(|mount| replaced.is_written_through(mount)))
-        {
-            return Err(foreign_writer(&writer.name, &replaced.source));
+        for writer in writers.iter().filter(|writer| writer.instance.is_none()) {
+            if writer.mounts.iter().any(|mount| replaced.is_written_through(mount)) {
+                return Err(foreign_writer(&writer.name, &replaced.source));
+            }
         }
     }
     Ok(())

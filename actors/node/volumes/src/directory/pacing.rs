@@ -8,6 +8,7 @@ use jaco_kit::{Stopwatch, task};
 use jaco_model::Fault;
 use jaco_peers::rpc::{Items, Raw};
 use std::collections::VecDeque;
+use std::task::Context;
 use tokio::sync::mpsc;
 
 /// Items that wait between two tasks.
@@ -23,7 +24,12 @@ pub(super) fn pace(pieces: Items<Raw>, output: mpsc::Sender<Raw>, input: Items<R
         }
     }));
     let abort = task::AbortOnDrop::of(&exchange);
-    stream::poll_fn(move |context| received.poll_recv(context)).inspect(move |_| _ = &abort).boxed()
+    let next = move |context: &mut Context<'_>| {
+        // The stream owns this guard, so the exchange ends with it.
+        let _abort = &abort;
+        received.poll_recv(context)
+    };
+    stream::poll_fn(next).boxed()
 }
 
 /// Returns a sender, and the items that it sends.
@@ -40,8 +46,11 @@ async fn exchange(
     mut input: Items<Raw>,
     reader: &mpsc::Sender<Result<Raw, Fault>>,
 ) -> Result<(), Fault> {
-    let (mut pieces, mut window, stopwatch) = (pieces.fuse(), Window::new(), Stopwatch::start());
-    let (mut unsent, mut unread) = (VecDeque::new(), VecDeque::new());
+    let mut pieces = pieces.fuse();
+    let mut window = Window::new();
+    let stopwatch = Stopwatch::start();
+    let mut unsent = VecDeque::new();
+    let mut unread = VecDeque::new();
     loop {
         tokio::select! {
             item = input.next() => match item.transpose()? {
@@ -75,7 +84,8 @@ mod tests {
     #[tokio::test]
     async fn a_full_window_waits_for_an_acknowledgement_and_still_sends_its_own() {
         let pieces = stream::repeat_with(|| Ok(Raw(vec![1; PIECE]))).boxed();
-        let ((output, mut sent), (peer, input)) = (channel(), channel());
+        let (output, mut sent) = channel();
+        let (peer, input) = channel();
         let mut received = pace(pieces, output, input);
         assert_eq!(sent.next().await.unwrap().unwrap().0.len(), PIECE);
         peer.send(Raw(vec![2])).await.unwrap();

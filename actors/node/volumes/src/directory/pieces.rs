@@ -21,28 +21,38 @@ pub(super) fn cut(message: &impl Serialize, payload: Bytes) -> Items<Raw> {
         Ok(start) => Bytes::from(start),
         Err(error) => return stream::iter([Err(invalid(error))]).boxed(),
     };
-    let pieces = [start, payload].into_iter().flat_map(|mut rest| {
-        std::iter::from_fn(move || (!rest.is_empty()).then(|| rest.split_to(rest.len().min(PIECE))))
+    let pieces = [start, payload].into_iter().flat_map(|bytes| {
+        let offsets = (0..bytes.len()).step_by(PIECE);
+        offsets.map(move |offset| Raw(bytes[offset..bytes.len().min(offset + PIECE)].to_vec()))
     });
-    stream::iter(pieces.map(|piece| Ok(Raw(piece.to_vec())))).boxed()
+    stream::iter(pieces.map(Ok)).boxed()
 }
 
 /// Returns the message and the payload of each frame.
 pub(super) fn join<T: DeserializeOwned + Send + 'static>(items: Items<Raw>) -> Items<(T, Bytes)> {
     let next = |mut items: Items<Raw>| async move {
-        let Some(Raw(mut frame)) = items.try_next().await? else { return Ok(None) };
-        let start = frame.first_chunk().ok_or_else(|| invalid("it has no lengths"))?;
-        let lengths = Lengths::decode(*start).map_err(invalid)?;
-        let (middle, end) =
-            (LENGTHS + lengths.message, LENGTHS + lengths.message + lengths.payload);
-        frame.reserve_exact(end.saturating_sub(frame.len()));
-        while frame.len() < end {
-            frame.extend(items.try_next().await?.ok_or_else(|| invalid("it is cut"))?.0);
-        }
-        let message = serde_json::from_slice(&frame[LENGTHS..middle]).map_err(invalid)?;
-        Ok(Some(((message, Bytes::from(frame).slice(middle..end)), items)))
+        let frame = next_frame(&mut items).await?;
+        Ok(frame.map(|frame| (frame, items)))
     };
     stream::try_unfold(items, next).boxed()
+}
+
+/// Returns `None` if the items end before a frame begins.
+async fn next_frame<T: DeserializeOwned>(
+    items: &mut Items<Raw>,
+) -> Result<Option<(T, Bytes)>, Fault> {
+    let Some(Raw(mut frame)) = items.try_next().await? else { return Ok(None) };
+    let start = frame.first_chunk().ok_or_else(|| invalid("it has no lengths"))?;
+    let lengths = Lengths::decode(*start).map_err(invalid)?;
+    let payload_start = LENGTHS + lengths.message;
+    let end = payload_start + lengths.payload;
+    frame.reserve_exact(end.saturating_sub(frame.len()));
+    while frame.len() < end {
+        let Some(Raw(piece)) = items.try_next().await? else { return Err(invalid("it is cut")) };
+        frame.extend(piece);
+    }
+    let message = serde_json::from_slice(&frame[LENGTHS..payload_start]).map_err(invalid)?;
+    Ok(Some((message, Bytes::from(frame).slice(payload_start..end))))
 }
 
 fn invalid(cause: impl Display) -> Fault {

@@ -34,12 +34,10 @@ impl ServeDirectory {
 }
 
 async fn start(volumes: &Volumes, path: String) -> Result<Agent, Fault> {
-    let (engine, host) = (volumes.engine().await?, volumes.host());
+    let engine = volumes.engine().await?;
+    let host = volumes.host();
     match path_content(Some(&engine), &path).await {
-        Some(PathContent::Missing) => {
-            let fault = Fault::new(ErrorCode::TargetMissing, format!("{host} has no {path}"));
-            return Err(fault.with("hint", "mount its share, or create it if the target is new"));
-        }
+        Some(PathContent::Missing) => return Err(no_directory(&host, &path)),
         // The engine would hang as well, with the container half made.
         None => return Err(unavailable(&format!("{path} on {host} does not answer"))),
         Some(PathContent::EmptyDirectory | PathContent::Present) => {}
@@ -80,6 +78,11 @@ async fn call(
     connection.send(&request, &payload).await.map_err(lost)?;
     drop(payload);
     connection.receive().await.map_err(lost)
+}
+
+fn no_directory(host: &str, path: &str) -> Fault {
+    Fault::new(ErrorCode::TargetMissing, format!("{host} has no {path}"))
+        .with("hint", "mount its share, or create it if the target is new")
 }
 
 fn lost(error: io::Error) -> Fault {

@@ -16,10 +16,16 @@ const SIZE_MAX: usize = 8 << 20;
 #[derive(Debug)]
 pub(super) struct Window {
     size: usize,
-    /// The length of each piece and the time at which it was sent, oldest first.
-    pieces: VecDeque<(usize, Duration)>,
+    /// The oldest comes first.
+    pieces: VecDeque<Sent>,
     bytes: usize,
     shortest_round_trip: Duration,
+}
+
+#[derive(Debug)]
+struct Sent {
+    length: usize,
+    at: Duration,
 }
 
 impl Window {
@@ -38,14 +44,14 @@ impl Window {
     }
 
     pub(super) fn send(&mut self, length: usize, now: Duration) {
-        self.pieces.push_back((length, now));
+        self.pieces.push_back(Sent { length, at: now });
         self.bytes += length;
     }
 
     /// Acknowledges the oldest piece. In one round trip, the size grows by a piece or is halved.
     pub(super) fn acknowledge(&mut self, now: Duration) {
-        let Some((length, sent_at)) = self.pieces.pop_front() else { return };
-        let round_trip = now.saturating_sub(sent_at);
+        let Some(Sent { length, at }) = self.pieces.pop_front() else { return };
+        let round_trip = now.saturating_sub(at);
         self.shortest_round_trip = self.shortest_round_trip.min(round_trip);
         if round_trip - self.shortest_round_trip > DELAY_MAX {
             self.size = self.size.saturating_sub(length / 2).max(PIECE);
@@ -65,7 +71,8 @@ mod tests {
     /// Returns the longest wait in the queue in milliseconds, and the link's use in percent.
     fn transfer(megabits: u64, round_trip_ms: u64, n_streams: u32) -> (u128, u128) {
         let per_piece = Duration::from_micros(PIECE as u64 * 8 / megabits);
-        let (round_trip, end) = (Duration::from_millis(round_trip_ms), Duration::from_secs(60));
+        let round_trip = Duration::from_millis(round_trip_ms);
+        let end = Duration::from_secs(60);
         let mut windows = Vec::new();
         let mut acknowledgements = VecDeque::new();
         let [mut now, mut idle_at, mut longest, mut busy] = [Duration::ZERO; 4];
@@ -76,7 +83,8 @@ mod tests {
             for (stream, window) in windows.iter_mut().enumerate() {
                 while window.has_room() {
                     window.send(PIECE, now);
-                    (idle_at, busy) = (idle_at.max(now) + per_piece, busy + per_piece);
+                    idle_at = idle_at.max(now) + per_piece;
+                    busy += per_piece;
                     longest = longest.max(idle_at - now);
                     acknowledgements.push_back((idle_at + round_trip, stream));
                 }

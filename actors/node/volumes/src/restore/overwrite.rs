@@ -1,15 +1,16 @@
 //! Overwrites the volumes and host directories that a restore gives no new copy: as a trial before
 //! the services stop, and for good after the switch.
 
+use super::id_shifts;
 use crate::agent::{Agent, Mounts};
 use crate::backup::subpath_of;
-use crate::copies::{self, Folder, Replaced};
-use crate::volumes::{Volumes, engine_fault, id_shift};
-use jaco_model::entity::{DataOperation, Marker, OverwrittenPart, RestoreWork, Role};
+use crate::copies::{self, HostDirectory, Replaced};
+use crate::volumes::{Volumes, engine_fault};
+use jaco_model::entity::{DataOperation, GroupKey, Marker, OverwrittenPart, RestoreWork, Role};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::State;
-use jaco_wire::agent::{OverwriteTask, OverwrittenPlace, Task};
+use jaco_wire::agent::{MarkerFile, OverwriteTask, OverwrittenPlace, Task};
 
 /// Fails if the backup cannot be read in full, or does not fit.
 pub(super) async fn try_out(
@@ -46,12 +47,10 @@ async fn run_agent(
 ) -> Result<(), Fault> {
     let (store, repository) =
         volumes.open_repository(&operation.target, &work.repository, false).await?;
-    let (engine, state) = (volumes.engine().await?, volumes.state());
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
     // Without its revision, nothing tells which files must stay.
-    let group = state.group(&operation.group).ok_or_else(|| {
-        let message = format!("{} was changed or removed meanwhile", operation.group);
-        Fault::new(ErrorCode::RestoreFailed, message)
-    })?;
+    let group = state.group(&operation.group).ok_or_else(|| changed_meanwhile(&operation.group))?;
     let mut mounts = Mounts::default();
     let mut places = Vec::new();
     for part in &work.overwritten {
@@ -62,7 +61,7 @@ async fn run_agent(
         backup: work.backup.id.clone(),
         places,
         exclude: group.backup.map(|backup| backup.exclude).unwrap_or_default(),
-        id_shifts: (work.backup.contents.id_shift, id_shift(&engine, &state, &group.key).await?),
+        id_shifts: id_shifts(&engine, &state, operation, work).await?,
         is_trial,
     };
     let agent = Agent::start(volumes, mounts, Task::Overwrite(task)).await?;
@@ -81,7 +80,8 @@ async fn mount(
     let Replaced { source, foreign, .. } = replaced.ok_or_else(|| missing(name))?;
     let mut marker = None;
     let directory = if name.starts_with('/') {
-        Folder::find(engine, name).await?.mount(engine, mounts).await?.path().to_owned()
+        let directory = HostDirectory::find(engine, name).await?;
+        directory.mount(engine, mounts).await?.path().to_owned()
     } else {
         match engine.volume_layout(&source).await.map_err(engine_fault)? {
             None => return Err(missing(name)),
@@ -90,7 +90,10 @@ async fn mount(
                 mounts.readable(AgentSource::Volume(source));
                 let above = mounts.writable(AgentSource::Path(above));
                 let epoch = state.primary_copy(name, node).map_or(0, |primary| primary.epoch);
-                marker = Some((above.join(Marker::FILE), Marker { role: Role::Primary, epoch }));
+                marker = Some(MarkerFile {
+                    file: above.join(Marker::FILE),
+                    marker: Marker { role: Role::Primary, epoch },
+                });
                 above.join(VolumeLayout::FILES)
             }
             Some(_) => mounts.writable(AgentSource::Volume(source)),
@@ -101,9 +104,13 @@ async fn mount(
         directory,
         target: part.target.clone(),
         subpath: subpath_of(state, group, part),
-        foreign: foreign.into_iter().map(|(_, inner)| inner).collect(),
+        foreign: foreign.into_iter().map(|foreign| foreign.inner).collect(),
         marker,
     })
+}
+
+fn changed_meanwhile(group: &GroupKey) -> Fault {
+    Fault::new(ErrorCode::RestoreFailed, format!("{group} was changed or removed meanwhile"))
 }
 
 fn missing(name: &str) -> Fault {

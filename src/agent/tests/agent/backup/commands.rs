@@ -12,10 +12,13 @@ use tar::EntryType;
 fn run(site: &Site, task: BackUpTask, output: &[u8], end: Option<&Fault>) -> Done {
     let mut pieces = output.chunks(70_001);
     site.run_with(task, |request, _| {
-        matches!(request, Request::Read(_)).then(|| match (pieces.next(), end) {
-            (None, Some(fault)) => Err(fault.clone()),
-            (piece, _) => Ok((Answer::Done, piece.unwrap_or_default().to_vec())),
-        })
+        if !matches!(request, Request::Read(_)) {
+            return None;
+        }
+        match (pieces.next(), end) {
+            (None, Some(fault)) => Some(Err(fault.clone())),
+            (piece, _) => Some(Ok((Answer::Done, piece.unwrap_or_default().to_vec()))),
+        }
     })
 }
 
@@ -68,7 +71,8 @@ fn a_dump_is_stored_with_its_size_beside_the_files_or_alone() {
 
 #[test]
 fn a_dump_that_is_empty_or_cut_fails_the_backup() {
-    let (site, exit) = (Site::with_file("x"), Fault::new(ErrorCode::HookFailed, "exit code 1"));
+    let site = Site::with_file("x");
+    let exit = Fault::new(ErrorCode::HookFailed, "exit code 1");
     assert_eq!(run(&site, with_dump(&site), b"", None).unwrap_err().message, "the dump is empty");
     assert_eq!(run(&site, with_dump(&site), b"insert", Some(&exit)).unwrap_err(), exit);
 }
@@ -93,12 +97,15 @@ fn a_tar_replaces_its_part_and_the_others_are_read_live() {
     let backup = run(&site, task, &output, None).unwrap().0;
     let data = site.restore(&backup);
     let names = ["base", "base/1", "base/1/a", "base/1/b", "link", "z"];
-    assert_eq!(below(&data), names.map(|it| data.join(it)));
+    assert_eq!(below(&data), names.map(|name| data.join(name)));
     let texts =
-        ["base/1/a", "z", "../other/file"].map(|it| fs::read_to_string(data.join(it)).unwrap());
+        ["base/1/a", "z", "../other/file"].map(|name| fs::read_to_string(data.join(name)).unwrap());
     assert_eq!(texts, ["page", "last", "live"]);
     let stat = |name| data.join(name).metadata().unwrap();
-    assert_eq!([".", "base", "base/1"].map(|it| stat(it).mode() & 0o777), [0o700, 0o750, 0o700]);
+    assert_eq!(
+        [".", "base", "base/1"].map(|name| stat(name).mode() & 0o777),
+        [0o700, 0o750, 0o700]
+    );
     assert_eq!((stat("base/1/a").nlink(), backup.paused), (2, None));
 
     let output =
@@ -109,7 +116,8 @@ fn a_tar_replaces_its_part_and_the_others_are_read_live() {
 
 #[test]
 fn a_tar_that_is_not_whole_fails_the_backup() {
-    let (site, exit) = (Site::new(), Fault::new(ErrorCode::HookFailed, "exit code 1"));
+    let site = Site::new();
+    let exit = Fault::new(ErrorCode::HookFailed, "exit code 1");
     let whole = tar(&[("a", EntryType::Regular, "1")]);
     let through_link = tar(&[("a", EntryType::Symlink, "/etc"), ("a/b", EntryType::Regular, "1")]);
     for (output, reason) in [

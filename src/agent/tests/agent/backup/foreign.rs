@@ -5,7 +5,7 @@ use crate::daemon::{PASSWORD, repository};
 use jaco_model::WallMs;
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::IdShift;
-use jaco_wire::agent::{BackUpTask, RestoreTask, Task};
+use jaco_wire::agent::{BackUpTask, IdShifts, RestoreTask, RestoredPlace, Task};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
@@ -39,8 +39,11 @@ fn a_snapshot_is_restored_after_restic_has_tagged_or_copied_it() {
             repository: repository(true),
             backup: backup.id.clone(),
             marks: Vec::new(),
-            places: vec![(parts[0].clone(), restored.clone())],
-            id_shifts: (IdShift::default(), IdShift { uid: 100_000, gid: 100_000 }),
+            places: vec![RestoredPlace { saved: parts[0].clone(), directory: restored.clone() }],
+            id_shifts: IdShifts {
+                from: IdShift::default(),
+                to: IdShift { uid: 100_000, gid: 100_000 },
+            },
         };
         site.daemon.run(Task::Restore(task)).unwrap();
         assert_eq!(fs::read_to_string(restored.join("file")).unwrap(), "rows");

@@ -30,16 +30,17 @@ fn only_own_backups_are_forgotten_and_none_from_the_time_of_the_new_one_on() {
     let first = back_up(1, daily);
     site.restic(&["backup", "--time", "2001-01-01 00:00:00", &site.data.to_string_lossy()]);
     let ids = [first, back_up(2, daily), back_up(3, daily)];
-    assert_eq!(ids.each_ref().map(|it| exists(&site, it)), [false, true, true]);
+    assert_eq!(ids.each_ref().map(|id| exists(&site, id)), [false, true, true]);
     let with_wrong_clock = back_up(0, NONE);
-    assert_eq!(ids.each_ref().map(|it| exists(&site, it)), [false, true, true]);
+    assert_eq!(ids.each_ref().map(|id| exists(&site, id)), [false, true, true]);
     assert!(exists(&site, &with_wrong_clock));
     assert_eq!(site.stored("snapshots").len(), 4);
 }
 
 #[test]
 fn backups_from_a_clock_that_was_ahead_displace_none_and_set_no_size() {
-    let (site, keep) = (Site::with_file("a large file"), Retention { last: 2, ..NONE });
+    let site = Site::with_file("a large file");
+    let keep = Retention { last: 2, ..NONE };
     site.run(on_day(&site, 100, keep)).unwrap();
     site.write("file", "x");
     let first = site.run(on_day(&site, 1, keep)).unwrap();
@@ -48,14 +49,16 @@ fn backups_from_a_clock_that_was_ahead_displace_none_and_set_no_size() {
     let third = site.run(on_day(&site, 3, keep)).unwrap();
     let catalog = site.catalog(Task::List);
     assert_eq!(catalog.latest(WallMs(NOW.0 + 200 * DAY_MS), |_| true), Some(&third.0));
-    assert_eq!([&first, &second, &third].map(|it| it.1.shrank_from), [Some(12), None, None]);
-    assert_eq!([&first, &second, &third].map(|it| exists(&site, &it.0.id)), [false, true, true]);
+    let runs = [&first, &second, &third];
+    assert_eq!(runs.map(|(_, maintenance)| maintenance.shrank_from), [Some(12), None, None]);
+    assert_eq!(runs.map(|(backup, _)| exists(&site, &backup.id)), [false, true, true]);
     assert_eq!(site.stored("snapshots").len(), 3);
 }
 
 #[test]
 fn the_daemon_has_the_backup_before_the_maintenance_begins() {
-    let (site, mut published) = (Site::with_file("x"), None);
+    let site = Site::with_file("x");
+    let mut published = None;
     let first = site.back_up();
     let hook = |request: &Request, _: &[u8]| {
         if let Request::Published { backup, .. } = request {
@@ -94,7 +97,8 @@ fn a_shrunken_backup_stops_the_forgetting_without_any_record() {
 
 #[test]
 fn a_requested_backup_displaces_none_and_stays_for_a_week() {
-    let (site, keep) = (Site::with_file("good"), Retention { last: 1, ..NONE });
+    let site = Site::with_file("good");
+    let keep = Retention { last: 1, ..NONE };
     let back_up = |day, is_requested| {
         let (backup, maintenance) =
             site.run(BackUpTask { is_requested, ..on_day(&site, day, keep) }).unwrap();
@@ -111,9 +115,11 @@ fn a_requested_backup_displaces_none_and_stays_for_a_week() {
 
 #[test]
 fn a_target_that_refuses_to_delete_fails_only_the_maintenance() {
-    let (site, refusal) = (Site::with_file("x"), Fault::new(ErrorCode::Forbidden, "no"));
-    let hook = |request: &Request, _: &[u8]| {
-        matches!(request, Request::Store(StoreRequest::Remove { .. })).then(|| Err(refusal.clone()))
+    let site = Site::with_file("x");
+    let refusal = Fault::new(ErrorCode::Forbidden, "no");
+    let hook = |request: &Request, _: &[u8]| match request {
+        Request::Store(StoreRequest::Remove { .. }) => Some(Err(refusal.clone())),
+        _ => None,
     };
     let checking = site.run_with(BackUpTask { is_check_due: true, ..site.task() }, hook).unwrap().1;
     assert_eq!((checking.is_checked, checking.fault), (true, None));
@@ -129,11 +135,11 @@ fn a_prune_repacks_and_marks_packs_but_deletes_none_at_once() {
         let task = BackUpTask { is_check_due: day > 0, ..on_day(&site, day, NONE) };
         let (backup, maintenance) = site.run(task).unwrap();
         assert_eq!((maintenance.is_checked, maintenance.fault), (day > 0, None));
-        assert!(before.iter().all(|it| it.is_file()));
+        assert!(before.iter().all(|pack| pack.is_file()));
         assert_eq!(site.restored(&backup, "file"), "stays");
     }
     let blobs = site.restic(&["list", "blobs"]);
-    assert_eq!(blobs.lines().filter(|it| it.starts_with("data")).count(), 2, "{blobs}");
+    assert_eq!(blobs.lines().filter(|line| line.starts_with("data")).count(), 2, "{blobs}");
     site.restic(&["check", "--read-data"]);
 }
 
@@ -143,12 +149,13 @@ fn a_prune_of_the_next_day_deletes_the_marked_packs() {
     const OFFSET_FILE: &str = "FAKETIME_TIMESTAMP_FILE";
     let Some(offset) = env::var_os(OFFSET_FILE) else {
         let library = Program::fetch("faketime", "faketime").unwrap().plug_ins("faketime");
-        let (offset, name) = (NamedTempFile::new().unwrap(), std::thread::current());
+        let offset = NamedTempFile::new().unwrap();
+        let thread = std::thread::current();
         fs::write(&offset, "+0").unwrap();
         let mut test = Command::new(env::current_exe().unwrap());
         test.env("LD_PRELOAD", library.join("libfaketimeMT.so.1")).env(OFFSET_FILE, offset.path());
-        test.envs(["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC"].map(|it| (it, "1")));
-        let output = test.args(["--exact", name.name().unwrap()]).output().unwrap();
+        test.envs(["FAKETIME_NO_CACHE", "FAKETIME_DONT_FAKE_MONOTONIC"].map(|name| (name, "1")));
+        let output = test.args(["--exact", thread.name().unwrap()]).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
         return;
     };
@@ -161,7 +168,7 @@ fn a_prune_of_the_next_day_deletes_the_marked_packs() {
         let (backup, maintenance) = site.run(task).unwrap();
         assert_eq!(maintenance.fault, None);
         assert_eq!(site.restored(&backup, "file"), "stays");
-        site.stored("data").iter().filter(|it| it.metadata().unwrap().len() > 100_000).count()
+        site.stored("data").iter().filter(|pack| pack.metadata().unwrap().len() > 100_000).count()
     };
     assert_eq!([back_up(0, 0), back_up(1, 1), back_up(23, 1), back_up(25, 1)], [1, 2, 2, 1]);
     site.restic(&["check", "--read-data"]);
@@ -172,16 +179,16 @@ fn each_pack_is_read_back_in_its_week_and_a_damaged_one_is_stored_again() {
     let site = Site::with_file(noise(0, 50_000));
     site.back_up();
     let pack =
-        site.stored("data").into_iter().max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+        site.stored("data").into_iter().max_by_key(|pack| pack.metadata().unwrap().len()).unwrap();
     target::flip_a_bit(&pack);
     let in_week = |week: u64| {
         let now = WallMs(NOW.0 + week * 7 * DAY_MS);
         site.run(BackUpTask { is_check_due: true, now, ..site.task() }).unwrap()
     };
-    let found = (1..=10).map(in_week).find_map(|(_, it)| it.fault).unwrap();
+    let found = (1..=10).map(in_week).find_map(|(_, maintenance)| maintenance.fault).unwrap();
     assert!(found.message.contains("has lost or damaged 1 of"), "{found}");
     // The damaged pack stays in the target, and its week comes again.
     let (backups, maintenance): (Vec<_>, Vec<_>) = (11..=20).map(in_week).unzip();
-    assert_eq!(maintenance.into_iter().find_map(|it| it.fault), None);
+    assert_eq!(maintenance.into_iter().find_map(|maintenance| maintenance.fault), None);
     assert!(fs::read(site.restore(&backups[0]).join("file")).unwrap() == noise(0, 50_000));
 }

@@ -18,19 +18,24 @@ use std::time::UNIX_EPOCH;
 /// Describes each file with all that a backup keeps.
 fn described(root: &Path) -> Vec<String> {
     let describe = |path: &Path| {
-        let it = path.symlink_metadata().expect("the file exists");
-        let contents = it.is_file().then(|| blake3::hash(&fs::read(path).expect("it is readable")));
+        let meta = path.symlink_metadata().expect("the file exists");
+        let mut contents = None;
+        if meta.is_file() {
+            contents = Some(blake3::hash(&fs::read(path).expect("it is readable")));
+        }
         let mut xattr = [0_u8; 16];
         let _ = rustix::fs::lgetxattr(path, "user.a", &mut xattr[..]);
-        let stat = (it.mode(), it.uid(), it.gid(), it.nlink(), it.rdev(), it.modified().ok());
-        let (name, link) = (path.strip_prefix(root), path.read_link().ok());
+        let stat =
+            (meta.mode(), meta.uid(), meta.gid(), meta.nlink(), meta.rdev(), meta.modified().ok());
+        let name = path.strip_prefix(root);
+        let link = path.read_link().ok();
         format!("{name:?} {stat:?} {contents:?} {link:?} {xattr:?}")
     };
-    [root.to_owned()].iter().chain(&below(root)).map(|it| describe(it)).collect()
+    [root.to_owned()].iter().chain(&below(root)).map(|path| describe(path)).collect()
 }
 
 fn set_old_mtime(path: &Path) {
-    File::open(path).and_then(|it| it.set_modified(UNIX_EPOCH)).expect("the file is ours");
+    File::open(path).and_then(|file| file.set_modified(UNIX_EPOCH)).expect("the file is ours");
 }
 
 #[test]
@@ -74,7 +79,7 @@ fn only_a_file_with_an_equal_stamp_is_not_read() {
     set_old_mtime(&site.data.join("rewritten"));
     // Two files that differ only in their inodes and contents.
     let twins = ["a/twin", "b/twin"].map(|name| site.data.join(name));
-    let ctime = |path: &Path| path.metadata().ok().map(|it| (it.ctime(), it.ctime_nsec()));
+    let ctime = |path: &Path| path.metadata().ok().map(|meta| (meta.ctime(), meta.ctime_nsec()));
     while ctime(&twins[0]).is_none() || ctime(&twins[0]) != ctime(&twins[1]) {
         // Removing a file whose ctime was read advances the kernel's clock for all files.
         twins.iter().for_each(|twin| _ = fs::remove_file(twin));
@@ -112,7 +117,8 @@ fn the_point_is_the_volume_under_the_pause_which_waits_for_nothing() {
     let site = Site::with_file(noise(0, 100_000));
     site.write("removed", "x");
     site.write("renamed/file", "y");
-    let (mut requests, mut expected) = (Vec::new(), Vec::new());
+    let mut requests = Vec::new();
+    let mut expected = Vec::new();
     let hook = |request: &Request, _: &[u8]| {
         if matches!(request, Request::Pause) {
             site.write("file", [noise(0, 40_000), noise(1, 30_000)].concat());
@@ -129,7 +135,10 @@ fn the_point_is_the_volume_under_the_pause_which_waits_for_nothing() {
     };
     let backup = site.run_with(site.task(), hook).unwrap().0;
     assert_eq!(described(&site.restore(&backup)), expected);
-    assert!(requests.windows(3).any(|it| it == ["Pause", "Resume", "Captured"]), "{requests:?}");
+    assert!(
+        requests.windows(3).any(|three| three == ["Pause", "Resume", "Captured"]),
+        "{requests:?}"
+    );
 }
 
 #[test]
@@ -137,7 +146,10 @@ fn a_broken_pause_voids_the_point_and_a_killed_agents_spool_is_removed() {
     let site = Site::with_file("x");
     fs::create_dir_all(site.work().join("spool-shop%2Fdb/1")).unwrap();
     let broken = Fault::new(ErrorCode::BackupFailed, "the pause was broken");
-    let hook = |it: &Request, _: &[u8]| matches!(it, Request::Resume).then(|| Err(broken.clone()));
+    let hook = |request: &Request, _: &[u8]| match request {
+        Request::Resume => Some(Err(broken.clone())),
+        _ => None,
+    };
     assert_eq!(site.run_with(site.task(), hook).unwrap_err(), broken);
 }
 
@@ -153,12 +165,13 @@ fn a_pause_that_would_be_too_long_is_not_begun() {
     assert_eq!(fault.code, ErrorCode::PauseTooLong);
     assert!(fault.detail("bytes").is_some() && fault.detail("predicted").is_some());
     let hint = fault.detail("hint").unwrap();
-    assert!(["tar", "dump", "XFS", "max_pause"].iter().all(|it| hint.contains(it)));
+    assert!(["tar", "dump", "XFS", "max_pause"].iter().all(|remedy| hint.contains(remedy)));
 }
 
 #[test]
 fn a_pause_that_takes_too_long_is_ended() {
-    let (site, mut is_paused) = (Site::new(), false);
+    let site = Site::new();
+    let mut is_paused = false;
     let [from, to] = [(); 2].map(|()| tempfile::tempfile_in(&site.data).unwrap());
     if rustix::fs::ioctl_ficlone(to, from).is_ok() {
         // With reflinks no file is too large.
@@ -221,9 +234,9 @@ fn a_mounted_file_is_stored_but_is_no_part_that_a_restore_replaces() {
         .unwrap();
     for capture in [PAUSE, Capture::Live] {
         let mut task = BackUpTask { capture, ..site.task() };
-        task.places.extend(["Caddyfile", "socket"].map(|it| site.place(it)));
-        task.places[1..].iter_mut().for_each(|it| it.part.kind = PartKind::Folder);
-        task.contents.parts = task.places.iter().map(|it| it.part.clone()).collect();
+        task.places.extend(["Caddyfile", "socket"].map(|name| site.place(name)));
+        task.places[1..].iter_mut().for_each(|place| place.part.kind = PartKind::Folder);
+        task.contents.parts = task.places.iter().map(|place| place.part.clone()).collect();
         let backup = site.run(task).unwrap().0;
         assert_eq!(site.restic(&["dump", &backup.id, "/mounts/db/srv%2FCaddyfile"]), "rules");
         assert_eq!(backup.contents.parts, [site.place("data").part]);
@@ -232,7 +245,8 @@ fn a_mounted_file_is_stored_but_is_no_part_that_a_restore_replaces() {
 
 #[test]
 fn the_holes_of_a_file_do_not_lengthen_the_pause() {
-    let (site, broken) = (Site::new(), Fault::new(ErrorCode::BackupFailed, "enough"));
+    let site = Site::new();
+    let broken = Fault::new(ErrorCode::BackupFailed, "enough");
     if rustix::fs::statfs(&site.data).unwrap().f_type != 0xef53 {
         // Other file systems than ext4 have reflinks, or their holes are read.
         return;
@@ -243,14 +257,15 @@ fn the_holes_of_a_file_do_not_lengthen_the_pause() {
             File::create(site.data.join("sparse")).unwrap().set_len(1 << 37).unwrap();
         }
         // Storing the zeros would take minutes.
-        matches!(request, Request::Captured).then(|| Err(broken.clone()))
+        if matches!(request, Request::Captured) { Some(Err(broken.clone())) } else { None }
     };
     assert_eq!(site.run_with(task, hook).unwrap_err(), broken);
 }
 
 #[test]
 fn files_that_vanish_while_the_service_runs_fail_nothing() {
-    let (site, runs) = (Site::with_file("x"), Mutex::new(Some(true)));
+    let site = Site::with_file("x");
+    let runs = Mutex::new(Some(true));
     let churn = || {
         while let runs = runs.lock().unwrap()
             && let Some(is_running) = *runs
@@ -274,5 +289,6 @@ fn files_that_vanish_while_the_service_runs_fail_nothing() {
         *runs.lock().unwrap() = None;
         results
     });
-    assert_eq!(results.unwrap().map(|it| it.map(|it| it.0.size)), [Ok(1), Ok(1)]);
+    let sizes = results.unwrap().map(|result| result.map(|(backup, _)| backup.size));
+    assert_eq!(sizes, [Ok(1), Ok(1)]);
 }

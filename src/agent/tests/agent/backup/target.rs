@@ -10,7 +10,7 @@ use std::path::Path;
 
 fn written<'a>(request: &'a Request, prefix: &str) -> Option<&'a str> {
     let Request::Store(StoreRequest::Write { path }) = request else { return None };
-    path.starts_with(prefix).then_some(path)
+    if path.starts_with(prefix) { Some(path) } else { None }
 }
 
 pub(super) fn flip_a_bit(path: &Path) {
@@ -53,7 +53,8 @@ fn a_chosen_password_gets_a_costly_key() {
 
 #[test]
 fn the_fault_of_a_full_target_is_returned_and_harms_no_later_backup() {
-    let (site, full) = (Site::new(), Fault::new(ErrorCode::NoSpace, "the target is full"));
+    let site = Site::new();
+    let full = Fault::new(ErrorCode::NoSpace, "the target is full");
     for prefix in ["keys", "config", "data", "index", "snapshots"] {
         site.write("file", prefix);
         let hook =
@@ -73,9 +74,11 @@ fn a_file_that_the_target_drops_or_changes_fails_the_backup_and_no_later_one() {
     {
         site.write("file", noise(seed, 10_000));
         let fault = site.run_with(site.task(), |request, payload| {
+            let path = written(request, prefix)?;
             // The large pack has the data.
-            let path =
-                written(request, prefix).filter(|_| prefix != "data" || payload.len() > 9000)?;
+            if prefix == "data" && payload.len() <= 9000 {
+                return None;
+            }
             if !is_dropped {
                 let path = site.daemon.repository().join(path);
                 site.write(&path, payload);
@@ -95,8 +98,8 @@ fn a_backup_stores_again_what_the_target_has_lost() {
     site.write("directory/file", "x");
     super::settle();
     let pack = |is_data: bool| {
-        let is_it = |path: &Path| (path.metadata().unwrap().len() > 50_000) == is_data;
-        site.stored("data").into_iter().find(|it| is_it(it)).unwrap()
+        let is_wanted = |pack: &Path| (pack.metadata().unwrap().len() > 50_000) == is_data;
+        site.stored("data").into_iter().find(|pack| is_wanted(pack)).unwrap()
     };
     let damages: [&dyn Fn(); 4] = [
         &|| fs::remove_file(pack(true)).unwrap(),

@@ -14,39 +14,43 @@ fn python(verb: &str, directory: &Path) -> Command {
     python
 }
 
-struct Writer(Child, Lines<BufReader<ChildStdout>>);
+struct Writer {
+    child: Child,
+    answers: Lines<BufReader<ChildStdout>>,
+}
 
 impl Writer {
     fn start(verb: &str, site: &Site) -> Writer {
         let child = python(verb, &site.data).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.expect("Python starts");
-        let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-        let mut writer = Writer(child, lines);
-        writer.1.next().and_then(Result::ok).expect("the writer is ready");
+        let answers = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        let mut writer = Writer { child, answers };
+        writer.answers.next().and_then(Result::ok).expect("the writer is ready");
         writer
     }
 
     /// Returns true if the write has changed the stamp.
     fn write(&mut self, line: &str) -> bool {
-        writeln!(self.0.stdin.as_ref().expect("it is piped"), "{line}").expect("the writer runs");
-        self.1.next().and_then(Result::ok).expect("the writer answers") == "True"
+        let mut input = self.child.stdin.as_ref().expect("it is piped");
+        writeln!(input, "{line}").expect("the writer runs");
+        self.answers.next().and_then(Result::ok).expect("the writer answers") == "True"
     }
 
     fn stop(&self) {
-        let pid = Pid::from_child(&self.0);
+        let pid = Pid::from_child(&self.child);
         kill_process(pid, Signal::STOP).expect("the writer runs");
         waitpid(Some(pid), WaitOptions::UNTRACED).expect("the writer stops");
     }
 
     fn resume(&self) {
-        kill_process(Pid::from_child(&self.0), Signal::CONT).expect("the writer exists");
+        kill_process(Pid::from_child(&self.child), Signal::CONT).expect("the writer exists");
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
@@ -62,8 +66,8 @@ fn is_sound(site: &Site, writer: &Writer, is_paused: bool) -> bool {
         }
         None
     });
-    let check = |(backup, _)| python("check", &site.restore(&backup)).status();
-    backup.map(check).is_ok_and(|it| it.expect("Python starts").success())
+    let Ok((backup, _)) = backup else { return false };
+    python("check", &site.restore(&backup)).status().expect("Python starts").success()
 }
 
 #[test]
