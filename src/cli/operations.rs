@@ -32,9 +32,10 @@ pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut Operati
 }
 
 async fn poll(globals: &Globals, client: &Client, operation: &mut OperationView) -> Outcome {
-    let (mut pause, mut answered_at) = (PAUSE_MIN, Instant::now());
-    let (mut line, mut shown) =
-        (format!("  {} {}", operation.group, operation.phase), String::new());
+    let mut pause = PAUSE_MIN;
+    let mut answered_at = Instant::now();
+    let mut line = format!("  {} {}", operation.group, operation.phase);
+    let mut shown = String::new();
     while !operation.ended {
         if line != shown && globals.output == Format::Table {
             notice(globals, &line);
@@ -59,7 +60,7 @@ async fn poll(globals: &Globals, client: &Client, operation: &mut OperationView)
 
 /// Keeps the warnings about the start of an operation, which only the first response has.
 fn update(operation: &mut OperationView, mut current: OperationView) {
-    current.warnings.retain(|it| !operation.warnings.contains(it));
+    current.warnings.retain(|warning| !operation.warnings.contains(warning));
     current.warnings.splice(..0, operation.warnings.drain(..));
     *operation = current;
 }
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn each_warning_is_kept_once() {
         let with = |texts: &[&str]| OperationView {
-            warnings: texts.iter().map(|it| Fault::new(ErrorCode::Conflict, *it)).collect(),
+            warnings: texts.iter().map(|text| Fault::new(ErrorCode::Conflict, *text)).collect(),
             ..Default::default()
         };
         let mut operation = with(&["image", "node"]);

@@ -54,32 +54,43 @@ pub(super) struct Backups {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Backup) -> Outcome {
-    let (name, body) =
-        Group::parse(globals, &verb.service, verb.replica.as_deref())?.into_request();
-    match (verb.cancel, verb.acknowledge) {
-        (true, true) => {
-            return Err(Failure::usage("--cancel and --acknowledge exclude each other"));
-        }
-        (true, false) => show_canceled(globals, &client.call(CancelVolumeBackup { name, body })?),
-        (false, true) => {
-            let view = client.call(AcknowledgeBackups { name, body })?;
-            view.warnings.iter().for_each(|warning| print_warning(globals, warning));
-            show(globals, &view, || acknowledged(&view));
-        }
-        (false, false) => {
-            let mut operation = client.call(BackUpVolumes { name, body })?;
-            operation.warnings.iter().for_each(|warning| print_warning(globals, warning));
-            if !verb.detach {
-                await_success(globals, client, &mut operation)?;
-            }
-            show(globals, &operation, || {
-                result(&operation) + "\n" + &forgotten(&operation.forgotten)
-            });
-            if let Some(fault) = operation.warnings.into_iter().find(is_failed_hook) {
-                return Err(fault.into());
-            }
-        }
+    let group = Group::parse(globals, &verb.service, verb.replica.as_deref())?;
+    if verb.cancel && verb.acknowledge {
+        Err(Failure::usage("--cancel and --acknowledge exclude each other"))
+    } else if verb.cancel {
+        cancel(globals, client, group)
+    } else if verb.acknowledge {
+        acknowledge(globals, client, group)
+    } else {
+        back_up(globals, client, group, verb.detach)
     }
+}
+
+fn back_up(globals: &Globals, client: &Client, group: Group, detach: bool) -> Outcome {
+    let (name, body) = group.into_request();
+    let mut operation = client.call(BackUpVolumes { name, body })?;
+    operation.warnings.iter().for_each(|warning| print_warning(globals, warning));
+    if !detach {
+        await_success(globals, client, &mut operation)?;
+    }
+    show(globals, &operation, || result(&operation) + "\n" + &forgotten(&operation.forgotten));
+    match operation.warnings.into_iter().find(is_failed_hook) {
+        Some(fault) => Err(fault.into()),
+        None => Ok(()),
+    }
+}
+
+fn cancel(globals: &Globals, client: &Client, group: Group) -> Outcome {
+    let (name, body) = group.into_request();
+    show_canceled(globals, &client.call(CancelVolumeBackup { name, body })?);
+    Ok(())
+}
+
+fn acknowledge(globals: &Globals, client: &Client, group: Group) -> Outcome {
+    let (name, body) = group.into_request();
+    let view = client.call(AcknowledgeBackups { name, body })?;
+    view.warnings.iter().for_each(|warning| print_warning(globals, warning));
+    show(globals, &view, || acknowledged(&view));
     Ok(())
 }
 
@@ -93,7 +104,9 @@ fn acknowledged(AcknowledgedView { group, shrank_from, .. }: &AcknowledgedView) 
 fn result(operation: &OperationView) -> String {
     let OperationView { group, target, backup, .. } = operation;
     let Some(backup) = backup else { return operations::headline(operation) };
-    let (name, whole, added) = (operations::name(backup), size(backup.size), size(backup.added));
+    let name = operations::name(backup);
+    let whole = size(backup.size);
+    let added = size(backup.added);
     let paused = backup.paused_ms.map(|ms| format!(", paused for {ms} ms")).unwrap_or_default();
     format!("Backed up {group} to {target}: {name}, {whole}, {added} added{paused}")
 }
@@ -113,22 +126,11 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcom
     } else {
         client.call(ListVolumeBackups { name: deployment, query })?
     };
-    let mut table = Table::of(&view.backups)
-        .column("ID", |it| short_id(globals, &it.id))
-        .column("TIME", |it| &it.time)
-        .column("SIZE", |it| size(it.size))
-        .column("ADDED", |it| size(it.added))
-        .column("CAPTURE", |it| &it.capture)
-        .column("REVISION", |it| it.revision)
-        .column("VERIFIED", |it| if it.verified { "yes" } else { "no" });
-    if view.backups.iter().any(|backup| backup.kept.is_some()) {
-        table = table.optional("KEPT", kept);
-    }
     show(globals, &view, || {
         if view.backups.is_empty() {
             notice(globals, &format!("{} has no backup of {}", view.target, view.group));
         }
-        table.fit(globals.width())
+        table(globals, &view.backups)
     });
     let (damage, warnings): (Vec<_>, Vec<_>) = view
         .warnings
@@ -145,6 +147,21 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: &Backups) -> Outcom
         );
     }
     Ok(())
+}
+
+fn table(globals: &Globals, backups: &[VolumeBackupView]) -> String {
+    let mut table = Table::of(backups)
+        .column("ID", |backup| short_id(globals, &backup.id))
+        .column("TIME", |backup| &backup.time)
+        .column("SIZE", |backup| size(backup.size))
+        .column("ADDED", |backup| size(backup.added))
+        .column("CAPTURE", |backup| &backup.capture)
+        .column("REVISION", |backup| backup.revision)
+        .column("VERIFIED", |backup| if backup.verified { "yes" } else { "no" });
+    if backups.iter().any(|backup| backup.kept.is_some()) {
+        table = table.optional("KEPT", kept);
+    }
+    table.fit(globals.width())
 }
 
 fn kept(backup: &VolumeBackupView) -> Option<String> {

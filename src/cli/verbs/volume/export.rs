@@ -1,5 +1,7 @@
 //! `jaco volume restore --output`: downloads a backup of volumes into a file.
 
+use super::group::Group;
+use super::restore::Choice;
 use crate::client::Client;
 use crate::output::{OutputFile, notice, show};
 use crate::verbs::apply::print_warning;
@@ -23,7 +25,25 @@ pub(in crate::verbs) struct Exported {
     dump: bool,
 }
 
-pub(super) fn write(
+/// The flags of an export.
+#[derive(Debug)]
+pub(super) struct Export<'a> {
+    pub(super) choice: Choice<'a>,
+    /// `-` is standard output.
+    pub(super) file: &'a str,
+    pub(super) dump: bool,
+}
+
+pub(super) fn run(globals: &Globals, client: &Client, group: Group, flags: &Export<'_>) -> Outcome {
+    let Export { choice, file, dump } = *flags;
+    let Group { deployment, service, replica } = group;
+    let at = choice.parse_at()?;
+    let target = choice.target.map(str::to_owned);
+    let query = ExportQuery { service, replica, target, backup: at.id, at: at.time, dump };
+    write(globals, client, deployment, query, file)
+}
+
+fn write(
     globals: &Globals,
     client: &Client,
     deployment: String,
@@ -31,7 +51,8 @@ pub(super) fn write(
     file: &str,
 ) -> Outcome {
     let failed = |error| file_fault(file, &error);
-    let (mut output, mut bytes) = (OutputFile::open(file).map_err(failed)?, 0);
+    let mut output = OutputFile::open(file).map_err(failed)?;
+    let mut bytes = 0;
     let download = client.download(ExportVolumeBackup { name: deployment, query }, |part| {
         bytes += part.len() as u64;
         Ok(output.file.write_all(part).map_err(failed)?)
@@ -39,7 +60,7 @@ pub(super) fn write(
     let interrupted = Failure::Silent(ErrorCode::Canceled.exit_code());
     let view = client.until_interrupted(download).ok_or(interrupted)?;
     let ExportView { group, target, backup, dump, warnings } =
-        view.map_err(|it| explain_cut(it, bytes))?;
+        view.map_err(|failure| explain_cut(failure, bytes))?;
     output.finish().map_err(failed)?;
     warnings.iter().for_each(|warning| print_warning(globals, warning));
     let form = if dump { "the dump" } else { "a tar" };
@@ -55,10 +76,10 @@ pub(super) fn write(
 
 /// A daemon that cannot read the rest of a backup can only close the connection.
 fn explain_cut(failure: Failure, bytes: u64) -> Failure {
-    let Some(cause) = failure.fault().filter(|it| bytes > 0 && it.code == ErrorCode::Unreachable)
-    else {
+    let Some(cause) = failure.fault() else { return failure };
+    if bytes == 0 || cause.code != ErrorCode::Unreachable {
         return failure;
-    };
+    }
     let message = format!("the export was cut after {bytes} bytes, which are of no use");
     let fault = Fault::new(ErrorCode::RestoreFailed, message).with("cause", &cause.message);
     fault.with("hint", "if the connection was sound, the daemon's log has the reason").into()

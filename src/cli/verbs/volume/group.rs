@@ -36,15 +36,8 @@ impl Group {
         if deployment == Some("") || service.is_empty() {
             return Err(Failure::usage(format!("{word} is not SERVICE or DEPLOYMENT/SERVICE")));
         }
-        let deployment = project::deployment(globals, deployment).map_err(|mut failure| {
-            if let Failure::Fault(body) = &mut failure {
-                body.error.message = format!(
-                    "write DEPLOYMENT/SERVICE: {name} alone is taken for a service of a project, and \
-                     none was found"
-                );
-            }
-            failure
-        })?;
+        let deployment = project::deployment(globals, deployment)
+            .map_err(|failure| without_project(name, failure))?;
         Ok(Group { deployment, service: service.to_owned(), replica: replica.map(str::to_owned) })
     }
 
@@ -52,6 +45,17 @@ impl Group {
     pub(super) fn into_request(self) -> (String, GroupRequest) {
         (self.deployment, GroupRequest { service: self.service, replica: self.replica })
     }
+}
+
+/// Replaces the message of a failed search for a project by the full form of a group.
+fn without_project(name: &str, mut failure: Failure) -> Failure {
+    if let Failure::Fault(body) = &mut failure {
+        body.error.message = format!(
+            "write DEPLOYMENT/SERVICE: {name} alone is taken for a service of a project, and none \
+             was found"
+        );
+    }
+    failure
 }
 
 /// Waits for the end of an operation, prints its new warnings, and fails unless it has succeeded.
@@ -62,7 +66,7 @@ pub(super) fn await_success(
 ) -> Outcome {
     let printed = operation.warnings.len();
     operations::follow(globals, client, operation)?;
-    let new = operation.warnings[printed..].iter().filter(|it| !is_failed_hook(it));
+    let new = operation.warnings[printed..].iter().filter(|warning| !is_failed_hook(warning));
     new.for_each(|warning| print_warning(globals, warning));
     let Some(fault) = operations::fault(operation) else { return Ok(()) };
     if globals.output != Format::Table {
@@ -92,7 +96,8 @@ mod tests {
     #[test]
     fn a_bare_word_outside_a_project_is_told_the_full_form() {
         let mut globals = Globals::from_environment().unwrap();
-        (globals.project.name, globals.project.path) = (None, Some("/nonexistent".into()));
+        globals.project.name = None;
+        globals.project.path = Some("/nonexistent".into());
         let failure = Group::parse(&globals, "pg", None).unwrap_err();
         assert!(failure.fault().unwrap().message.starts_with("write DEPLOYMENT/SERVICE"));
     }

@@ -56,20 +56,27 @@ impl LoginFlags<'_> {
 }
 
 fn s3_login(variable: impl Fn(&str) -> Option<String>) -> Result<TargetLogin, Failure> {
-    let [access_key, secret_key, session] = [ACCESS_KEY, SECRET_KEY, "AWS_SESSION_TOKEN"]
-        .map(|it| variable(it).filter(|it| !it.is_empty()));
-    let (Some(access_key), Some(secret_key)) = (access_key, secret_key) else {
-        return Err(Failure::usage(format!(
-            "an s3:// target needs {ACCESS_KEY} and {SECRET_KEY} in the environment; sudo passes \
-             them on with --preserve-env"
-        )));
+    let read = |name| variable(name).filter(|value| !value.is_empty());
+    let (Some(access_key), Some(secret_key)) = (read(ACCESS_KEY), read(SECRET_KEY)) else {
+        return Err(missing_keys());
     };
-    if session.is_some() {
-        return Err(Failure::usage(
-            "AWS_SESSION_TOKEN is set, and such credentials expire; use an access key that lasts",
-        ));
+    if read("AWS_SESSION_TOKEN").is_some() {
+        return Err(expiring_keys());
     }
     Ok(TargetLogin::S3 { access_key, secret_key: SecretText::new(secret_key) })
+}
+
+fn missing_keys() -> Failure {
+    Failure::usage(format!(
+        "an s3:// target needs {ACCESS_KEY} and {SECRET_KEY} in the environment; sudo passes them \
+         on with --preserve-env"
+    ))
+}
+
+fn expiring_keys() -> Failure {
+    Failure::usage(
+        "AWS_SESSION_TOKEN is set, and such credentials expire; use an access key that lasts",
+    )
 }
 
 /// Reads a password from a file, or for `-` from standard input. As restic does, it omits the white
@@ -86,7 +93,8 @@ fn read_file(path: &str) -> Result<SecretText, Failure> {
         "-" => read(&mut std::io::stdin()),
         _ => File::open(path).and_then(|mut file| read(&mut file)),
     };
-    if size.map_err(|error| file_fault(path, &error))? as u64 > FILE_MAX_BYTES {
+    let size = size.map_err(|error| file_fault(path, &error))?;
+    if size as u64 > FILE_MAX_BYTES {
         return Err(Failure::usage(format!("{path} is too large for a password or key")));
     }
     if text.trim().is_empty() {
@@ -106,7 +114,8 @@ mod tests {
     #[test]
     fn s3_takes_lasting_keys_from_the_environment() {
         let read = |set: &[&str]| {
-            let variable = |name: &str| set.contains(&name).then(|| name.to_lowercase());
+            let variable =
+                |name: &str| if set.contains(&name) { Some(name.to_lowercase()) } else { None };
             LoginFlags::default().read_with("s3://bucket", variable)
         };
         let secret_key = SecretText::new("aws_secret_access_key");
@@ -126,7 +135,8 @@ mod tests {
         let sftp = "sftp://anna@store/backups";
         assert!(refusal(read(sftp, path, None)).ends_with("is empty"));
         std::fs::write(&file, "two words\n").unwrap();
-        let (key, password) = (SecretText::new("two words\n"), SecretText::new("two words"));
+        let key = SecretText::new("two words\n");
+        let password = SecretText::new("two words");
         assert_eq!(read(sftp, path, None).unwrap(), TargetLogin::SshKey(key));
         assert_eq!(read(sftp, None, path).unwrap(), TargetLogin::SshPassword(password));
         assert!(refusal(read(sftp, None, None)).contains("either"));

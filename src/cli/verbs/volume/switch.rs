@@ -105,17 +105,15 @@ impl Switch<'_> {
         let name = format!("{}/{service}", self.deployment);
         if is_target_stopped(fault) {
             notice(globals, &format!("{name} is stopped; `jaco start {name}` starts it"));
-        } else if fault.code == ErrorCode::Stopped
-            && self.restart.jobs.iter().any(|job| job == service)
-        {
-            notice(
-                globals,
-                &format!("{name} runs once the services that it depends on are started"),
-            );
-        } else {
-            return outcome;
+            return Ok(());
         }
-        Ok(())
+        let is_job = self.restart.jobs.iter().any(|job| job == service);
+        if is_job && fault.code == ErrorCode::Stopped {
+            let text = format!("{name} runs once the services that it depends on are started");
+            notice(globals, &text);
+            return Ok(());
+        }
+        outcome
     }
 }
 
@@ -125,16 +123,16 @@ mod tests {
 
     #[test]
     fn the_question_names_the_jobs_and_the_fate_of_the_data() {
-        let (services, jobs) = (["db".to_owned()], vec!["migrate".to_owned(), "seed".to_owned()]);
+        let services = ["db".to_owned()];
+        let jobs = vec!["migrate".to_owned(), "seed".to_owned()];
         let consequences = |restart: RestartPlanView, overwrites| {
-            let (restart, limit) = (&restart, Millis(0));
             Switch {
                 deployment: "shop",
                 services: &services,
-                restart,
+                restart: &restart,
                 overwrites,
                 detach: false,
-                limit,
+                limit: Millis(0),
             }
             .consequences()
         };

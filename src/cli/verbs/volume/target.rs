@@ -1,4 +1,4 @@
-//! `jaco volume target`: the places that hold backups.
+//! `jaco volume target`: the places that store backups.
 
 use super::login::{LoginFlags, read_password};
 use crate::client::Client;
@@ -133,16 +133,22 @@ fn describe(AddedTargetView { name, url, host_key, password, .. }: &AddedTargetV
 fn list(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListBackupTargets {})?;
     let table = Table::of(&rows)
-        .column("TARGET", |it| &it.name)
-        .optional("URL", |it| it.url.as_ref())
-        .column("ACCESS", |it| match (it.owned, it.prune) {
-            (false, _) => "read-only",
-            (true, false) => "append-only",
-            (true, true) => "read-write",
-        })
-        .column("USED_BY", |it| it.used_by.join(", "));
+        .column("TARGET", |target| &target.name)
+        .optional("URL", |target| target.url.as_ref())
+        .column("ACCESS", access)
+        .column("USED_BY", |target| target.used_by.join(", "));
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
+}
+
+fn access(target: &TargetView) -> &'static str {
+    if !target.owned {
+        "read-only"
+    } else if target.prune {
+        "read-write"
+    } else {
+        "append-only"
+    }
 }
 
 fn remove(globals: &Globals, client: &Client, name: &str) -> Outcome {
@@ -161,8 +167,11 @@ mod tests {
 
     #[test]
     fn only_a_new_password_is_printed_with_its_advice() {
-        let (name, url) = ("offsite".to_owned(), "s3://bucket".to_owned());
-        let mut added = AddedTargetView { name, url, ..Default::default() };
+        let mut added = AddedTargetView {
+            name: "offsite".to_owned(),
+            url: "s3://bucket".to_owned(),
+            ..Default::default()
+        };
         assert_eq!(describe(&added), "Added target offsite at s3://bucket\n");
         added.password = Some(SecretText::new("sesame"));
         assert!(describe(&added).contains("\nPassword: sesame\nStore the password away from"));

@@ -1,0 +1,85 @@
+//! Replaces the data of a service by a backup: gets the plan, asks, starts the restore and follows it.
+
+use super::Choice;
+use crate::client::Client;
+use crate::progress::parse_timeout;
+use crate::verbs::volume::group::Group;
+use crate::verbs::volume::switch::{Switch, require_terminal_or_yes};
+use crate::{Failure, Globals, Outcome, operations};
+use jaco_endpoints::view::{RestorePlanView, RestoreRequest};
+use jaco_endpoints::{PlanRestore, RestoreVolumes};
+
+/// The default time for a service or job to start on the restored data.
+const START_MAX: &str = "10m";
+
+/// The flags of a restore.
+#[derive(Debug)]
+pub(super) struct Replace<'a> {
+    pub(super) choice: Choice<'a>,
+    pub(super) from: Option<&'a str>,
+    pub(super) node: Option<&'a str>,
+    pub(super) skip_jobs: bool,
+    pub(super) overwrite: bool,
+    pub(super) timeout: Option<&'a str>,
+    pub(super) detach: bool,
+}
+
+pub(super) fn run(
+    globals: &Globals,
+    client: &Client,
+    group: Group,
+    flags: &Replace<'_>,
+) -> Outcome {
+    let deployment = group.deployment.clone();
+    let request = request(group, flags)?;
+    let limit = parse_timeout(flags.timeout.unwrap_or(START_MAX))?;
+    require_terminal_or_yes(globals, "volume restore")?;
+
+    let plan = client.call(PlanRestore { name: deployment.clone(), body: request.clone() })?;
+    let RestorePlanView { group, services, node, backup, restart, warnings, .. } = &plan;
+    let switch = Switch {
+        deployment: &deployment,
+        services,
+        restart,
+        overwrites: flags.overwrite,
+        detach: flags.detach,
+        limit,
+    };
+    switch.confirm(globals, &question(&plan), warnings)?;
+
+    // A backup that ends during the question must not take the place of the one that was shown.
+    let body = RestoreRequest {
+        backup: Some(backup.id.clone()),
+        node: Some(node.clone()),
+        at: None,
+        ..request
+    };
+    let operation = client.call(RestoreVolumes { name: deployment.clone(), body })?;
+    let result = format!("Restored {group} on {node} from {}", operations::name(backup));
+    switch.follow(globals, client, operation, &result)
+}
+
+fn request(group: Group, flags: &Replace<'_>) -> Result<RestoreRequest, Failure> {
+    let at = flags.choice.parse_at()?;
+    Ok(RestoreRequest {
+        from: flags.from.map(|service| in_deployment(service, &group.deployment)),
+        service: group.service,
+        replica: group.replica,
+        target: flags.choice.target.map(str::to_owned),
+        backup: at.id,
+        at: at.time,
+        node: flags.node.map(str::to_owned),
+        skip_jobs: flags.skip_jobs,
+        overwrite: flags.overwrite,
+    })
+}
+
+/// Returns `deployment/service`, unless the service has its deployment already.
+fn in_deployment(service: &str, deployment: &str) -> String {
+    if service.contains('/') { service.to_owned() } else { format!("{deployment}/{service}") }
+}
+
+fn question(RestorePlanView { group, from, node, backup, .. }: &RestorePlanView) -> String {
+    let source = if from == group { String::new() } else { format!(" of {from}") };
+    format!("Replace the data of {group} by {}{source}, on {node}?", operations::name(backup))
+}
