@@ -46,14 +46,16 @@ fn unpack_at_most(archive: &[u8], size_max: u64) -> Result<(Name, Vec<u8>), Erro
     }
     let mut tar = tar::Archive::new(tar.as_slice());
     tar.set_ignore_zeros(true);
-    let (mut name, mut binary, mut missing) = (None, Vec::new(), FILES.to_vec());
+    let mut name = None;
+    let mut binary = Vec::new();
+    let mut missing = FILES.to_vec();
     let mut has_link = false;
     for entry in tar.entries().map_err(unreadable)? {
         let mut entry = entry.map_err(unreadable)?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let (directory, file) = path.split_once('/').unwrap_or((&path, ""));
-        let is_inside =
-            Name::parse(directory).is_some_and(|it| it == *name.get_or_insert(it.clone()));
+        let is_inside = Name::parse(directory)
+            .is_some_and(|parsed| parsed == *name.get_or_insert(parsed.clone()));
         let to_binary = entry.link_name_bytes().as_deref() == Some(FILES[0].as_bytes());
         match entry.header().entry_type() {
             EntryType::Directory if is_inside && file.is_empty() => {}
@@ -61,7 +63,7 @@ fn unpack_at_most(archive: &[u8], size_max: u64) -> Result<(Name, Vec<u8>), Erro
                 has_link = true;
             }
             EntryType::Regular if is_inside && missing.contains(&file) => {
-                missing.retain(|it| *it != file);
+                missing.retain(|wanted| *wanted != file);
                 if file == FILES[0] {
                     entry.read_to_end(&mut binary).map_err(unreadable)?;
                 }

@@ -47,7 +47,8 @@ impl Processor {
 
     /// Reads the header of a 64-bit little-endian ELF executable: elf(5).
     pub fn of_binary(file: &[u8]) -> Option<Processor> {
-        let header = file.first_chunk::<20>().filter(|it| it.starts_with(b"\x7fELF\x02\x01"))?;
+        let header =
+            file.first_chunk::<20>().filter(|header| header.starts_with(b"\x7fELF\x02\x01"))?;
         // EI_OSABI is System V or Linux, and e_type is ET_EXEC or ET_DYN.
         match (header[7], &header[16..18], &header[18..]) {
             (0 | 3, [2 | 3, 0], [62, 0]) => Some(Processor::Amd64),
@@ -67,7 +68,7 @@ pub struct Name {
 impl Name {
     pub(crate) fn parse(text: &str) -> Option<Name> {
         let (version, processor) = text.strip_prefix("jaco-")?.rsplit_once("-linux-")?;
-        let processor = Processor::ALL.into_iter().find(|it| it.as_str() == processor)?;
+        let processor = Processor::ALL.into_iter().find(|known| known.as_str() == processor)?;
         Some(Name { version: Version::parse(version)?, processor })
     }
 

@@ -39,7 +39,8 @@ pub fn verify(
     // The legacy form, which signs the file without hashing it first, is as strong.
     let results: Vec<_> = keys.iter().map(|key| key.0.verify(sums, &signature, true)).collect();
     if !results.iter().any(Result::is_ok) {
-        let is_other_key = |it: &_| matches!(it, Err(minisign_verify::Error::UnexpectedKeyId));
+        let is_other_key =
+            |result: &_| matches!(result, Err(minisign_verify::Error::UnexpectedKeyId));
         let is_unknown = results.iter().all(is_other_key);
         return Err(if is_unknown { Error::UnknownKey } else { Error::Altered });
     }
