@@ -188,8 +188,8 @@ impl Access {
         context: Option<&Context>,
     ) -> Result<Target, Fault> {
         let mut target = Target {
-            context: context.map(|it| it.name.clone()),
-            cluster_id: context.and_then(|it| it.cluster_id.clone()),
+            context: context.map(|context| context.name.clone()),
+            cluster_id: context.and_then(|context| context.cluster_id.clone()),
             is_token_set: self.variables.has_token(),
             ..Target::of(servers)
         };
@@ -216,7 +216,7 @@ impl Access {
         let sources = [
             (self.flags.token.as_ref(), "--token"),
             (self.variables.token.as_ref(), "JACO_TOKEN"),
-            (context.and_then(|it| it.token.as_ref()), "the context"),
+            (context.and_then(|context| context.token.as_ref()), "the context"),
         ];
         let parsed =
             |(text, origin): (Option<&SecretText>, _)| Some(parse_token(text?.reveal(), origin));
@@ -224,10 +224,10 @@ impl Access {
     }
 
     fn ca(&self, context: Option<&Context>) -> Result<Option<CaDigest>, Fault> {
-        if let Some(digest) = context.and_then(|it| it.ca_digest.as_ref()) {
+        if let Some(digest) = context.and_then(|context| context.ca_digest.as_ref()) {
             return digest.parse().map(Some);
         }
-        if let Some(pem) = context.and_then(|it| it.ca_pem.as_ref()) {
+        if let Some(pem) = context.and_then(|context| context.ca_pem.as_ref()) {
             return CaDigest::of_pem(pem, "the context's ca_pem").map(Some);
         }
         match self.flags.ca_cert.as_ref().or(self.variables.ca_cert.as_ref()) {

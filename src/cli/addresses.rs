@@ -19,7 +19,7 @@ pub(crate) fn print(globals: &Globals, client: &Client, deployment: &str) {
     let query = StatusQuery { target: Some(deployment.to_owned()), ..StatusQuery::default() };
     let Some(status) = client.call_within(TIMEOUT, GetStatus { query }) else { return };
     let has_ports = status.replicas.iter().any(|replica| !replica.ports.is_empty());
-    let nodes = has_ports.then(|| client.call_within(TIMEOUT, ListNodes {})).flatten();
+    let nodes = if has_ports { client.call_within(TIMEOUT, ListNodes {}) } else { None };
     let lines = lines(&status, &nodes.map(|view| view.nodes).unwrap_or_default());
     if !lines.is_empty() {
         notice(globals, list("Addresses", lines).trim_end());
@@ -29,15 +29,18 @@ pub(crate) fn print(globals: &Globals, client: &Client, deployment: &str) {
 /// Returns one line for each route and port that has a ready replica.
 fn lines(status: &StatusView, nodes: &[NodeView]) -> Vec<String> {
     // The proxy itself answers a route without a service.
-    let routes = status.routes.iter().filter(|it| it.ready_replicas > 0 || it.service.is_empty());
-    let mut found: Vec<_> = routes.map(|it| route(it, status)).collect();
+    let routes =
+        status.routes.iter().filter(|row| row.ready_replicas > 0 || row.service.is_empty());
+    let mut found: Vec<_> = routes.map(|row| route(row, status)).collect();
     let mut ports = BTreeMap::new();
-    for replica in status.replicas.iter().filter(|it| it.ready) {
+    for replica in status.replicas.iter().filter(|replica| replica.ready) {
         for published in &replica.ports {
             ports.entry((&replica.service, published)).or_insert(replica);
         }
     }
-    found.extend(ports.into_iter().filter_map(|((_, it), replica)| port(it, replica, nodes)));
+    found.extend(
+        ports.into_iter().filter_map(|((_, published), replica)| port(published, replica, nodes)),
+    );
     let width = found.iter().map(|(address, _)| address.len()).max().unwrap_or_default();
     let line = |(address, what)| format!("{address:width$}  {what}").trim_end().to_owned();
     found.into_iter().map(line).collect()
@@ -46,9 +49,11 @@ fn lines(status: &StatusView, nodes: &[NodeView]) -> Vec<String> {
 /// Returns the URL of a route and what answers there.
 fn route(route: &RouteRow, status: &StatusView) -> (String, String) {
     let RouteRow { domain, path, service, .. } = route;
-    let certificate = status.certs.iter().find(|it| it.domain == *domain);
+    let certificate = status.certs.iter().find(|certificate| certificate.domain == *domain);
     let (scheme, note) = match (route.tls.as_str(), certificate) {
-        ("auto", Some(it)) if it.not_after.is_none() && it.served_by.is_none() => {
+        ("auto", Some(certificate))
+            if certificate.not_after.is_none() && certificate.served_by.is_none() =>
+        {
             ("http", " (no certificate yet)")
         }
         ("off", _) | ("auto", None) => ("http", ""),

@@ -51,9 +51,10 @@ pub(super) fn parse(args: &[String]) -> Result<Parsed, (Failure, Format)> {
 }
 
 fn refuse(failure: Failure, globals: &Globals) -> (Failure, Format) {
-    match globals.access.command.runs_a_program() {
-        true => (super::verbs::exec::with_exit_code(failure), globals.output),
-        false => (failure, globals.output),
+    if globals.access.command.runs_a_program() {
+        (super::verbs::exec::with_exit_code(failure), globals.output)
+    } else {
+        (failure, globals.output)
     }
 }
 
@@ -62,8 +63,14 @@ fn refuse(failure: Failure, globals: &Globals) -> (Failure, Format) {
 fn rewrite(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failure> {
     let args = habits::translate(args, globals)?;
     let info = Jaco::get_args_info();
-    let (words, arguments) = (Vec::new(), Vec::new());
-    Rewriter { globals, args: args.iter(), commands: vec![&info], words, arguments }.rewrite()
+    let rewriter = Rewriter {
+        globals,
+        args: args.iter(),
+        commands: vec![&info],
+        words: Vec::new(),
+        arguments: Vec::new(),
+    };
+    rewriter.rewrite()
 }
 
 /// Appends the global flags, which argh does not know, to a help text.

@@ -30,7 +30,7 @@ impl Built {
     pub(crate) fn add_to(&self, documents: &mut DocumentsRequest) {
         let Some(project) = &mut documents.project else { return };
         project.images.extend(self.images.clone());
-        project.variants = Some(self.variants.clone()).filter(|it| !it.is_empty());
+        project.variants = Some(self.variants.clone()).filter(|variants| !variants.is_empty());
     }
 
     /// Records the images of a step, which has one for each target.
@@ -42,13 +42,14 @@ impl Built {
         images: &[EngineImage],
     ) {
         let ([_, others @ ..], [first, variants @ ..]) = (targets, images) else { return };
-        let tags = || others.iter().map(|it| it.tag.clone());
-        let references = spec.services.values().map(|it| &it.container.image);
-        for reference in references.filter(|it| step.makes(it)) {
+        let tags = || others.iter().map(|target| target.tag.clone());
+        let references = spec.services.values().map(|service| &service.container.image);
+        for reference in references.filter(|reference| step.makes(reference)) {
             self.images.insert(reference.clone(), first.clone());
             self.images.extend(tags().zip(variants.iter().cloned()));
-            self.variants
-                .extend((!others.is_empty()).then(|| (reference.clone(), tags().collect())));
+            if !others.is_empty() {
+                self.variants.insert(reference.clone(), tags().collect());
+            }
         }
     }
 }
@@ -62,11 +63,13 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
         return Ok(built);
     }
     let nodes = client.call_once(ListNodes {});
-    let nodes = nodes.into_iter().flat_map(|it| it.nodes);
+    let nodes = nodes.into_iter().flat_map(|view| view.nodes);
     // A drained node must not force a cross-build.
-    let nodes: Vec<_> = nodes.filter(|it| it.schedulable || it.replicas > 0).map(node_of).collect();
+    let nodes: Vec<_> =
+        nodes.filter(|node| node.schedulable || node.replicas > 0).map(node_of).collect();
     let cluster = client.call_once(GetCluster {});
-    let level = cluster.ok().and_then(|it| it.features).map_or(1, |it| it.level);
+    let level =
+        cluster.ok().and_then(|cluster| cluster.features).map_or(1, |features| features.level);
     let mut builder = Builder::new(globals, &checked.loaded);
     for (index, step) in steps.iter().enumerate() {
         let targets = targets(spec, &steps[index..], &nodes, level);
@@ -75,8 +78,9 @@ pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Resu
             builder.run(step, target).map_err(|error| {
                 let fault = build_failed(step, &error);
                 let own = canonical_platform(std::env::consts::ARCH);
-                let may_be_foreign =
-                    |it: &&String| targets.len() > 1 || step.platform.is_none() && **it != own;
+                let may_be_foreign = |platform: &&String| {
+                    targets.len() > 1 || step.platform.is_none() && **platform != own
+                };
                 match target.platform.as_ref().filter(may_be_foreign) {
                     Some(platform) => fault.with("hint", cross_build_hint(platform)),
                     None => fault,
@@ -104,14 +108,14 @@ fn targets(spec: &DeploymentSpec, steps: &[BuildStep], nodes: &[Node], level: u3
     // A base is also needed for the platforms of the images that are built on it.
     let mut family = vec![&steps[0]];
     for step in &steps[1..] {
-        if step.bases.iter().any(|(_, base)| family.iter().any(|it| it.image == *base)) {
+        if step.bases.iter().any(|(_, base)| family.iter().any(|member| member.image == *base)) {
             family.push(step);
         }
     }
     // A worker often runs the image that another service builds.
-    let is_used = |reference: &str| family.iter().any(|it| it.makes(reference));
-    let users = || spec.services.values().filter(|it| is_used(&it.container.image));
-    let is_admitted = |node: &Node| users().any(|it| it.placement.admits(node));
+    let is_used = |reference: &str| family.iter().any(|member| member.makes(reference));
+    let users = || spec.services.values().filter(|service| is_used(&service.container.image));
+    let is_admitted = |node: &Node| users().any(|service| service.placement.admits(node));
     // The API lists no node ids, so a constraint on one admits no node here.
     let admits_none = !nodes.iter().any(is_admitted);
     let architectures: BTreeSet<_> = nodes
@@ -145,13 +149,14 @@ fn inspect(
     step: &BuildStep,
     targets: &[Target],
 ) -> Result<Vec<EngineImage>, Fault> {
-    let tags = targets.iter().map(|it| it.tag.as_str()).collect();
+    let tags = targets.iter().map(|target| target.tag.as_str()).collect();
     let mut found = Docker { client, host: None }.images(&tags);
     let mut images = Vec::new();
     for Target { tag, platform } in targets {
         let missing = || build_failed(step, &format!("`docker image inspect` does not find {tag}"));
         let image = found.remove(tag).ok_or_else(missing)?;
-        if let Some(wanted) = platform.as_ref().filter(|_| targets.len() > 1)
+        if targets.len() > 1
+            && let Some(wanted) = platform
             && format!("linux/{}", image.arch) != *wanted
         {
             let hint =

@@ -28,7 +28,8 @@ pub(crate) struct Builder<'a> {
 impl<'a> Builder<'a> {
     pub(crate) fn new(globals: &'a Globals, loaded: &'a Loaded) -> Builder<'a> {
         let help = Command::new("docker").args(["build", "--help"]).output();
-        let is_buildx = help.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("--load"));
+        let is_buildx =
+            help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--load"));
         Builder { globals, loaded, is_buildx, done: Vec::new() }
     }
 
@@ -47,7 +48,8 @@ impl<'a> Builder<'a> {
     }
 
     fn command(&self, step: &BuildStep, target: &Target) -> Command {
-        let (Builder { globals, loaded, .. }, build) = (self, &step.build);
+        let Builder { globals, loaded, .. } = self;
+        let build = &step.build;
         let mut command = Command::new("docker");
         command.current_dir(&loaded.compose_dir).args(["build", &format!("--tag={}", target.tag)]);
         // Attestations carry the time of the build, so every build would be another image.
@@ -62,8 +64,9 @@ impl<'a> Builder<'a> {
             }
         }
         // Docker takes an argument without a value from its environment.
-        command
-            .envs(build.values("--build-arg=").filter_map(|it| loaded.variables.get_key_value(it)));
+        command.envs(
+            build.values("--build-arg=").filter_map(|name| loaded.variables.get_key_value(name)),
+        );
         command.args(target.platform.iter().map(|platform| format!("--platform={platform}")));
         if !step.bases.is_empty() {
             // Only the engine's own builder sees the engine's images.
@@ -111,8 +114,8 @@ pub(crate) fn base_flags(
     let mut flags = Vec::new();
     for (name, image) in &step.bases {
         let mut builds = done.iter().filter(|(base, _)| base.image == *image);
-        let same = builds.clone().find(|(_, it)| it.platform == target.platform);
-        let tag = same.map_or(image, |(_, it)| &it.tag);
+        let same = builds.clone().find(|(_, built)| built.platform == target.platform);
+        let tag = same.map_or(image, |(_, built)| &built.tag);
         // The legacy builder has no named contexts, and needs none to find an image by its name.
         if tag != image || !builds.any(|(base, _)| base.makes(name)) {
             let canonical = canonical_reference(name);

@@ -28,8 +28,14 @@ pub(crate) enum Grade {
 
 impl Check {
     pub(crate) fn ok(id: &str, message: impl Into<String>) -> Check {
-        let (id, host, node) = (id.to_owned(), String::new(), String::new());
-        Check { id, host, node, result: Grade::Ok, message: message.into(), hint: None }
+        Check {
+            id: id.to_owned(),
+            host: String::new(),
+            node: String::new(),
+            result: Grade::Ok,
+            message: message.into(),
+            hint: None,
+        }
     }
 
     pub(crate) fn warn(id: &str, message: impl Into<String>, hint: &str) -> Check {
@@ -50,15 +56,16 @@ impl Check {
 }
 
 pub(crate) fn table(checks: &[Check], width: Option<usize>) -> String {
-    let hint = |it: &Check| it.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
+    let hint =
+        |check: &Check| check.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
     Table::of(checks)
-        .column("CHECK", |it| &it.id)
-        .column("NODE", |it| &it.node)
-        .column("RESULT", |it| match it.result {
+        .column("CHECK", |check| &check.id)
+        .column("NODE", |check| &check.node)
+        .column("RESULT", |check| match check.result {
             Grade::Ok => "OK",
             Grade::Warn => "WARN",
             Grade::Fail => "FAIL",
         })
-        .column("MESSAGE", |it| format!("{}{}", it.message, hint(it)))
+        .column("MESSAGE", |check| format!("{}{}", check.message, hint(check)))
         .fit(width)
 }

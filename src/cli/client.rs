@@ -215,7 +215,8 @@ impl Client {
             self.send(&Call::new(call.encode(), true)?, RETRIES).await?;
         let description =
             serde_json::from_str(&lease.responses.description).map_err(undecodable)?;
-        let (exchange, mut part) = (self.session.exchange(lease.server, self.limit), Vec::new());
+        let exchange = self.session.exchange(lease.server, self.limit);
+        let mut part = Vec::new();
         loop {
             let has_more = tokio::select! {
                 biased;

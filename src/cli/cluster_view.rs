@@ -9,8 +9,10 @@ use jaco_model::{ErrorCode, Fault};
 /// It has no last contact time; if several nodes have none, `host` decides.
 pub(crate) fn own_node<'a>(view: &'a ClusterView, host: &str) -> Option<&'a NodeView> {
     let uncontacted = || view.nodes.iter().filter(|node| node.last_contact_seconds.is_none());
-    let only = uncontacted().next().filter(|_| uncontacted().count() == 1);
-    only.or_else(|| uncontacted().find(|node| node.hostname == host))
+    if uncontacted().count() == 1 {
+        return uncontacted().next();
+    }
+    uncontacted().find(|node| node.hostname == host)
 }
 
 /// Returns true if the cluster has a majority now, and would have none while `node` restarts. A
@@ -46,11 +48,13 @@ pub(crate) fn majority_fault(node: &str) -> Fault {
 
 /// Asks before a restart of `node` that would cost the majority.
 pub(crate) fn confirm_loss_of_majority(globals: &Globals, node: &str) -> Outcome {
-    match (globals.yes, has_terminal()) {
-        (true, _) => Ok(()),
-        (false, true) => require_yes(&format!("{}. Go on?", majority_fault(node).message)),
-        (false, false) => Err(majority_fault(node).into()),
+    if globals.yes {
+        return Ok(());
     }
+    if !has_terminal() {
+        return Err(majority_fault(node).into());
+    }
+    require_yes(&format!("{}. Go on?", majority_fault(node).message))
 }
 
 /// Describes an upgrade in progress. Returns `None` at the daemon's newest feature level.

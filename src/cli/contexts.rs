@@ -48,7 +48,8 @@ pub(crate) struct Context {
 impl Contexts {
     /// Reads the user's file. Without one there are no contexts.
     pub(crate) fn load() -> Result<Contexts, Fault> {
-        directory().map_or_else(|| Ok(Contexts::default()), |it| read(&it.join(FILE_NAME)))
+        directory()
+            .map_or_else(|| Ok(Contexts::default()), |directory| read(&directory.join(FILE_NAME)))
     }
 
     /// Changes the user's file, unless `change` fails. Other writers wait meanwhile.
@@ -88,7 +89,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Fault> {
 }
 
 fn directory() -> Option<PathBuf> {
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+    let variable = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let base = || variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
     variable("JACO_CONFIG_DIR").or_else(|| Some(base()?.join("jaco")))
 }

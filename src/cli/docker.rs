@@ -46,9 +46,9 @@ impl Docker<'_> {
             serde_json::from_slice(&self.output(command)).unwrap_or_default();
         let find = |reference: &&str| {
             let wanted = canonical_reference(reference);
-            let found = listed
-                .iter()
-                .find(|it| it.repo_tags.iter().any(|tag| canonical_reference(tag) == wanted))?;
+            let found = listed.iter().find(|image| {
+                image.repo_tags.iter().any(|tag| canonical_reference(tag) == wanted)
+            })?;
             let image = EngineImage {
                 id: found.id.clone(),
                 repo_digests: found.repo_digests.clone(),
@@ -61,23 +61,25 @@ impl Docker<'_> {
             Some(((*reference).to_owned(), image))
         };
         let mut images = references.iter().filter_map(find).collect();
-        LaterBuilds::of_user().inspect(|it| it.correct(&mut images));
+        LaterBuilds::of_user().inspect(|later| later.correct(&mut images));
         images
     }
 
     /// Notes the images that have replaced `sent` while the cluster was storing those.
     pub(crate) fn note_later_builds(&self, sent: &BTreeMap<String, EngineImage>) {
-        if let Some(later) = LaterBuilds::of_user().filter(|_| !sent.is_empty()) {
-            let current = self.images(&sent.keys().map(String::as_str).collect());
-            later.note(sent, &current, WallMs(jaco_kit::Clock::new().wall().0));
+        if sent.is_empty() {
+            return;
         }
+        let Some(later) = LaterBuilds::of_user() else { return };
+        let current = self.images(&sent.keys().map(String::as_str).collect());
+        later.note(sent, &current, WallMs(jaco_kit::Clock::new().wall().0));
     }
 
     /// Uploads the archive of an image, without a name.
     pub(crate) fn upload(&self, image: &EngineImage) -> Result<ContentId, Failure> {
-        let records = notices::cache_directory().map(|it| it.join("jaco/layers"));
+        let records = notices::cache_directory().map(|cache| cache.join("jaco/layers"));
         if image.size >= jaco_push::SIZE_MIN
-            && let Some(records) = records.filter(|it| notices::is_own(it))
+            && let Some(records) = records.filter(|records| notices::is_own(records))
             && let Some(socket) = self.socket()
             && transfer::takes_batches(self.client)?
         {
@@ -108,7 +110,7 @@ impl Docker<'_> {
         let mut command = tokio::process::Command::from(command);
         command.kill_on_drop(true);
         let output = async { tokio::time::timeout(LIMIT, command.output()).await.ok()?.ok() };
-        self.client.block_on(output).map(|it| it.stdout).unwrap_or_default()
+        self.client.block_on(output).map(|output| output.stdout).unwrap_or_default()
     }
 
     fn command(&self, object: &str, verb: &str) -> Command {
@@ -160,5 +162,5 @@ pub(crate) fn not_started(error: io::Error) -> io::Error {
 
 /// The image that a call failed for because the node does not have it.
 pub(crate) fn missing_image(failure: &Failure) -> Option<&str> {
-    failure.fault().filter(|it| it.code == ErrorCode::NotFound)?.detail("image")
+    failure.fault().filter(|fault| fault.code == ErrorCode::NotFound)?.detail("image")
 }

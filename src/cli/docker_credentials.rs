@@ -44,11 +44,14 @@ struct Entry {
 /// Returns the credentials for the registries of the given images. An unreadable credential is only
 /// a warning, because the image may be public.
 pub(crate) fn find(client: &Client, references: &BTreeSet<&str>) -> Vec<Login> {
-    let variable = env::var("DOCKER_AUTH_CONFIG").ok().filter(|it| !it.trim().is_empty());
-    let given = variable.and_then(|it| parse("DOCKER_AUTH_CONFIG", it.as_bytes()));
-    let (given, config) = (given.unwrap_or_default().auths, config());
-    let servers: BTreeSet<_> =
-        references.iter().map(|it| server_address(&canonical_repository(it)).to_owned()).collect();
+    let variable = env::var("DOCKER_AUTH_CONFIG").ok().filter(|json| !json.trim().is_empty());
+    let given = variable.and_then(|json| parse("DOCKER_AUTH_CONFIG", json.as_bytes()));
+    let given = given.unwrap_or_default().auths;
+    let config = config();
+    let servers: BTreeSet<_> = references
+        .iter()
+        .map(|reference| server_address(&canonical_repository(reference)).to_owned())
+        .collect();
     let login = |server: &String| {
         let registry = registry_key(server);
         // Same precedence as Docker: the variable, the registry's helper, the default helper, `auths`.
@@ -85,7 +88,7 @@ pub(crate) fn config() -> &'static Config {
 }
 
 fn read_config() -> Option<Config> {
-    let directory = env::var_os("DOCKER_CONFIG").filter(|it| !it.is_empty()).map(PathBuf::from);
+    let directory = env::var_os("DOCKER_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from);
     let path = directory.or_else(|| Some(env::home_dir()?.join(".docker")))?.join("config.json");
     parse(&path.to_string_lossy(), &std::fs::read(&path).ok()?)
 }

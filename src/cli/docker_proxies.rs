@@ -11,9 +11,10 @@ const DEFAULT_HOST: &str = "unix:///var/run/docker.sock";
 
 /// Returns the variables for the cluster that `client` reaches.
 pub(crate) fn find(client: &Client) -> BTreeMap<String, SecretText> {
-    let host = match client.is_remote() {
-        true => client.server().to_string(),
-        false => std::env::var("DOCKER_HOST").unwrap_or_else(|_| DEFAULT_HOST.to_owned()),
+    let host = if client.is_remote() {
+        client.server().to_string()
+    } else {
+        std::env::var("DOCKER_HOST").unwrap_or_else(|_| DEFAULT_HOST.to_owned())
     };
     variables(&docker_credentials::config().proxies, &host)
 }
@@ -23,7 +24,9 @@ fn variables(proxies: &Value, host: &str) -> BTreeMap<String, SecretText> {
     let entry = proxies.get(host).unwrap_or(&proxies["default"]);
     let mut variables = BTreeMap::new();
     for kind in ["http", "https", "ftp", "all", "no"] {
-        if let Some(value) = entry[format!("{kind}Proxy")].as_str().filter(|it| !it.is_empty()) {
+        if let Some(value) =
+            entry[format!("{kind}Proxy")].as_str().filter(|proxy| !proxy.is_empty())
+        {
             let name = format!("{kind}_proxy");
             variables.insert(name.to_ascii_uppercase(), SecretText::new(value));
             variables.insert(name, SecretText::new(value));

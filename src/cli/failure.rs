@@ -77,7 +77,7 @@ impl Failure {
             Failure::Silent(code) => return code,
             Failure::Fault(body) => body,
         };
-        let code = body.error.details.remove(Failure::EXIT_CODE).and_then(|it| it.parse().ok());
+        let code = body.error.details.remove(Failure::EXIT_CODE).and_then(|code| code.parse().ok());
         let text = match format {
             Format::Json => serde_json::to_string(&body).unwrap_or_default(),
             Format::Yaml => output::yaml(&*body).trim_end().to_owned(),

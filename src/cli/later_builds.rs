@@ -27,7 +27,7 @@ impl LaterBuilds {
     /// Notes the `current` images that have replaced those of an apply that has ended `now`.
     pub(crate) fn note(&self, applied: &Images, current: &Images, now: WallMs) {
         for (name, image) in current {
-            if applied.get(name).is_some_and(|it| it.id != image.id) {
+            if applied.get(name).is_some_and(|earlier| earlier.id != image.id) {
                 // Without the note, the next apply warns and names the remedy.
                 let _ = fs::create_dir_all(&self.0)
                     .and_then(|()| fs::write(self.path(image), (now.0 + SKEW_MS).to_string()));
@@ -38,14 +38,15 @@ impl LaterBuilds {
     /// Moves the time at which a noted image was tagged to after that apply.
     pub(crate) fn correct(&self, images: &mut Images) {
         for image in images.values_mut() {
-            let noted = fs::read_to_string(self.path(image)).ok().and_then(|it| it.parse().ok());
+            let noted =
+                fs::read_to_string(self.path(image)).ok().and_then(|text| text.parse().ok());
             // An image without a time wins anyway.
             image.tagged_at = image.tagged_at.map(|at| at.max(noted.map_or(at, WallMs)));
         }
     }
 
     fn path(&self, image: &EngineImage) -> PathBuf {
-        self.0.join(image.id.replace(|it: char| !it.is_ascii_alphanumeric(), "-"))
+        self.0.join(image.id.replace(|character: char| !character.is_ascii_alphanumeric(), "-"))
     }
 }
 
@@ -71,7 +72,7 @@ mod tests {
             images(&[("app", "s:4", Some(5)), ("db", "s:2", Some(2)), ("x", "s:5", None)]);
         later.note(&applied, &current, WallMs(9));
         later.correct(&mut current);
-        let times: Vec<_> = current.values().map(|it| it.tagged_at.map(|at| at.0)).collect();
+        let times: Vec<_> = current.values().map(|image| image.tagged_at.map(|at| at.0)).collect();
         assert_eq!(times, [Some(9 + SKEW_MS), Some(2), None]);
     }
 }

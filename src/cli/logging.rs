@@ -32,8 +32,13 @@ impl Level {
     /// Chooses among `--log-level`, `--verbose` and `JACO_LOG`, in this order. The daemon reads
     /// that variable too, so entries such as `raft=debug` are skipped.
     pub(crate) fn choose(flag: Option<Level>, is_verbose: bool, variable: &str) -> Level {
-        let listed = || variable.split(',').find_map(|entry| Level::parse(entry.trim()));
-        flag.or(is_verbose.then_some(Level::Info)).or_else(listed).unwrap_or_default()
+        if let Some(level) = flag {
+            return level;
+        }
+        if is_verbose {
+            return Level::Info;
+        }
+        variable.split(',').find_map(|entry| Level::parse(entry.trim())).unwrap_or_default()
     }
 
     /// Makes this the level of the process. Only the first call has an effect.

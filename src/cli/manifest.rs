@@ -127,7 +127,8 @@ fn project(
     mut paths: BTreeMap<String, PathKind>,
 ) -> ProjectFiles {
     let services = outcome.spec.iter().flat_map(|spec| spec.services.values());
-    let sources = services.flat_map(|it| &it.container.mounts).filter_map(Mount::bind_source);
+    let sources =
+        services.flat_map(|service| &service.container.mounts).filter_map(Mount::bind_source);
     paths.extend(
         sources
             .map(|source| (source.to_owned(), path_kind(Path::new(source))))
@@ -309,7 +310,7 @@ pub(crate) fn report(globals: &Globals, checked: &Checked, notices: &mut Notices
     for text in &checked.loaded.notices {
         notices.print(globals, &format!("notice: {text}"));
     }
-    if checked.documents.project.as_ref().is_some_and(|it| !it.proxies.is_empty()) {
+    if checked.documents.project.as_ref().is_some_and(|project| !project.proxies.is_empty()) {
         notices.print(globals, "notice: new containers get the `proxies` of Docker's config.json");
     }
     print_access_notices(globals, &checked.outcome, notices);
@@ -370,21 +371,26 @@ impl Rules {
     pub(crate) fn fetch(globals: &Globals) -> Rules {
         let Ok(client) = Client::new(globals) else { return Rules::default() };
         match client.call(GetCluster {}) {
-            Ok(view) if view.initialized => Rules {
-                bind_paths: view.free_bind_paths,
-                requires_label: view.requires_label,
-                freed_ports: view.freed_ports,
-                accepts_links: view
-                    .features
-                    .as_ref()
-                    .is_some_and(|it| it.newest >= level::WRITTEN_FILES),
-                proxies: match view.features.as_ref().is_some_and(|it| it.level >= level::PROXIES) {
-                    true => super::docker_proxies::find(&client),
-                    false => BTreeMap::new(),
-                },
-                level: view.features.map_or(1, |it| it.level),
-                is_remote: client.is_remote(),
-            },
+            Ok(view) if view.initialized => {
+                let features = view.features.as_ref();
+                let accepts_links =
+                    features.is_some_and(|features| features.newest >= level::WRITTEN_FILES);
+                let level = features.map_or(1, |features| features.level);
+                let proxies = if level >= level::PROXIES {
+                    super::docker_proxies::find(&client)
+                } else {
+                    BTreeMap::new()
+                };
+                Rules {
+                    bind_paths: view.free_bind_paths,
+                    requires_label: view.requires_label,
+                    freed_ports: view.freed_ports,
+                    accepts_links,
+                    proxies,
+                    level,
+                    is_remote: client.is_remote(),
+                }
+            }
             // A verb that needs the daemon reports its absence itself.
             Ok(_) | Err(_) => {
                 Rules { proxies: super::docker_proxies::find(&client), ..Rules::default() }

@@ -24,7 +24,7 @@ impl Notices {
         let cluster = client.context().map_or_else(|| client.server().to_string(), str::to_owned);
         let directory = checked.loaded.compose_dir.display();
         let name = digest(&format!("{cluster}\n{directory}\n{}", checked.documents.name));
-        let file = cache_directory().map(|it| it.join("jaco/notices").join(name));
+        let file = cache_directory().map(|cache| cache.join("jaco/notices").join(name));
         let last = file.as_ref().and_then(|file| fs::read_to_string(file).ok());
         Notices { file, last: last.unwrap_or_default(), current: String::new() }
     }
@@ -42,8 +42,11 @@ impl Notices {
 
     /// Records the notices of an apply that was accepted. If that fails, the next one repeats them.
     pub(crate) fn remember(self) {
-        let Some(file) = self.file.filter(|_| self.current != self.last) else { return };
-        let Some(directory) = file.parent().filter(|it| is_own(it)) else { return };
+        if self.current == self.last {
+            return;
+        }
+        let Some(file) = self.file else { return };
+        let Some(directory) = file.parent().filter(|directory| is_own(directory)) else { return };
         let _ = fs::create_dir_all(directory).and_then(|()| fs::write(&file, self.current));
     }
 }
@@ -53,12 +56,12 @@ pub(crate) fn digest(text: &str) -> String {
 }
 
 pub(crate) fn cache_directory() -> Option<PathBuf> {
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+    let variable = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))
 }
 
 /// Returns false below another user's directory, where `sudo` would leave files that belong to root.
 pub(crate) fn is_own(path: &Path) -> bool {
-    let nearest = path.ancestors().find_map(|it| fs::metadata(it).ok());
-    nearest.is_some_and(|it| it.uid() == rustix::process::geteuid().as_raw())
+    let nearest = path.ancestors().find_map(|ancestor| fs::metadata(ancestor).ok());
+    nearest.is_some_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw())
 }

@@ -24,9 +24,11 @@ pub(crate) fn of(directory: &Path) -> Origin {
 pub(crate) fn other(client: &Client, name: &str, origin: &Origin) -> Option<String> {
     let call = GetDeployment { name: name.to_owned(), query: Default::default() };
     let current = client.call(call).ok().filter(|current| !is_same(origin, current))?;
-    let from = Some(&current.origin_repository)
-        .filter(|it| !it.is_empty())
-        .unwrap_or(&current.origin_directory);
+    let from = if current.origin_repository.is_empty() {
+        &current.origin_directory
+    } else {
+        &current.origin_repository
+    };
     Some(format!("\"{name}\" was last applied from {from} by {}", current.origin_user))
 }
 
@@ -53,7 +55,8 @@ fn repository(directory: &Path) -> Option<String> {
 /// Strips scheme, credentials and port from a git URL, so that SSH and HTTPS URLs compare equal.
 fn host_and_path(url: &str) -> String {
     let (rest, separator) = url.split_once("://").map_or((url, ':'), |(_, rest)| (rest, '/'));
-    let rest = rest.rsplit('@').next().and_then(|it| it.split('?').next()).unwrap_or_default();
+    let rest =
+        rest.rsplit('@').next().and_then(|address| address.split('?').next()).unwrap_or_default();
     let (host, path) = rest.split_once(separator).unwrap_or(("", rest));
     format!(
         "{}/{}",

@@ -13,8 +13,8 @@ pub(crate) fn announce(
     if !started.is_empty() {
         notice(globals, &format!("Stopped services to start: {}", started.join(", ")));
     }
-    for it in overrides {
-        notice(globals, &format!("note: {}", scaled(deployment, it)));
+    for scaling in overrides {
+        notice(globals, &format!("note: {}", scaled(deployment, scaling)));
     }
 }
 
@@ -30,8 +30,10 @@ pub(crate) fn section(rows: &[DeploymentRow]) -> String {
         } else {
             stopped.iter().map(|service| format!("{name}/{service}")).collect()
         };
-        text.extend(targets.iter().map(|it| format!("{it} is stopped; undo: jaco start {it}\n")));
-        text.extend(overrides.iter().map(|it| scaled(name, it) + "\n"));
+        for target in targets {
+            text.push_str(&format!("{target} is stopped; undo: jaco start {target}\n"));
+        }
+        text.extend(overrides.iter().map(|scaling| scaled(name, scaling) + "\n"));
     }
     if text.is_empty() { text } else { format!("\nOverrides:\n{text}") }
 }

@@ -98,7 +98,8 @@ async fn read_across_restarts(
     wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
     let clock = Clock::new();
-    let (mut rest, limit) = (wanted.clone(), wanted.query.timeout_ms);
+    let mut rest = wanted.clone();
+    let limit = wanted.query.timeout_ms;
     let mut lost_at = None;
     loop {
         let failure = match read(display, client, &rest).await {
@@ -187,7 +188,9 @@ impl Display {
             let mut shown = Vec::from_iter(services.iter().zip(&lines));
             if shown.len() > Block::height() {
                 // Only the first lines fit, so those that are finished go last.
-                shown.sort_by_key(|(it, _)| it.running == it.wanted && it.doing.is_empty());
+                shown.sort_by_key(|(service, _)| {
+                    service.running == service.wanted && service.doing.is_empty()
+                });
             }
             self.block.draw(shown.iter().map(|(_, line)| format!("{line}\n")).collect());
         } else {
@@ -201,10 +204,12 @@ impl Display {
 
     fn show_outage(&mut self) {
         let line = "  the connection is lost; reconnecting";
-        match (self.quiet, self.live) {
-            (true, _) => {}
-            (false, true) => self.block.draw(format!("{line}\n")),
-            (false, false) => eprint_line(line),
+        if !self.quiet {
+            if self.live {
+                self.block.draw(format!("{line}\n"));
+            } else {
+                eprint_line(line);
+            }
         }
         self.lines.clear();
     }
@@ -213,18 +218,21 @@ impl Display {
 /// Formats one service, such as `web 2/3 running, 1 pulling node-1`.
 fn line(service: &ServiceProgress) -> String {
     let ServiceProgress { name, wanted, running, failed, completed, doing } = service;
-    let is_note =
-        |it: &str| matches!(it, "scheduled" | "skipped by the rollback" | "failed in the rollback");
+    let is_note = |activity: &str| {
+        matches!(activity, "scheduled" | "skipped by the rollback" | "failed in the rollback")
+    };
     // The counts say nothing about a scheduled service, or a job that a rollback went on without.
-    if doing.first().is_some_and(|it| is_note(it)) {
+    if doing.first().is_some_and(|activity| is_note(activity)) {
         return format!("  {name} {}", one_line(&doing.join(", ")));
     }
     // Old replicas keep serving until they are replaced, so "running" would be misleading.
     let replaced = doing.iter().any(|what| what.contains("to be replaced"));
-    let verb = match (*completed, replaced) {
-        (true, _) => "completed",
-        (false, true) => "updated",
-        (false, false) => "running",
+    let verb = if *completed {
+        "completed"
+    } else if replaced {
+        "updated"
+    } else {
+        "running"
     };
     let mut text = format!("  {name} {running}/{wanted} {verb}");
     if *failed > 0 {

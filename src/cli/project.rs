@@ -34,8 +34,10 @@ impl Project {
             },
         };
         let all = client.call(ListDeployments {})?;
-        services.extend(all.iter().filter(|it| it.name == name).flat_map(|it| it.services.clone()));
-        let deployments = all.into_iter().map(|it| it.name).collect();
+        for deployment in all.iter().filter(|deployment| deployment.name == name) {
+            services.extend(deployment.services.clone());
+        }
+        let deployments = all.into_iter().map(|deployment| deployment.name).collect();
         Ok(Some(Project { name, services, deployments, is_selected: is_selected(globals) }))
     }
 
@@ -69,9 +71,10 @@ pub(crate) fn target(
     }
     let Some(project) = Project::find(globals, client)? else { return Ok(word.to_owned()) };
     let is_replica = || client.call(GetReplica { id: word.to_owned() }).is_ok();
-    Ok(match project.means_service(word, is_replica) {
-        true => format!("{}/{word}", project.name),
-        false => word.to_owned(),
+    Ok(if project.means_service(word, is_replica) {
+        format!("{}/{word}", project.name)
+    } else {
+        word.to_owned()
     })
 }
 
@@ -102,7 +105,10 @@ pub(crate) fn filter(
     client: &Client,
     given: Option<&str>,
 ) -> Result<Option<String>, Failure> {
-    (given.is_some() || is_selected(globals)).then(|| target(globals, client, given)).transpose()
+    if given.is_none() && !is_selected(globals) {
+        return Ok(None);
+    }
+    target(globals, client, given).map(Some)
 }
 
 fn is_selected(globals: &Globals) -> bool {
@@ -175,12 +181,14 @@ pub(crate) fn deployment(globals: &Globals, given: Option<&str>) -> Result<Strin
 /// Identifies the project from its files, as `apply` would.
 pub(crate) fn identify(globals: &Globals) -> Result<Identity, Failure> {
     jaco_manifest::identify(&load_options(&globals.project), &OsFiles).map_err(|problems| {
-        let cause = problems.faults().into_iter().next().map(|it| it.message).unwrap_or_default();
+        let cause =
+            problems.faults().into_iter().next().map(|fault| fault.message).unwrap_or_default();
         // That advice is for the verbs that read the files.
         let cause = cause.trim_end_matches("; pass --compose explicitly");
-        let message = match is_selected(globals) {
-            true => "the project was not found; run this in its directory, or name it with -p",
-            false => "name a deployment, or run this in the directory of a project",
+        let message = if is_selected(globals) {
+            "the project was not found; run this in its directory, or name it with -p"
+        } else {
+            "name a deployment, or run this in the directory of a project"
         };
         Fault::new(ErrorCode::Usage, message).with("cause", cause).into()
     })

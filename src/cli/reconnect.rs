@@ -88,7 +88,8 @@ impl<'a> Reconnector<'a> {
             let (may_pass, failure) = match client.lines(call.clone()).await {
                 Ok(lines) => {
                     self.opened_at = Instant::now();
-                    let (at, server) = (WallMs(now()), client.server());
+                    let at = WallMs(now());
+                    let server = client.server();
                     warn(&format!("{subject} resumed at {at} through {server}"));
                     return Ok(lines);
                 }
@@ -119,7 +120,7 @@ pub(crate) fn too_old(client: &Client, action: &str) -> Failure {
 
 /// Replaces the error for an unknown endpoint by [`too_old`].
 pub(crate) fn or_too_old(client: &Client, action: &str, failure: Failure) -> Failure {
-    let is_unknown = failure.fault().is_some_and(|it| it.detail("kind") == Some("call"));
+    let is_unknown = failure.fault().is_some_and(|fault| fault.detail("kind") == Some("call"));
     if is_unknown { too_old(client, action) } else { failure }
 }
 

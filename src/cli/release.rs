@@ -61,7 +61,8 @@ impl Binary {
             notice(globals, &format!("Downloading {name}"));
         }
         let bytes = source.read(globals, SIZE_MAX)?;
-        let (digest, bare) = (jaco_release::digest(&bytes), Processor::of_binary(&bytes));
+        let digest = jaco_release::digest(&bytes);
+        let bare = Processor::of_binary(&bytes);
         let refuse = |error: Error| explain(&name, &error);
         if digests.is_empty() {
             if bare.is_some() {
@@ -104,8 +105,9 @@ impl Binary {
             return Ok(());
         }
         let why = format!("it is for {}, but {host} has {machine}", self.processor.machine());
-        let wanted = Processor::ALL.into_iter().find(|it| it.machine() == machine);
-        let hint = wanted.map(|it| format!("that needs the archive for linux-{}", it.as_str()));
+        let wanted = Processor::ALL.into_iter().find(|processor| processor.machine() == machine);
+        let hint = wanted
+            .map(|processor| format!("that needs the archive for linux-{}", processor.as_str()));
         Err(refusal(&self.name, "processor", &why).with("hint", hint.unwrap_or_default()))
     }
 
@@ -129,7 +131,7 @@ impl Binary {
         installed: &str,
     ) -> Result<(), Fault> {
         match printed.map_or(self.version.clone(), Version::parse) {
-            Some(version) if Version::parse(installed).is_some_and(|it| version < it) => {
+            Some(version) if Version::parse(installed).is_some_and(|present| version < present) => {
                 let why = format!("{version} is older than {installed} on {host}");
                 Err(refusal(&self.name, "version", &why)
                     .with("hint", "--allow-downgrade installs it, if it can read the data"))
@@ -165,8 +167,8 @@ impl Source {
             Source::Url(url) => url.get(size_max + 1, globals.request_timeout)?,
             Source::File(path) => {
                 let mut bytes = Vec::new();
-                let read =
-                    File::open(path).and_then(|it| it.take(size_max + 1).read_to_end(&mut bytes));
+                let read = File::open(path)
+                    .and_then(|file| file.take(size_max + 1).read_to_end(&mut bytes));
                 read.map_err(|error| io_fault("read", path, &error))?;
                 bytes
             }

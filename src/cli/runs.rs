@@ -30,9 +30,12 @@ pub(crate) async fn follow(
     run: &mut RunView,
     is_reached: fn(&RunView) -> bool,
 ) -> Result<(), Failure> {
-    let (mut pause, mut answered_at, mut shown) = (PAUSE_MIN, Instant::now(), None);
+    let mut pause = PAUSE_MIN;
+    let mut answered_at = Instant::now();
+    let mut shown = None;
     while !run.ended && !is_reached(run) {
-        if let Some(reason) = run.message.as_ref().filter(|_| run.message != shown)
+        if let Some(reason) = &run.message
+            && run.message != shown
             && globals.output == Format::Table
         {
             notice(globals, &format!("{} is {}: {}", run.run, run.state, one_line(reason)));
@@ -78,7 +81,7 @@ pub(crate) fn await_success(
 /// Returns the error for a run that has not succeeded, or not yet.
 pub(crate) fn fault(run: &RunView) -> Fault {
     let RunView { run: id, state, .. } = run;
-    let reason = run.message.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
+    let reason = run.message.as_ref().map(|message| format!(": {message}")).unwrap_or_default();
     if !run.ended {
         return Fault::new(ErrorCode::WaitTimeout, format!("run {id} is still {state}{reason}"));
     }

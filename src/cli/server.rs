@@ -86,9 +86,9 @@ pub(crate) fn bracketed(host: &str) -> String {
 
 /// Parses `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. The error is the reason.
 pub(crate) fn host_and_port(text: &str) -> Result<(String, Option<u16>), &'static str> {
-    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
-        Some((host, port)) => (host, Some(port)),
-        None => (text, None),
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !text.ends_with(']') => (host, Some(port)),
+        _ => (text, None),
     };
     let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(address) if address.parse::<Ipv6Addr>().is_ok() => address,

@@ -82,7 +82,7 @@ impl Destination {
         let login = self.login();
         if stderr.contains("HOST IDENTIFICATION HAS CHANGED") {
             // ssh prints the command with the right file and alias.
-            let remove = stderr.lines().map(str::trim).find(|it| it.starts_with("ssh-keygen "));
+            let remove = stderr.lines().map(str::trim).find(|line| line.starts_with("ssh-keygen "));
             let remove = remove.map_or(format!("ssh-keygen -R {}", self.host), printable);
             let hint = format!(
                 "another machine may answer in its place; if the host was reinstalled, run `{remove}`"
@@ -108,7 +108,9 @@ impl Destination {
         if exit_code == NOT_FOUND {
             let hint = format!("run `jaco cluster init {self}` or `jaco node add {self}`");
             (ErrorCode::Unreachable, "jaco is not installed there".to_owned(), hint)
-        } else if error(ErrorCode::Usage).is_some_and(|it| it.starts_with("unknown command")) {
+        } else if error(ErrorCode::Usage)
+            .is_some_and(|message| message.starts_with("unknown command"))
+        {
             let hint = "upgrade jaco on that host, or use a node that is upgraded".to_owned();
             (ErrorCode::VersionSkew, "its jaco is too old to be used over SSH".to_owned(), hint)
         } else if let Some(reason) = error(ErrorCode::PermissionDenied) {

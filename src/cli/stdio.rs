@@ -37,9 +37,11 @@ pub(crate) fn read_input() -> mpsc::Receiver<io::Result<Frame>> {
 /// Writes each block to the stream of its channel in the background. The result comes after the
 /// sender is dropped and all is written, or at the first error.
 pub(crate) fn write_output() -> (mpsc::Sender<Block>, oneshot::Receiver<io::Result<()>>) {
-    let ((sender, mut blocks), (done, result)) = (mpsc::channel(QUEUED), oneshot::channel());
+    let (sender, mut blocks) = mpsc::channel(QUEUED);
+    let (done, result) = oneshot::channel();
     std::thread::spawn(move || {
-        let (out, err) = (io::stdout(), io::stderr());
+        let out = io::stdout();
+        let err = io::stderr();
         let written = std::iter::from_fn(|| blocks.blocking_recv()).try_for_each(
             |(channel, bytes): Block| {
                 write_all(if channel == STDERR { err.as_fd() } else { out.as_fd() }, &bytes)
@@ -70,7 +72,10 @@ fn patiently(mut call: impl FnMut() -> Result<usize, Errno>) -> io::Result<usize
 
 /// Returns the size of the terminal, if both input and output are one.
 pub(crate) fn terminal_size() -> Option<Size> {
-    let size = tcgetwinsize(io::stdout()).ok().filter(|_| io::stdin().is_terminal())?;
+    if !io::stdin().is_terminal() {
+        return None;
+    }
+    let size = tcgetwinsize(io::stdout()).ok()?;
     Some(Size { columns: size.ws_col, rows: size.ws_row })
 }
 

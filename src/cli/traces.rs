@@ -32,8 +32,10 @@ impl CommandTrace {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let pipeline = variable("TRACEPARENT").and_then(|text| TraceContext::parse(&text));
         let is_sampled = pipeline.is_none_or(|parent| parent.is_sampled);
-        let trace = variable("JACO_OTLP_ENDPOINT").filter(|_| is_sampled).and_then(|endpoint| {
-            let tracer = start_tracer(&endpoint).map_err(|it| warn(&error_chain(&it))).ok()?;
+        let endpoint = if is_sampled { variable("JACO_OTLP_ENDPOINT") } else { None };
+        let trace = endpoint.and_then(|endpoint| {
+            let tracer =
+                start_tracer(&endpoint).map_err(|error| warn(&error_chain(&error))).ok()?;
             let span = tracer.span(SpanType::Cli, &command.0.replace(' ', "."), pipeline);
             Some(CommandTrace { tracer, span })
         });
@@ -63,7 +65,8 @@ pub(crate) fn header_line() -> String {
 }
 
 fn start_tracer(endpoint: &str) -> Result<Tracer, Error> {
-    let (collector, version) = (Collector::at(endpoint)?, jaco_release::VERSION);
+    let collector = Collector::at(endpoint)?;
+    let version = jaco_release::VERSION;
     Tracer::start(Settings { collector, service: "jaco", version, sample: 1.0, metrics: None })
 }
 

@@ -55,7 +55,8 @@ pub(crate) fn layers(
     records: &Path,
 ) -> Result<io::Result<ContentId>, Failure> {
     let (sender, mut requests) = mpsc::channel(1);
-    let served = stream::poll_fn(move |cx| requests.poll_recv(cx)).map(|it| serve(client, it));
+    let served =
+        stream::poll_fn(move |cx| requests.poll_recv(cx)).map(|request| serve(client, request));
     // A failed upload closes the channel. That ends the export, which first removes its tag.
     let served = async { served.buffer_unordered(AT_ONCE).try_collect::<()>().await };
     let export = jaco_push::export(socket, id, records, sender);
@@ -73,7 +74,8 @@ async fn serve(client: &Client, request: StoreRequest) -> Result<(), Failure> {
         StoreRequest::Confirm(chunks, reply) => {
             let ask = |ids: &[ContentId]| find_missing(client, ids.to_vec());
             let answers = stream::iter(chunks.chunks(Chunks::MAX)).then(ask);
-            let is_stored = answers.try_all(|it| future::ready(it == Some(Vec::new()))).await?;
+            let is_stored =
+                answers.try_all(|missing| future::ready(missing == Some(Vec::new()))).await?;
             let _ = reply.send(is_stored);
         }
     }
@@ -90,7 +92,8 @@ async fn send_all(
     client: &Client,
     sources: Vec<Source>,
 ) -> Result<(Vec<io::Result<Vec<ContentId>>>, BTreeMap<ContentId, ContentId>), Failure> {
-    let ((sender, mut batches), runtime) = (mpsc::channel(1), Handle::current());
+    let (sender, mut batches) = mpsc::channel(1);
+    let runtime = Handle::current();
     let reader = tokio::task::spawn_blocking(move || {
         cut(sources, &mut |batch| {
             // Waiting for room before the next batch is read keeps one fewer in memory.
@@ -109,7 +112,9 @@ fn cut(
     sources: Vec<Source>,
     emit: &mut dyn FnMut(Batch) -> bool,
 ) -> Vec<io::Result<Vec<ContentId>>> {
-    let (mut batch, mut size, mut seen) = (Batch::new(), 0, BTreeSet::new());
+    let mut batch = Batch::new();
+    let mut size = 0;
+    let mut seen = BTreeSet::new();
     let mut lists = Vec::new();
     'sources: for source in sources {
         let mut ids = Vec::new();
@@ -145,7 +150,8 @@ fn cut(
 
 /// Sends the chunks that the daemon lacks. Returns the ids that an older daemon has given them.
 async fn send(client: &Client, batch: Batch) -> Result<Vec<(ContentId, ContentId)>, Failure> {
-    let (ids, mut assigned) = (batch.iter().map(|(id, _)| id.clone()).collect(), Vec::new());
+    let ids = batch.iter().map(|(id, _)| id.clone()).collect();
+    let mut assigned = Vec::new();
     let Some(missing) = find_missing(client, ids).await? else {
         for (id, chunk) in batch {
             assigned.push((id, client.request(AddChunk { body: Chunk(chunk) }).await?.id));
@@ -154,7 +160,8 @@ async fn send(client: &Client, batch: Batch) -> Result<Vec<(ContentId, ContentId
     };
     if !missing.is_empty() {
         let chunks = batch.into_iter().filter(|(id, _)| missing.contains(id));
-        client.request(AddChunks { body: Chunks(chunks.map(|(_, it)| it).collect()) }).await?;
+        let body = Chunks(chunks.map(|(_, chunk)| chunk).collect());
+        client.request(AddChunks { body }).await?;
     }
     Ok(assigned)
 }
@@ -173,7 +180,7 @@ async fn find_missing(
 /// Returns true if a call has failed because the daemon is too old for it.
 pub(crate) fn is_unknown_endpoint(failure: &Failure) -> bool {
     failure.is(ErrorCode::VersionSkew)
-        || failure.fault().is_some_and(|it| it.detail("kind") == Some("call"))
+        || failure.fault().is_some_and(|fault| fault.detail("kind") == Some("call"))
 }
 
 #[cfg(test)]
@@ -196,8 +203,8 @@ mod tests {
         let mut contents = vec![large.clone(), Vec::new(), large];
         contents.extend((0..300).map(|index: u32| index.to_string().into_bytes()));
         let (mut sent, mut batches) = (BTreeMap::new(), 0);
-        let lists = cut(contents.iter().map(|it| source(it)).collect(), &mut |batch| {
-            assert!(batch.iter().map(|it| it.1.len()).sum::<usize>() <= BATCH_BYTES);
+        let lists = cut(contents.iter().map(|content| source(content)).collect(), &mut |batch| {
+            assert!(batch.iter().map(|(_, chunk)| chunk.len()).sum::<usize>() <= BATCH_BYTES);
             assert!(batch.len() <= Chunks::MAX);
             batches += 1;
             batch.into_iter().all(|(id, chunk)| sent.insert(id, chunk).is_none())

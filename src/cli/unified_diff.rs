@@ -22,7 +22,8 @@ pub(super) fn unified_diff(old: (&str, &str), new: (&str, &str)) -> String {
 }
 
 fn hunk(edits: &[DiffOp], old: &[&str], new: &[&str]) -> Option<String> {
-    let (first, last) = (edits.first()?, edits.last()?);
+    let first = edits.first()?;
+    let last = edits.last()?;
     let old_lines = line_range(first.old_range().start..last.old_range().end);
     let new_lines = line_range(first.new_range().start..last.new_range().end);
     let mut text = format!("@@ -{old_lines} +{new_lines} @@\n");

@@ -28,14 +28,15 @@ pub(crate) fn project(
     checked: &Checked,
     volumes: Option<VolumeChoice>,
 ) -> Result<DocumentsRequest, Failure> {
-    let (mut documents, mut faults) = (checked.documents.clone(), Vec::new());
+    let mut documents = checked.documents.clone();
+    let mut faults = Vec::new();
     let Some(project) = &mut documents.project else { return Ok(documents) };
     project.volumes = volumes;
     let services = checked.outcome.spec.iter().flat_map(|spec| spec.services.values());
-    let images = services.map(|it| it.container.image.as_str()).collect();
+    let images = services.map(|service| service.container.image.as_str()).collect();
     describe_images(client, project, &images);
     let uploads = &checked.outcome.uploads;
-    let sent = sources(client, checked, uploads.values().map(|it| &it.source))?;
+    let sent = sources(client, checked, uploads.values().map(|upload| &upload.source))?;
     for ((name, Upload { at, field, .. }), sent) in uploads.iter().zip(sent) {
         match sent {
             Ok(content) => _ = project.content.insert(name.clone(), content),
@@ -71,7 +72,7 @@ pub(crate) fn missing_image(
         return Err(failure);
     };
     // Each image is uploaded at most once, which bounds the retries.
-    let image = project.images.get(name).filter(|it| !project.content.contains_key(&it.id));
+    let image = project.images.get(name).filter(|image| !project.content.contains_key(&image.id));
     let Some(image) = image else { return Err(failure) };
     let megabytes = image.size / 1_000_000;
     notice(globals, &format!("Sending {name} ({megabytes} MB, less what the cluster has)"));
@@ -89,11 +90,13 @@ pub(crate) fn missing_path(
     failure: Failure,
 ) -> Result<(), Failure> {
     let message = failure.fault().map(|fault| fault.message.as_str());
-    let name = message.and_then(|it| it.strip_suffix(" was not sent with the documents"));
+    let name = message.and_then(|message| message.strip_suffix(" was not sent with the documents"));
     let Some((name, project)) = name.zip(documents.project.as_mut()) else { return Err(failure) };
     // Each path is uploaded at most once, which bounds the retries.
-    let source = source_of(checked, name).filter(|_| !project.content.contains_key(name));
-    let Some(source) = source else { return Err(failure) };
+    if project.content.contains_key(name) {
+        return Err(failure);
+    }
+    let Some(source) = source_of(checked, name) else { return Err(failure) };
     let content = sources(client, checked, [&source])?
         .remove(0)
         .map_err(|reason| Fault::new(ErrorCode::ValidationFailed, format!("{name}: {reason}")))?;
@@ -115,12 +118,19 @@ pub(crate) fn sources<'a>(
     checked: &Checked,
     sources: impl IntoIterator<Item = &'a UploadSource>,
 ) -> Result<Vec<Result<ContentId, String>>, Failure> {
-    let (mut readable, mut steps) = (Vec::new(), Vec::new());
+    let mut readable = Vec::new();
+    let mut steps = Vec::new();
     for source in sources {
         let cache = UploadCache::of(checked, source);
-        let result = match cache.as_ref().and_then(|it| it.join(client)) {
+        let result = match cache.as_ref().and_then(|cache| cache.join(client)) {
             Some(content) => Some(Ok(content)),
-            None => open(&checked.loaded, source).map(|it| readable.push(it)).err().map(Err),
+            None => match open(&checked.loaded, source) {
+                Ok(opened) => {
+                    readable.push(opened);
+                    None
+                }
+                Err(reason) => Some(Err(reason)),
+            },
         };
         steps.push((result, cache));
     }
@@ -128,7 +138,7 @@ pub(crate) fn sources<'a>(
     let mut next = |cache: Option<UploadCache<'_>>| {
         let sent = sent.next().expect("one result per readable source");
         let (content, chunks) = sent.map_err(|error| error.to_string())?;
-        cache.inspect(|it| it.record(&checked.loaded, &chunks));
+        cache.inspect(|cache| cache.record(&checked.loaded, &chunks));
         Ok(content)
     };
     Ok(steps.into_iter().map(|(result, cache)| result.unwrap_or_else(|| next(cache))).collect())
@@ -149,17 +159,20 @@ fn pack(loaded: &Loaded, path: &str) -> io::Result<Source> {
 /// Examines a project path. One that cannot be read has no facts; its upload reports the error.
 pub(crate) fn survey(loaded: &Loaded, path: &str) -> Survey {
     let now = WallMs(jaco_kit::Clock::new().wall().0);
-    let examine = |it| jaco_archive::survey(&loaded.compose_dir, Path::new(path), it, now);
+    let examine =
+        |patterns| jaco_archive::survey(&loaded.compose_dir, Path::new(path), patterns, now);
     excludes(loaded).and_then(examine).unwrap_or_default()
 }
 
 /// Returns the project's `exclude` patterns.
 fn excludes(loaded: &Loaded) -> io::Result<Excludes> {
     let sources = [loaded.overlay.as_ref(), loaded.compose.get("x-jaco")];
-    let written = sources.into_iter().find_map(|it| it?.get("exclude"));
+    let written = sources.into_iter().find_map(|source| source?.get("exclude"));
     // `exclude` is either a list or a single pattern.
-    let patterns =
-        written.into_iter().flat_map(|it| it.items().iter().chain([it])).filter_map(Node::text);
+    let patterns = written
+        .into_iter()
+        .flat_map(|exclude| exclude.items().iter().chain([exclude]))
+        .filter_map(Node::text);
     Excludes::new(patterns)
 }
 

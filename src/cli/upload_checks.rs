@@ -20,7 +20,7 @@ pub(crate) fn read(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // The pipe of `<(command)` has no real path, and may be empty.
     let found = path.canonicalize().and_then(std::fs::metadata);
-    if !found.is_ok_and(|it| it.file_type().is_fifo()) {
+    if !found.is_ok_and(|metadata| metadata.file_type().is_fifo()) {
         return File::open(path)?.take(limit).read_to_end(&mut bytes).map(|_| bytes);
     }
     let pipe =
@@ -44,12 +44,13 @@ pub(crate) fn inspect(
     mounted: &[&String],
     outcome: &mut Outcome,
 ) -> (Vec<String>, BTreeMap<String, String>) {
-    let (directory, mut executables) = (&loaded.compose_dir, Vec::new());
+    let directory = &loaded.compose_dir;
+    let mut executables = Vec::new();
     let mut fingerprints = BTreeMap::new();
     for path in mounted {
         let source = directory.join(path);
         if source.is_symlink()
-            && source.metadata().is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+            && source.metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         {
             let name = Path::new(".").join(path);
             let text = "is a symbolic link to nothing, and counts as a missing directory";
@@ -60,7 +61,8 @@ pub(crate) fn inspect(
         match &upload.source {
             UploadSource::Path(path) => {
                 let found = upload::survey(loaded, path);
-                fingerprints.extend(found.fingerprint.map(|it| (path.clone(), it)));
+                fingerprints
+                    .extend(found.fingerprint.map(|fingerprint| (path.clone(), fingerprint)));
                 outcome
                     .notices
                     .extend(listing(&found.special, "pipes, sockets and devices are not uploaded"));
@@ -70,8 +72,9 @@ pub(crate) fn inspect(
                 ));
             }
             UploadSource::Object(ObjectSource::File(path)) if upload.has_default_mode => {
-                let found = directory.join(path).metadata().ok().filter(|it| it.is_file());
-                let Some(mode) = found.map(|it| it.mode() & 0o777) else { continue };
+                let found =
+                    directory.join(path).metadata().ok().filter(|metadata| metadata.is_file());
+                let Some(mode) = found.map(|metadata| metadata.mode() & 0o777) else { continue };
                 executables.extend((mode & 0o100 != 0).then(|| name.clone()));
                 if mode & 0o044 == 0 {
                     let message = format!(
@@ -121,7 +124,7 @@ mod tests {
             fs::write(at(name), name).unwrap();
             fs::set_permissions(at(name), fs::Permissions::from_mode(mode)).unwrap();
         }
-        ["site/pipe", "site/hidden"].iter().for_each(|it| make_pipe(&at(it)));
+        ["site/pipe", "site/hidden"].iter().for_each(|path| make_pipe(&at(path)));
         for (link, target) in [("gone", "x"), ("site/a", "x"), ("site/b", "x"), ("site/up", "..")] {
             symlink(target, at(link)).unwrap();
         }

@@ -18,7 +18,8 @@ fn contexts() -> Result<Contexts, Fault> {
 fn access(line: &str) -> Access {
     let line = line.replace("#3", &"3".repeat(64)).replace("#4", &"4".repeat(64));
     let pairs = || line.split(' ').filter_map(|word| word.split_once('='));
-    let variable = |name: &str| pairs().find(|it| it.0 == name).map(|it| it.1.to_owned());
+    let variable =
+        |name: &str| pairs().find(|(key, _)| *key == name).map(|(_, text)| text.to_owned());
     let mut access = Access::from_variables(variable);
     pairs().for_each(|(flag, value)| _ = access.flags.set(flag, value));
     let words: Vec<&str> = line.split(' ').filter(|word| !word.contains('=')).collect();
@@ -96,7 +97,7 @@ fn the_ca_of_the_token_beats_that_of_the_context_which_beats_the_file() {
         all.contexts[0].ca_digest = Some(CaDigest([0x11; 32]).to_string());
         Ok(all)
     };
-    let ca = |line| access(line).target(pinned).map(|it| it.ca).map_err(|fault| fault.code);
+    let ca = |line| access(line).target(pinned).map(|target| target.ca).map_err(|fault| fault.code);
     assert_eq!(ca("JACO_TOKEN=JACOT-#4-#3 ps"), Ok(Some(CaDigest([0x44; 32]))));
     assert_eq!(ca("--ca-cert=/dev/null ps"), Ok(Some(CaDigest([0x11; 32]))));
     assert_eq!(ca("--ca-cert=/dev/null --server=p1 ps"), Err(ErrorCode::CertInvalid));

@@ -44,7 +44,7 @@ fn translate_for(args: &[String], globals: &mut Globals) -> Result<Vec<String>, 
         tool = line.rest.first().map(String::as_str);
         line.rest = &line.rest[1..];
     }
-    if project.path.as_ref().is_some_and(|it| it != ".") && !project.compose.is_empty() {
+    if project.path.as_ref().is_some_and(|path| path != ".") && !project.compose.is_empty() {
         let hint = "the directory of the first compose file is that of the project";
         return Err(refusal("--project-directory and -f exclude each other".to_owned(), hint));
     }
@@ -88,17 +88,17 @@ impl Line<'_> {
         let Some((word, mut rest)) = self.rest.split_first() else { return Ok(false) };
         let (flag, mut value) = split_flag(word);
         let set: fn(&mut InputFlags, String) = match flag {
-            "-f" | "--file" => |it, file| it.compose.push(file),
-            "-p" | "--project-name" => |it, name| it.name = Some(name),
-            "--project-directory" => |it, path| it.path = Some(path),
-            "--profile" => |it, profile| it.profile.push(profile),
-            "--env-file" => |it, file| it.env_file.push(file),
+            "-f" | "--file" => |input, file| input.compose.push(file),
+            "-p" | "--project-name" => |input, name| input.name = Some(name),
+            "--project-directory" => |input, path| input.path = Some(path),
+            "--profile" => |input, profile| input.profile.push(profile),
+            "--env-file" => |input, file| input.env_file.push(file),
             _ => return Ok(false),
         };
         if let (None, Some((next, after))) = (value, rest.split_first()) {
             (value, rest) = (Some(next.as_str()), after);
         }
-        let value = value.filter(|it| !it.is_empty());
+        let value = value.filter(|value| !value.is_empty());
         set(project, value.ok_or_else(|| Failure::usage(format!("{flag} needs a value")))?.into());
         self.selection.extend_from_slice(&self.rest[..self.rest.len() - rest.len()]);
         self.rest = rest;
@@ -116,7 +116,7 @@ impl Line<'_> {
             return Some((format!("{tool} {first}"), answer));
         }
         if first == "up" {
-            let flag = flags(rest).find(|it| matches!(*it, "-d" | "--detach" | "--wait"))?;
+            let flag = flags(rest).find(|flag| matches!(*flag, "-d" | "--detach" | "--wait"))?;
             return Some((format!("up {flag}"), Answer::Apply));
         }
         let mut inner = self.clone();
@@ -124,10 +124,11 @@ impl Line<'_> {
         if let Some((second, rest)) = inner.rest.split_first() {
             // `docker container X` is the long form of `docker X`.
             let is_own = first == "container" && has(OF_CONTAINERS, second);
-            let answer = find(first, second);
-            if let Some(answer) =
-                answer.or_else(|| find("", second).filter(|_| first == "container"))
-            {
+            let mut answer = find(first, second);
+            if answer.is_none() && first == "container" {
+                answer = find("", second);
+            }
+            if let Some(answer) = answer {
                 *self = Line { rest, ..inner };
                 return Some((format!("{first} {second}"), answer));
             } else if is_own {
@@ -167,11 +168,14 @@ fn find(group: &str, verb: &str) -> Option<Answer> {
 
 /// Returns true if a list that is separated by `|` has the word.
 fn has(list: &str, word: &str) -> bool {
-    list.split('|').any(|it| it == word)
+    list.split('|').any(|listed| listed == word)
 }
 
 fn flags(args: &[String]) -> impl Iterator<Item = &str> {
-    args.iter().map(String::as_str).take_while(|it| *it != "--").filter(|it| it.starts_with('-'))
+    args.iter()
+        .map(String::as_str)
+        .take_while(|word| *word != "--")
+        .filter(|word| word.starts_with('-'))
 }
 
 /// Returns the letters of `-abc` before the value of `-o` or `-p`, and none for a long flag.
@@ -181,9 +185,10 @@ fn short_switches(flag: &str) -> &str {
 
 /// Splits `--flag=value` and `-fvalue`.
 fn split_flag(word: &str) -> (&str, Option<&str>) {
-    let parts = match word.starts_with("--") {
-        true => word.split_once('='),
-        false => word.split_at_checked(2).map(|(flag, it)| (flag, it.trim_start_matches('='))),
+    let parts = if word.starts_with("--") {
+        word.split_once('=')
+    } else {
+        word.split_at_checked(2).map(|(flag, rest)| (flag, rest.trim_start_matches('=')))
     };
     match parts.filter(|(flag, _)| word.starts_with('-') && *flag != word) {
         Some((flag, value)) => (flag, Some(value)),
@@ -203,7 +208,9 @@ fn global_length(word: &str) -> Option<usize> {
         }
         // The last of combined switches may be the option `-o`.
         (flag, value) if is_among(SWITCHES, flag) => Some(
-            1 + usize::from(value.is_some_and(|it| it.trim_start_matches(['q', 'v', 'y']) == "o")),
+            1 + usize::from(
+                value.is_some_and(|rest| rest.trim_start_matches(['q', 'v', 'y']) == "o"),
+            ),
         ),
         ("--compatibility" | "--no-ansi", _) => Some(1),
         _ => None,
@@ -269,7 +276,7 @@ impl Rewriter<'_> {
         let command = self.command_name();
         let reads_files = self.takes_value(|known| known.long == "--compose").is_some();
         if has("-p|--project-name", flag) && (reads_files || has(TAKE_A_PROJECT, &command)) {
-            let name = Some(self.value_of(flag, given)?).filter(|it| !it.is_empty());
+            let name = Some(self.value_of(flag, given)?).filter(|name| !name.is_empty());
             let name = name.ok_or_else(|| Failure::usage(format!("{flag} needs a value")))?;
             self.globals.project.name = Some(name);
             return Ok(true);
@@ -315,7 +322,7 @@ impl Rewriter<'_> {
         }
         let timeout = self.words.iter().skip_while(|word| *word != "--timeout").nth(1);
         if has("down|restart|stop", &command)
-            && let Some(seconds) = timeout.and_then(|it| it.parse::<NonZeroU32>().ok())
+            && let Some(seconds) = timeout.and_then(|text| text.parse::<NonZeroU32>().ok())
         {
             let hint = format!(
                 "`--timeout {seconds}s` limits the wait of this command; \
@@ -329,9 +336,10 @@ impl Rewriter<'_> {
 
     /// Handles the rest of a switch's word, which for a short one holds further flags.
     fn after_switch(&mut self, flag: &str, rest: Option<String>) -> Result<(), Failure> {
-        match flag.starts_with("--") {
-            true => reject_value(flag, rest),
-            false => self.short(&rest.unwrap_or_default()),
+        if flag.starts_with("--") {
+            reject_value(flag, rest)
+        } else {
+            self.short(&rest.unwrap_or_default())
         }
     }
 }

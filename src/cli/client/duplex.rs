@@ -31,10 +31,12 @@ impl Client {
     ) -> Result<Duplex<'_>, Failure> {
         let response = self.send(&Call::new(call.encode(), true)?, RETRIES).await;
         let Response { lease, .. } =
-            response.map_err(|it| or_too_old(self, "enter containers", it))?;
+            response.map_err(|failure| or_too_old(self, "enter containers", failure))?;
         let opened: Opened =
             serde_json::from_str(&lease.responses.description).map_err(undecodable)?;
-        opened.warning.iter().for_each(|it| crate::eprint_line(&format!("warning: {it}")));
+        if let Some(warning) = &opened.warning {
+            crate::eprint_line(&format!("warning: {warning}"));
+        }
         self.session.pool.allow_another();
         let exchange = self.session.exchange(lease.server, self.limit);
         Ok(Duplex { opened, lease, exchange })

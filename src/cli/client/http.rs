@@ -49,10 +49,12 @@ impl Requests {
         self.started += requests.len() as u64;
         let mut bytes = Vec::new();
         for (request, key) in requests {
-            let (method, length) = (request.route.method.as_str(), request.body.len());
-            let framing = match request.route.is_session {
-                true => "Transfer-Encoding: chunked".to_owned(),
-                false => format!("Content-Length: {length}"),
+            let method = request.route.method.as_str();
+            let length = request.body.len();
+            let framing = if request.route.is_session {
+                "Transfer-Encoding: chunked".to_owned()
+            } else {
+                format!("Content-Length: {length}")
             };
             let head = format!(
                 "{method} {} HTTP/1.1\r\n{}Content-Type: application/json\r\n\
@@ -134,11 +136,12 @@ impl Responses {
             let mut head = httparse::Response::new(&mut headers);
             if let httparse::Status::Complete(size) = head.parse(&self.buffer).map_err(malformed)? {
                 let header = |name: &str| {
-                    let found = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-                    found.and_then(|it| str::from_utf8(it.value).ok())
+                    let found =
+                        head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
+                    found.and_then(|header| str::from_utf8(header.value).ok())
                 };
-                self.is_last =
-                    header("connection").is_some_and(|it| it.eq_ignore_ascii_case("close"));
+                self.is_last = header("connection")
+                    .is_some_and(|connection| connection.eq_ignore_ascii_case("close"));
                 self.description = header(DESCRIPTION).unwrap_or_default().to_owned();
                 self.media_type = header("content-type").unwrap_or_default().to_owned();
                 self.rest = match (header("transfer-encoding"), header("content-length")) {
@@ -268,7 +271,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_truncated_response_is_an_error() {
-        let first = TWO.windows(4).rposition(|it| it == b"HTTP").unwrap();
+        let first = TWO.windows(4).rposition(|window| window == b"HTTP").unwrap();
         for length in 0..TWO.len() {
             assert_eq!(bodies(&TWO[..length], 7).await.len(), usize::from(length >= first));
         }

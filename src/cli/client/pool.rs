@@ -103,11 +103,12 @@ impl Pool {
     ) -> Result<Connection, Fault> {
         let Target { servers, token, ca, .. } = &self.target;
         let connect_limit = if servers.len() > 1 { limit / 3 } else { limit };
-        let (mut headers, mut tunnel) = ("Host: localhost\r\n".to_owned(), None);
+        let mut headers = "Host: localhost\r\n".to_owned();
+        let mut tunnel = None;
         let stream: Box<dyn Stream> = match &servers[server] {
-            Server::Socket(path) => {
-                Box::new(UnixStream::connect(path).await.map_err(|it| socket_fault(path, &it))?)
-            }
+            Server::Socket(path) => Box::new(
+                UnixStream::connect(path).await.map_err(|error| socket_fault(path, &error))?,
+            ),
             Server::Ssh(destination) => {
                 let limits = [connect_limit, connect_limit + limit];
                 let (ssh, stream) = Tunnel::open(destination, limits, may_prompt).await?;

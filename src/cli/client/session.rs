@@ -77,8 +77,11 @@ impl Session {
             return Err(fault.clone().into());
         }
         let servers = &self.pool.target.servers;
-        let required = self.uploaded_to.get().filter(|_| !call.is_read());
-        let (first, count) = required.map_or((self.current.get(), servers.len()), |it| (it, 1));
+        let required = if call.is_read() { None } else { self.uploaded_to.get() };
+        let (first, count) = match required {
+            Some(server) => (server, 1),
+            None => (self.current.get(), servers.len()),
+        };
         let mut faults = Vec::new();
         for server in (first..first + count).map(|index| index % servers.len()) {
             let began = Instant::now();
@@ -98,12 +101,14 @@ impl Session {
             if is_upload && outcome.is_ok() {
                 self.uploaded_to.set(Some(server));
             }
-            for (failed, fault) in faults.iter().filter(|_| !self.is_quiet) {
-                eprint_line(&format!(
-                    "warning: {}; using {}",
-                    reason(failed, fault),
-                    self.server()
-                ));
+            if !self.is_quiet {
+                for (failed, fault) in &faults {
+                    eprint_line(&format!(
+                        "warning: {}; using {}",
+                        reason(failed, fault),
+                        self.server()
+                    ));
+                }
             }
             return outcome;
         }
@@ -139,18 +144,23 @@ fn log_attempt(server: &Server, call: &Call, error: Option<&Error>, took: Durati
     let outcome = match error {
         None => "ok",
         Some(Error::Server(fault)) => fault.code.as_str(),
-        Some(Error::Request(failure)) => failure.fault().map_or("failed", |it| it.code.as_str()),
+        Some(Error::Request(failure)) => {
+            failure.fault().map_or("failed", |fault| fault.code.as_str())
+        }
     };
-    let (route, millis) = (call.request.route, took.as_millis());
-    let (method, path) = (route.method.as_str(), route.path);
+    let route = call.request.route;
+    let millis = took.as_millis();
+    let method = route.method.as_str();
+    let path = route.path;
     crate::logging::debug(format_args!("{method} {path} on {server}: {outcome} in {millis} ms"));
 }
 
 /// Returns the message of a fault, with its server.
 fn reason(server: &Server, fault: &Fault) -> String {
-    match fault.message.contains(&server.to_string()) {
-        true => fault.message.clone(),
-        false => format!("{server}: {}", fault.message),
+    if fault.message.contains(&server.to_string()) {
+        fault.message.clone()
+    } else {
+        format!("{server}: {}", fault.message)
     }
 }
 

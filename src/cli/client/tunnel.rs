@@ -46,9 +46,10 @@ impl Tunnel {
         [limit, login_limit]: [Duration; 2],
         may_prompt: bool,
     ) -> Result<(Tunnel, UnixStream), Fault> {
-        let command = match may_prompt {
-            true => destination.command(limit, &REMOTE),
-            false => destination.batch_command(limit, &REMOTE),
+        let command = if may_prompt {
+            destination.command(limit, &REMOTE)
+        } else {
+            destination.batch_command(limit, &REMOTE)
         };
         let (mut tunnel, mut stream) =
             Tunnel::spawn(command).map_err(|error| destination.not_started(&error))?;
@@ -82,7 +83,8 @@ impl Tunnel {
 
     /// Waits for [`CONNECTED`]. Returns false if `ssh` ends first.
     async fn log_in(&mut self, stream: &mut UnixStream, has_user: bool) -> bool {
-        let (show_at, mut shown) = (Instant::now() + SHOW_MESSAGES_AFTER, 0);
+        let show_at = Instant::now() + SHOW_MESSAGES_AFTER;
+        let mut shown = 0;
         // The remote shell's start-up files may print text, which precedes the daemon's.
         let mut discarded = [0; 4096];
         loop {
@@ -116,7 +118,7 @@ impl Tunnel {
             self.messages.push(line);
         }
         let status = timeout(EXIT_WITHIN, self.child.wait()).await.ok().and_then(Result::ok);
-        destination.diagnose(status.and_then(|it| it.code()), &self.messages.join("\n"))
+        destination.diagnose(status.and_then(|status| status.code()), &self.messages.join("\n"))
     }
 }
 

@@ -26,7 +26,7 @@ fn a_page_mentions_only_flags_of_its_command() {
         for span in texts.flat_map(|text| spans(text)) {
             if let Some(words) = arguments(span).filter(|words| !words.is_empty()) {
                 command_of(&words);
-            } else if let Some(flag) = span.split(' ').next().filter(|it| is_a_flag(it)) {
+            } else if let Some(flag) = span.split(' ').next().filter(|word| is_a_flag(word)) {
                 let is_known = known.iter().any(|(long, short)| is_flag(flag, long, *short));
                 assert!(is_known, "{} has no flag {flag}", notes.command);
             }
@@ -52,7 +52,8 @@ fn the_shared_page_promises_no_flag_that_a_command_refuses() {
 #[test]
 fn the_commands_in_the_guides_parse() {
     let manual = std::fs::read_dir(MANUAL).unwrap().map(|entry| entry.unwrap().path());
-    let others = ["../getting-started.md", "../../README.md"].map(|it| Path::new(MANUAL).join(it));
+    let others =
+        ["../getting-started.md", "../../README.md"].map(|page| Path::new(MANUAL).join(page));
     let mut commands = BTreeSet::new();
     for file in manual.filter(|path| path.is_file()).chain(others) {
         let page = std::fs::read_to_string(file).unwrap();

@@ -60,7 +60,7 @@ impl Notes {
 
     fn add(&mut self, line: &str) {
         let (key, value) = line.split_once(": ").unwrap_or_default();
-        let names = || value.split(' ').filter(|it| *it != "none").map(str::to_owned).collect();
+        let names = || value.split(' ').filter(|name| *name != "none").map(str::to_owned).collect();
         if let Some(example) = line.strip_prefix("$ ") {
             self.examples.push(example.to_owned());
         } else if let Some(purpose) = key.strip_prefix("calls for ") {

@@ -60,7 +60,7 @@ fn global_flags() -> String {
         let (before, rest) = line.trim().split_once("--").unwrap();
         let (long, meaning) = rest.split_once(' ').unwrap();
         let long = format!("--{long}");
-        let value = if OPTIONS.iter().any(|(it, _)| *it == long) { " VALUE" } else { "" };
+        let value = if OPTIONS.iter().any(|(option, _)| *option == long) { " VALUE" } else { "" };
         (flag_names(before.chars().nth(1), &format!("{long}{value}")), cell(meaning))
     });
     let table = table("flag", rows);
@@ -75,19 +75,23 @@ fn body(commands: &Commands, notes: &Notes, rules: &Rules) -> Vec<String> {
     let name = &notes.command;
     let info = &commands.0[name];
     assert!(!is_group(info), "{name} is a group, which has no notes");
-    let flags = Vec::from_iter(info.flags.iter().filter(|it| !it.hidden && it.long != "--help"));
-    let arguments = Vec::from_iter(info.positionals.iter().filter(|it| !it.hidden));
-    let aliases = commands.0.keys().filter(|it| commands.alias_of(it).as_ref() == Some(name));
-    let synopses = [name].into_iter().chain(aliases).map(|it| synopsis(it, &flags, &arguments));
+    let flags =
+        Vec::from_iter(info.flags.iter().filter(|flag| !flag.hidden && flag.long != "--help"));
+    let arguments = Vec::from_iter(info.positionals.iter().filter(|argument| !argument.hidden));
+    let aliases = commands.0.keys().filter(|other| commands.alias_of(other).as_ref() == Some(name));
+    let synopses =
+        [name].into_iter().chain(aliases).map(|command| synopsis(command, &flags, &arguments));
     let mut parts = vec![fenced("text", synopses), notes.text.clone()];
     parts.extend(["## Examples".to_owned(), fenced("sh", aligned(&notes.examples))]);
     if !arguments.is_empty() {
-        let rows =
-            arguments.iter().map(|it| (format!("`{}`", value(it.name)), cell(it.description)));
+        let rows = arguments
+            .iter()
+            .map(|argument| (format!("`{}`", value(argument.name)), cell(argument.description)));
         parts.extend(["## Arguments".to_owned(), table("argument", rows)]);
     }
     if !flags.is_empty() {
-        let rows = flags.iter().map(|it| (flag_names(it.short, &usage(it)), cell(it.description)));
+        let rows =
+            flags.iter().map(|flag| (flag_names(flag.short, &usage(flag)), cell(flag.description)));
         parts.extend(["## Flags".to_owned(), table("flag", rows)]);
     }
     parts.extend(["## Scope".to_owned(), rules.describe(notes).join("\n")]);
@@ -128,7 +132,8 @@ fn flag_names(short: Option<char>, long: &str) -> String {
 
 /// Lists the codes of all commands of this kind, and then those of the notes in their place.
 fn exit_codes(notes: &Notes) -> String {
-    let (usage, canceled) = (ErrorCode::Usage.exit_code(), ErrorCode::Canceled.exit_code());
+    let usage = ErrorCode::Usage.exit_code();
+    let canceled = ErrorCode::Canceled.exit_code();
     let mut codes = BTreeMap::from([(0, "success"), (1, "an error"), (usage, "invalid usage")]);
     if notes.endpoints().any(|name| name == "Wait") {
         codes

@@ -87,14 +87,16 @@ fn the_notes_list_the_guarded_calls_of_the_code() {
     let mut code = String::new();
     read_sources(Path::new(env!("CARGO_MANIFEST_DIR")), &mut code);
     let all = notes::all();
-    let listed: BTreeSet<&str> = all.iter().flat_map(Notes::endpoints).map(|it| &**it).collect();
+    let listed: BTreeSet<&str> =
+        all.iter().flat_map(Notes::endpoints).map(|name| &**name).collect();
     for (name, (access, subject)) in Rules::new().0 {
         let is_called = code.contains(&format!("{name} {{"));
         // Every upload is followed by a call that needs at least the same scope.
         let is_guarded = !access.admits(&TokenScope::Read) && subject != "Upload";
-        match listed.contains(name) {
-            true => assert!(is_called, "the notes list {name}, which no command calls"),
-            false => assert!(!(is_called && is_guarded), "add {name} to a `calls:` of the notes"),
+        if listed.contains(name) {
+            assert!(is_called, "the notes list {name}, which no command calls");
+        } else {
+            assert!(!(is_called && is_guarded), "add {name} to a `calls:` of the notes");
         }
     }
 }

@@ -46,7 +46,8 @@ impl<'a, T> Table<'a, T> {
     ) -> Self {
         let mut column = vec![heading.to_owned()];
         for item in self.items {
-            column.push(cell_text(cell(item).map(|it| it.to_string()).unwrap_or_default()));
+            let content = cell(item).map(|content| content.to_string());
+            column.push(cell_text(content.unwrap_or_default()));
         }
         self.layout.columns.push(column);
         self
@@ -100,22 +101,22 @@ impl Layout {
         let mut columns: Vec<_> =
             self.columns.iter().map(|cells| Column::new(cells, whole)).collect();
         for spare in self.spare {
-            let wanted = |it: &Column<'_>| match it.overflow {
-                Overflow::Break => it.width.min(WHOLE_WANTED),
-                Overflow::Cut => it.width,
+            let wanted = |column: &Column<'_>| match column.overflow {
+                Overflow::Break => column.width.min(WHOLE_WANTED),
+                Overflow::Cut => column.width,
             };
             if total(columns.iter().map(wanted)) > limit {
-                columns.retain(|it| it.cells[0] != *spare);
+                columns.retain(|column| column.cells[0] != *spare);
             }
         }
         let floor = |column: &Column<'_>, otherwise: usize| match column.overflow {
             Overflow::Break => column.word.clamp(WHOLE_MIN.0, WHOLE_MIN.1),
             Overflow::Cut => otherwise,
         };
-        shrink(&mut columns, limit, |_, it| floor(it, it.word));
+        shrink(&mut columns, limit, |_, column| floor(column, column.word));
         // The first column names the row, so it is cut after the others.
-        shrink(&mut columns, limit, |at, it| {
-            floor(it, if at == 0 { it.word } else { it.cells[0].len().max(8) })
+        shrink(&mut columns, limit, |at, column| {
+            floor(column, if at == 0 { column.word } else { column.cells[0].len().max(8) })
         });
         shrink(&mut columns, limit, |_, _| 2);
         columns
@@ -140,17 +141,19 @@ fn total(widths: impl Iterator<Item = usize>) -> usize {
 
 /// Narrows the widest column that is above its floor, until all fit.
 fn shrink(columns: &mut [Column<'_>], limit: usize, floor: impl Fn(usize, &Column<'_>) -> usize) {
-    for _ in limit..total(columns.iter().map(|it| it.width)) {
-        let above = columns.iter_mut().enumerate().filter(|(at, it)| it.width > floor(*at, it));
-        let Some((_, widest)) = above.max_by_key(|(_, it)| it.width) else { return };
+    for _ in limit..total(columns.iter().map(|column| column.width)) {
+        let above =
+            columns.iter_mut().enumerate().filter(|(at, column)| column.width > floor(*at, column));
+        let Some((_, widest)) = above.max_by_key(|(_, column)| column.width) else { return };
         widest.width -= 1;
     }
 }
 
 fn render(columns: &[Column<'_>]) -> String {
     let mut text = String::new();
-    for row in 0..columns.first().map_or(0, |it| it.cells.len()) {
-        let cells = columns.iter().map(|it| wrap(&it.cells[row], it.width, it.overflow));
+    for row in 0..columns.first().map_or(0, |column| column.cells.len()) {
+        let cells =
+            columns.iter().map(|column| wrap(&column.cells[row], column.width, column.overflow));
         let cells: Vec<Vec<String>> = cells.collect();
         for at in 0..cells.iter().map(Vec::len).max().unwrap_or_default() {
             let mut line = String::new();
@@ -173,7 +176,7 @@ mod tests {
     #[test]
     fn columns_line_up_and_hold_no_control_characters() {
         let items = [("shop-web-0", "\u{1b}[32mRUNNING\u{1b}[0m"), ("a\r\nb\u{1b}[2J", "")];
-        let table = Table::of(&items).column("NAME", |it| it.0).column("STATE", |it| it.1);
+        let table = Table::of(&items).column("NAME", |row| row.0).column("STATE", |row| row.1);
         let wanted = "NAME        STATE\nshop-web-0  \u{1b}[32mRUNNING\u{1b}[0m\na b [2J     -\n";
         assert_eq!(table.text(), wanted);
     }
@@ -182,10 +185,10 @@ mod tests {
         let reason = "start_timeout: the health check did not pass";
         let items = [["shop-web-0", "0123456789ab", "example.com/shop/web:1.2", reason]];
         Table::of(&items)
-            .column("ID", |it| it[0])
-            .column("CONTAINER", |it| it[1])
-            .column("IMAGE", |it| it[2])
-            .column("REASON", |it| it[3])
+            .column("ID", |row| row[0])
+            .column("CONTAINER", |row| row[1])
+            .column("IMAGE", |row| row[2])
+            .column("REASON", |row| row[3])
             .spare(&["CONTAINER"])
             .fit(Some(limit))
     }

@@ -38,7 +38,8 @@ pub(super) enum Overflow {
 
 /// Wraps text into at least one line of at most `limit` columns.
 pub(super) fn wrap(text: &str, limit: usize, overflow: Overflow) -> Vec<String> {
-    let (mut lines, mut line) = (Vec::new(), String::new());
+    let mut lines = Vec::new();
+    let mut line = String::new();
     for word in words(text) {
         let needed = width(word.trim_end());
         if needed > 0 && width(&line) + needed > limit && !line.is_empty() {
@@ -66,7 +67,9 @@ pub(super) fn wrap(text: &str, limit: usize, overflow: Overflow) -> Vec<String> 
 pub(crate) fn wrap_message(text: &str, limit: usize) -> String {
     const INDENT: &str = "    ";
     let has_pairs = text.matches('`').count().is_multiple_of(2);
-    let (mut lines, mut line, mut unit) = (Vec::new(), String::new(), String::new());
+    let mut lines = Vec::new();
+    let mut line = String::new();
+    let mut unit = String::new();
     for word in text.split_inclusive(' ') {
         unit.push_str(word);
         if has_pairs && !unit.matches('`').count().is_multiple_of(2) {
@@ -87,11 +90,17 @@ pub(crate) fn wrap_message(text: &str, limit: usize) -> String {
 /// Replaces the middle of a word with `…`, so that it takes at most `limit` columns.
 fn cut(word: &str, limit: usize) -> String {
     fn take(characters: impl Iterator<Item = char>, mut left: usize) -> Vec<char> {
-        let fits = |it: &char| left.checked_sub(char_width(*it)).map(|it| left = it).is_some();
-        characters.take_while(fits).collect()
+        let mut taken = Vec::new();
+        for character in characters {
+            let Some(rest) = left.checked_sub(char_width(character)) else { break };
+            left = rest;
+            taken.push(character);
+        }
+        taken
     }
     let kept = limit.saturating_sub(1);
-    let (start, end) = (take(word.chars(), kept / 2), take(word.chars().rev(), kept.div_ceil(2)));
+    let start = take(word.chars(), kept / 2);
+    let end = take(word.chars().rev(), kept.div_ceil(2));
     start.into_iter().chain(['…']).chain(end.into_iter().rev()).collect()
 }
 

@@ -37,7 +37,10 @@ pub(super) struct Program {
 
 /// Reads the running binary, if it can run a node.
 pub(super) fn running() -> Option<Binary> {
-    Binary::read(&std::env::current_exe().ok().filter(|_| HAS_DAEMON)?).ok()
+    if !HAS_DAEMON {
+        return None;
+    }
+    Binary::read(&std::env::current_exe().ok()?).ok()
 }
 
 impl Program {
@@ -49,18 +52,22 @@ impl Program {
         file: Option<&Binary>,
         say: &dyn Fn(&str),
     ) -> Result<Program, Failure> {
-        let (host, processor) = (&session.destination.host, system.processor());
+        let host = &session.destination.host;
+        let processor = system.processor();
         let installed = system.installed_version();
         let installed =
             installed.map(|version| Program { path: INSTALLED.into(), version, copy: None });
         if let Some(manager) = system.package_manager() {
-            let usable = installed.filter(|_| file.is_none());
-            return Ok(usable.ok_or_else(|| packaged_fault(host, &manager))?);
+            return match installed {
+                Some(installed) if file.is_none() => Ok(installed),
+                _ => Err(packaged_fault(host, &manager).into()),
+            };
         }
-        let own = file.is_none().then(running).flatten();
-        let Some(binary) = file.or(own.as_ref().filter(|it| it.processor.machine() == processor))
+        let own = if file.is_none() { running() } else { None };
+        let Some(binary) = file.or(own.as_ref().filter(|own| own.processor.machine() == processor))
         else {
-            return installed.filter(|it| it.version == jaco_release::VERSION).ok_or_else(|| {
+            let current = installed.filter(|program| program.version == jaco_release::VERSION);
+            return current.ok_or_else(|| {
                 needs_file(format!("this jaco cannot run a node on {host}"), &processor)
             });
         };
@@ -70,7 +77,9 @@ impl Program {
             return Err(needs_file(message, &processor));
         }
         let checksum = jaco_release::digest(&binary.bytes);
-        if let Some(installed) = installed.filter(|_| system.has_installed(&checksum)) {
+        if let Some(installed) = installed
+            && system.has_installed(&checksum)
+        {
             return Ok(installed);
         }
         say(&format!("copying {} ({} MB)", binary.name, binary.bytes.len().div_ceil(1_000_000)));
@@ -90,17 +99,18 @@ impl Program {
         let output = session.output(&[path, "--version"], "")?;
         let printed = String::from_utf8_lossy(&output.stdout);
         let version = printable(printed.lines().last().unwrap_or_default());
-        let problem = match output.status.success() {
-            false if binary.is_verified => {
+        let problem = if !output.status.success() {
+            if binary.is_verified {
                 return Err(does_not_run(name, host, &reason(&output)).into());
             }
-            false => format!("does not run on {host}: {}", reason(&output)),
-            true if Version::parse(&version).is_none() => "is not jaco".to_owned(),
+            format!("does not run on {host}: {}", reason(&output))
+        } else if Version::parse(&version).is_none() {
+            "is not jaco".to_owned()
+        } else if Version::parse(&version) < Version::parse("v0.6.0-0") {
             // Versions from before this command cannot check a host.
-            true if Version::parse(&version) < Version::parse("v0.6.0-0") => {
-                format!("is {version}, which is too old")
-            }
-            true => return Ok(Program { path: path.to_owned(), version, copy: Some(copy) }),
+            format!("is {version}, which is too old")
+        } else {
+            return Ok(Program { path: path.to_owned(), version, copy: Some(copy) });
         };
         Err(needs_file(format!("{name} {problem}"), processor.machine()))
     }

@@ -35,10 +35,10 @@ pub(super) fn extend(
 fn add(all: &mut Contexts, used: Option<&str>, summary: &Summary, servers: &[String]) -> String {
     let cluster_id = Some(summary.cluster_id.clone());
     // A context with a token may be limited on purpose, and SSH has all rights.
-    let used = used.filter(|name| all.find(name).is_some_and(|it| it.token.is_none()));
-    let is_wanted = |it: &Context| match used {
-        Some(name) => it.name == name,
-        None => it.cluster_id == cluster_id && it.token.is_none(),
+    let used = used.filter(|name| all.find(name).is_some_and(|context| context.token.is_none()));
+    let is_wanted = |context: &Context| match used {
+        Some(name) => context.name == name,
+        None => context.cluster_id == cluster_id && context.token.is_none(),
     };
     let index = all.contexts.iter().position(is_wanted).unwrap_or_else(|| {
         let name = free_name(all, &summary.name);

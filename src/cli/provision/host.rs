@@ -59,7 +59,7 @@ impl<'a> Host<'a> {
     pub(super) fn connect(globals: &'a Globals, options: &'a Options) -> Result<Self, Failure> {
         let destination = options.host.parse::<Destination>();
         let destination =
-            destination.map_err(|it| it.with("hint", "write ssh://[user@]host[:port]"))?;
+            destination.map_err(|fault| fault.with("hint", "write ssh://[user@]host[:port]"))?;
         let file = options.file.as_deref().map(Binary::read).transpose()?;
         Host::open(globals, options, destination, |name, system| {
             system.check(name).map(|()| file.as_ref())
@@ -118,10 +118,11 @@ impl<'a> Host<'a> {
     }
 
     fn refuse_downgrade(&self, present: Option<String>) -> Result<(), Fault> {
-        let Some(newer) = present.filter(|it| self.program.is_older_than(it)) else {
+        let Some(newer) = present.filter(|version| self.program.is_older_than(version)) else {
             return Ok(());
         };
-        let (name, ours) = (&self.destination().host, &self.program.version);
+        let name = &self.destination().host;
+        let ours = &self.program.version;
         let message = format!("{name} has JACO {newer}, which is newer than {ours}");
         Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", USE_NEWER))
     }
@@ -144,14 +145,16 @@ impl<'a> Host<'a> {
             self.confirm_update(report)?;
         }
         // The final checks cannot repeat these, because the node then has its address and ports.
-        for check in report.checks.iter().filter(|it| ["address", "ports"].contains(&&*it.id)) {
+        for check in report.checks.iter().filter(|check| ["address", "ports"].contains(&&*check.id))
+        {
             if let Some(hint) = &check.hint {
                 self.say(&format!("warning: {}: {} ({hint})", check.id, check.message));
             }
         }
-        self.say(&match self.program.is_installed() {
-            true => format!("checking the installation of {version}"),
-            false => format!("installing {version}"),
+        self.say(&if self.program.is_installed() {
+            format!("checking the installation of {version}")
+        } else {
+            format!("installing {version}")
         });
         // The check has shown that a member has these settings.
         let settings = if is_member { &[] } else { self.settings.as_slice() };
@@ -173,7 +176,7 @@ impl<'a> Host<'a> {
         let mut words = vec![&self.program.path, "--output=json", "--quiet", "install"];
         words.extend(flags.iter().map(String::as_str));
         let done = document::<serde_json::Value>(&self.session.run(&words, "")?);
-        Ok(done.is_ok_and(|it| it["restarted"] == true))
+        Ok(done.is_ok_and(|report| report["restarted"] == true))
     }
 
     fn confirm_update(&self, report: &HostReport) -> Outcome {
@@ -183,11 +186,13 @@ impl<'a> Host<'a> {
             self.system.installed_version().as_deref().unwrap_or("none"),
             self.program.version,
         );
-        match (self.globals.yes, has_terminal()) {
-            (true, _) => Ok(()),
-            (false, true) => require_yes(&question),
-            (false, false) => Err(Failure::usage(format!("{question} Confirm with --yes."))),
+        if self.globals.yes {
+            return Ok(());
         }
+        if !has_terminal() {
+            return Err(Failure::usage(format!("{question} Confirm with --yes.")));
+        }
+        require_yes(&question)
     }
 
     fn grant_access(&self, user: &str, report: &HostReport) -> Outcome {
@@ -209,9 +214,10 @@ impl<'a> Host<'a> {
         self.say(&format!("adding {user} to group jaco, whose members control the cluster"));
         self.session.run(&["usermod", "--append", "--groups", "jaco", "--", user], "")?;
         let output = self.session.output(&status, "")?;
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(self.session.failure(&format!("using the socket as {user}"), &output)),
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(self.session.failure(&format!("using the socket as {user}"), &output))
         }
     }
 

@@ -153,7 +153,8 @@ pub(crate) fn add_node(
         join(&host, &report, token)?;
     }
     let (cluster_id, name) = identity(&cluster);
-    let (node, added) = (report.node.clone(), token.is_some());
+    let node = report.node.clone();
+    let added = token.is_some();
     let mut summary = Summary { cluster_id, name, node, added, ..Summary::default() };
     let outcome = context::extend(&summary, client, host.destination()).and_then(|context| {
         summary.context = context;
@@ -186,7 +187,11 @@ fn admit(report: &HostReport, cluster: &ClusterView) -> Result<(), Fault> {
             let message = format!("the cluster already has a member named {node}");
             Err(Fault::new(ErrorCode::NodeAlreadyMember, message).with("hint", hint))
         }
-        None if cluster.features.as_ref().is_some_and(|it| it.level > report.feature_level) => {
+        None if cluster
+            .features
+            .as_ref()
+            .is_some_and(|features| features.level > report.feature_level) =>
+        {
             let message = "the cluster needs a newer version than the one to be installed";
             Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", binary::USE_NEWER))
         }

@@ -84,9 +84,10 @@ impl Session {
     /// Runs a command that must succeed, and returns its standard output.
     pub(super) fn run(&self, words: &[&str], input: &str) -> Result<String, Failure> {
         let output = self.output(words, input)?;
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(self.failure(words[0], &output)),
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        } else {
+            Err(self.failure(words[0], &output))
         }
     }
 
@@ -112,23 +113,21 @@ impl Session {
         let (sudo, password): (&[&str], _) = match &self.elevation {
             Elevation::None => (&[], None),
             Elevation::Sudo => (&["sudo", "-k", "-n", "--"], None),
-            Elevation::SudoWithPassword(it) => (&["sudo", "-k", "-S", "-p", "", "--"], Some(it)),
+            Elevation::SudoWithPassword(password) => {
+                (&["sudo", "-k", "-S", "-p", "", "--"], Some(password))
+            }
         };
         let remote = [sudo, &["sh", "-c", WRAPPER, "sh"], words].concat();
         let options = ["-oControlMaster=no", "-S", &self.directory.socket()];
         let mut command = self.destination.command_with(&options, self.timeout, &remote);
         let mut child = spawn(&self.destination, command.stderr(Stdio::piped()))?;
-        let send = |stdin: &mut dyn Write| {
+        let mut send = |stdin: &mut dyn Write| {
             password.iter().try_for_each(|password| writeln!(stdin, "{password}"))?;
             io::copy(input, stdin)
         };
         // A command that fails early closes the pipe, and its own error is the better one.
-        if child
-            .stdin
-            .as_mut()
-            .map(|it| it as &mut dyn Write)
-            .map(send)
-            .is_some_and(|it| it.is_err())
+        if let Some(stdin) = &mut child.stdin
+            && send(stdin).is_err()
         {
             child.stdin = None;
         }

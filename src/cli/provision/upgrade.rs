@@ -59,11 +59,11 @@ struct Row {
 impl Report {
     pub(crate) fn text(&self) -> String {
         let mut text = Table::of(&self.nodes)
-            .column("NODE", |it| &it.host)
-            .column("STATE", |it| &it.state)
-            .column("VERSION", |it| &it.version)
+            .column("NODE", |node| &node.host)
+            .column("STATE", |node| &node.state)
+            .column("VERSION", |node| &node.version)
             .text();
-        text.extend(self.way_back.iter().map(|it| format!("Upgrade: {it}\n")));
+        text.extend(self.way_back.iter().map(|advice| format!("Upgrade: {advice}\n")));
         text
     }
 
@@ -99,7 +99,8 @@ pub(crate) fn run(
 
 fn plan(members: &mut [Member<'_>], view: &ClusterView) -> Result<Report, Fault> {
     members.sort_by_key(|member| rank(view, &member.name));
-    let from = members.iter().map(Member::old_version).min_by_key(|it| Version::parse(it));
+    let from =
+        members.iter().map(Member::old_version).min_by_key(|version| Version::parse(version));
     let mut versions = members.iter().map(|member| member.host.program.version.clone());
     let to = versions.next().unwrap_or_default();
     if let Some(other) = versions.find(|version| *version != to) {

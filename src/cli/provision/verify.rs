@@ -33,7 +33,8 @@ pub(super) fn until_passed(
     checks: &mut Vec<Check>,
 ) -> Outcome {
     host.say("checking the node and its connections");
-    let (clock, mut announced) = (Clock::new(), String::new());
+    let clock = Clock::new();
+    let mut announced = String::new();
     loop {
         *checks = run(host, report, client, ports)?;
         let failed: Vec<&Check> = checks.iter().filter(|check| check.has_failed()).collect();
@@ -42,7 +43,9 @@ pub(super) fn until_passed(
         if host.timeout.0 > 0 && waited >= host.timeout.0 {
             host.say("the host is a member; after a remedy, run the same command again");
             let name = &host.destination().host;
-            return Err(Failure::manifest(failed.iter().map(|it| host::fault(name, it)).collect()));
+            return Err(Failure::manifest(
+                failed.iter().map(|check| host::fault(name, check)).collect(),
+            ));
         }
         if waited >= QUIET_MS && announced != first.message {
             announced.clone_from(&first.message);
@@ -66,12 +69,13 @@ fn run(
     let node = &report.node;
     let inbound = client.map(|client| inbound(client, report)).unwrap_or_default();
     // A node has no view of the cluster until the leader has connected to it.
-    let cluster = match inbound.iter().any(Check::has_failed) {
-        true => None,
-        false => match host.cluster(report) {
+    let cluster = if inbound.iter().any(Check::has_failed) {
+        None
+    } else {
+        match host.cluster(report) {
             Err(failure) if failure.is(ErrorCode::NoLeader) => None,
             result => Some(result?),
-        },
+        }
     };
     let mut ports = ports.to_vec();
     ports.extend(cluster.iter().flat_map(|cluster| peer_addresses(cluster, node)));
@@ -96,7 +100,10 @@ fn others<'a>(cluster: &'a ClusterView, node: &'a str) -> impl Iterator<Item = &
 
 /// Lists the peer ports of the members that are up, except that of `node`.
 pub(super) fn peer_addresses(cluster: &ClusterView, node: &str) -> Vec<String> {
-    others(cluster, node).map(|it| it.address.clone()).filter(|it| !it.is_empty()).collect()
+    others(cluster, node)
+        .map(|peer| peer.address.clone())
+        .filter(|address| !address.is_empty())
+        .collect()
 }
 
 /// Lets a member connect to the node's TCP ports.
@@ -126,8 +133,8 @@ fn inbound(client: &Client, report: &HostReport) -> Vec<Check> {
 /// Checks the node's contact with each peer, and the probes that both send through the mesh.
 fn peers(cluster: &ClusterView, node: &str, mesh_port: u16) -> Vec<Check> {
     let names = |select: &dyn Fn(&NodeView) -> bool| {
-        let selected = others(cluster, node).filter(|it| select(it));
-        selected.map(|it| it.hostname.as_str()).collect::<Vec<_>>().join(", ")
+        let selected = others(cluster, node).filter(|peer| select(peer));
+        selected.map(|peer| peer.hostname.as_str()).collect::<Vec<_>>().join(", ")
     };
     let all = names(&|_| true);
     if all.is_empty() {
@@ -136,29 +143,32 @@ fn peers(cluster: &ClusterView, node: &str, mesh_port: u16) -> Vec<Check> {
             "no other node is up; `jaco node add` checks the ports between nodes",
         )];
     }
-    let silent = names(&|it| it.last_contact_seconds.is_none_or(|age| age > CONTACT_MAX_SECONDS));
+    let silent =
+        names(&|peer| peer.last_contact_seconds.is_none_or(|age| age > CONTACT_MAX_SECONDS));
     let cut =
         names(&|peer| peer.wireguard.as_ref().is_none_or(|mesh| mesh.path != Some(MeshPath::Ok)));
     let port = format!("{mesh_port}/udp");
     vec![
-        match silent.is_empty() {
-            true => Check::ok("peers", format!("reaches {all}")),
-            false => Check::fail("peers", format!("has no contact with {silent}"), OPEN_PORTS),
+        if silent.is_empty() {
+            Check::ok("peers", format!("reaches {all}"))
+        } else {
+            Check::fail("peers", format!("has no contact with {silent}"), OPEN_PORTS)
         },
-        match cut.is_empty() {
-            true => Check::ok("tunnel", format!("packets pass to and from {all} on {port}")),
-            false => Check::fail(
+        if cut.is_empty() {
+            Check::ok("tunnel", format!("packets pass to and from {all} on {port}"))
+        } else {
+            Check::fail(
                 "tunnel",
                 format!("packets do not pass to and from {cut} on {port}"),
                 OPEN_PORTS,
-            ),
+            )
         },
     ]
 }
 
 fn ready(cluster: &ClusterView, node: &str) -> Check {
     let hint = format!("jaco why node {node}");
-    let own = cluster.nodes.iter().find(|it| it.hostname == node);
+    let own = cluster.nodes.iter().find(|member| member.hostname == node);
     let (Some(own), Some(leader)) =
         (own.filter(|own| own.status == NodeState::Ready), &cluster.leader)
     else {
@@ -172,9 +182,10 @@ fn ready(cluster: &ClusterView, node: &str) -> Check {
     let conditions =
         own.conditions.iter().filter(|condition| **condition != NodeCondition::WitnessMissing);
     let conditions = conditions.map(NodeCondition::as_str).collect::<Vec<_>>().join(", ");
-    match conditions.is_empty() {
-        true => Check::ok("node", format!("is ready; the leader is {leader}")),
-        false => Check::warn("node", format!("is ready, but reports {conditions}"), &hint),
+    if conditions.is_empty() {
+        Check::ok("node", format!("is ready; the leader is {leader}"))
+    } else {
+        Check::warn("node", format!("is ready, but reports {conditions}"), &hint)
     }
 }
 
@@ -195,7 +206,7 @@ mod tests {
         let messages = |nodes: &[NodeView]| {
             let cluster = ClusterView { nodes: nodes.to_vec(), ..ClusterView::default() };
             let checks = peers(&cluster, "me", 9).into_iter();
-            checks.map(|it| format!("{:?} {}", it.result, it.message)).collect::<Vec<_>>()
+            checks.map(|check| format!("{:?} {}", check.result, check.message)).collect::<Vec<_>>()
         };
         let nodes = [
             node("me", "ready", None, ""),

@@ -60,7 +60,8 @@ impl Url {
 
     /// Resolves a reference, such as a `Location` header. It never leads from HTTPS to HTTP.
     fn join(&self, reference: &str) -> Option<Url> {
-        let (scheme, authority) = (self.0.scheme_str()?, self.authority());
+        let scheme = self.0.scheme_str()?;
+        let authority = self.authority();
         let text = if reference.starts_with("https://") || reference.starts_with("http://") {
             reference.to_owned()
         } else if reference.starts_with("//") {
@@ -78,7 +79,7 @@ impl Url {
     }
 
     fn authority(&self) -> &str {
-        self.0.authority().map_or("", |it| it.as_str())
+        self.0.authority().map_or("", |authority| authority.as_str())
     }
 
     fn host(&self) -> &str {
@@ -104,15 +105,18 @@ impl Url {
         let mut url = self.clone();
         for _ in 0..=REDIRECTS_MAX {
             let response = timeout(patience, url.request()).await.map_err(silent)??;
-            let (status, location) = (response.status(), response.headers().get(LOCATION));
-            if let Some(location) = location.filter(|_| status.is_redirection()) {
+            let status = response.status();
+            if status.is_redirection()
+                && let Some(location) = response.headers().get(LOCATION)
+            {
                 url = url.join(location.to_str()?).ok_or("it redirects to no https:// URL")?;
                 continue;
             }
             if status != StatusCode::OK {
                 return Err(format!("the server answers {status}").into());
             }
-            let (mut body, mut bytes) = (response.into_body(), Vec::new());
+            let mut body = response.into_body();
+            let mut bytes = Vec::new();
             while (bytes.len() as u64) < enough
                 && let Some(frame) = timeout(patience, body.frame()).await.map_err(silent)?
             {
@@ -126,7 +130,7 @@ impl Url {
     async fn request(&self) -> Result<Response<Incoming>, Error> {
         let stream = TokioIo::new(self.connect().await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        let request = Request::get(self.0.path_and_query().map_or("/", |it| it.as_str()))
+        let request = Request::get(self.0.path_and_query().map_or("/", |path| path.as_str()))
             .header(HOST, self.authority())
             .header(USER_AGENT, concat!("jaco/", env!("CARGO_PKG_VERSION")));
         tokio::spawn(connection);
@@ -158,7 +162,8 @@ impl Url {
                 .with_safe_default_protocol_versions()?
                 .with_platform_verifier()?
                 .with_no_client_auth();
-        let (tls, name) = (TlsConnector::from(Arc::new(config)), self.host().to_owned());
+        let tls = TlsConnector::from(Arc::new(config));
+        let name = self.host().to_owned();
         Ok(Box::new(tls.connect(name.try_into()?, socket.into_inner()).await?))
     }
 }

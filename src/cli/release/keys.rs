@@ -14,7 +14,7 @@ pub(super) const DIRECTORY: &str = "/etc/jaco/release-keys";
 pub(super) fn trusted(globals: &Globals) -> Vec<Key> {
     let mut keys = Vec::from_iter(jaco_release::RELEASE_KEY.and_then(Key::parse));
     let files = fs::read_dir(DIRECTORY).into_iter().flatten().flatten().map(|entry| entry.path());
-    for file in files.filter(|file| file.extension().is_some_and(|it| it == "pub")) {
+    for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "pub")) {
         match read(&file) {
             Ok(key) => keys.push(key),
             Err(why) => notice(globals, &format!("warning: ignoring {}: {why}", file.display())),
@@ -25,8 +25,9 @@ pub(super) fn trusted(globals: &Globals) -> Vec<Key> {
 
 fn read(file: &Path) -> Result<Key, String> {
     // The daemon's user may not choose what root installs.
-    let is_only_roots =
-        |path: &Path| path.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
+    let is_only_roots = |path: &Path| {
+        path.metadata().is_ok_and(|metadata| metadata.uid() == 0 && metadata.mode() & 0o022 == 0)
+    };
     if let Some(path) = file.ancestors().find(|path| !is_only_roots(path)) {
         return Err(format!("only root may own and write {}", path.display()));
     }

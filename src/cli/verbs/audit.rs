@@ -84,9 +84,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Audit) -> Outcome {
 
 fn text(globals: &Globals, rows: &[Row]) -> String {
     Table::of(rows)
-        .column("TYPE", |it| &it.kind)
-        .column("TS", |it| &it.ts)
-        .column("IDENTITY", |it| &it.identity)
+        .column("TYPE", |row| &row.kind)
+        .column("TS", |row| &row.ts)
+        .column("IDENTITY", |row| &row.identity)
         .column("PAYLOAD", payload)
         .fit(globals.width())
 }

@@ -75,7 +75,8 @@ fn upload(globals: &Globals, client: &Client, body: UploadBackupRequest) -> Outc
 fn download(globals: &Globals, client: &Client, file: String, body: BackupRequest) -> Outcome {
     let plaintext = body.plaintext;
     let failed = |error| file_fault(&file, &error);
-    let (mut target, mut bytes) = (OutputFile::open(&file).map_err(failed)?, 0);
+    let mut target = OutputFile::open(&file).map_err(failed)?;
+    let mut bytes = 0;
     let download = client.download(TakeBackup { body }, |part| {
         bytes += part.len() as u64;
         Ok(target.file.write_all(part).map_err(failed)?)
@@ -89,7 +90,8 @@ fn download(globals: &Globals, client: &Client, file: String, body: BackupReques
         notice(globals, &super::advice_on_tokens("This file"));
     }
     warn_if_stale(globals, &view);
-    let (missing, line) = (missing_parts(&view), format!("Wrote {bytes} bytes to {file}"));
+    let missing = missing_parts(&view);
+    let line = format!("Wrote {bytes} bytes to {file}");
     let BackupView { snapshot_index, cluster_id, recipients, .. } = view;
     if target.is_standard_output() {
         notice(globals, &format!("Wrote {bytes} bytes to standard output"));

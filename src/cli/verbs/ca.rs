@@ -32,9 +32,12 @@ struct Show {
 pub(crate) fn run(globals: &Globals, client: &Client, ca: &Ca) -> Outcome {
     let Verb::Show(Show { pem }) = ca.verb;
     let view = client.call(GetCa {})?;
-    show(globals, &view, || match pem {
-        true => view.ca_pem.clone(),
-        false => format!("Digest:  {}\nExpires: {}\n", view.ca_digest, view.expires_at),
+    show(globals, &view, || {
+        if pem {
+            view.ca_pem.clone()
+        } else {
+            format!("Digest:  {}\nExpires: {}\n", view.ca_digest, view.expires_at)
+        }
     });
     Ok(())
 }

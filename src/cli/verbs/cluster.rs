@@ -154,7 +154,8 @@ fn text(view: &ClusterView) -> String {
         }
         _ => String::new(),
     };
-    let upgrade = way_back(view).map(|it| format!("Upgrade:    {it}\n")).unwrap_or_default();
+    let upgrade =
+        way_back(view).map(|advice| format!("Upgrade:    {advice}\n")).unwrap_or_default();
     let backup =
         view.last_backup.as_ref().map(|at| format!("Backup:     {at}\n")).unwrap_or_default();
     let status = match (&view.leader, view.paused) {
@@ -194,10 +195,8 @@ fn text(view: &ClusterView) -> String {
 
 /// Formats a node, such as `node-1 @ 10.0.0.5:7001 [READY, VOTER]`.
 fn line(node: &NodeView) -> String {
-    let address = match node.address.is_empty() {
-        true => String::new(),
-        false => format!(" @ {}", node.address),
-    };
+    let address =
+        if node.address.is_empty() { String::new() } else { format!(" @ {}", node.address) };
     let mut words = vec![upper(&node.status), upper(&node.suffrage)];
     if !node.schedulable {
         words.push("CORDONED".to_owned());

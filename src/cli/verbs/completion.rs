@@ -164,7 +164,8 @@ fn with_typed_flags(globals: &Globals, words: &[String]) -> Globals {
     let mut globals = globals.clone();
     // bash splits `--context=prod` into three words, and the other shells do not.
     let complete = words.split_last().map_or(words, |(_, before)| before);
-    let words = complete.iter().flat_map(|word| word.splitn(2, '=')).filter(|it| !it.is_empty());
+    let words =
+        complete.iter().flat_map(|word| word.splitn(2, '=')).filter(|word| !word.is_empty());
     for (flag, value) in words.clone().zip(words.skip(1)) {
         if matches!(flag, "--context" | "--socket") {
             globals.access.flags.set(flag, value);
@@ -202,14 +203,19 @@ fn names(globals: &Globals, kind: Names) -> BTreeSet<String> {
     }
     let project = project::deployment(globals, None).map(|name| name + "/").ok();
     let mut add = |name: String| {
-        names.extend(project.as_ref().and_then(|it| name.strip_prefix(it)).map(str::to_owned));
+        names.extend(
+            project.as_ref().and_then(|prefix| name.strip_prefix(prefix)).map(str::to_owned),
+        );
         names.insert(name);
     };
-    for it in view.schedules {
+    for row in view.schedules {
         let is_wanted = kind == Names::Schedules;
-        add(if is_wanted { it.schedule } else { format!("{}/{}", it.deployment, it.service) });
+        add(if is_wanted { row.schedule } else { format!("{}/{}", row.deployment, row.service) });
     }
-    for replica in view.replicas.into_iter().filter(|_| kind != Names::Schedules) {
+    if kind == Names::Schedules {
+        return names;
+    }
+    for replica in view.replicas {
         add(format!("{}/{}", replica.deployment, replica.service));
         if kind == Names::Targets {
             add(replica.id);

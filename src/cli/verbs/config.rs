@@ -60,28 +60,31 @@ pub(crate) fn run(globals: &Globals, verb: &Config) -> Outcome {
 fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
     let Checked { loaded, mut outcome, .. } =
         check(&verb.input_flags(globals, verb.path.as_ref()), &Rules::default())
-            .map_err(|it| Failure::manifest(it.faults()))?;
+            .map_err(|problems| Failure::manifest(problems.faults()))?;
     let problems = &mut outcome.problems;
     if verb.strict {
         problems.errors.append(&mut problems.warnings);
     }
-    let spec = outcome
-        .spec
-        .filter(|_| problems.errors.is_empty())
-        .ok_or_else(|| Failure::manifest(problems.faults()))?;
+    let spec = match outcome.spec {
+        Some(spec) if problems.errors.is_empty() => spec,
+        _ => return Err(Failure::manifest(problems.faults())),
+    };
     warn(globals, problems);
     loaded.notices.iter().for_each(|text| notice(globals, &format!("notice: {text}")));
     if globals.imitates_docker && globals.quiet {
         return Ok(());
     }
     if verb.services || verb.images || verb.volumes {
-        let services = spec.services.keys().filter(|_| verb.services).map(|it| it.as_str());
-        let images =
-            spec.services.values().filter(|_| verb.images).map(|it| it.container.image.as_str());
-        let names: Vec<_> = services
-            .chain(images)
-            .chain(spec.volumes.keys().filter(|_| verb.volumes).map(String::as_str))
-            .collect();
+        let mut names: Vec<&str> = Vec::new();
+        if verb.services {
+            names.extend(spec.services.keys().map(|name| name.as_str()));
+        }
+        if verb.images {
+            names.extend(spec.services.values().map(|service| service.container.image.as_str()));
+        }
+        if verb.volumes {
+            names.extend(spec.volumes.keys().map(String::as_str));
+        }
         show(globals, &names, || names.iter().map(|name| format!("{name}\n")).collect());
         return Ok(());
     }

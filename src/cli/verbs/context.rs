@@ -150,14 +150,16 @@ fn describe(globals: &Globals, name: Option<String>) -> Outcome {
 
 fn list(globals: &Globals) -> Outcome {
     let all = Contexts::load()?;
-    let views: Vec<_> = all.contexts.iter().map(|it| ContextView::of(it, &all)).collect();
+    let views: Vec<_> = all.contexts.iter().map(|context| ContextView::of(context, &all)).collect();
     show(globals, &views, || {
         Table::of(&views)
-            .optional("CURRENT", |it| it.current.then_some("*"))
-            .column("NAME", |it| &it.name)
-            .column("SERVER", |it| it.servers.join(","))
-            .optional("CA", |it| it.ca_digest.as_ref().map(|it| format!("{it:.19}")))
-            .optional("IDENTITY", |it| it.identity.as_ref())
+            .optional("CURRENT", |context| context.current.then_some("*"))
+            .column("NAME", |context| &context.name)
+            .column("SERVER", |context| context.servers.join(","))
+            .optional("CA", |context| {
+                context.ca_digest.as_ref().map(|digest| format!("{digest:.19}"))
+            })
+            .optional("IDENTITY", |context| context.identity.as_ref())
             .spare(&["CA"])
             .whole("SERVER")
             .fit(globals.width())

@@ -67,5 +67,8 @@ pub(crate) fn run(globals: &Globals, verb: &Cp) -> Outcome {
 
 /// Splits `TARGET:PATH`. As for Docker, a path that starts with `/` or `.` is local.
 fn remote(argument: &str) -> Option<(&str, &str)> {
-    argument.split_once(':').filter(|_| !argument.starts_with(['/', '.']))
+    if argument.starts_with(['/', '.']) {
+        return None;
+    }
+    argument.split_once(':')
 }

@@ -86,16 +86,16 @@ fn list(globals: &Globals, client: &Client, target: Option<&str>) -> Outcome {
 
 pub(super) fn table(globals: &Globals, rows: &[ScheduleView]) -> String {
     Table::of(rows)
-        .column("SCHEDULE", |it| &it.schedule)
-        .column("EXPRESSION", |it| &it.expression)
-        .column("TIMEZONE", |it| &it.timezone)
-        .column("NEXT", |it| match it.next.first() {
-            _ if it.paused => coloured(globals, "paused", Tone::Bad),
+        .column("SCHEDULE", |row| &row.schedule)
+        .column("EXPRESSION", |row| &row.expression)
+        .column("TIMEZONE", |row| &row.timezone)
+        .column("NEXT", |row| match row.next.first() {
+            _ if row.paused => coloured(globals, "paused", Tone::Bad),
             Some(time) => time.clone(),
             None => coloured(globals, "stopped", Tone::Neutral),
         })
-        .optional("LAST", |it| it.last.as_ref().map(|run| state(globals, &run.state)))
-        .optional("PROBLEM", |it| it.problem.as_ref().map(ToString::to_string))
+        .optional("LAST", |row| row.last.as_ref().map(|run| state(globals, &run.state)))
+        .optional("PROBLEM", |row| row.problem.as_ref().map(ToString::to_string))
         .spare(&["TIMEZONE", "EXPRESSION"])
         .fit(globals.width())
 }
@@ -116,11 +116,12 @@ fn run_now(globals: &Globals, client: &Client, verb: &Run) -> Outcome {
 
 fn switch(globals: &Globals, client: &Client, given: Option<&str>, pauses: bool) -> Outcome {
     let (name, body) = resolve(globals, client, given)?;
-    let (done, rows) = match pauses {
-        true => ("Paused", client.call(PauseSchedules { name, body })?),
-        false => ("Resumed", client.call(ResumeSchedules { name, body })?),
+    let (done, rows) = if pauses {
+        ("Paused", client.call(PauseSchedules { name, body })?)
+    } else {
+        ("Resumed", client.call(ResumeSchedules { name, body })?)
     };
-    show(globals, &rows, || rows.iter().map(|it| format!("{done} {}\n", it.schedule)).collect());
+    show(globals, &rows, || rows.iter().map(|row| format!("{done} {}\n", row.schedule)).collect());
     Ok(())
 }
 
@@ -130,7 +131,7 @@ pub(super) fn resolve(
     client: &Client,
     given: Option<&str>,
 ) -> Result<(String, ScheduleRequest), Failure> {
-    let target = match given.and_then(|it| it.split_once('/')) {
+    let target = match given.and_then(|given| given.split_once('/')) {
         Some((first, rest)) if rest.contains('/') => format!("{first}/{rest}"),
         // In a project, two parts may be a service and the name of its schedule.
         Some((first, rest)) => format!("{}/{rest}", project::target(globals, client, Some(first))?),

@@ -149,7 +149,7 @@ fn remove(
 ) -> Outcome {
     let query = DeleteQuery { volumes: verb.volumes };
     let mut response = client.call(DeleteDeployment { name: name.to_owned(), query })?;
-    response.warnings.iter().for_each(|it| super::apply::print_warning(globals, it));
+    response.warnings.iter().for_each(|warning| super::apply::print_warning(globals, warning));
     if !verb.detach {
         reach(globals, client, &wait_for(name, WaitFor::Deleted, None, limit))?;
     }
@@ -171,13 +171,11 @@ fn confirm(globals: &Globals, verb: &Removal) -> Result<(), Failure> {
     let names = verb.deployments.join(", ");
     if !has_terminal() {
         // Without a terminal, only deleting data requires explicit consent.
-        return match verb.volumes {
-            true => Err(Failure::usage(format!(
-                "{} --volumes needs --yes without a terminal",
-                verb.verb
-            ))),
-            false => Ok(()),
-        };
+        if verb.volumes {
+            let message = format!("{} --volumes needs --yes without a terminal", verb.verb);
+            return Err(Failure::usage(message));
+        }
+        return Ok(());
     }
     let what = if verb.volumes { " and the data in its volumes" } else { "" };
     require_yes(&format!("Delete deployment {names}{what}?"))

@@ -67,8 +67,11 @@ fn daemon(client: &Client) -> Vec<Check> {
             let fault = failure.fault();
             let words = fault.map(|fault| fault.message.clone()).unwrap_or_default();
             let hint = fault.and_then(|fault| fault.detail("hint").or(fault.detail("servers")));
-            let hint = hint.filter(|_| client.is_remote() || !failure.is(ErrorCode::Unreachable));
-            let hint = hint.unwrap_or("start it with: systemctl start jaco");
+            let is_down_here = !client.is_remote() && failure.is(ErrorCode::Unreachable);
+            let hint = match hint {
+                Some(hint) if !is_down_here => hint,
+                _ => "start it with: systemctl start jaco",
+            };
             return vec![Check::fail("daemon", words, hint)];
         }
     };
@@ -130,14 +133,14 @@ const POOL_NEARLY_FULL: u64 = 80;
 
 /// Checks the usage of the address pool.
 fn addresses(view: &ClusterView) -> Option<Check> {
-    let (pool, used) = (view.pool.as_ref()?, view.pool_use?);
+    let pool = view.pool.as_ref()?;
+    let used = view.pool_use?;
     let message = format!("{used} % of {pool} is allocated");
-    Some(match used < POOL_NEARLY_FULL {
-        true => Check::ok("addresses", message),
-        false => {
-            let hint = "run `jaco cluster set ipam_pool=<superset>`, or remove unused deployments";
-            Check::warn("addresses", message, hint)
-        }
+    Some(if used < POOL_NEARLY_FULL {
+        Check::ok("addresses", message)
+    } else {
+        let hint = "run `jaco cluster set ipam_pool=<superset>`, or remove unused deployments";
+        Check::warn("addresses", message, hint)
     })
 }
 
@@ -148,9 +151,10 @@ fn certificates(client: &Client) -> Vec<Check> {
         return Vec::new();
     }
     let bad: Vec<Check> = rows.iter().filter_map(certificate).collect();
-    match bad.is_empty() {
-        true => vec![Check::ok("certificates", format!("{} without errors", rows.len()))],
-        false => bad,
+    if bad.is_empty() {
+        vec![Check::ok("certificates", format!("{} without errors", rows.len()))]
+    } else {
+        bad
     }
 }
 
@@ -172,14 +176,16 @@ fn certificate(row: &CertificateView) -> Option<Check> {
 /// Checks that the daemon has this binary's version. After an update it needs a restart.
 fn version(client: &Client) -> Option<Check> {
     let server = client.call(GetVersion {}).ok()?;
-    let (ours, theirs) = (jaco_release::VERSION, server.version);
-    Some(match theirs == ours {
-        true => Check::ok("version", theirs),
-        false => Check::warn(
+    let ours = jaco_release::VERSION;
+    let theirs = server.version;
+    Some(if theirs == ours {
+        Check::ok("version", theirs)
+    } else {
+        Check::warn(
             "version",
             format!("the daemon is {theirs}, but this client is {ours}"),
             if client.is_remote() { "upgrade the older one" } else { "systemctl restart jaco" },
-        ),
+        )
     })
 }
 
@@ -209,28 +215,27 @@ fn has_own_check(node: &NodeView, condition: &NodeCondition) -> bool {
 fn engine(node: &NodeView) -> Check {
     let mut conditions = node.conditions.clone();
     conditions.retain(|condition| !has_own_check(node, condition));
-    let check = match (node.engine_version.is_empty(), conditions.is_empty()) {
-        _ if node.status == NodeState::Down => {
-            Check::warn("engine", "unknown, because the node is down", "jaco node list")
-        }
-        _ if is_unreported(node) => {
-            Check::warn("engine", "the node has not reported its engine yet", "jaco node list")
-        }
-        _ if conditions.contains(&NodeCondition::OpenFilesExhausted) => Check::fail(
+    let check = if node.status == NodeState::Down {
+        Check::warn("engine", "unknown, because the node is down", "jaco node list")
+    } else if is_unreported(node) {
+        Check::warn("engine", "the node has not reported its engine yet", "jaco node list")
+    } else if conditions.contains(&NodeCondition::OpenFilesExhausted) {
+        Check::fail(
             "engine",
             "the daemon has run out of open files",
             "raise LimitNOFILE of jaco.service, and restart the daemon",
-        ),
-        (true, _) => Check::fail(
+        )
+    } else if node.engine_version.is_empty() {
+        Check::fail(
             "engine",
             "Docker Engine does not answer",
             "is Docker running, and may the daemon use its socket?",
-        ),
-        (false, true) => Check::ok("engine", format!("Docker Engine {}", node.engine_version)),
-        (false, false) => {
-            let words = Vec::from_iter(conditions.iter().map(NodeCondition::as_str));
-            Check::warn("engine", words.join(", "), remedy(&conditions[0]))
-        }
+        )
+    } else if conditions.is_empty() {
+        Check::ok("engine", format!("Docker Engine {}", node.engine_version))
+    } else {
+        let words = Vec::from_iter(conditions.iter().map(NodeCondition::as_str));
+        Check::warn("engine", words.join(", "), remedy(&conditions[0]))
     };
     check.on_host(&node.hostname)
 }

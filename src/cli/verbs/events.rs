@@ -32,7 +32,8 @@ pub(crate) struct Events {
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Events) -> Outcome {
     let Events { target, follow: follows, since, after, kinds } = verb;
-    let since = since.as_deref().or(after.is_none().then_some("1h"));
+    let default_since = if after.is_none() { Some("1h") } else { None };
+    let since = since.as_deref().or(default_since);
     let since = parse_time_flag("--since", since, now())?;
     let target = project::filter(globals, client, target.as_deref())?;
     let query = EventsQuery { target, kinds, since, after, follow: follows };
@@ -59,7 +60,8 @@ async fn follow(globals: &Globals, client: &Client, mut query: EventsQuery) -> O
     if globals.output == Format::Table {
         print(&line("TIME", "TYPE", "SUBJECT", "MESSAGE"));
     }
-    let (mut connection, mut is_stale) = (Reconnector::new(globals, client, "events"), false);
+    let mut connection = Reconnector::new(globals, client, "events");
+    let mut is_stale = false;
     loop {
         let cause = match connection.next(&mut pages).await {
             Ok(page) => {
@@ -71,7 +73,10 @@ async fn follow(globals: &Globals, client: &Client, mut query: EventsQuery) -> O
                 }
                 (query.after, query.since) = (Some(page.position), None);
                 is_stale &= page.stale.is_some();
-                let Some(cause) = page.stale.filter(|_| !is_stale) else { continue };
+                if is_stale {
+                    continue;
+                }
+                let Some(cause) = page.stale else { continue };
                 if !connection.try_another_server() {
                     is_stale = true;
                     warn_of_staleness(&cause);
@@ -93,10 +98,10 @@ fn warn_of_staleness(cause: &Fault) {
 /// Renders the events. No line is cut, because the cause is at its end.
 fn table(events: &[EventView], now: u64, width: Option<usize>) -> String {
     Table::of(events)
-        .column("TIME", |it| format_relative(&it.ts, now))
-        .column("TYPE", |it| &it.kind)
+        .column("TIME", |event| format_relative(&event.ts, now))
+        .column("TYPE", |event| &event.kind)
         .column("SUBJECT", subject)
-        .column("MESSAGE", |it| &it.message)
+        .column("MESSAGE", |event| &event.message)
         .fit(width)
 }
 

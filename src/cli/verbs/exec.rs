@@ -61,7 +61,7 @@ macro_rules! verb {
                 let target = project::target(globals, client, Some(&self.target))?;
                 let body = ExecRequest {
                     command: self.command,
-                    terminal: terminal_size().filter(|_| !self.no_tty),
+                   terminal: if self.no_tty { None } else { terminal_size() },
                     user: self.user,
                     working_dir: self.workdir,
                     environment: environment(self.env)?,
@@ -96,9 +96,10 @@ verb! {
 }
 
 pub(crate) fn exec(globals: &Globals, verb: Exec) -> Outcome {
-    conclude(globals, |client| match (verb.all, verb.call(globals, client)?) {
-        (true, call) => all::run(client, call),
-        (false, call) => attached::run(globals, client, call),
+    conclude(globals, |client| {
+        let is_for_all = verb.all;
+        let call = verb.call(globals, client)?;
+        if is_for_all { all::run(client, call) } else { attached::run(globals, client, call) }
     })
 }
 
@@ -149,12 +150,15 @@ pub(crate) fn replicas_of(client: &Client, target: &str) -> Result<BTreeSet<Stri
 
 /// Completes variables without a value from this process's environment, as Docker does.
 pub(super) fn environment(given: Vec<String>) -> Result<Vec<String>, Failure> {
-    if given.iter().any(|it| it.is_empty() || it.starts_with('=')) {
+    if given.iter().any(|variable| variable.is_empty() || variable.starts_with('=')) {
         return Err(Failure::usage("--env needs NAME=VALUE or NAME"));
     }
-    let complete = |variable: String| match variable.contains('=') {
-        true => Some(variable),
-        false => Some(format!("{variable}={}", std::env::var(&variable).ok()?)),
+    let complete = |variable: String| {
+        if variable.contains('=') {
+            Some(variable)
+        } else {
+            Some(format!("{variable}={}", std::env::var(&variable).ok()?))
+        }
     };
     Ok(given.into_iter().filter_map(complete).collect())
 }

@@ -100,11 +100,11 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Get) -> Outcome {
 fn deployments(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListDeployments {})?;
     let table = Table::of(&rows)
-        .column("DEPLOYMENT", |it| &it.name)
-        .column("REVISION", |it| it.applied_revision)
-        .optional("PREVIOUS", |it| it.previous_revision)
-        .column("STATUS", |it| state(globals, &it.status))
-        .column("SERVICES", |it| it.services.join(", "));
+        .column("DEPLOYMENT", |deployment| &deployment.name)
+        .column("REVISION", |deployment| deployment.applied_revision)
+        .optional("PREVIOUS", |deployment| deployment.previous_revision)
+        .column("STATUS", |deployment| state(globals, &deployment.status))
+        .column("SERVICES", |deployment| deployment.services.join(", "));
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
 }
@@ -115,12 +115,12 @@ fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
     let rows = client.call(ListReplicas { query })?;
     let table = Table::of(&rows)
         .column("REPLICA_ID", row_name(globals, &rows, all))
-        .column("DEPLOYMENT", |it| &it.deployment)
-        .column("SERVICE", |it| &it.service)
-        .column("STATE", |it| state(globals, &it.state))
-        .column("HOST", |it| &it.host)
-        .column("RESTARTS", |it| it.restart_count)
-        .column("IMAGE", |it| &it.image)
+        .column("DEPLOYMENT", |replica| &replica.deployment)
+        .column("SERVICE", |replica| &replica.service)
+        .column("STATE", |replica| state(globals, &replica.state))
+        .column("HOST", |replica| &replica.host)
+        .column("RESTARTS", |replica| replica.restart_count)
+        .column("IMAGE", |replica| &replica.image)
         .spare(&["DEPLOYMENT", "SERVICE"]);
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
@@ -129,19 +129,23 @@ fn replicas(globals: &Globals, client: &Client, verb: Replicas) -> Outcome {
 pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListVolumes {})?;
     let table = Table::of(&rows)
-        .column("VOLUME", |it| &it.name)
-        .column("DEPLOYMENT", |it| &it.deployment)
-        .column("NODE", |it| &it.host)
-        .column("DRIVER", |it| &it.driver)
-        .column("IN_USE", |it| it.in_use_by.join(", "))
-        .column("COPY", |it| it.copy)
-        .column("ROLE", |it| &it.role)
-        .optional("DATA_AS_OF", |it| it.data_as_of.as_ref())
-        .optional("LAST_BACKUP", |it| it.last_backup.as_ref())
-        .optional("NOTE", |it| {
-            let note = it.lost.then_some("node removed").or(it.adopted.then_some("adopted"));
-            let unsaved = it.unsaved.as_ref().map(|files| format!("kept for {files} files"));
-            note.map(str::to_owned).or(unsaved)
+        .column("VOLUME", |volume| &volume.name)
+        .column("DEPLOYMENT", |volume| &volume.deployment)
+        .column("NODE", |volume| &volume.host)
+        .column("DRIVER", |volume| &volume.driver)
+        .column("IN_USE", |volume| volume.in_use_by.join(", "))
+        .column("COPY", |volume| volume.copy)
+        .column("ROLE", |volume| &volume.role)
+        .optional("DATA_AS_OF", |volume| volume.data_as_of.as_ref())
+        .optional("LAST_BACKUP", |volume| volume.last_backup.as_ref())
+        .optional("NOTE", |volume| {
+            if volume.lost {
+                return Some("node removed".to_owned());
+            }
+            if volume.adopted {
+                return Some("adopted".to_owned());
+            }
+            volume.unsaved.as_ref().map(|files| format!("kept for {files} files"))
         })
         .spare(&["DRIVER", "DATA_AS_OF", "DEPLOYMENT"]);
     show(globals, &rows, || table.fit(globals.width()));
@@ -151,11 +155,11 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
 fn networks(globals: &Globals, client: &Client) -> Outcome {
     let rows = client.call(ListNetworks {})?;
     let table = Table::of(&rows)
-        .column("NETWORK", |it| &it.name)
-        .column("DEPLOYMENT", |it| &it.deployment)
-        .column("NODE", |it| &it.host)
-        .optional("SUBNET", |it| it.subnet.as_ref())
-        .column("USED", |it| it.used);
+        .column("NETWORK", |network| &network.name)
+        .column("DEPLOYMENT", |network| &network.deployment)
+        .column("NODE", |network| &network.host)
+        .optional("SUBNET", |network| network.subnet.as_ref())
+        .column("USED", |network| network.used);
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
 }

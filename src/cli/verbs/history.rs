@@ -28,11 +28,11 @@ fn list(globals: &Globals, client: &Client, name: &str) -> Outcome {
         client.block_on(failed_revision::add_log_tail(client, &mut revision.failure));
     }
     let table = Table::of(&revisions)
-        .column("REVISION", |it| it.revision)
-        .column("APPLIED_AT", |it| &it.applied_at)
-        .column("IDENTITY", |it| &it.identity)
-        .column("STATUS", |it| state(globals, &it.status))
-        .optional("USER", |it| it.os_user.as_ref())
+        .column("REVISION", |revision| revision.revision)
+        .column("APPLIED_AT", |revision| &revision.applied_at)
+        .column("IDENTITY", |revision| &revision.identity)
+        .column("STATUS", |revision| state(globals, &revision.status))
+        .optional("USER", |revision| revision.os_user.as_ref())
         .column("CHANGE", change)
         .spare(&["USER"]);
     let failures = revisions.iter().map(|revision| failed_revision::text(&revision.failure));
@@ -42,6 +42,9 @@ fn list(globals: &Globals, client: &Client, name: &str) -> Outcome {
 
 /// Summarises a revision. That of a rollback names the secrets and configs that went back.
 fn change(revision: &RevisionView) -> String {
-    let earlier = revision.earlier_versions.iter().filter(|_| revision.restored_from.is_some());
-    earlier.fold(revision.summary.clone(), |text, it| format!("{text}; {it}"))
+    let summary = revision.summary.clone();
+    if revision.restored_from.is_none() {
+        return summary;
+    }
+    revision.earlier_versions.iter().fold(summary, |text, version| format!("{text}; {version}"))
 }

@@ -103,7 +103,8 @@ fn push(globals: &Globals, client: &Client, verb: &Push) -> Result<Vec<ImageView
     if verb.images.is_empty() {
         return Err(Failure::usage("image push needs the name of an image"));
     }
-    let (docker, mut rows) = (Docker { client, host: verb.docker_host.as_deref() }, Vec::new());
+    let docker = Docker { client, host: verb.docker_host.as_deref() };
+    let mut rows = Vec::new();
     let own = docker.images(&verb.images.iter().map(String::as_str).collect());
     for reference in &verb.images {
         notice(globals, &format!("Pushing {reference}"));
@@ -119,14 +120,16 @@ fn push_one(
     reference: &str,
     own: Option<&EngineImage>,
 ) -> Result<Vec<ImageView>, Failure> {
-    let (client, reference) = (docker.client, reference.to_owned());
+    let client = docker.client;
+    let reference = reference.to_owned();
     let store = |body| client.call(PushImage { body });
     // The engine prepares the archive while the connection opens. A remote node rarely has the image.
-    let early = own.filter(|it| client.is_remote() && it.size < jaco_push::SIZE_MIN);
-    let early = early.map(|it| docker.save(&it.id)).transpose()?;
+    let early = own.filter(|image| client.is_remote() && image.size < jaco_push::SIZE_MIN);
+    let early = early.map(|image| docker.save(&image.id)).transpose()?;
     // Nothing is uploaded if the node's own engine has the image.
     if own.is_some() || docker.host.is_none() {
-        let (id, may_be_here) = (own.map(|it| it.id.clone()), own.is_some() || client.is_remote());
+        let id = own.map(|image| image.id.clone());
+        let may_be_here = own.is_some() || client.is_remote();
         match store(PushRequest::Engine { reference: reference.clone(), id }) {
             Err(failure) if may_be_here && missing_image(&failure).is_some() => {}
             stored => return stored,
@@ -135,7 +138,8 @@ fn push_one(
     store(match own {
         // A daemon without batches also rejects `Unnamed`.
         Some(image) if transfer::takes_batches(client)? => {
-            let content = early.map_or_else(|| docker.upload(image), |it| it.upload(client))?;
+            let content =
+                early.map_or_else(|| docker.upload(image), |archive| archive.upload(client))?;
             PushRequest::Unnamed { reference, content }
         }
         // Without an id, `docker save` reports the problem with the engine or the name.
@@ -145,7 +149,7 @@ fn push_one(
 
 /// Adds the default tag, because `docker save` takes a bare name for all tags of its repository.
 fn with_tag(reference: &str) -> String {
-    let is_id = reference.len() >= 12 && reference.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_id = reference.len() >= 12 && reference.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_bare = repository(reference) == reference && !is_id;
     format!("{reference}{}", if is_bare { ":latest" } else { "" })
 }
@@ -184,11 +188,11 @@ fn prune(globals: &Globals, client: &Client, verb: &Prune) -> Result<(), Failure
 
 fn list(globals: &Globals, rows: &[ImageView]) {
     let table = Table::of(rows)
-        .column("REFERENCE", |it| &it.reference)
-        .column("DIGEST", |it| short_id(globals, it.digest.trim_start_matches("sha256:")))
-        .column("SIZE", |it| megabytes(it.size_bytes))
-        .column("NODES", |it| it.nodes.join(","))
-        .column("USED_BY", |it| it.used_by.join(","))
+        .column("REFERENCE", |image| &image.reference)
+        .column("DIGEST", |image| short_id(globals, image.digest.trim_start_matches("sha256:")))
+        .column("SIZE", |image| megabytes(image.size_bytes))
+        .column("NODES", |image| image.nodes.join(","))
+        .column("USED_BY", |image| image.used_by.join(","))
         .whole("REFERENCE");
     show(globals, &rows, || table.fit(globals.width()));
 }

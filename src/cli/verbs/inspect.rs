@@ -28,16 +28,17 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Inspect) -> Outcome
         rows => rows?,
     };
     if !target.contains('/') {
-        return match rows.iter().all(|row| row.deployment == target) {
-            true => deployment::show_current(globals, client, &target),
-            false => replica::show_one(globals, client, &target),
+        return if rows.iter().all(|row| row.deployment == target) {
+            deployment::show_current(globals, client, &target)
+        } else {
+            replica::show_one(globals, client, &target)
         };
     }
     rows.dedup_by(|a, b| a.id == b.id);
     let replicas = rows.into_iter().map(|row| client.call(GetReplica { id: row.id }));
     let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
     show(globals, &replicas, || {
-        replicas.iter().map(|it| replica::text(globals, it)).collect::<Vec<_>>().join("\n")
+        replicas.iter().map(|view| replica::text(globals, view)).collect::<Vec<_>>().join("\n")
     });
     Ok(())
 }

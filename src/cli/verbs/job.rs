@@ -78,7 +78,7 @@ pub(super) fn query(
     given: Option<&str>,
 ) -> Result<RunsQuery, Failure> {
     let target = project::filter(globals, client, given)?;
-    let mut parts = target.iter().flat_map(|it| it.splitn(2, '/')).map(str::to_owned);
+    let mut parts = target.iter().flat_map(|target| target.splitn(2, '/')).map(str::to_owned);
     Ok(RunsQuery { deployment: parts.next(), service: parts.next() })
 }
 
@@ -88,7 +88,7 @@ fn select(
     client: &Client,
     given: Option<&str>,
 ) -> Result<Vec<RunView>, Failure> {
-    if !given.is_some_and(|it| it.contains('/')) {
+    if !given.is_some_and(|given| given.contains('/')) {
         return client.call(ListRuns { query: query(globals, client, given)? });
     }
     let (deployment, wanted) = super::cron::resolve(globals, client, given)?;
@@ -111,22 +111,25 @@ pub(super) fn list(globals: &Globals, client: &Client, target: Option<&str>) -> 
 
 fn table(globals: &Globals, runs: &[RunView], now: u64) -> String {
     let duration = |run: &RunView| {
-        // The end of a lost run is unknown.
         let until = run.finished_at.as_deref();
-        format_span(run.started_at.as_ref().filter(|_| until.is_some() || !run.ended)?, until, now)
+        // The end of a lost run is unknown.
+        if run.ended && until.is_none() {
+            return None;
+        }
+        format_span(run.started_at.as_ref()?, until, now)
     };
     Table::of(runs)
-        .column("RUN", |it| &it.run)
-        .column("SERVICE", |it| {
-            it.schedule.clone().unwrap_or_else(|| format!("{}/{}", it.deployment, it.service))
+        .column("RUN", |run| &run.run)
+        .column("SERVICE", |run| {
+            run.schedule.clone().unwrap_or_else(|| format!("{}/{}", run.deployment, run.service))
         })
-        .column("STATE", |it| state(globals, &it.state))
-        .optional("STARTED", |it| it.started_at.as_ref())
+        .column("STATE", |run| state(globals, &run.state))
+        .optional("STARTED", |run| run.started_at.as_ref())
         .optional("DURATION", duration)
-        .optional("EXIT", |it| it.exit_code)
-        .column("REVISION", |it| it.revision)
-        .optional("HOST", |it| it.host.as_ref())
-        .optional("REASON", |it| it.message.as_ref())
+        .optional("EXIT", |run| run.exit_code)
+        .column("REVISION", |run| run.revision)
+        .optional("HOST", |run| run.host.as_ref())
+        .optional("REASON", |run| run.message.as_ref())
         .spare(&["REVISION", "HOST", "DURATION", "STARTED"])
         .fit(globals.width())
 }
@@ -134,14 +137,17 @@ fn table(globals: &Globals, runs: &[RunView], now: u64) -> String {
 fn logs(globals: &Globals, client: &Client, verb: &Logs) -> Outcome {
     let run = find(globals, client, &verb.run)?;
     if run.ended && run.instance.is_none() {
-        let reason = run.message.map(|it| format!(": {it}")).unwrap_or_default();
+        let reason = run.message.map(|message| format!(": {message}")).unwrap_or_default();
         let message = format!("run {} has no log, because it never started{reason}", run.run);
         return Err(Fault::new(ErrorCode::NotFound, message).into());
     }
-    if let Some(reason) = run.message.as_ref().filter(|_| run.started_at.is_none()) {
+    if run.started_at.is_none()
+        && let Some(reason) = &run.message
+    {
         notice(globals, &format!("{} has not started: {}", run.run, one_line(reason)));
     }
-    let (targets, follow) = (vec![run.run], verb.follow && !run.ended);
+    let targets = vec![run.run];
+    let follow = verb.follow && !run.ended;
     let request = LogsRequest { targets, follow, tail: verb.tail, ..LogsRequest::default() };
     let read = log_stream::read(globals, client, request, |line| {
         let ts = if verb.timestamps { format!("{} ", line.ts) } else { String::new() };
@@ -170,9 +176,12 @@ fn latest(mut runs: Vec<RunView>) -> Option<RunView> {
 
 fn cancel(globals: &Globals, client: &Client, id: String) -> Outcome {
     let run = client.call(CancelRun { id })?;
-    show(globals, &run, || match run.ended && run.code.as_deref() != Some("run_canceled") {
-        true => format!("{} has ended as {}\n", run.run, run.state),
-        false => format!("Canceled {}\n", run.run),
+    show(globals, &run, || {
+        if run.ended && run.code.as_deref() != Some("run_canceled") {
+            format!("{} has ended as {}\n", run.run, run.state)
+        } else {
+            format!("Canceled {}\n", run.run)
+        }
     });
     if run.state == RunState::Unknown {
         let host = run.host.as_deref().unwrap_or("its node");

@@ -77,7 +77,8 @@ fn request(verb: &Logs, now: u64) -> Result<LogsRequest, Failure> {
     if let (Some(since), Some(until)) = (since, until)
         && since > until
     {
-        let (since, until) = (WallMs(since), WallMs(until));
+        let since = WallMs(since);
+        let until = WallMs(until);
         let message = format!("--since ({since}) is later than --until ({until})");
         return Err(Failure::usage(message));
     }
@@ -93,10 +94,8 @@ fn request(verb: &Logs, now: u64) -> Result<LogsRequest, Failure> {
 
 /// Formats a line as `[<replica>@<host>] <text>`.
 fn text(verb: &Logs, line: &LogLine) -> String {
-    let prefix = match verb.no_prefix {
-        true => String::new(),
-        false => format!("[{}@{}] ", line.replica, line.host),
-    };
+    let prefix =
+        if verb.no_prefix { String::new() } else { format!("[{}@{}] ", line.replica, line.host) };
     let ts = if verb.timestamps { format!("{} ", line.ts) } else { String::new() };
     format!("{prefix}{ts}{}\n", line.line)
 }

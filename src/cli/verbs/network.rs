@@ -65,9 +65,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Network) -> Outcome
         Verb::Ls(Ls {}) => {
             let rows = client.call(ListClusterNetworks {})?;
             let table = Table::of(&rows)
-                .column("NAME", |it| &it.name)
-                .column("DEPLOYMENTS", |it| it.deployments.join(","))
-                .column("BLOCKS", |it| it.blocks.join(","));
+                .column("NAME", |network| &network.name)
+                .column("DEPLOYMENTS", |network| network.deployments.join(","))
+                .column("BLOCKS", |network| network.blocks.join(","));
             show(globals, &rows, || table.fit(globals.width()));
         }
         Verb::Rm(Rm { name }) => {

@@ -33,9 +33,10 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Notify) -> Outcome {
     let Verb::Test(Test { channel }) = verb.verb;
     let view = client.call(TestChannels { body: ChannelTestRequest { channel } })?;
     show(globals, &view, || text(globals, &view));
-    match view.channels.iter().any(|channel| channel.error.is_some()) {
-        true => Err(Failure::Silent(1)),
-        false => Ok(()),
+    if view.channels.iter().any(|channel| channel.error.is_some()) {
+        Err(Failure::Silent(1))
+    } else {
+        Ok(())
     }
 }
 

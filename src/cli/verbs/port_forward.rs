@@ -101,7 +101,8 @@ async fn reopen<'a>(
     client: &'a Client,
     query: &SessionQuery,
 ) -> Result<Duplex<'a>, Failure> {
-    let (since, mut told) = (Instant::now(), String::new());
+    let since = Instant::now();
+    let mut told = String::new();
     loop {
         sleep(RETRY_EVERY).await;
         let query = SessionQuery { ready: since.elapsed() < AWAIT_READY, ..query.clone() };
@@ -137,7 +138,8 @@ fn passing_cause(failure: &Failure) -> Option<String> {
 
 /// Accepts connections until the instance leaves, then drops `retire` and lets them end.
 async fn serve(session: Duplex<'_>, listeners: &Listeners, retire: oneshot::Sender<()>) -> Outcome {
-    let ((input, frames), leaving) = (mpsc::channel(QUEUED), Notify::new());
+    let (input, frames) = mpsc::channel(QUEUED);
+    let leaving = Notify::new();
     let channels = RefCell::new(Multiplexer::new(input.clone()));
     let receive = async |frame| {
         match &frame {

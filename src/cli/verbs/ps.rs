@@ -29,11 +29,13 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
     let Ps { targets, node, all } = verb;
     let everything = targets.is_empty().then_some(None);
     let mut rows: Vec<ReplicaRow> = Vec::new();
-    for given in targets.iter().map(|it| Some(it.as_str())).chain(everything) {
+    for given in targets.iter().map(|target| Some(target.as_str())).chain(everything) {
         let target = project::filter(globals, client, given)?;
         let query = ReplicasQuery { target, node: node.clone(), all, ..Default::default() };
         let mut found = client.call(ListReplicas { query })?;
-        found.retain(|row| !rows.iter().any(|it| it.id == row.id && it.instance == row.instance));
+        found.retain(|row| {
+            !rows.iter().any(|listed| listed.id == row.id && listed.instance == row.instance)
+        });
         rows.append(&mut found);
     }
     show(globals, &rows, || text(globals, &rows, all, now()));
@@ -45,18 +47,18 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
 
 fn text(globals: &Globals, rows: &[ReplicaRow], all: bool, now: u64) -> String {
     if globals.imitates_docker && globals.quiet {
-        let ids: BTreeSet<&str> = rows.iter().map(|it| it.id.as_str()).collect();
+        let ids: BTreeSet<&str> = rows.iter().map(|row| row.id.as_str()).collect();
         return ids.iter().map(|id| format!("{id}\n")).collect();
     }
     Table::of(rows)
         .column("REPLICA_ID", row_name(globals, rows, all))
-        .column("SERVICE", |it| &it.service)
-        .column("STATE", |it| state(globals, &it.state))
-        .column("HOST", |it| &it.host)
-        .column("IMAGE", |it| &it.image)
-        .column("UP", |it| up(it, now))
-        .column("RESTARTS", |it| it.restart_count)
-        .column("PORTS", |it| it.ports.join(", "))
+        .column("SERVICE", |row| &row.service)
+        .column("STATE", |row| state(globals, &row.state))
+        .column("HOST", |row| &row.host)
+        .column("IMAGE", |row| &row.image)
+        .column("UP", |row| up(row, now))
+        .column("RESTARTS", |row| row.restart_count)
+        .column("PORTS", |row| row.ports.join(", "))
         .spare(&["SERVICE"])
         .fit(globals.width())
 }
@@ -70,7 +72,7 @@ pub(super) fn row_name<'a>(
 ) -> impl Fn(&'a ReplicaRow) -> &'a str + use<'a> {
     let is_terminal = globals.width().is_some();
     move |row| {
-        let is_repeated = || rows.iter().filter(|it| it.id == row.id).count() > 1;
+        let is_repeated = || rows.iter().filter(|other| other.id == row.id).count() > 1;
         let shows_instance = is_terminal && !row.instance.is_empty() && (all || is_repeated());
         if shows_instance { &row.instance } else { &row.id }
     }

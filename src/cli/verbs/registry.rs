@@ -86,10 +86,12 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Registry) -> Outcome
         Verb::Ls(Ls {}) | Verb::List(List {}) => {
             let rows = client.call(ListCredentials {})?;
             let table = Table::of(&rows)
-                .column("REGISTRY", |it| &it.registry)
-                .column("USERNAME", |it| &it.username)
-                .column("UPDATED", |it| &it.updated_at)
-                .column("SCOPE", |it| it.deployment.as_deref().unwrap_or("cluster"));
+                .column("REGISTRY", |credential| &credential.registry)
+                .column("USERNAME", |credential| &credential.username)
+                .column("UPDATED", |credential| &credential.updated_at)
+                .column("SCOPE", |credential| {
+                    credential.deployment.as_deref().unwrap_or("cluster")
+                });
             show(globals, &rows, || table.fit(globals.width()));
         }
     }
@@ -97,12 +99,12 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Registry) -> Outcome
 }
 
 fn password(from_stdin: bool) -> Result<SecretText, Failure> {
-    let text = match from_stdin {
-        true => io::read_to_string(io::stdin()),
-        false if io::stdin().is_terminal() => read_hidden("Password:"),
-        false => {
-            return Err(Failure::usage("registry login needs --password-stdin without a terminal"));
-        }
+    let text = if from_stdin {
+        io::read_to_string(io::stdin())
+    } else if io::stdin().is_terminal() {
+        read_hidden("Password:")
+    } else {
+        return Err(Failure::usage("registry login needs --password-stdin without a terminal"));
     };
     let text =
         text.map_err(|error| Failure::usage(format!("cannot read the password: {error}")))?;

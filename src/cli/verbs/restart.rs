@@ -46,7 +46,8 @@ fn restart(
     }
     let done = if verb.detach { "Restarting" } else { "Restarted" };
     show(globals, &restarted, || {
-        let started = restarted.started.iter().map(|it| format!("{}/{it}", restarted.deployment));
+        let started =
+            restarted.started.iter().map(|service| format!("{}/{service}", restarted.deployment));
         let all = started.chain(restarted.restarted.iter().cloned());
         all.map(|name| format!("{done} {name}\n")).collect()
     });

@@ -87,7 +87,7 @@ impl Run {
     fn request(self, has_terminal: bool) -> Result<RunRequest, Failure> {
         let limit = self.timeout.as_deref().map(parse_timeout).transpose()?;
         let variables = environment(self.env)?;
-        let variables = variables.iter().filter_map(|it| it.split_once('='));
+        let variables = variables.iter().filter_map(|variable| variable.split_once('='));
         Ok(RunRequest {
             service: self.service,
             command: self.command,
@@ -97,7 +97,9 @@ impl Run {
             environment: variables.map(|(name, value)| (name.into(), value.into())).collect(),
             image: self.image,
             node: self.node,
-            timeout_seconds: limit.map(|it| it.0.div_ceil(1_000)).filter(|it| *it > 0),
+            timeout_seconds: limit
+                .map(|limit| limit.0.div_ceil(1_000))
+                .filter(|seconds| *seconds > 0),
             tty: has_terminal && !self.no_tty && !self.detach,
             attach: !self.detach,
             project: None,
@@ -122,7 +124,7 @@ pub(crate) fn run(globals: &Globals, verb: Run) -> Outcome {
 fn split_entrypoint(line: &str) -> Result<Vec<String>, Failure> {
     let split = jaco_manifest::split_command(line)
         .map_err(|cause| Failure::usage(format!("--entrypoint: {cause}")))?;
-    split.warning.iter().for_each(|it| warn(&format!("--entrypoint: {it}")));
+    split.warning.iter().for_each(|warning| warn(&format!("--entrypoint: {warning}")));
     Ok(split.words)
 }
 
@@ -137,8 +139,9 @@ fn resolve(globals: &Globals, client: &Client, word: &str) -> Result<(String, St
     {
         return Ok((project.name, word.to_owned()));
     }
-    let deployment = client.call(ListDeployments {})?.into_iter().find(|it| it.name == word);
-    let message = match deployment.as_ref().map(|it| it.services.as_slice()) {
+    let deployment =
+        client.call(ListDeployments {})?.into_iter().find(|deployment| deployment.name == word);
+    let message = match deployment.as_ref().map(|deployment| deployment.services.as_slice()) {
         Some([only]) => return Ok((word.to_owned(), only.clone())),
         Some(services) => format!("name one of the services of {word}: {}", services.join(", ")),
         None => format!("{word} is no deployment, and this is not the directory of a project"),
@@ -193,7 +196,8 @@ async fn attached(
     announce(globals, run);
     let id = &run.run;
     let mut canceled = pin!(maybe_done(cancel(client, id)));
-    let body = AttachRequest { terminal: terminal_size().filter(|_| has_terminal) };
+    let size = if has_terminal { terminal_size() } else { None };
+    let body = AttachRequest { terminal: size };
     let open = client.duplex(AttachRun { query: AttachQuery { run: id.clone() }, body });
     let terminal = if has_terminal { Terminal::RawOnceStarted } else { Terminal::Unused };
     let end = tokio::select! {
@@ -221,7 +225,8 @@ async fn attached(
 /// Fails if JACO has stopped the run, because a program may answer SIGTERM with exit code 0.
 fn check_stop(run: &RunView, exit_code: u8) -> Result<u8, Failure> {
     let causes = [ErrorCode::RunCanceled, ErrorCode::DeadlineExceeded];
-    let Some(cause) = causes.into_iter().find(|it| run.code.as_deref() == Some(it.as_str())) else {
+    let Some(cause) = causes.into_iter().find(|cause| run.code.as_deref() == Some(cause.as_str()))
+    else {
         return Ok(exit_code);
     };
     let reason = run.message.as_deref().unwrap_or_default();
@@ -236,7 +241,7 @@ fn check_stop(run: &RunView, exit_code: u8) -> Result<u8, Failure> {
 async fn cancel(client: &Client, id: &str) {
     let cause = match timeout(CANCEL_WAIT, client.request(CancelRun { id: id.to_owned() })).await {
         Ok(Ok(_)) => return,
-        Ok(Err(failure)) => failure.fault().map(|it| it.message.clone()).unwrap_or_default(),
+        Ok(Err(failure)) => failure.fault().map(|fault| fault.message.clone()).unwrap_or_default(),
         Err(_) => format!("{} does not answer", client.server()),
     };
     warn(&format!("the run may go on: {cause}; stop it with `jaco job cancel {id}`"));

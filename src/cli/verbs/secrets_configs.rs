@@ -132,7 +132,8 @@ impl<'a> Objects<'a> {
         let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
         let body =
             ObjectRequest { content, labels: labels(&verb.label), no_roll: false, revoke: false };
-        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let name = verb.name.clone();
+        let query = scope(&verb.deployment);
         let created = match self.kind {
             ObjectKind::Secret => self.client.call(CreateSecret { name, query, body })?,
             ObjectKind::Config => self.client.call(CreateConfig { name, query, body })?,
@@ -148,18 +149,19 @@ impl<'a> Objects<'a> {
             ObjectKind::Config => self.client.call(ListConfigs { query })?,
         };
         let table = Table::of(&rows)
-            .column("NAME", |it| &it.name)
-            .column("SCOPE", |it| it.deployment.as_deref().unwrap_or("cluster"))
-            .column("VERSION", |it| it.version)
-            .column("UPDATED", |it| &it.updated_at)
-            .column("USED_BY", |it| it.used_by.join(","))
-            .column("IN_USE", |it| versions(&it.versions_in_use));
+            .column("NAME", |object| &object.name)
+            .column("SCOPE", |object| object.deployment.as_deref().unwrap_or("cluster"))
+            .column("VERSION", |object| object.version)
+            .column("UPDATED", |object| &object.updated_at)
+            .column("USED_BY", |object| object.used_by.join(","))
+            .column("IN_USE", |object| versions(&object.versions_in_use));
         show(self.globals, &rows, || table.fit(self.globals.width()));
         Ok(())
     }
 
     pub(super) fn inspect(&self, verb: &Inspect) -> Outcome {
-        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let name = verb.name.clone();
+        let query = scope(&verb.deployment);
         let view = match self.kind {
             ObjectKind::Secret => self.client.call(GetSecret { name, query })?,
             ObjectKind::Config => self.client.call(GetConfig { name, query })?,
@@ -169,7 +171,8 @@ impl<'a> Objects<'a> {
     }
 
     pub(super) fn cat(&self, verb: &Cat) -> Outcome {
-        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let name = verb.name.clone();
+        let query = scope(&verb.deployment);
         let value = self.client.call(GetConfigValue { name, query })?;
         io::stdout()
             .write_all(&value)
@@ -181,7 +184,8 @@ impl<'a> Objects<'a> {
         let content = self.upload(verb.file.as_deref(), verb.from_env.as_deref())?;
         let Rotate { no_roll, revoke, .. } = *verb;
         let body = ObjectRequest { content, labels: BTreeMap::new(), no_roll, revoke };
-        let (name, query) = (verb.name.clone(), scope(&verb.deployment));
+        let name = verb.name.clone();
+        let query = scope(&verb.deployment);
         let view = match self.kind {
             ObjectKind::Secret => self.client.call(RotateSecret { name, query, body })?,
             ObjectKind::Config => self.client.call(RotateConfig { name, query, body })?,
@@ -189,15 +193,18 @@ impl<'a> Objects<'a> {
         show(self.globals, &view, || {
             format!("Stored version {} of {} {}\n", view.version, self.kind, view.name)
         });
+        if verb.detach || verb.no_roll {
+            return Ok(());
+        }
         // Follow every rollout to its end, then report the first failure.
         let mut failure = None;
-        for (deployment, revision) in
-            view.revisions.into_iter().filter(|_| !verb.detach && !verb.no_roll)
-        {
+        for (deployment, revision) in view.revisions {
             let wanted =
                 wait_for(&deployment, WaitFor::Active, Some(revision), parse_timeout("10m")?);
             match follow(self.globals, &self.client, &wanted)?.error {
-                Some(it) if is_target_stopped(&it) => notify_stopped(self.globals, &deployment),
+                Some(fault) if is_target_stopped(&fault) => {
+                    notify_stopped(self.globals, &deployment);
+                }
                 error => failure = failure.or(error),
             }
         }
@@ -205,7 +212,8 @@ impl<'a> Objects<'a> {
     }
 
     pub(super) fn remove(&self, verb: &Rm) -> Outcome {
-        let (kind, name) = (self.kind, verb.name.clone());
+        let kind = self.kind;
+        let name = verb.name.clone();
         confirm_removal(self.globals, &format!("{kind} rm"), &format!("{kind} {name}"))?;
         let query = ObjectQuery { force: verb.force, ..scope(&verb.deployment) };
         let removed = match self.kind {
@@ -222,7 +230,7 @@ impl<'a> Objects<'a> {
                 return Err(Failure::usage("FILE and --from-env are mutually exclusive"));
             }
             (None, Some(name)) => std::env::var_os(name)
-                .map(|it| it.into_encoded_bytes())
+                .map(|content| content.into_encoded_bytes())
                 .ok_or_else(|| io::Error::other(format!("{name} is not set"))),
             (None, None) if io::stdin().is_terminal() => {
                 read_hidden("Value:").map(String::into_bytes)
@@ -254,6 +262,6 @@ fn versions(by_deployment: &BTreeMap<String, Vec<u32>>) -> String {
 
 /// Parses `--label` flags. A label without `=` has an empty value.
 pub(super) fn labels(flags: &[String]) -> BTreeMap<String, String> {
-    let pairs = flags.iter().map(|it| it.split_once('=').unwrap_or((it, "")));
+    let pairs = flags.iter().map(|flag| flag.split_once('=').unwrap_or((flag, "")));
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }

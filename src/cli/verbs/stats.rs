@@ -62,22 +62,23 @@ async fn measure(client: &Client, query: &StatsQuery) -> Result<StatsView, Failu
 
 fn table(rows: &[ReplicaStats], width: Option<usize>) -> String {
     Table::of(rows)
-        .column("REPLICA_ID", |it| &it.replica)
-        .column("HOST", |it| &it.host)
-        .column("CPU%", |it| format!("{:.1}", it.usage.cpu_percent))
-        .column("MEM", |it| size(it.usage.memory_bytes))
-        .column("LIMIT", |it| size(it.usage.memory_limit_bytes))
-        .column("NET_IN", |it| size(it.usage.net_rx_bytes))
-        .column("NET_OUT", |it| size(it.usage.net_tx_bytes))
-        .column("DISK_R", |it| size(it.usage.block_read_bytes))
-        .column("DISK_W", |it| size(it.usage.block_write_bytes))
-        .column("PIDS", |it| it.usage.pids)
+        .column("REPLICA_ID", |row| &row.replica)
+        .column("HOST", |row| &row.host)
+        .column("CPU%", |row| format!("{:.1}", row.usage.cpu_percent))
+        .column("MEM", |row| size(row.usage.memory_bytes))
+        .column("LIMIT", |row| size(row.usage.memory_limit_bytes))
+        .column("NET_IN", |row| size(row.usage.net_rx_bytes))
+        .column("NET_OUT", |row| size(row.usage.net_tx_bytes))
+        .column("DISK_R", |row| size(row.usage.block_read_bytes))
+        .column("DISK_W", |row| size(row.usage.block_write_bytes))
+        .column("PIDS", |row| row.usage.pids)
         .fit(width)
 }
 
 /// Formats bytes in at most four characters, with the binary units of compose files: `512M`.
 pub(super) fn size(bytes: u64) -> String {
-    let (mut value, mut units) = (bytes as f64, "BKMGTPE");
+    let mut value = bytes as f64;
+    let mut units = "BKMGTPE";
     while value >= 999.5 {
         (value, units) = (value / 1_024.0, &units[1..]);
     }

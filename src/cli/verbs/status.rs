@@ -74,40 +74,45 @@ fn snapshot(globals: &Globals, view: &StatusView, first: bool) {
 fn text(globals: &Globals, view: &StatusView) -> String {
     let width = globals.width();
     let deployments = Table::of(&view.deployments)
-        .column("DEPLOYMENT", |it| &it.name)
-        .column("REVISION", |it| it.applied_revision)
-        .optional("PREVIOUS", |it| it.previous_revision)
-        .column("STATUS", |it| state(globals, &it.status))
+        .column("DEPLOYMENT", |deployment| &deployment.name)
+        .column("REVISION", |deployment| deployment.applied_revision)
+        .optional("PREVIOUS", |deployment| deployment.previous_revision)
+        .column("STATUS", |deployment| state(globals, &deployment.status))
         .column("DETAILS", details_and_rollout)
-        .column("REPLICAS", |it| format!("{}/{}", it.running, it.wanted))
+        .column("REPLICAS", |deployment| format!("{}/{}", deployment.running, deployment.wanted))
         .spare(&["PREVIOUS"])
         .whole("DETAILS");
     let replicas = Table::of(&view.replicas)
         .column("REPLICA_ID", row_name(globals, &view.replicas, false))
-        .column("STATE", |it| state(globals, &it.state))
-        .column("HOST", |it| &it.host)
-        .column("CONTAINER_ID", |it| short_id(globals, &it.container_id))
-        .optional("LAST_HEALTH_AT", |it| it.last_health_at.as_ref())
-        .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &it.details))
+        .column("STATE", |replica| state(globals, &replica.state))
+        .column("HOST", |replica| &replica.host)
+        .column("CONTAINER_ID", |replica| short_id(globals, &replica.container_id))
+        .optional("LAST_HEALTH_AT", |replica| replica.last_health_at.as_ref())
+        .column("REASON", |replica| {
+            reason(replica.code.as_deref(), replica.message.as_deref(), &replica.details)
+        })
         .spare(&["CONTAINER_ID", "LAST_HEALTH_AT"]);
     let routes = Table::of(&view.routes)
-        .column("DOMAIN", |it| &it.domain)
-        .column("PATH", |it| &it.path)
-        .column("DEPLOYMENT", |it| &it.deployment)
-        .column("SERVICE", |it| &it.service)
-        .optional("PORT", |it| it.port)
-        .column("TLS", |it| &it.tls)
-        .column("READY", |it| format!("{}/{}", it.ready_replicas, it.total_replicas))
+        .column("DOMAIN", |route| &route.domain)
+        .column("PATH", |route| &route.path)
+        .column("DEPLOYMENT", |route| &route.deployment)
+        .column("SERVICE", |route| &route.service)
+        .optional("PORT", |route| route.port)
+        .column("TLS", |route| &route.tls)
+        .column("READY", |route| format!("{}/{}", route.ready_replicas, route.total_replicas))
         .spare(&["PORT", "DEPLOYMENT"]);
-    let certs = match view.certs.is_empty() {
-        true => String::new(),
-        false => format!("\nCerts:\n{}", certs(globals, &view.certs)),
+    let certs = if view.certs.is_empty() {
+        String::new()
+    } else {
+        format!("\nCerts:\n{}", certs(globals, &view.certs))
     };
-    let schedules = match view.schedules.is_empty() {
-        true => String::new(),
-        false => format!("\nSchedules:\n{}", super::cron::table(globals, &view.schedules)),
+    let schedules = if view.schedules.is_empty() {
+        String::new()
+    } else {
+        format!("\nSchedules:\n{}", super::cron::table(globals, &view.schedules))
     };
-    let (files, backups) = (written_files(&view.written_files), backups(&view.backups, width));
+    let files = written_files(&view.written_files);
+    let backups = backups(&view.backups, width);
     let backups = backups + &backup_problems(&view.backup_problems);
     let mut failures: String =
         view.deployments.iter().map(|row| failed_revision::text(&row.failure)).collect();
@@ -115,7 +120,8 @@ fn text(globals: &Globals, view: &StatusView) -> String {
         failures.insert_str(0, "\nFailures:\n");
     }
     let overrides = crate::overrides::section(&view.deployments);
-    let (stale, problems) = (stale_text(&view.warnings), problems(&view.deployments));
+    let stale = stale_text(&view.warnings);
+    let problems = problems(&view.deployments);
     format!(
         "{stale}Deployments:\n{}\nReplicas:\n{}\nRoutes:\n{}{certs}{schedules}{files}{backups}{overrides}{problems}{failures}",
         deployments.fit(width),
@@ -131,7 +137,7 @@ pub(super) fn stale_text(warnings: &[Warning]) -> String {
         None => format!("warning: {warning}; what it shows may be out of date\n"),
     };
     // The problem of a schedule is in its table.
-    warnings.iter().filter(|it| it.detail("schedule").is_none()).map(line).collect()
+    warnings.iter().filter(|warning| warning.detail("schedule").is_none()).map(line).collect()
 }
 
 /// Lists the reason for the state of each deployment.
@@ -139,7 +145,8 @@ fn problems(rows: &[DeploymentRow]) -> String {
     let line = |row: &DeploymentRow| {
         let subject = row.details.get("replica").unwrap_or(&row.name);
         // A paused rollout is reported as a failed revision.
-        let (code, message) = (row.code.as_ref()?, row.message.as_ref()?);
+        let code = row.code.as_ref()?;
+        let message = row.message.as_ref()?;
         (row.state != DeploymentState::Paused || row.failure.is_empty())
             .then(|| format!("{subject}: {code}: {}\n", one_line(message)))
     };
@@ -150,9 +157,10 @@ fn problems(rows: &[DeploymentRow]) -> String {
 /// Lists the files that keep replicas on their nodes.
 fn written_files(rows: &[WrittenFileRow]) -> String {
     let line = |WrittenFileRow { deployment, path, host, volume, replicas }: &WrittenFileRow| {
-        let consequence = match replicas.is_empty() {
-            true => format!("no replica mounts it; `jaco volume rm {volume}` gives it up"),
-            false => format!("keeps {} there", replicas.join(", ")),
+        let consequence = if replicas.is_empty() {
+            format!("no replica mounts it; `jaco volume rm {volume}` gives it up")
+        } else {
+            format!("keeps {} there", replicas.join(", "))
         };
         format!("{deployment}: {path} on {host}: {consequence}\n")
     };
@@ -162,10 +170,10 @@ fn written_files(rows: &[WrittenFileRow]) -> String {
 
 fn backups(rows: &[BackupRow], width: Option<usize>) -> String {
     let table = Table::of(rows)
-        .column("HOST", |it| &it.host)
-        .column("SCHEDULE", |it| &it.schedule)
-        .optional("LAST_SUCCESS", |it| it.last_success.as_ref())
-        .optional("ERROR", |it| it.error.as_ref());
+        .column("HOST", |backup| &backup.host)
+        .column("SCHEDULE", |backup| &backup.schedule)
+        .optional("LAST_SUCCESS", |backup| backup.last_success.as_ref())
+        .optional("ERROR", |backup| backup.error.as_ref());
     if rows.is_empty() { String::new() } else { format!("\nBackups:\n{}", table.fit(width)) }
 }
 
@@ -180,11 +188,11 @@ fn backup_problems(problems: &[Problem]) -> String {
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> String {
     Table::of(rows)
-        .column("DOMAIN", |it| &it.domain)
-        .column("ENVIRONMENT", |it| &it.environment)
-        .optional("NOT_AFTER", |it| it.not_after.as_ref())
-        .optional("LAST_RENEWAL_AT", |it| it.last_renewal_at.as_ref())
-        .column("STATE", |it| state(globals, &it.state))
+        .column("DOMAIN", |cert| &cert.domain)
+        .column("ENVIRONMENT", |cert| &cert.environment)
+        .optional("NOT_AFTER", |cert| cert.not_after.as_ref())
+        .optional("LAST_RENEWAL_AT", |cert| cert.last_renewal_at.as_ref())
+        .column("STATE", |cert| state(globals, &cert.state))
         .column("REASON", certificate_reason)
         .spare(&["LAST_RENEWAL_AT", "ENVIRONMENT"])
         .fit(globals.width())

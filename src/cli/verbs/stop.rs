@@ -91,22 +91,28 @@ impl Direction {
         for (name, services) in by_deployment(&targets) {
             let body = SwitchRequest { services: services.clone() };
             let changed = (self.call)(client, name.to_owned(), body);
-            let changed = changed.map_err(|it| or_too_old(client, "stop and start", it))?;
+            let changed =
+                changed.map_err(|failure| or_too_old(client, "stop and start", failure))?;
             changes.push((changed, services));
         }
         for (changed, named) in changes {
-            let whole = named.is_empty().then_some(None);
+            let awaited: Vec<Option<String>> = if detach {
+                Vec::new()
+            } else if named.is_empty() {
+                vec![None]
+            } else {
+                named.iter().cloned().map(Some).collect()
+            };
             let mut completed = Vec::new();
-            for service in named.iter().cloned().map(Some).chain(whole).filter(|_| !detach) {
+            for service in awaited {
                 let mut wanted = wait_for(&changed.deployment, self.goal, None, limit);
                 wanted.query.service = service;
                 let result = follow(globals, client, &wanted)?;
                 if let Some(error) = result.error {
                     return Err(error.into());
                 }
-                completed.extend(
-                    result.services.into_iter().filter(|it| it.completed).map(|it| it.name),
-                );
+                let finished = result.services.into_iter().filter(|service| service.completed);
+                completed.extend(finished.map(|service| service.name));
             }
             show(globals, &changed, || self.text(&changed, &named, &completed, detach));
             if matches!(self.goal, WaitFor::Stopped) {
@@ -135,17 +141,20 @@ impl Direction {
             };
             services.iter().map(line).collect()
         };
-        match (changed.services.is_empty(), named.is_empty()) {
-            (false, _) => lines(if detach { self.doing } else { self.done }, &changed.services),
-            (true, false) => lines(&format!("{}:", self.unchanged), named),
-            (true, true) => format!("{}: {name}\n", self.unchanged),
+        if !changed.services.is_empty() {
+            lines(if detach { self.doing } else { self.done }, &changed.services)
+        } else if named.is_empty() {
+            format!("{}: {name}\n", self.unchanged)
+        } else {
+            lines(&format!("{}:", self.unchanged), named)
         }
     }
 }
 
 /// Returns the notice for a one-off run that outlasts a stop of `services`, or of all if it is empty.
 fn going_on(run: &RunView, services: &[String]) -> Option<String> {
-    let (id, is_meant) = (&run.run, services.is_empty() || services.contains(&run.service));
+    let id = &run.run;
+    let is_meant = services.is_empty() || services.contains(&run.service);
     (is_meant && !run.ended && run.trigger == RunTrigger::Command)
         .then(|| format!("The run {id} goes on; stop it with: jaco job cancel {id}"))
 }

@@ -102,14 +102,14 @@ fn list(globals: &Globals, client: &Client) -> Outcome {
     let tokens = client.call(ListTokens {})?;
     let day = |at: &String| at.split('T').next().unwrap_or_default().to_owned();
     let table = Table::of(&tokens)
-        .column("IDENTITY", |it| &it.identity)
-        .column("ISSUED", |it| &it.issued_at)
-        .column("REVOKED", |it| it.revoked_at.as_deref().unwrap_or("-"))
-        .column("SCOPES", |it| it.scopes.join(","))
-        .column("PRIVILEGED", |it| if it.allows_privileged { "yes" } else { "no" })
-        .column("EXPIRES", |it| it.expires_at.as_deref().unwrap_or("-"))
-        .column("LAST_USED", |it| it.last_used_at.as_ref().map_or("-".to_owned(), day))
-        .column("ISSUED_BY", |it| &it.issued_by)
+        .column("IDENTITY", |token| &token.identity)
+        .column("ISSUED", |token| &token.issued_at)
+        .column("REVOKED", |token| token.revoked_at.as_deref().unwrap_or("-"))
+        .column("SCOPES", |token| token.scopes.join(","))
+        .column("PRIVILEGED", |token| if token.allows_privileged { "yes" } else { "no" })
+        .column("EXPIRES", |token| token.expires_at.as_deref().unwrap_or("-"))
+        .column("LAST_USED", |token| token.last_used_at.as_ref().map_or("-".to_owned(), day))
+        .column("ISSUED_BY", |token| &token.issued_by)
         .spare(&["ISSUED", "ISSUED_BY"])
         .whole("SCOPES");
     show(globals, &tokens, || table.fit(globals.width()));
@@ -132,14 +132,17 @@ fn revoked(view: &RevokedTokenView) -> String {
         1 => issued.push("1 join token".to_owned()),
         count => issued.push(format!("{count} join tokens")),
     }
-    let (name, list) = (&view.identity, issued.join(", "));
-    let rest = match (issued.is_empty(), view.issued_revoked) {
-        (true, _) => String::new(),
-        (false, true) => format!("Revoked what it issued: {list}\n"),
-        (false, false) => format!(
+    let name = &view.identity;
+    let list = issued.join(", ");
+    let rest = if issued.is_empty() {
+        String::new()
+    } else if view.issued_revoked {
+        format!("Revoked what it issued: {list}\n")
+    } else {
+        format!(
             "Issued by it and still valid: {list}\n\
              Revoke them with: jaco token revoke {name} --issued\n"
-        ),
+        )
     };
     format!("Revoked token for {name}\n{rest}")
 }

@@ -52,7 +52,8 @@ async fn serve(globals: &Globals, client: &Client, verb: &Ui) -> Outcome {
     };
     announce()?;
     notice(globals, "The address works once. Press Enter for another, or Ctrl-C to stop.");
-    let _redirect = match browser::program().filter(|_| !verb.no_open) {
+    let program = if verb.no_open { None } else { browser::program() };
+    let _redirect = match program {
         Some(program) => {
             // A snap or a Flatpak may not read the file, so the printed key is left unused.
             notice(globals, "If your browser does not show the dashboard, open the address above.");
@@ -76,7 +77,7 @@ async fn serve(globals: &Globals, client: &Client, verb: &Ui) -> Outcome {
 /// Fails now, in the terminal, if the page would not work.
 async fn check_daemon(client: &Client) -> Outcome {
     let overview = client.lines(GetOverview { query: OverviewQuery { watch: true } }).await;
-    let _stream = overview.map_err(|it| or_too_old(client, "serve the dashboard", it))?;
+    let _stream = overview.map_err(|failure| or_too_old(client, "serve the dashboard", failure))?;
     client.leave_unattended();
     // The stream holds the first connection, for which the user may have typed a password.
     if matches!(client.server(), Server::Ssh(_))
@@ -91,7 +92,9 @@ async fn check_daemon(client: &Client) -> Outcome {
 
 async fn listen(port: u16) -> Result<(TcpListener, u16), Fault> {
     let bound = TcpListener::bind(std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, port))).await;
-    bound.and_then(|it| it.local_addr().map(|address| (it, address.port()))).map_err(|error| {
+    let with_port =
+        |listener: TcpListener| listener.local_addr().map(|address| (listener, address.port()));
+    bound.and_then(with_port).map_err(|error| {
         let code = match error.kind() {
             ErrorKind::AddrInUse => ErrorCode::PortConflict,
             _ => ErrorCode::PermissionDenied,

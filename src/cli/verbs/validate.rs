@@ -127,10 +127,10 @@ fn print_report(globals: &Globals, report: &Report) {
     }
     if globals.verbose {
         let table = Table::of(&report.fields)
-            .column("LINE", |it| format!("{}:{}", it.file, it.line))
-            .column("FIELD", |it| &it.path)
-            .column("TREATMENT", |it| &it.treatment)
-            .column("NOTE", |it| &it.note);
+            .column("LINE", |field| format!("{}:{}", field.file, field.line))
+            .column("FIELD", |field| &field.path)
+            .column("TREATMENT", |field| &field.treatment)
+            .column("NOTE", |field| &field.note);
         print(&table.fit(globals.width()));
     }
 }

@@ -29,15 +29,18 @@ pub(crate) fn run(globals: &Globals, verb: &Version) -> Outcome {
         let server = client.call(GetVersion {});
         view.server_version = server.ok().map(|server| server.version);
     }
-    show(globals, &view, || match verb.full {
-        false => format!("{}\n", view.version),
-        true => format!(
-            "{}\ncommit: {}\nbuilt:  {}\nserver: {}\n",
-            view.version,
-            view.commit,
-            view.built,
-            view.server_version.as_deref().unwrap_or("-"),
-        ),
+    show(globals, &view, || {
+        if verb.full {
+            format!(
+                "{}\ncommit: {}\nbuilt:  {}\nserver: {}\n",
+                view.version,
+                view.commit,
+                view.built,
+                view.server_version.as_deref().unwrap_or("-"),
+            )
+        } else {
+            format!("{}\n", view.version)
+        }
     });
     Ok(())
 }

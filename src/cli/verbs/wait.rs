@@ -75,11 +75,11 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
 
 /// Returns the run that a target names. Other targets after `job/` are services of a deployment.
 fn run_id(target: &str) -> Option<&str> {
-    Some(target.strip_prefix("job/").unwrap_or(target)).filter(|it| runs::is_id(it))
+    Some(target.strip_prefix("job/").unwrap_or(target)).filter(|id| runs::is_id(id))
 }
 
 fn wait_for_run(globals: &Globals, client: &Client, verb: &Wait, id: &str) -> Outcome {
-    if let Some(other) = verb.condition.as_ref().filter(|it| *it != "completed") {
+    if let Some(other) = verb.condition.as_ref().filter(|condition| *condition != "completed") {
         return Err(Failure::usage(format!("--for: a run can only be completed, not {other}")));
     }
     let limit = parse_timeout(&verb.timeout)?;

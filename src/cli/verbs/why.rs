@@ -104,13 +104,15 @@ fn text(globals: &Globals, view: &WhyView) -> String {
     let mut text = format!("{} {}: {}\n", view.kind, view.subject, view.summary);
     let width = view.chain.iter().map(|link| link.step.len()).max().unwrap_or_default();
     let verdict = view.summary.split(':').next();
-    let is_waiting = verdict.is_some_and(|it| it.contains("waiting at"));
+    let is_waiting = verdict.is_some_and(|verdict| verdict.contains("waiting at"));
     let mut is_first = true;
     for link in &view.chain {
         let mark = mark(globals, link, is_first, is_waiting);
         is_first &= link.ok;
         let code = link.code.as_ref().map(|code| format!("{code}: ")).unwrap_or_default();
-        let (step, detail, source) = (&link.step, &link.detail, &link.source);
+        let step = &link.step;
+        let detail = &link.detail;
+        let source = &link.source;
         let source = if source == "state" { String::new() } else { format!("  [{source}]") };
         let prefix = format!("{mark} {step:width$}  ");
         text.push_str(&hanging(globals, &prefix, &format!("{code}{detail}{source}")));
@@ -130,10 +132,7 @@ fn mark(globals: &Globals, link: &WhyStep, is_first: bool, is_waiting: bool) -> 
         (false, true) => ("-> FAIL", 31),
         (false, false) => ("   fail", 33),
     };
-    match globals.is_coloured() {
-        true => format!("\u{1b}[{colour}m{mark}\u{1b}[0m"),
-        false => mark.to_owned(),
-    }
+    if globals.is_coloured() { format!("\u{1b}[{colour}m{mark}\u{1b}[0m") } else { mark.to_owned() }
 }
 
 #[cfg(test)]

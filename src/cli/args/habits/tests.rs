@@ -39,9 +39,10 @@ fn each_command_line_gets_its_answer() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/habits.txt");
     let known = std::fs::read_to_string(path).unwrap();
     let lines = known.lines().filter(|line| !line.starts_with("  ")).map(|line| {
-        match line.is_empty() || line.starts_with('#') {
-            true => format!("{line}\n"),
-            false => format!("{line}\n  {}\n", answer(line)),
+        if line.is_empty() || line.starts_with('#') {
+            format!("{line}\n")
+        } else {
+            format!("{line}\n  {}\n", answer(line))
         }
     });
     let found: String = lines.collect();
@@ -78,7 +79,7 @@ fn no_habit_hides_a_command_and_each_names_one() {
         }
     }
     for (commands, _, answer) in FLAGS {
-        named.extend(commands.split('|').filter(|it| *it != "*"));
+        named.extend(commands.split('|').filter(|command| *command != "*"));
         if let FlagAnswer::Advice(text) = answer {
             advice.push(text);
         }

@@ -37,7 +37,9 @@ fn ports(config: &Config) -> Vec<Port> {
     for (set, protocol) in [(PUBLISHED_TCP, "tcp"), (PUBLISHED_UDP, "udp")] {
         let elements = table.sets.get(set).into_iter().flat_map(|set| &set.elements);
         ports.extend(
-            elements.filter_map(|it| Some((u16::from_be_bytes(*it.first_chunk()?), protocol))),
+            elements.filter_map(|element| {
+                Some((u16::from_be_bytes(*element.first_chunk()?), protocol))
+            }),
         );
     }
     ports
@@ -45,7 +47,9 @@ fn ports(config: &Config) -> Vec<Port> {
 
 fn firewall_cmd(option: &str) -> Option<String> {
     // polkit would prompt a non-root user for a password.
-    rustix::process::geteuid().is_root().then_some(())?;
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
     let output = Command::new("firewall-cmd").arg(option).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -60,13 +64,16 @@ fn iptables(listed: &str, ports: &[Port]) -> Option<Check> {
         let ranges = value("--dport").or(value("--dports"));
         matches!(value("-A"), Some("INPUT" | "ufw-user-input"))
             && matches!(value("-j"), Some("ACCEPT" | "ufw-user-limit-accept"))
-            && value("-p").is_none_or(|it| it == protocol)
-            && ranges.map_or(value("-s").is_some(), |it| it.split(',').any(|it| covers(it, number)))
+            && value("-p").is_none_or(|named| named == protocol)
+            && ranges.map_or(value("-s").is_some(), |ranges| {
+                ranges.split(',').any(|range| covers(range, number))
+            })
     };
     let closed = closed(ports, |port| listed.lines().any(|rule| opens(rule, port)));
-    let hint = match listed.contains("-N ufw-user-input") {
-        true => format!("ufw allow {}", closed.join("; ufw allow ")),
-        false => "accept them in the iptables INPUT chain".to_owned(),
+    let hint = if listed.contains("-N ufw-user-input") {
+        format!("ufw allow {}", closed.join("; ufw allow "))
+    } else {
+        "accept them in the iptables INPUT chain".to_owned()
     };
     warning(&closed, &hint)
 }
@@ -87,7 +94,7 @@ fn firewalld(zone: &str, mesh_has_zone: bool, ports: &[Port]) -> Option<Check> {
     });
     let open: Vec<_> = open.collect();
     let mut closed = closed(ports, |(number, protocol)| {
-        open.iter().any(|(range, it)| *it == protocol && covers(range, number))
+        open.iter().any(|(range, opened)| *opened == protocol && covers(range, number))
     });
     let mut hint = String::new();
     if !closed.is_empty() {

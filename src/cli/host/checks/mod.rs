@@ -91,9 +91,10 @@ fn disk(dir: &Path) -> Check {
     };
     let free = space.f_bavail.saturating_mul(space.f_frsize);
     let message = format!("{} MiB free for {}", free / 1024 / 1024, dir.display());
-    match free < SPACE_MIN {
-        true => Check::fail("disk", message, "free some space, or changes cannot be stored"),
-        false => Check::ok("disk", message),
+    if free < SPACE_MIN {
+        Check::fail("disk", message, "free some space, or changes cannot be stored")
+    } else {
+        Check::ok("disk", message)
     }
 }
 
@@ -103,9 +104,10 @@ const TOO_EARLY: u64 = 1_735_689_600_000;
 /// Detects a clock that was never set, which breaks certificates, logs and timeouts.
 fn clock(now: u64) -> Check {
     let message = jaco_model::WallMs(now).to_string();
-    match now < TOO_EARLY {
-        true => Check::fail("clock", message, "set the clock and run a time service"),
-        false => Check::ok("clock", message),
+    if now < TOO_EARLY {
+        Check::fail("clock", message, "set the clock and run a time service")
+    } else {
+        Check::ok("clock", message)
     }
 }
 
@@ -158,7 +160,8 @@ fn nftables() -> Check {
 /// Warns if the conntrack table is 80 % full, because a full table drops new connections.
 fn conntrack(settings: &Path) -> Option<Check> {
     let read = |name| std::fs::read_to_string(settings.join(name)).ok()?.trim().parse::<u64>().ok();
-    let (count, max) = (read("nf_conntrack_count")?, read("nf_conntrack_max")?);
+    let count = read("nf_conntrack_count")?;
+    let max = read("nf_conntrack_max")?;
     let message = format!("the kernel tracks {count} of at most {max} connections");
     let hint = format!("sysctl net.netfilter.nf_conntrack_max={}", max * 4);
     (max > 0 && count * 5 >= max * 4).then(|| Check::warn("conntrack", message, &hint))

@@ -42,13 +42,13 @@ impl Gate {
     pub(crate) fn observe(globals: &Globals, target: &Target) -> Result<Gate, Failure> {
         // This version may reject the file. Its daemon then fails the gate.
         let config = configure(target, &[]).map(|(_, loaded)| loaded.config).ok();
-        let socket = config.as_ref().map_or(globals.socket(), |it| it.unix_socket.clone());
-        let node = config.map_or("this host".to_owned(), |it| node_name(&it).to_string());
+        let socket = config.as_ref().map_or(globals.socket(), |config| config.unix_socket.clone());
+        let node = config.map_or("this host".to_owned(), |config| node_name(&config).to_string());
         let mut globals = globals.with_server(Server::Socket(socket));
         globals.request_timeout = REQUEST_TIMEOUT;
         let is_active =
             target.systemd && systemctl_output(&["is-active", "jaco.service"]).is_some();
-        let process = is_active.then(Process::of_service).flatten();
+        let process = if is_active { Process::of_service() } else { None };
         let mut gate =
             Gate { client: Client::new(&globals)?, node, process, before: Health::Silent };
         if process.is_some() {
@@ -79,7 +79,8 @@ impl Gate {
     /// Restarts the service, and waits until the daemon does what the old one did.
     pub(super) fn pass(&self) -> Result<Option<ClusterView>, Unmet> {
         let process = self.start()?;
-        let (clock, mut healthy_at) = (Clock::new(), None);
+        let clock = Clock::new();
+        let mut healthy_at = None;
         loop {
             let health = self.health();
             if process.activity().is_none() {
@@ -109,20 +110,25 @@ impl Gate {
         forget_failures();
         let mut job = spawn_systemctl(&["restart", "jaco.service"])
             .map_err(|error| Unmet::new("start", format!("cannot be started ({error})")))?;
-        let (clock, mut process) = (Clock::new(), None);
-        let (mut last, mut active_at) = (Activity::default(), 0);
+        let clock = Clock::new();
+        let mut process = None;
+        let mut last = Activity::default();
+        let mut active_at = 0;
         let outcome = loop {
             let status = job.try_wait().ok().flatten();
-            process =
-                process.or_else(|| Process::of_service().filter(|it| Some(*it) != self.process));
+            process = process
+                .or_else(|| Process::of_service().filter(|running| Some(*running) != self.process));
             if let Some(status) = status {
-                break process.filter(|_| status.success()).ok_or_else(ended);
+                break if status.success() { process.ok_or_else(ended) } else { Err(ended()) };
             }
             let now = clock.mono().0;
-            match process.map(|it| (it, it.activity())) {
+            match process.map(|process| (process, process.activity())) {
                 None => active_at = now,
                 Some((_, None)) => break Err(ended()),
-                Some((_, Some(it))) if it.has_advanced_from(last) => (last, active_at) = (it, now),
+                Some((_, Some(activity))) if activity.has_advanced_from(last) => {
+                    last = activity;
+                    active_at = now;
+                }
                 Some((hung, Some(_))) if now > active_at + STALL_MAX.0 => {
                     // It would not follow a request to stop.
                     hung.kill();

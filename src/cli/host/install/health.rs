@@ -53,13 +53,14 @@ impl Health {
         };
         require(&|view| view.initialized, "member", "has not found its cluster")?;
         for child in now.children.iter().filter(|child| !child.running) {
-            let runs = |view: &ClusterView| view.children.iter().all(|it| it.running);
+            let runs = |view: &ClusterView| view.children.iter().all(|child| child.running);
             require(&runs, "children", &format!("has a failed {}", child.name))?;
         }
         require(&|view| view.key_error.is_none(), "content", "cannot open the content store")?;
         // Without a majority, a node cannot report, and the state says nothing new about it.
-        let has_majority =
-            |view: &ClusterView| view.quorum.is_some_and(|it| it.healthy > it.voters / 2);
+        let has_majority = |view: &ClusterView| {
+            view.quorum.is_some_and(|quorum| quorum.healthy > quorum.voters / 2)
+        };
         if !has_majority(before) {
             return Ok(());
         }
@@ -80,7 +81,8 @@ impl Health {
             return Err(Unmet::new("conditions", format!("reports {condition}")));
         }
         let has_path = |view: &ClusterView| {
-            let mut paths = view.nodes.iter().filter_map(|it| it.wireguard.as_ref()?.path.as_ref());
+            let mut paths =
+                view.nodes.iter().filter_map(|node| node.wireguard.as_ref()?.path.as_ref());
             paths.any(|path| *path == MeshPath::Ok)
         };
         require(&has_path, "mesh", "reaches no other node through the mesh")
@@ -118,7 +120,7 @@ mod tests {
     }
 
     fn unmet(before: &Health, now: &Health) -> Option<&'static str> {
-        now.matches(before, "renamed", "v2").err().map(|it| it.gate)
+        now.matches(before, "renamed", "v2").err().map(|unmet| unmet.gate)
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Target {
     pub(crate) fn installed() -> Target {
         let unit = std::fs::read_to_string(UNITS[0]).unwrap_or_default();
         let prefix =
-            unit.lines().find_map(|it| it.strip_prefix("ExecStart=")?.strip_suffix("/jacod"));
+            unit.lines().find_map(|line| line.strip_prefix("ExecStart=")?.strip_suffix("/jacod"));
         let systemd = prefix.is_some() && has_systemd();
         Target { prefix: prefix.unwrap_or(PREFIX).into(), systemd, ..Target::system() }
     }
@@ -183,7 +183,7 @@ pub(crate) fn install(
         require_root()?;
     }
     // Without settings an invalid file is no obstacle: another version may have written it.
-    let configured = (!settings.is_empty()).then(|| configure(target, settings)).transpose()?;
+    let configured = if settings.is_empty() { None } else { Some(configure(target, settings)?) };
     let config = configured.as_ref().map(|(text, _)| text.as_str());
     let contents = Contents { target, binary, config, is_packaged };
     if !target.is_live() {

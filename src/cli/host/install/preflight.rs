@@ -44,7 +44,8 @@ pub(super) fn package_manager(target: &Target) -> Option<String> {
 
 /// Fails if a package owns the binary and the units.
 pub(crate) fn refuse_package(target: &Target) -> Result<(), Error> {
-    package_manager(target).map_or(Ok(()), |it| Err(packaged_fault("this host", &it).into()))
+    package_manager(target)
+        .map_or(Ok(()), |manager| Err(packaged_fault("this host", &manager).into()))
 }
 
 /// Checks that this binary can read the format of existing data. Corruption is ignored here,
@@ -74,7 +75,7 @@ pub(super) fn is_hidden_from_sudo(target: &Target) -> bool {
     let line =
         sudoers.lines().rfind(|line| line.starts_with("Defaults") && line.contains("secure_path"));
     line.is_some_and(|line| {
-        !line.split([':', '=', '"', ' ']).any(|it| Path::new(it) == target.prefix)
+        !line.split([':', '=', '"', ' ']).any(|directory| Path::new(directory) == target.prefix)
     })
 }
 

@@ -48,7 +48,7 @@ impl Activity {
     fn parse(stat: &str) -> Option<Activity> {
         let mut fields = stat.rsplit_once(") ")?.1.split(' ');
         let state = fields.next().filter(|state| !matches!(*state, "Z" | "X"))?;
-        let ticks = fields.skip(10).take(4).filter_map(|it| it.parse::<u64>().ok()).sum();
+        let ticks = fields.skip(10).take(4).filter_map(|field| field.parse::<u64>().ok()).sum();
         Some(Activity { is_busy: matches!(state, "R" | "D"), ticks })
     }
 

@@ -24,8 +24,10 @@ pub(super) fn replace(
     start: bool,
     done: &mut Installed,
 ) -> Result<(), Error> {
-    let (target, _lock) = (contents.target, lock()?);
-    let (undo, start) = (Undo::of(target), start && target.systemd);
+    let target = contents.target;
+    let _lock = lock()?;
+    let undo = Undo::of(target);
+    let start = start && target.systemd;
     let gate = Gate::observe(globals, target).map_err(Error::Coded)?;
     let running = gate.process.and_then(|process| process.replaced_binary(target));
     let was_interrupted = undo.is_pending();
@@ -33,16 +35,19 @@ pub(super) fn replace(
     let is_outdated = gate.process.is_some() && (changes || running.is_some());
     let restarts = start && (is_outdated || was_interrupted);
     if restarts && gate.costs_majority() {
-        match has_terminal() {
-            true => confirm_loss_of_majority(globals, &gate.node).map_err(Error::Coded)?,
+        if has_terminal() {
+            confirm_loss_of_majority(globals, &gate.node).map_err(Error::Coded)?;
+        } else {
             // Scripts for earlier releases pass no `--yes`.
-            false => eprint_line(&format!("warning: {}", majority_fault(&gate.node).message)),
+            eprint_line(&format!("warning: {}", majority_fault(&gate.node).message));
         }
     }
     notice(globals, "Creating user and group jaco");
     let is_first = !target.binary().is_file();
-    done.warnings
-        .extend(user_and_service::create_user(dist::SYSUSERS)?.into_iter().filter(|_| is_first));
+    let warnings = user_and_service::create_user(dist::SYSUSERS)?;
+    if is_first {
+        done.warnings.extend(warnings);
+    }
     user_and_service::create_state_dir(Path::new(STATE_DIR))?;
 
     gate.ignore_signals();

@@ -10,8 +10,9 @@ pub(crate) fn configure(target: &Target, settings: &[String]) -> Result<(String,
     let mut text =
         existing.map_or(dist::CONFIG.to_owned(), |bytes| String::from_utf8_lossy(&bytes).into());
     for setting in settings {
-        let is_key =
-            |key: &str| key.bytes().all(|it| it.is_ascii_alphanumeric() || b"_.".contains(&it));
+        let is_key = |key: &str| {
+            key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte))
+        };
         match setting.split_once('=') {
             Some((key, value)) if is_key(key) && !value.contains(char::is_control) => {
                 text = with_key(&text, key, value);
@@ -28,7 +29,7 @@ pub(crate) fn configure(target: &Target, settings: &[String]) -> Result<(String,
 /// overrides a nested one above it.
 fn with_key(text: &str, key: &str, value: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
-    let is_key = |line: &&str| line.split_once(':').is_some_and(|(it, _)| it.trim_end() == key);
+    let is_key = |line: &&str| line.split_once(':').is_some_and(|(name, _)| name.trim_end() == key);
     let start = lines.iter().position(is_key).unwrap_or(lines.len());
     let continues = |line: &&&str| line.starts_with([' ', '-']);
     let end = start + 1 + lines.iter().skip(start + 1).take_while(continues).count();

@@ -81,7 +81,7 @@ fn settings_are_written_once_and_only_if_all_are_valid() {
         assert!(!root.try_exists().unwrap(), "{bad}");
     }
     set("wg_port=7").unwrap();
-    assert!(set("wg_port=7").unwrap().installed.iter().all(|it| it.action == Action::Kept));
+    assert!(set("wg_port=7").unwrap().installed.iter().all(|placed| placed.action == Action::Kept));
     assert!(run(&target(&root), &binary).values().all(|action| *action == Action::Kept));
     let text = fs::read_to_string(root.join("etc/jaco/jacod.yaml")).unwrap();
     assert_eq!(text, format!("{}node_name: a\nwg_port: 7\n", dist::CONFIG));
@@ -245,7 +245,7 @@ fn the_files_of_a_package_are_left_to_its_manager() {
     }
     assert_eq!(files(&root), packaged);
     let done = install_with(&target, &target.binary(), &settings).unwrap();
-    assert_eq!(done.installed.iter().map(|it| &it.path).collect::<Vec<_>>(), [CONFIG_FILE]);
+    assert_eq!(done.installed.iter().map(|placed| &placed.path).collect::<Vec<_>>(), [CONFIG_FILE]);
     let purge = Purge { docker_host: String::new(), volumes: false };
     remove(&target, Path::new(STATE_DIR), Some(&purge), &mut |_| {}).unwrap();
     assert_eq!(files(&root), packaged);

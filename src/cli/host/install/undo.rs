@@ -48,7 +48,7 @@ impl Undo {
         for path in self.others.iter().chain([&self.binary]) {
             unless_missing(path, fs::rename(kept(path), path))?;
             let directory = File::open(path.parent().unwrap_or(path));
-            unless_missing(path, directory.and_then(|it| it.sync_all()))?;
+            unless_missing(path, directory.and_then(|directory| directory.sync_all()))?;
         }
         // A rename between two links of one file leaves both.
         self.discard()
@@ -57,7 +57,8 @@ impl Undo {
     /// Ends the installation. A binary that was replaced stays as `jaco.prev`, but displaces an
     /// earlier one only if it `has_worked`.
     pub(super) fn finish(&self, has_worked: bool) -> Result<(), Error> {
-        let (old, previous) = (kept(&self.binary), self.binary.with_extension("prev"));
+        let old = kept(&self.binary);
+        let previous = self.binary.with_extension("prev");
         let is_wanted = self.is_pending() && (has_worked || !previous.is_file());
         if is_wanted && read(&old)? != read(&self.binary)? {
             unless_missing(&old, fs::rename(&old, previous))?;

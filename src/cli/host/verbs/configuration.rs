@@ -33,9 +33,9 @@ pub(crate) fn run(globals: &Globals, path: Option<&str>) -> Outcome {
         return Ok(());
     }
     let table = Table::of(&loaded.effective)
-        .column("KEY", |it| it.key)
-        .column("VALUE", |it| &it.value)
-        .column("ORIGIN", |it| &it.origin)
+        .column("KEY", |setting| setting.key)
+        .column("VALUE", |setting| &setting.value)
+        .column("ORIGIN", |setting| &setting.origin)
         .whole("VALUE");
     print(&table.fit(globals.width()));
     Ok(())

@@ -93,7 +93,7 @@ pub(crate) fn install(globals: &Globals, verb: &Install) -> Outcome {
         } else if done.started {
             text += "Started jaco.service. Create a cluster with: jaco cluster init\n";
         }
-        text.extend(done.way_back.iter().map(|it| format!("Upgrade: {it}\n")));
+        text.extend(done.way_back.iter().map(|advice| format!("Upgrade: {advice}\n")));
         text
     });
     Ok(())

@@ -87,26 +87,27 @@ fn network(client: &Client, config: &Config, peers: &[String], report: &HostRepo
     let results = client.block_on(join_all(peers.iter().map(|peer| connect(peer))));
     let mut checks = reached(peers, &results);
     // A join prefers the address that routes to the cluster, and a member keeps it.
-    let source = results.into_iter().flatten().next().filter(|_| !is_member);
+    let source = if is_member { None } else { results.into_iter().flatten().next() };
     let preferred = source.or_else(|| NodeDir::of(&config.data_dir).preferred_address());
     let Config { listen_addr, cluster_addr, advertise_addr, .. } = config;
     let own = host_addresses();
     match resolve_addresses(listen_addr, cluster_addr, advertise_addr, preferred) {
-        Ok(at) if [at.api, at.peer].iter().any(|it| !is_own(it.ip())) => {
+        Ok(at) if [at.api, at.peer].iter().any(|address| !is_own(address.ip())) => {
             let message =
                 format!("cannot listen on {listen_addr} and {cluster_addr}: no such address");
             checks.push(Check::fail("address", message, &choose(&own)));
         }
         Ok(at) => {
             let is_automatic = *cluster_addr != at.peer.to_string() && advertise_addr.is_empty();
-            checks.push(match is_automatic && !is_member {
-                true => automatic_address(at.peer.ip(), source, &own),
-                false => Check::ok("address", at.public_peer.clone()),
+            checks.push(if is_automatic && !is_member {
+                automatic_address(at.peer.ip(), source, &own)
+            } else {
+                Check::ok("address", at.public_peer.clone())
             });
-            match (is_member, &report.daemon_version) {
-                (false, _) => checks.extend(free_ports(config, &at)),
-                (true, Some(_)) => checks.push(listening(&at)),
-                (true, None) => {}
+            if !is_member {
+                checks.extend(free_ports(config, &at));
+            } else if report.daemon_version.is_some() {
+                checks.push(listening(&at));
             }
         }
         Err(error) => checks.push(Check::fail("address", error.to_string(), &choose(&own))),
@@ -124,9 +125,10 @@ fn reached(peers: &[String], results: &[Result<IpAddr, String>]) -> Vec<Check> {
         Some(Check::fail("outbound", message, OPEN_PORTS))
     });
     let closed: Vec<Check> = closed.collect();
-    match closed.is_empty() && !peers.is_empty() {
-        true => vec![Check::ok("outbound", format!("connects to {}", peers.join(", ")))],
-        false => closed,
+    if closed.is_empty() && !peers.is_empty() {
+        vec![Check::ok("outbound", format!("connects to {}", peers.join(", ")))]
+    } else {
+        closed
     }
 }
 
@@ -166,7 +168,8 @@ fn free_ports(config: &Config, at: &Addresses) -> Vec<Check> {
     });
     let mut checks: Vec<Check> = failed.collect();
     if checks.is_empty() {
-        let (api, peer) = (at.api.port(), at.peer.port());
+        let api = at.api.port();
+        let peer = at.peer.port();
         checks.push(Check::ok(
             "ports",
             format!("{api}/tcp, {peer}/tcp and {}/udp are free", config.wg_port),

@@ -62,7 +62,7 @@ pub(crate) struct Restore {
 
 pub(crate) fn run(globals: &Globals, verb: &Restore) -> Outcome {
     let modes = [verb.check, verb.extract.is_some(), verb.paused || verb.revoke_tokens];
-    if modes.iter().filter(|it| **it).count() > 1 {
+    if modes.iter().filter(|is_chosen| **is_chosen).count() > 1 {
         return Err(Failure::usage(
             "--check and --extract restore nothing, and exclude each other, --paused and --revoke-tokens",
         ));
@@ -71,7 +71,7 @@ pub(crate) fn run(globals: &Globals, verb: &Restore) -> Outcome {
     let for_target = [&verb.backup, &verb.identity, &verb.ssh_password_file, &verb.host_key];
     let read = |input: &mut dyn Read| perform(globals, verb, input, &identities);
     match (verb.input.as_deref(), &verb.from) {
-        (Some(_), None) if for_target.iter().any(|it| it.is_some()) => Err(Failure::usage(
+        (Some(_), None) if for_target.iter().any(|flag| flag.is_some()) => Err(Failure::usage(
             "--backup, --identity, --ssh-password-file and --host-key need --from",
         )),
         (Some("-"), None) => read(&mut io::stdin()),
@@ -88,8 +88,8 @@ pub(crate) fn run(globals: &Globals, verb: &Restore) -> Outcome {
 }
 
 fn open_target(globals: &Globals, verb: &Restore, url: &str) -> Result<Download, Failure> {
-    let (identity, ssh_password_file) =
-        (verb.identity.as_deref(), verb.ssh_password_file.as_deref());
+    let identity = verb.identity.as_deref();
+    let ssh_password_file = verb.ssh_password_file.as_deref();
     let login = LoginFlags { identity, ssh_password_file }.read(url)?;
     let download = Download::open(url, &login, verb.host_key.as_deref(), verb.backup.as_deref())?;
     if let (None, Some(key)) = (&verb.host_key, &download.host_key) {
@@ -161,13 +161,17 @@ fn host(name: Option<&str>) -> Result<Host, Failure> {
         Failure::manifest(
             faults
                 .into_iter()
-                .map(|it| {
-                    Fault::new(ErrorCode::ValidationFailed, it.replace("JACO_NODE_NAME", origin))
+                .map(|message| {
+                    Fault::new(
+                        ErrorCode::ValidationFailed,
+                        message.replace("JACO_NODE_NAME", origin),
+                    )
                 })
                 .collect(),
         )
     })?;
-    let (version, clock) = (jaco_release::VERSION, jaco_kit::Clock::new());
+    let version = jaco_release::VERSION;
+    let clock = jaco_kit::Clock::new();
     Ok(Host { config: loaded.config, version, opens_ports: true, clock })
 }
 
@@ -209,8 +213,10 @@ fn describe(report: &Report) -> String {
 
 fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
     let name = jaco_membership::node_name(&host.config);
-    let waiting =
-        report.waiting.iter().map(|it| format!("{} of {}, on {}", it.name, it.deployment, it.host));
+    let waiting = report
+        .waiting
+        .iter()
+        .map(|volume| format!("{} of {}, on {}", volume.name, volume.deployment, volume.host));
     let data = "Replicas wait for this data until its host is a member. `jaco volume adopt` takes \
                 a copy, and `jaco volume rm` starts empty";
     let take_over = "No backup is stored in these targets until this cluster takes them over. Unless \

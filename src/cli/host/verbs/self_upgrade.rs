@@ -81,9 +81,8 @@ pub(crate) fn run(globals: &Globals, verb: &SelfUpgrade) -> Outcome {
     let binary = Binary::verified(globals, source, verb.sha256.as_slice())?;
     binary.check_processor(HOST, std::env::consts::ARCH)?;
     let from = version_of(&target.binary()).unwrap_or_else(|_| jaco_release::VERSION.to_owned());
-    let check_age = |printed| match verb.allow_downgrade {
-        true => Ok(()),
-        false => binary.refuse_downgrade(printed, HOST, &from),
+    let check_age = |printed| {
+        if verb.allow_downgrade { Ok(()) } else { binary.refuse_downgrade(printed, HOST, &from) }
     };
     check_age(None)?;
     let to = binary.version.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -123,14 +122,15 @@ impl Upgraded {
         if !self.started {
             text += "Restart jacod to use it.\n";
         }
-        text.extend(self.way_back.iter().map(|it| format!("Upgrade: {it}\n")));
+        text.extend(self.way_back.iter().map(|advice| format!("Upgrade: {advice}\n")));
         text
     }
 }
 
 /// Returns the version that a binary prints, or the reason why it prints none.
 fn version_of(binary: &Path) -> Result<String, String> {
-    let output = Command::new(binary).arg("--version").output().map_err(|it| it.to_string())?;
+    let output =
+        Command::new(binary).arg("--version").output().map_err(|error| error.to_string())?;
     let version = printable(String::from_utf8_lossy(&output.stdout).trim());
     match jaco_release::Version::parse(&version) {
         _ if !output.status.success() => Err(output.status.to_string()),

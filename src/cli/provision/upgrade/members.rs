@@ -84,10 +84,12 @@ pub(super) fn connect<'a>(
         Server::Ssh(destination) => Some(destination),
         Server::Socket(_) | Server::Tls(_) => None,
     });
-    let own = request.binaries.is_empty().then(binary::running).flatten();
+    let own = if request.binaries.is_empty() { binary::running() } else { None };
     let binaries: Vec<&Binary> = request.binaries.iter().chain(&own).collect();
     let login = Login { globals, options, request, binaries };
-    let (mut members, mut view, mut problem) = (Vec::<Member<'_>>::new(), None, None);
+    let mut members = Vec::<Member<'_>>::new();
+    let mut view = None;
+    let mut problem = None;
     for server in servers.clone() {
         let has = |name: &String| members.iter().any(|member| member.name == *name);
         if view.is_some() && !request.nodes.is_empty() && request.nodes.iter().all(has) {
@@ -99,10 +101,9 @@ pub(super) fn connect<'a>(
                 members.push(member);
             }
             Err(failure) if failure.is(ErrorCode::Unreachable) => {
-                failure
-                    .fault()
-                    .into_iter()
-                    .for_each(|it| notice(globals, &format!("warning: {}", it.message)));
+                if let Some(fault) = failure.fault() {
+                    notice(globals, &format!("warning: {}", fault.message));
+                }
                 problem = Some(failure);
             }
             Err(failure) => return Err(failure),
@@ -144,7 +145,8 @@ fn wanted<'v>(view: &'v ClusterView, names: &[String]) -> Result<Vec<&'v NodeVie
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named {name:?}"));
         return Err(fault.suggesting(name, view.nodes.iter().map(|node| node.hostname.as_str())));
     }
-    Ok(view.nodes.iter().filter(|it| names.is_empty() || names.contains(&it.hostname)).collect())
+    let is_chosen = |node: &&NodeView| names.is_empty() || names.contains(&node.hostname);
+    Ok(view.nodes.iter().filter(is_chosen).collect())
 }
 
 struct Login<'a, 'b> {
@@ -177,7 +179,9 @@ impl<'a, 'b> Login<'a, 'b> {
         like: Option<&Destination>,
     ) -> Result<Member<'a>, Failure> {
         let host = host_and_port(&node.address).map_or(node.hostname.clone(), |(host, _)| host);
-        let (user, port) = like.map(|it| (it.user.clone(), it.port)).unwrap_or_default();
+        let (user, port) = like
+            .map(|destination| (destination.user.clone(), destination.port))
+            .unwrap_or_default();
         let opened = self.open(Destination { user, host, port });
         opened.map(|(member, _)| member).map_err(|failure| match failure.fault() {
             Some(fault) if fault.detail("server").is_some() => {
@@ -213,9 +217,10 @@ impl<'a, 'b> Login<'a, 'b> {
         let Some(binary) = self.for_system(&member.host.system) else { return Ok(()) };
         let printed = &member.host.program.version;
         binary.check_version(printed)?;
-        match self.request.allow_downgrade {
-            true => Ok(()),
-            false => binary.refuse_downgrade(Some(printed), &member.name, &member.old_version()),
+        if self.request.allow_downgrade {
+            Ok(())
+        } else {
+            binary.refuse_downgrade(Some(printed), &member.name, &member.old_version())
         }
     }
 }

@@ -57,7 +57,8 @@ impl TlsAccess {
         let ca = client.call(GetCa {})?;
         (self.server, self.ca_digest) = (ca.server, Some(ca.ca_digest));
         if with_token {
-            let (name, scopes) = ("bootstrap".to_owned(), vec!["admin".to_owned()]);
+            let name = "bootstrap".to_owned();
+            let scopes = vec!["admin".to_owned()];
             let body = TokenRequest { name, scopes, ..TokenRequest::default() };
             self.operator_token = Some(client.call(IssueToken { body })?.token);
         }

@@ -35,7 +35,7 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome {
     let Recover { inspect, confirm, force, discard } = verb;
-    if [inspect, confirm.is_some(), discard].iter().filter(|it| **it).count() > 1 {
+    if [inspect, confirm.is_some(), discard].iter().filter(|is_chosen| **is_chosen).count() > 1 {
         return Err(Failure::usage("--inspect, --confirm and --discard are mutually exclusive"));
     } else if force && confirm.is_none() {
         return Err(Failure::usage("--force needs --confirm"));
@@ -43,10 +43,11 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome 
         return discard_log(globals, client);
     }
     let first = client.call_once(RecoverCluster { body: RecoverRequest::default() });
-    let is_stopped = first.as_ref().is_err_and(|it| it.is(ErrorCode::Unreachable));
+    let is_stopped = first.as_ref().is_err_and(|failure| failure.is(ErrorCode::Unreachable));
     let view = if is_stopped { host::recover(&RecoverRequest::default()) } else { first }?;
     if confirm.is_none() {
-        let (best, name) = (&view.best, &view.name);
+        let best = &view.best;
+        let name = &view.name;
         let next = format!(
             "If the absent hosts are off for good, run on {best}:\n  jaco cluster recover --confirm {name}\n"
         );
@@ -69,13 +70,14 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome 
         wait_for_epoch(client, view.epoch)?;
     }
     show(globals, &view, || {
-        let (host, epoch) = (&view.host, view.epoch);
+        let host = &view.host;
+        let epoch = view.epoch;
         let start = if is_stopped {
             "Start the daemon within 15 minutes: systemctl start jaco\n"
         } else {
             ""
         };
-        let remove = view.absent.iter().map(|it| format!("jaco node remove --force {it}"));
+        let remove = view.absent.iter().map(|absent| format!("jaco node remove --force {absent}"));
         let remove =
             list("Nodes that return follow by themselves. For those that will not", remove);
         let take_over = "No backup is stored in these targets until this cluster takes them over";
@@ -88,7 +90,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome 
 fn discard_log(globals: &Globals, client: &Client) -> Outcome {
     let state = client.call_once(GetCluster {}).map(drop);
     let conflict = state.as_ref().err().and_then(Failure::fault);
-    let Some(conflict) = conflict.filter(|it| it.code == ErrorCode::EpochConflict) else {
+    let Some(conflict) = conflict.filter(|fault| fault.code == ErrorCode::EpochConflict) else {
         state?;
         let message = "this node is in no conflict with a rescue, so there is nothing to discard";
         return Err(Fault::new(ErrorCode::Conflict, message).into());
@@ -102,13 +104,13 @@ fn discard_log(globals: &Globals, client: &Client) -> Outcome {
 }
 
 fn ask(globals: &Globals, question: &str) -> Outcome {
-    match (globals.yes, has_terminal()) {
-        (true, _) => Ok(()),
-        (false, true) => require_yes(question).inspect_err(|_| eprint_line("Nothing was changed.")),
-        (false, false) => {
-            Err(Failure::usage(format!("{question} Without a terminal, --yes confirms that")))
-        }
+    if globals.yes {
+        return Ok(());
     }
+    if !has_terminal() {
+        return Err(Failure::usage(format!("{question} Without a terminal, --yes confirms that")));
+    }
+    require_yes(question).inspect_err(|_| eprint_line("Nothing was changed."))
 }
 
 fn wait_for_epoch(client: &Client, epoch: u64) -> Outcome {
@@ -116,7 +118,7 @@ fn wait_for_epoch(client: &Client, epoch: u64) -> Outcome {
     while clock.mono().0 < RESTART_TIMEOUT.0 {
         if client
             .call_once(GetCluster {})
-            .is_ok_and(|it| it.epoch == Some(epoch) && it.leader.is_some())
+            .is_ok_and(|cluster| cluster.epoch == Some(epoch) && cluster.leader.is_some())
         {
             return Ok(());
         }
@@ -128,14 +130,16 @@ fn wait_for_epoch(client: &Client, epoch: u64) -> Outcome {
 
 fn text(view: &RecoveryView) -> String {
     let table = Table::of(&view.survivors)
-        .column("SURVIVOR", |it| &it.host)
-        .column("EPOCH", |it| it.epoch)
-        .column("TERM", |it| it.term)
-        .column("LAST_TERM", |it| it.last_term)
-        .column("LAST_INDEX", |it| it.last_index)
-        .column("COMMIT", |it| it.commit)
-        .column("STATE_HASH", |it| it.state_hash.get(..12).unwrap_or_default())
-        .column("AGE", |it| crate::time::format_elapsed(&it.changed_at, crate::time::now()));
+        .column("SURVIVOR", |survivor| &survivor.host)
+        .column("EPOCH", |survivor| survivor.epoch)
+        .column("TERM", |survivor| survivor.term)
+        .column("LAST_TERM", |survivor| survivor.last_term)
+        .column("LAST_INDEX", |survivor| survivor.last_index)
+        .column("COMMIT", |survivor| survivor.commit)
+        .column("STATE_HASH", |survivor| survivor.state_hash.get(..12).unwrap_or_default())
+        .column("AGE", |survivor| {
+            crate::time::format_elapsed(&survivor.changed_at, crate::time::now())
+        });
     [
         format!("{}Best log: {}\n", table.text(), view.best),
         list("Absent", &view.absent),

@@ -61,7 +61,7 @@ pub(in crate::verbs) struct Recorded {
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: RecoveryKey) -> Outcome {
     let setting = client.call(GetSettings {})?.settings.remove(ClusterMeta::RECOVERY_KEY);
-    let previous = setting.map(|it| it.value);
+    let previous = setting.map(|setting| setting.value);
     let key_file = match (verb.verb, &previous) {
         (Verb::Create(Create { key_file }), None)
         | (Verb::Rotate(Rotate { key_file }), Some(_)) => key_file,
@@ -115,8 +115,9 @@ fn have_typed_back(key: &Identity) -> Outcome {
     let secret = key.to_string();
     eprint_line(&format!("Store this private key now:\n\n  {}\n", secret.expose_secret()));
     let typed = read_hidden("Paste it back from where you have stored it:");
-    match typed.is_ok_and(|it| it.trim() == secret.expose_secret()) {
-        true => Ok(()),
-        false => Err(Failure::usage("that is not the key; nothing was changed")),
+    if typed.is_ok_and(|typed| typed.trim() == secret.expose_secret()) {
+        Ok(())
+    } else {
+        Err(Failure::usage("that is not the key; nothing was changed"))
     }
 }

@@ -39,5 +39,5 @@ fn list(headline: &str, view: &ResetKeysView) -> String {
     if view.lost.is_empty() {
         return format!("{headline} nothing: the store is empty\n");
     }
-    view.lost.iter().fold(format!("{headline}:\n"), |text, it| format!("{text}- {it}\n"))
+    view.lost.iter().fold(format!("{headline}:\n"), |text, loss| format!("{text}- {loss}\n"))
 }

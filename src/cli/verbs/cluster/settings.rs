@@ -85,8 +85,8 @@ fn print(globals: &Globals, view: &SettingsView) {
     let settings = Vec::from_iter(&view.settings);
     let table = Table::of(&settings)
         .column("KEY", |(key, _)| key)
-        .column("VALUE", |(_, it)| &it.value)
-        .column("SOURCE", |(_, it)| &it.source)
+        .column("VALUE", |(_, setting)| &setting.value)
+        .column("SOURCE", |(_, setting)| &setting.source)
         .whole("VALUE");
     show(globals, view, || table.fit(globals.width()));
 }

@@ -41,7 +41,8 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Upgrade) -> Outcome 
     }
     let binaries = sources.iter().map(|source| Binary::verified(globals, source, &sha256));
     let binaries = binaries.collect::<Result<_, _>>()?;
-    let nodes = nodes.iter().flat_map(|it| it.split(',')).map(|it| it.trim().to_owned()).collect();
+    let nodes =
+        nodes.iter().flat_map(|list| list.split(',')).map(|name| name.trim().to_owned()).collect();
     let request = Request { binaries, nodes, allow_downgrade, dry_run };
     let (report, outcome) = upgrade::run(globals, client, &request)?;
     show(globals, &report, || report.text());

@@ -39,7 +39,7 @@ pub(super) fn run(globals: &Globals, verb: Add) -> Outcome {
     contexts::check_name(&verb.name)?;
     require_free(&Contexts::load()?, &verb.name)?;
     let servers: Vec<&str> =
-        globals.access.flags.server.iter().chain(&verb.server).map(|it| &**it).collect();
+        globals.access.flags.server.iter().chain(&verb.server).map(|server| &**server).collect();
     if servers.is_empty() {
         return Err(Failure::usage("context add needs --server"));
     }
@@ -117,15 +117,15 @@ fn test_tls(globals: &Globals, verb: &Add, servers: &[Server], context: &mut Con
 }
 
 fn read_token(access: &Access, verb: &Add) -> Result<BearerToken, Failure> {
-    let text = match (verb.token_stdin, io::stdin().is_terminal()) {
-        (true, _) if access.flags.has_token() => {
-            return Err(Failure::usage("give only one of --token-stdin, --token-file and --token"));
-        }
-        (true, false) => io::read_to_string(io::stdin()),
-        (_, true) => read_hidden("Token:"),
-        (false, false) => {
-            return Err(Failure::usage("TLS needs a token: use --token-stdin or JACO_TOKEN"));
-        }
+    if verb.token_stdin && access.flags.has_token() {
+        return Err(Failure::usage("give only one of --token-stdin, --token-file and --token"));
+    }
+    let text = if io::stdin().is_terminal() {
+        read_hidden("Token:")
+    } else if verb.token_stdin {
+        io::read_to_string(io::stdin())
+    } else {
+        return Err(Failure::usage("TLS needs a token: use --token-stdin or JACO_TOKEN"));
     };
     let text = text.map_err(|error| Failure::usage(format!("cannot read the token: {error}")))?;
     Ok(parse_token(&text, "standard input")?)

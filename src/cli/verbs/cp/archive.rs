@@ -23,7 +23,7 @@ pub(super) fn relay(
     let mut start = Vec::new();
     input.by_ref().take(BLOCK as u64).read_to_end(&mut start)?;
     let is_tar = start.get(257..262) == Some(b"ustar");
-    let is_compressed = !is_tar && COMPRESSED.iter().any(|it| start.starts_with(it));
+    let is_compressed = !is_tar && COMPRESSED.iter().any(|magic| start.starts_with(magic));
     let mut input = Tee { input: start.as_slice().chain(input), output };
     if is_compressed {
         return io::copy(&mut input, &mut io::sink()).map(drop);

@@ -45,7 +45,8 @@ pub(super) fn run(
         // The thread is not joined, because it may wait for the reader of a pipe.
         return transfer::run(globals, client, call, work).0;
     }
-    let (destination, keeps_owners) = (verb.destination.clone(), verb.archive);
+    let destination = verb.destination.clone();
+    let keeps_owners = verb.archive;
     let (outcome, thread) = transfer::run(globals, client, call, move |node| {
         let source = node.plan()?;
         unpack(node, &source, &target(&source, &destination)?, keeps_owners).map_err(failed)

@@ -24,12 +24,13 @@ pub(super) fn pack(
     let staging = target.staging.as_deref().map(Path::new);
     let mut packer = Packer { output, staging, keeps_owners, linked: BTreeMap::new() };
     let top = PathBuf::from(target.name.as_deref().unwrap_or_default());
-    let (mut stack, mut skipped) = (vec![(source.to_owned(), top)], Vec::new());
+    let mut stack = vec![(source.to_owned(), top)];
+    let mut skipped = Vec::new();
     while let Some((path, name)) = stack.pop() {
         let found = path.symlink_metadata().map_err(naming(&path))?;
         if found.is_dir() {
-            let leaves =
-                fs::read_dir(&path).and_then(|it| it.map(|it| Ok(it?.file_name())).collect());
+            let leaves = fs::read_dir(&path)
+                .and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
             let mut leaves: Vec<_> = leaves.map_err(naming(&path))?;
             leaves.sort();
             stack.extend(leaves.iter().rev().map(|leaf| (path.join(leaf), name.join(leaf))));
@@ -63,7 +64,7 @@ impl Packer<'_> {
         let found = file.metadata()?;
         // The engine drops these bits when it creates a hard link.
         let may_link = found.mode() & SET_ID == 0;
-        let staging = self.staging.filter(|_| may_link);
+        let staging = if may_link { self.staging } else { None };
         if may_link && found.nlink() > 1 {
             let first =
                 self.linked.entry((found.dev(), found.ino())).or_insert(name.into()).clone();
@@ -103,7 +104,8 @@ impl Packer<'_> {
         // A builder ends its archive when it is dropped, so it never gets the real output.
         let mut builder = Builder::new(Vec::new());
         // `append_link` tidies a target that fits the header, and keeps a longer one as it is.
-        match link.filter(|it| header.set_link_name_literal(it.as_os_str().as_bytes()).is_err()) {
+        match link.filter(|link| header.set_link_name_literal(link.as_os_str().as_bytes()).is_err())
+        {
             Some(long) => builder.append_link(&mut header, name, long)?,
             None => builder.append_data(&mut header, name, io::empty())?,
         }

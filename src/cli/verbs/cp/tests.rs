@@ -45,8 +45,8 @@ fn unpack_as(mut archive: &[u8], target: &Path) -> io::Result<()> {
 }
 
 fn names(directory: &Path) -> Vec<String> {
-    let names = fs::read_dir(directory).unwrap().map(|it| it.unwrap().file_name());
-    let mut names = Vec::from_iter(names.map(|it| it.into_string().unwrap()));
+    let names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name());
+    let mut names = Vec::from_iter(names.map(|name| name.into_string().unwrap()));
     names.sort();
     names
 }
@@ -76,7 +76,7 @@ fn a_tree_comes_back_with_modes_times_and_links() {
     unpack_as(&archive, &copy).unwrap();
     assert!(packed(&copy, None) == archive);
     assert_eq!(copy.join("link").read_link().unwrap().as_os_str(), "..//out/./side");
-    let [twin, sub] = ["twin", "sub"].map(|it| copy.join(it).metadata().unwrap());
+    let [twin, sub] = ["twin", "sub"].map(|name| copy.join(name).metadata().unwrap());
     assert_eq!((twin.nlink(), twin.mtime(), sub.mode() & 0o777), (2, 1_000_000, 0o750));
     assert_eq!(names(destination.path()), ["copy"]);
 }
@@ -87,8 +87,8 @@ fn a_staged_file_gets_its_name_after_its_last_byte() {
     let bytes = packed(&source.path().join("twin"), Some("staged"));
     let mut archive = tar::Archive::new(bytes.as_slice());
     let entries = archive.entries().unwrap().map(Result::unwrap);
-    let entries =
-        entries.map(|it| format!("{:?} {:?}", it.path().unwrap(), it.link_name().unwrap()));
+    let entries = entries
+        .map(|entry| format!("{:?} {:?}", entry.path().unwrap(), entry.link_name().unwrap()));
     assert_eq!(Vec::from_iter(entries), [r#""staged" None"#, r#""top" Some("staged")"#]);
 }
 
@@ -99,7 +99,7 @@ fn an_archive_that_is_cut_anywhere_is_an_error_and_changes_nothing() {
     for length in (0..archive.len() - 512).step_by(256) {
         let cut = &archive[..length];
         let errors = [unpack_as(cut, destination.path()), relay(cut, &mut io::sink(), |_| Ok(()))];
-        for error in errors.map(|it| it.unwrap_err().to_string()) {
+        for error in errors.map(|result| result.unwrap_err().to_string()) {
             assert!(error.starts_with("the tar archive ends too early"), "{length}: {error}");
         }
         assert_eq!(names(destination.path()), ["none"]);

@@ -32,7 +32,8 @@ pub(super) fn run(
     call: CopyFiles,
     work: impl FnOnce(&mut Node) -> Result<Vec<PathBuf>, Failure> + Send + 'static,
 ) -> (Outcome, JoinHandle<()>) {
-    let ((sender, to_node), (to_thread, received)) = (mpsc::channel(QUEUED), mpsc::channel(QUEUED));
+    let (sender, to_node) = mpsc::channel(QUEUED);
+    let (to_thread, received) = mpsc::channel(QUEUED);
     let (done, worked) = oneshot::channel();
     let thread = std::thread::spawn(move || {
         let _ = done.send(work(&mut Node { received, unread: Some(Cursor::default()), sender }));

@@ -52,7 +52,7 @@ pub(super) fn unpack(
 
 /// Returns the directory that contains `path`.
 pub(super) fn parent(path: &Path) -> &Path {
-    path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Like [`Path::join`], but an empty name adds no slash.
@@ -109,8 +109,8 @@ impl Tree {
 
     /// Creates an entry. Each of the calls fails if its path exists, also as a link.
     fn add(&mut self, name: &Path, entry: &mut Entry<'_, impl Read>) -> io::Result<()> {
-        let (path, attributes) =
-            (self.path(name)?, Attributes::of(entry.header(), self.keeps_owners)?);
+        let path = self.path(name)?;
+        let attributes = Attributes::of(entry.header(), self.keeps_owners)?;
         let link = entry.link_name()?.unwrap_or_default().into_owned();
         match entry.header().entry_type() {
             EntryType::Directory => {

@@ -33,7 +33,8 @@ pub(super) fn run(
             && let Ok(replicas) = replicas_of(client, &query.target)
             && replicas.len() > 1
         {
-            let (target, count) = (&query.target, replicas.len());
+            let target = &query.target;
+            let count = replicas.len();
             let advice = "choose one with --index N, or all with --all";
             return Err(Failure::usage(format!("{target} has {count} replicas; {advice}")));
         }
@@ -57,10 +58,10 @@ pub(super) fn run(
 /// Describes the source, and returns its path unless it is standard input.
 fn source(verb: &Cp) -> Result<(CopySource, Option<PathBuf>), Failure> {
     if verb.source == STREAM {
-        return match io::stdin().is_terminal() {
-            true => Err(Failure::usage("- reads a tar archive; redirect a file or a pipe to it")),
-            false => Ok((CopySource::Archive, None)),
-        };
+        if io::stdin().is_terminal() {
+            return Err(Failure::usage("- reads a tar archive; redirect a file or a pipe to it"));
+        }
+        return Ok((CopySource::Archive, None));
     }
     let given = Path::new(&verb.source);
     let unreadable = |error| failed(naming(given)(error));
@@ -85,7 +86,8 @@ fn to_one(
     let begins = begun.clone();
     let work = move |node: &mut Node| {
         let target: CopyTarget = node.plan()?;
-        let is_copied = |name: &&String| local.as_ref().is_some_and(|it| has_files(&it.join(name)));
+        let is_copied =
+            |name: &&String| local.as_ref().is_some_and(|root| has_files(&root.join(name)));
         if let Some(name) = target.unreachable.iter().find(is_copied) {
             return Err(failed(unreachable(&target, name)));
         }
@@ -107,7 +109,10 @@ fn send(
     let mut output = BufWriter::with_capacity(READ_SIZE, &mut *node);
     let check = |entry: &Path| {
         let is_below = |name: &&String| entry.starts_with(name) && entry != Path::new(name);
-        target.unreachable.iter().find(is_below).map_or(Ok(()), |it| Err(unreachable(target, it)))
+        match target.unreachable.iter().find(is_below) {
+            Some(name) => Err(unreachable(target, name)),
+            None => Ok(()),
+        }
     };
     let input = || BufReader::with_capacity(READ_SIZE, io::stdin());
     let sent = match local {

@@ -13,19 +13,17 @@ pub(super) fn checks(children: &[ChildView]) -> Vec<Check> {
 }
 
 fn failure(child: &ChildView) -> Option<Check> {
-    let (ChildView { name, restarts, .. }, cause) = (child, child.failure.as_ref()?);
+    let ChildView { name, restarts, .. } = child;
+    let cause = child.failure.as_ref()?;
     let hint = "the daemon's log has its last inputs: journalctl -u jaco";
-    Some(match child.running {
-        true => Check::warn(
+    Some(if child.running {
+        Check::warn(
             "children",
             format!("{name} runs again (restarts: {restarts}) after: {cause}"),
             hint,
-        ),
-        false => Check::fail(
-            "children",
-            format!("{name} is failing (restarts: {restarts}): {cause}"),
-            hint,
-        ),
+        )
+    } else {
+        Check::fail("children", format!("{name} is failing (restarts: {restarts}): {cause}"), hint)
     })
 }
 

@@ -65,8 +65,10 @@ async fn run_one(client: &Client, call: Exec, output: &Sender<Block>) -> u8 {
         ended.map_err(explain_cut)
     };
     ran.await.unwrap_or_else(|failure: Failure| {
-        let named =
-            failure.fault().cloned().map_or(failure, |it| it.with("replica", &replica).into());
+        let named = failure
+            .fault()
+            .cloned()
+            .map_or(failure, |fault| fault.with("replica", &replica).into());
         with_exit_code(named).print(Format::Table)
     })
 }

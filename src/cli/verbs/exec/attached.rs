@@ -69,7 +69,8 @@ pub(crate) async fn relay(
     signals: &mut Signals,
     after_signal: Pin<&mut dyn Future<Output = ()>>,
 ) -> Result<End, Failure> {
-    let (has_terminal, raw) = (terminal != Terminal::Unused, OnceCell::new());
+    let has_terminal = terminal != Terminal::Unused;
+    let raw = OnceCell::new();
     let enter_raw_mode = || {
         if has_terminal && raw.get().is_none() {
             let _ = raw.set(RawMode::enter().map_err(local_failure)?);
@@ -79,7 +80,8 @@ pub(crate) async fn relay(
     if terminal == Terminal::Raw {
         enter_raw_mode()?;
     }
-    let ((input, frames), (output, written)) = (channel(QUEUED), write_output());
+    let (input, frames) = channel(QUEUED);
+    let (output, written) = write_output();
     let receive = async move |frame| {
         let block = match frame {
             Frame::Data(channel, bytes) => enter_raw_mode().map(|()| (channel, bytes))?,

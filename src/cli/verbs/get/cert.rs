@@ -39,13 +39,13 @@ pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Cert) -> Outco
 
 fn table(globals: &Globals, rows: &[CertificateView], now: u64) -> String {
     Table::of(rows)
-        .column("DOMAIN", |it| &it.domain)
-        .column("STATE", |it| state(globals, &it.state))
-        .column("ENVIRONMENT", |it| &it.environment)
-        .optional("ISSUER", |it| it.issuer.as_ref())
-        .column("NOT_AFTER", |it| format_time(it.not_after.as_deref(), now))
-        .column("NEXT_ATTEMPT", |it| format_time(it.next_attempt_at.as_deref(), now))
-        .optional("LAST_ERROR", |it| it.last_error.as_ref())
+        .column("DOMAIN", |cert| &cert.domain)
+        .column("STATE", |cert| state(globals, &cert.state))
+        .column("ENVIRONMENT", |cert| &cert.environment)
+        .optional("ISSUER", |cert| cert.issuer.as_ref())
+        .column("NOT_AFTER", |cert| format_time(cert.not_after.as_deref(), now))
+        .column("NEXT_ATTEMPT", |cert| format_time(cert.next_attempt_at.as_deref(), now))
+        .optional("LAST_ERROR", |cert| cert.last_error.as_ref())
         .spare(&["ISSUER", "ENVIRONMENT"])
         .fit(globals.width())
 }

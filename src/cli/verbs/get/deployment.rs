@@ -50,12 +50,15 @@ fn show_revision(globals: &Globals, client: &Client, name: &str, verb: &Deployme
 /// Shows what a token without access to the documents may read, or fails with `refusal`.
 fn summary(globals: &Globals, client: &Client, name: &str, refusal: Failure) -> Outcome {
     let all = client.call(ListDeployments {})?;
-    let found = all.iter().find(|it| it.name == name).ok_or(refusal)?;
+    let found = all.iter().find(|deployment| deployment.name == name).ok_or(refusal)?;
     show(globals, found, || {
         key_values(&[
             ("Deployment", found.name.clone()),
             ("Revision", found.revision.to_string()),
-            ("Previous", found.previous_revision.map(|it| it.to_string()).unwrap_or_default()),
+            (
+                "Previous",
+                found.previous_revision.map(|revision| revision.to_string()).unwrap_or_default(),
+            ),
             ("Status", state(globals, &found.state)),
             ("Services", found.services.join(", ")),
         ])
@@ -75,13 +78,13 @@ fn text(globals: &Globals, view: &DeploymentView) -> String {
         ("Applied by", view.origin_user.clone()),
     ]);
     let table = Table::of(&view.services)
-        .column("SERVICE", |it| &it.name)
+        .column("SERVICE", |service| &service.name)
         .column("REPLICAS", replicas)
-        .column("PLACEMENT", |it| &it.placement)
-        .column("HOSTS", |it| it.hosts.join(", "))
-        .column("NETWORKS", |it| it.networks.join(", "))
-        .column("IMAGE", |it| &it.image)
-        .column("DIGEST", |it| &it.digest)
+        .column("PLACEMENT", |service| &service.placement)
+        .column("HOSTS", |service| service.hosts.join(", "))
+        .column("NETWORKS", |service| service.networks.join(", "))
+        .column("IMAGE", |service| &service.image)
+        .column("DIGEST", |service| &service.digest)
         .spare(&["DIGEST", "NETWORKS"])
         .whole("IMAGE");
     text.push_str(&format!("\nServices:\n{}", table.fit(globals.width())));

@@ -59,10 +59,12 @@ pub(in crate::verbs) fn text(globals: &Globals, view: &ReplicaDetail) -> String 
     }
     if !view.past.is_empty() {
         let table = Table::of(&view.past)
-            .column("INSTANCE", |it| &it.instance)
-            .column("STATE", |it| state(globals, &it.state))
-            .column("REVISION", |it| it.revision)
-            .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &it.details));
+            .column("INSTANCE", |past| &past.instance)
+            .column("STATE", |past| state(globals, &past.state))
+            .column("REVISION", |past| past.revision)
+            .column("REASON", |past| {
+                reason(past.code.as_deref(), past.message.as_deref(), &past.details)
+            });
         text.push_str(&format!("\nEarlier instances:\n{}", table.fit(globals.width())));
     }
     text
@@ -70,19 +72,21 @@ pub(in crate::verbs) fn text(globals: &Globals, view: &ReplicaDetail) -> String 
 
 fn dependencies(list: &[DependencyView]) -> String {
     Table::of(list)
-        .column("SERVICE", |it| &it.service)
-        .column("CONDITION", |it| &it.condition)
-        .column("SATISFIED", |it| if it.satisfied { "yes" } else { "no" })
-        .column("STATE", |it| upper(&it.state))
+        .column("SERVICE", |dependency| &dependency.service)
+        .column("CONDITION", |dependency| &dependency.condition)
+        .column("SATISFIED", |dependency| if dependency.satisfied { "yes" } else { "no" })
+        .column("STATE", |dependency| upper(&dependency.state))
         .text()
 }
 
 fn history(globals: &Globals, list: &[TransitionView]) -> String {
     Table::of(list)
-        .column("TIME", |it| &it.ts)
-        .column("FROM", |it| upper(&it.from))
-        .column("TO", |it| upper(&it.to))
-        .column("REASON", |it| reason(it.code.as_deref(), it.message.as_deref(), &BTreeMap::new()))
+        .column("TIME", |transition| &transition.ts)
+        .column("FROM", |transition| upper(&transition.from))
+        .column("TO", |transition| upper(&transition.to))
+        .column("REASON", |transition| {
+            reason(transition.code.as_deref(), transition.message.as_deref(), &BTreeMap::new())
+        })
         .fit(globals.width())
 }
 

@@ -27,14 +27,14 @@ pub(super) struct Route {
 pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome {
     let rows = client.call(ListRoutes { query: RoutesQuery { domain: verb.domain } })?;
     let table = Table::of(&rows)
-        .column("DOMAIN", |it| &it.domain)
-        .column("PATH", |it| &it.path)
-        .column("DEPLOYMENT", |it| &it.deployment)
-        .column("SERVICE", |it| &it.service)
-        .optional("PORT", |it| it.port)
-        .column("TLS", |it| &it.tls)
-        .column("STRIP_PATH", |it| yes_no(it.strip_path))
-        .column("GUARDS", |it| it.guards.join(","));
+        .column("DOMAIN", |route| &route.domain)
+        .column("PATH", |route| &route.path)
+        .column("DEPLOYMENT", |route| &route.deployment)
+        .column("SERVICE", |route| &route.service)
+        .optional("PORT", |route| route.port)
+        .column("TLS", |route| &route.tls)
+        .column("STRIP_PATH", |route| yes_no(route.strip_path))
+        .column("GUARDS", |route| route.guards.join(","));
     show(globals, &rows, || table.fit(globals.width()));
     Ok(())
 }
@@ -42,18 +42,19 @@ pub(super) fn list(globals: &Globals, client: &Client, verb: Routes) -> Outcome 
 pub(super) fn show_one(globals: &Globals, client: &Client, verb: &Route) -> Outcome {
     let view = client.call(GetRoute { domain: verb.domain.clone() })?;
     let table = Table::of(&view.routes)
-        .column("PATH", |it| &it.row.path)
-        .column("SERVICE", |it| &it.row.service)
-        .optional("PORT", |it| it.row.port)
-        .column("TLS", |it| &it.row.tls)
-        .column("STRIP", |it| yes_no(it.row.strip_path))
-        .column("FALLBACK", |it| yes_no(it.catch_all))
-        .optional("READY", |it| {
-            let has_service = !it.row.service.is_empty();
-            has_service.then(|| format!("{}/{}", it.row.ready_replicas, it.row.total_replicas))
+        .column("PATH", |route| &route.row.path)
+        .column("SERVICE", |route| &route.row.service)
+        .optional("PORT", |route| route.row.port)
+        .column("TLS", |route| &route.row.tls)
+        .column("STRIP", |route| yes_no(route.row.strip_path))
+        .column("FALLBACK", |route| yes_no(route.catch_all))
+        .optional("READY", |route| {
+            let has_service = !route.row.service.is_empty();
+            has_service
+                .then(|| format!("{}/{}", route.row.ready_replicas, route.row.total_replicas))
         })
-        .column("MATCH", |it| &it.row.path_match)
-        .column("GUARDS", |it| it.row.guards.join(","));
+        .column("MATCH", |route| &route.row.path_match)
+        .column("GUARDS", |route| route.row.guards.join(","));
     show(globals, &view, || format!("Routes for {}:\n{}", view.domain, table.fit(globals.width())));
     Ok(())
 }

@@ -33,7 +33,8 @@ fn text(globals: &Globals, node: &NodeView) -> String {
     let NodeView { capacity, reserved, platform, .. } = node;
     let gibibytes = |bytes: u64| bytes as f64 / f64::from(1 << 30);
     let memory = (gibibytes(reserved.memory_bytes), gibibytes(capacity.memory_bytes));
-    let mesh = node.wireguard.as_ref().map(|it| format!("{}, {}, MTU {}", it.ip, it.kind, it.mtu));
+    let mesh =
+        node.wireguard.as_ref().map(|mesh| format!("{}, {}, MTU {}", mesh.ip, mesh.kind, mesh.mtu));
     let mut lines = vec![
         ("Node", node.hostname.clone()),
         ("Status", status_cell(globals, node)),
@@ -49,7 +50,8 @@ fn text(globals: &Globals, node: &NodeView) -> String {
         ("Replicas", node.replicas.to_string()),
         ("Labels", pairs(&node.labels, ", ")),
     ];
-    let misplaced = Some(node.constraint_violated.join(", ")).filter(|it| !it.is_empty());
+    let misplaced =
+        Some(node.constraint_violated.join(", ")).filter(|violated| !violated.is_empty());
     let occasional = [
         ("Last contact", node.last_contact_seconds.map(|seconds| format!("{seconds}s ago"))),
         ("Down since", node.down_since.clone()),

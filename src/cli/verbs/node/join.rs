@@ -127,10 +127,11 @@ pub(in crate::verbs) fn finish(
     let clock = Clock::new();
     loop {
         // Until the daemon has restarted, it shows this node in its old cluster.
-        let is_new = |it: ClusterView| it.epoch == view.restarts_in && it.leader.is_some();
+        let is_new =
+            |cluster: ClusterView| cluster.epoch == view.restarts_in && cluster.leader.is_some();
         let is_current =
             view.restarts_in.is_none() || client.call_once(GetCluster {}).is_ok_and(is_new);
-        let found = is_current.then(|| members(&client).ok()).flatten();
+        let found = if is_current { members(&client).ok() } else { None };
         let me = found.into_iter().flatten().find(|node| node.hostname == view.hostname);
         if let Some(me) = me.filter(|me| me.status == NodeState::Ready) {
             show_joined(globals, view, me);

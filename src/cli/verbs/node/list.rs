@@ -23,13 +23,13 @@ pub(super) fn member(client: &Client, host: &str) -> Result<NodeView, Failure> {
 pub(super) fn list(globals: &Globals, client: &Client) -> Outcome {
     let nodes = client.call(ListNodes {})?;
     let table = Table::of(&nodes.nodes)
-        .column("HOSTNAME", |it| &it.hostname)
-        .column("ADDRESS", |it| &it.address)
-        .column("STATUS", |it| status_cell(globals, it))
-        .column("SCHEDULABLE", |it| it.schedulable)
-        .column("SUFFRAGE", |it| upper(&it.suffrage))
-        .column("VERSION", |it| &it.version)
-        .column("LABELS", |it| pairs(&it.labels, ","))
+        .column("HOSTNAME", |node| &node.hostname)
+        .column("ADDRESS", |node| &node.address)
+        .column("STATUS", |node| status_cell(globals, node))
+        .column("SCHEDULABLE", |node| node.schedulable)
+        .column("SUFFRAGE", |node| upper(&node.suffrage))
+        .column("VERSION", |node| &node.version)
+        .column("LABELS", |node| pairs(&node.labels, ","))
         .spare(&["SUFFRAGE", "VERSION"]);
     show(globals, &nodes, || table.fit(globals.width()));
     Ok(())

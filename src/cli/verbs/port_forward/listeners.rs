@@ -66,7 +66,8 @@ impl Listeners {
     /// Returns the next connection, and the container's port. Cancel safe.
     pub(super) async fn accept(&self) -> (TcpStream, u16) {
         loop {
-            match select_all(self.0.iter().map(|(it, ..)| Box::pin(it.accept()))).await {
+            match select_all(self.0.iter().map(|(listener, ..)| Box::pin(listener.accept()))).await
+            {
                 (Ok((socket, _)), at, _) => return (socket, self.0[at].2),
                 // The client has left, or descriptors are short for the moment.
                 (Err(_), ..) => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -80,7 +81,8 @@ async fn bind_mapping(
     Mapping { local, remote }: Mapping,
 ) -> Result<Vec<(TcpListener, SocketAddr, u16)>, Fault> {
     let first = SocketAddr::new(address.unwrap_or(Ipv4Addr::LOCALHOST.into()), local);
-    let bound = TcpListener::bind(first).await.and_then(|it| Ok((it.local_addr()?, it)));
+    let bound =
+        TcpListener::bind(first).await.and_then(|listener| Ok((listener.local_addr()?, listener)));
     let (first, listener) = bound.map_err(|error| refusal(first, remote, &error))?;
     let mut listeners = vec![(listener, first, remote)];
     let second = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), first.port());

@@ -26,7 +26,7 @@ impl Drop for Redirect {
 
 /// Returns the program that opens a page, if there is one.
 pub(super) fn program() -> Option<OsString> {
-    let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty());
+    let variable = |name| std::env::var_os(name).filter(|text| !text.is_empty());
     match variable("BROWSER") {
         Some(program) => Some(program),
         None if cfg!(target_os = "macos") => Some("open".into()),
@@ -46,7 +46,8 @@ fn prepare(program: &OsStr, url: &str) -> Result<(Command, Redirect), Failure> {
     let path = std::env::temp_dir().join(format!("jaco-ui-{}.html", secret()?));
     let unwritten = |error| io_fault("write", &path, &error);
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path);
-    let (mut file, redirect) = (file.map_err(unwritten)?, Redirect(path.clone()));
+    let mut file = file.map_err(unwritten)?;
+    let redirect = Redirect(path.clone());
     writeln!(file, r#"<!doctype html><meta http-equiv="refresh" content="0;url={url}">"#)
         .map_err(unwritten)?;
     let mut command = Command::new(program);

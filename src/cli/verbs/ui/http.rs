@@ -48,8 +48,8 @@ impl Incoming {
         let httparse::Status::Complete(size) = parsed else { return Ok(None) };
         let target = head.path.unwrap_or_default();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let text = |it: &httparse::Header<'_>| {
-            (it.name.to_ascii_lowercase(), String::from_utf8_lossy(it.value).into_owned())
+        let text = |header: &httparse::Header<'_>| {
+            (header.name.to_ascii_lowercase(), String::from_utf8_lossy(header.value).into_owned())
         };
         let request = Incoming {
             method: head.method.unwrap_or_default().to_owned(),
@@ -59,15 +59,16 @@ impl Incoming {
             body: Vec::new(),
         };
         let length = request.header("content-length").unwrap_or("0").parse().ok();
-        let length: usize = length
-            .filter(|_| request.header("transfer-encoding").is_none())
-            .ok_or_else(|| invalid("its body needs a Content-Length"))?;
+        let length: usize = match length {
+            Some(length) if request.header("transfer-encoding").is_none() => length,
+            _ => return Err(invalid("its body needs a Content-Length")),
+        };
         Ok(bytes[size..].get(..length).map(|body| Incoming { body: body.to_vec(), ..request }))
     }
 
     /// Returns the first header with a name, which must be in lower case.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(it, _)| it == name).map(|(_, value)| value.as_str())
+        self.headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 }
 

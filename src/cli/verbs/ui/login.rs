@@ -19,7 +19,9 @@ pub(super) struct Login {
 
 impl Login {
     pub(super) fn new(port: u16) -> Result<Login, Failure> {
-        let (cookie_name, cookie, proof) = (format!("jaco-ui-{port}"), secret()?, secret()?);
+        let cookie_name = format!("jaco-ui-{port}");
+        let cookie = secret()?;
+        let proof = secret()?;
         Ok(Login { cookie_name, cookie, proof, unused_keys: RefCell::default() })
     }
 
@@ -32,7 +34,7 @@ impl Login {
     /// Spends a key. Returns the value of `Set-Cookie` and the proof.
     pub(super) fn exchange(&self, key: &str) -> Option<(String, &str)> {
         let mut keys = self.unused_keys.borrow_mut();
-        let at = keys.iter().position(|it| is_same(it, key))?;
+        let at = keys.iter().position(|unused| is_same(unused, key))?;
         keys.swap_remove(at);
         let Login { cookie_name, cookie, proof, .. } = self;
         Some((format!("{cookie_name}={cookie}; Path=/; HttpOnly; SameSite=Strict"), proof))
@@ -42,7 +44,7 @@ impl Login {
     pub(super) fn admits(&self, cookies: &str, proof: &str) -> bool {
         is_same(proof, &self.proof)
             && jaco_dashboard::cookies(cookies, &self.cookie_name)
-                .any(|it| is_same(it, &self.cookie))
+                .any(|cookie| is_same(cookie, &self.cookie))
     }
 }
 

@@ -101,15 +101,19 @@ impl<'a> Proxy<'a> {
     fn answer(&self, request: Incoming) -> Result<Answer, Fault> {
         let host = request.header("host");
         jaco_dashboard::check_host(host, &[&self.hosts[0], &self.hosts[1]])?;
-        let (method, path) = (request.method.as_str(), request.path.as_str());
+        let method = request.method.as_str();
+        let path = request.path.as_str();
         if method == "GET" && path != "/login" && !path.starts_with("/v1/") {
-            return match request.query.strip_prefix("key=").filter(|_| path == "/") {
-                Some(key) => Ok(Answer::Now(self.log_in(&request, key))),
-                None => file(&request).map(Answer::Now),
-            };
+            if path == "/"
+                && let Some(key) = request.query.strip_prefix("key=")
+            {
+                return Ok(Answer::Now(self.log_in(&request, key)));
+            }
+            return file(&request).map(Answer::Now);
         }
         let marker = request.header(MARKER);
-        let (origin, fetch_site) = (request.header("origin"), request.header("sec-fetch-site"));
+        let origin = request.header("origin");
+        let fetch_site = request.header("sec-fetch-site");
         let own_origin = format!("http://{}", host.unwrap_or_default());
         Provenance { marker, origin, fetch_site }.check(&own_origin)?;
         let cookies = request.header("cookie").unwrap_or_default();
@@ -126,8 +130,8 @@ impl<'a> Proxy<'a> {
         let read = jaco_dashboard::read(method, path);
         let (route, parameter) = read.ok_or_else(|| jaco_dashboard::not_a_read(method, path))?;
         // The API reads no body after a GET.
-        let (parameter, body) =
-            (parameter.to_owned(), if method == "GET" { Vec::new() } else { request.body });
+        let parameter = parameter.to_owned();
+        let body = if method == "GET" { Vec::new() } else { request.body };
         Ok(Answer::Relay(Request { route, parameter, query: request.query, body }))
     }
 
@@ -155,9 +159,10 @@ impl<'a> Proxy<'a> {
                 return browser.write_all(&refusal(fault)).await;
             }
         };
-        let (media_type, limit) = match reply.is_stream {
-            true => (("content-type", NDJSON), Duration::MAX),
-            false => (JSON, SILENCE_MAX),
+        let (media_type, limit) = if reply.is_stream {
+            (("content-type", NDJSON), Duration::MAX)
+        } else {
+            (JSON, SILENCE_MAX)
         };
         let headers = [media_type, UNCACHED, ("transfer-encoding", "chunked")];
         browser.write_all(&http::head(200, &headers)).await?;
@@ -179,9 +184,10 @@ fn file(request: &Incoming) -> Result<Vec<u8>, Fault> {
     };
     let headers =
         [("content-type", file.media_type), ("cache-control", FILE_CACHING), ("etag", file.etag)];
-    Ok(match file.is_cached(request.header("if-none-match")) {
-        true => http::head(304, &headers),
-        false => http::response(200, &headers, file.bytes),
+    Ok(if file.is_cached(request.header("if-none-match")) {
+        http::head(304, &headers)
+    } else {
+        http::response(200, &headers, file.bytes)
     })
 }
 

@@ -219,7 +219,7 @@ mod tests {
     fn deployments_go_only_with_the_last_member_that_stays() {
         let kind = |leader, rows: &[_]| {
             let view = view(leader, rows);
-            let host = own_node(&view, "a").map(|it| it.hostname.clone()).unwrap_or_default();
+            let host = own_node(&view, "a").map(|node| node.hostname.clone()).unwrap_or_default();
             format!("{host}: {:?}", kind_of(&view, &host))
         };
         let me = ("a", None, "");
