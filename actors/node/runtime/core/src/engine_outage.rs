@@ -12,9 +12,9 @@
 //!
 //! Tested by `tests/testdata/28_engine_outage.txt`.
 
-use crate::health::{Checks, HealthStatus};
 use crate::lifecycle::Context;
 use crate::operations::{Operations, Subject};
+use crate::task::health::checks::{Checks, HealthStatus};
 use crate::task::{Phase, Status, Task};
 use crate::{Effect, EngineFault, Processes};
 use jaco_kit_core::{Mono, OpId};

@@ -15,9 +15,9 @@
 //!
 //! Tested by `tests/testdata/43_held_pause.txt` and `44_held_stop.txt`.
 
-use crate::graceful_stop::AfterStop;
 use crate::lease::Lease;
 use crate::operations::Operations;
+use crate::task::phase::stopping::AfterStop;
 use crate::task::{Phase, Task};
 use crate::{ContainerFacts, Effect, copies};
 use jaco_kit_core::{Mono, Now};

@@ -5,8 +5,8 @@
 //!
 //! Tested by `tests/testdata/41_jobs.txt` and `42_runs.txt`.
 
-use crate::graceful_stop::AfterStop;
 use crate::lifecycle::Context;
+use crate::task::phase::stopping::AfterStop;
 use crate::task::{Phase, Task};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;

@@ -10,24 +10,17 @@
 #![forbid(unsafe_code)]
 
 mod address_allocator;
-mod adopt;
 mod bridge;
 mod copies;
 mod core;
-mod data_guard;
 mod directories;
 mod effect;
-mod engine_events;
 mod engine_outage;
-mod failing_check;
 mod garbage_collect;
-mod graceful_stop;
-mod health;
 mod hold;
 mod input;
 mod job;
 mod labels;
-mod launch;
 mod lease;
 mod lifecycle;
 mod networks_volumes;
@@ -35,12 +28,10 @@ mod node_status;
 mod operations;
 mod orphans;
 mod plan;
-mod port_readiness;
 mod prune;
 mod report;
 mod resolv_conf;
 mod restart_budget;
-mod restart_policy;
 mod settings;
 mod shared_namespaces;
 mod task;

@@ -3,14 +3,14 @@
 use crate::address_allocator::AddressAllocator;
 use crate::bridge::BridgeConfig;
 use crate::copies::not_primary_fault;
-use crate::graceful_stop::AfterStop;
-use crate::health::HealthStatus;
 use crate::hold::Holds;
 use crate::lease::Lease;
 use crate::networks_volumes::Resources;
 use crate::operations::{Operations, Subject};
-use crate::restart_policy::RestartDecision;
 use crate::shared_namespaces::{HostStatus, NamespaceHosts};
+use crate::task::health::checks::HealthStatus;
+use crate::task::phase::stopping::AfterStop;
+use crate::task::restart_policy::RestartDecision;
 use crate::task::{Phase, Task};
 use crate::{Effect, EngineFacts, EngineFault, Host, PullFault, PullReason, Settings};
 use jaco_kit_core::{Mono, Now, OpId};

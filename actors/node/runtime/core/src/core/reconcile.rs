@@ -2,7 +2,7 @@
 //! left over.
 
 use super::RuntimeCore;
-use crate::restart_policy::RestartState;
+use crate::task::restart_policy::RestartState;
 use crate::task::{Phase, Task};
 use crate::{ContainerFacts, Observation, Processes, garbage_collect};
 use jaco_kit_core::{Now, OpId};

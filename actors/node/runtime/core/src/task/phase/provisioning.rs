@@ -1,12 +1,12 @@
 //! Launches an instance after its pull: ensures networks and volumes, allocates addresses, then
 //! creates and starts the container.
 
-use crate::graceful_stop::AfterStop;
 use crate::lifecycle::Context;
 use crate::networks_volumes::Availability;
 use crate::operations::Subject;
 use crate::plan::ContainerExtras;
 use crate::shared_namespaces::HostStatus;
+use crate::task::phase::stopping::AfterStop;
 use crate::task::{Phase, Task};
 use crate::{Effect, NetworkPlan, plan, resolv_conf};
 use jaco_model::entity::Instance;

@@ -1,8 +1,8 @@
 //! Readiness and liveness of a running container, from Docker's healthcheck and native probes.
 
-use crate::failing_check::Inspections;
 use crate::operations::{Operations, Subject};
-use crate::port_readiness::Listening;
+use crate::task::health::failing_check::Inspections;
+use crate::task::health::port_readiness::Listening;
 use crate::{Effect, Health};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::spec::{HealthcheckTest, Probe, ProbeCheck, ServiceSpec, default_start_limit};

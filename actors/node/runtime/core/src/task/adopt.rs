@@ -2,11 +2,11 @@
 //! periodic observation.
 
 use crate::ContainerFacts;
-use crate::graceful_stop::{AfterStop, GracefulStop};
-use crate::health::{Checks, HealthStatus};
 use crate::lifecycle::Context;
 use crate::plan;
-use crate::restart_policy::{INTERRUPTED, exit_fault, interrupted, is_own_exit};
+use crate::task::health::checks::{Checks, HealthStatus};
+use crate::task::phase::stopping::{AfterStop, GracefulStop};
+use crate::task::restart_policy::{INTERRUPTED, exit_fault, interrupted, is_own_exit};
 use crate::task::{Phase, Task};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;

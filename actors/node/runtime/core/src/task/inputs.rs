@@ -1,11 +1,11 @@
 //! Applies operation results and container events to an instance.
 
-use crate::graceful_stop::AfterStop;
-use crate::health::Checks;
 use crate::job::exit_code_of_failed_start;
 use crate::lifecycle::{Context, engine_fault};
 use crate::operations::Subject;
-use crate::restart_policy::{RestartDecision, exit_fault, interrupted, interrupted_by};
+use crate::task::health::checks::Checks;
+use crate::task::phase::stopping::AfterStop;
+use crate::task::restart_policy::{RestartDecision, exit_fault, interrupted, interrupted_by};
 use crate::task::{Container, Phase, Task};
 use crate::{ContainerFacts, Effect, EngineEvent, EngineFault, ExecOutcome, Health, PullFault};
 use jaco_kit_core::{Now, OpId};

@@ -1,10 +1,17 @@
 //! [`Task`]: the node-local state of one instance, and its lifecycle phases.
 
-use crate::data_guard::DataCheck;
+mod adopt;
+pub(crate) mod data_guard;
+pub(crate) mod health;
+mod inputs;
+pub(crate) mod phase;
+pub(crate) mod restart_policy;
+
 use crate::engine_outage::Outage;
-use crate::graceful_stop::{AfterStop, GracefulStop};
-use crate::health::Checks;
-use crate::restart_policy::RestartState;
+use crate::task::data_guard::DataCheck;
+use crate::task::health::checks::Checks;
+use crate::task::phase::stopping::{AfterStop, GracefulStop};
+use crate::task::restart_policy::RestartState;
 use crate::{ContainerFacts, plan};
 use jaco_kit_core::{Mono, Now, OpId};
 use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};

@@ -1,0 +1,4 @@
+//! The steps of the phases.
+
+mod provisioning;
+pub(crate) mod stopping;
