@@ -56,9 +56,8 @@ impl AddressAllocator {
 
     /// Returns the earliest end of a quarantine in `block`.
     pub(crate) fn next_free(&self, block: Ipv4Net) -> Option<Mono> {
-        let (first, last) = (block.network(), block.broadcast());
         self.known
-            .range(first..=last)
+            .range(block.network()..=block.broadcast())
             .filter_map(|(_, released_at)| *released_at)
             .min()
             .map(|at| at.plus(QUARANTINE))

@@ -21,7 +21,8 @@ impl BridgeConfig {
     /// The bridge of a scope's block on this node.
     pub(crate) fn bridge(&self, scope: &ScopeRecord, block: &Block, internal: bool) -> BridgePlan {
         let options = self.options(&scope.bridge);
-        let (subnet, gateway) = (block.net, block.gateway());
+        let subnet = block.net;
+        let gateway = block.gateway();
         let mut text = format!("{subnet}\n{gateway}\n{}\n", self.needs_internal_flag(internal));
         for (key, value) in &options {
             text.push_str(&format!("{key}={value}\n"));
@@ -44,7 +45,7 @@ impl BridgeConfig {
             ("com.docker.network.bridge.enable_icc", "true".to_owned()),
             ("com.docker.network.driver.mtu", self.mtu.to_string()),
         ];
-        let version = major_minor(&self.engine).filter(|_| self.has_firewall);
+        let version = if self.has_firewall { major_minor(&self.engine) } else { None };
         if version >= Some((28, 0)) {
             let mode = "nat-unprotected".to_owned();
             options.push(("com.docker.network.bridge.gateway_mode_ipv4", mode));
@@ -62,7 +63,7 @@ fn major_minor(version: &str) -> Option<(u32, u32)> {
     let mut parts = version.split('.');
     let mut number = || {
         let part = parts.next()?;
-        let end = part.find(|c: char| !c.is_ascii_digit()).unwrap_or(part.len());
+        let end = part.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(part.len());
         part[..end].parse().ok()
     };
     Some((number()?, number()?))

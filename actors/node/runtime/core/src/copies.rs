@@ -5,7 +5,7 @@
 //! Tested by `tests/testdata/45_copies.txt`.
 
 use crate::prune::guarded_options;
-use crate::task::Task;
+use crate::task::{Assignment, TrackedContainer};
 use crate::{EngineFault, Label, PlannedMount, VolumePlan};
 use jaco_model::entity::{CopyKey, Instance, PartKind, Role, VolumeCopy};
 use jaco_model::spec::{Mount, MountKind, ServiceSpec, VolumeSpec};
@@ -22,7 +22,7 @@ pub fn volume_location(state: &State, name: &str, node: &NodeId) -> Option<Strin
         return Some(primary.location());
     }
     let original = CopyKey { name: name.to_owned(), node: node.clone(), number: 0 };
-    (!state.volume_copies.contains_key(&original)).then_some(original.name)
+    if state.volume_copies.contains_key(&original) { None } else { Some(original.name) }
 }
 
 /// Returns the copy that a volume of the engine is.
@@ -34,7 +34,8 @@ pub fn copy_at<'a>(state: &'a State, location: &str, node: &NodeId) -> Option<&'
 /// Plans the volume of a copy as the current revision would create the original. Returns `None` for
 /// a host directory, and if that revision lacks the volume.
 pub fn copy_plan(state: &State, copy: &VolumeCopy) -> Option<VolumePlan> {
-    let (deployment, part) = (&copy.group.deployment, &copy.part);
+    let deployment = &copy.group.deployment;
+    let part = &copy.part;
     let (wanted, owner) = match &part.kind {
         _ if copy.is_folder() => return None,
         PartKind::Folder => return None,
@@ -78,23 +79,26 @@ pub(crate) fn restored_anonymous(
         return BTreeMap::new();
     }
     let container = state.task(instance, service).with_mounts();
-    let others = container.mounts.iter().filter(|it| it.kind != MountKind::Anonymous);
-    let taken = others.map(|it| &it.target).chain(container.files.iter().map(|it| &it.target));
-    let taken: Vec<&Path> = taken.map(Path::new).collect();
-    let free = restored.into_iter().filter(|it| !taken.contains(&Path::new(&it.part.target)));
-    free.map(|it| (it.part.target.clone(), it.location())).collect()
+    let others = container.mounts.iter().filter(|mount| mount.kind != MountKind::Anonymous);
+    let mut taken: Vec<&Path> = others.map(|mount| Path::new(&mount.target)).collect();
+    taken.extend(container.files.iter().map(|file| Path::new(&file.target)));
+    let free = restored.into_iter().filter(|copy| !taken.contains(&Path::new(&copy.part.target)));
+    free.map(|copy| (copy.part.target.clone(), copy.location())).collect()
 }
 
 /// Adds restored anonymous volumes to a container's mounts. Those of the image have no mount yet.
 pub(crate) fn mount_anonymous(mounts: &mut Vec<PlannedMount>, restored: &BTreeMap<String, String>) {
     for (target, name) in restored {
         let volume = Some(name.clone());
-        match mounts.iter_mut().find(|it| Path::new(&it.mount.target) == Path::new(target)) {
+        match mounts
+            .iter_mut()
+            .find(|planned| Path::new(&planned.mount.target) == Path::new(target))
+        {
             Some(planned) => planned.volume = volume,
             None => {
-                let (kind, target) = (MountKind::Anonymous, target.clone());
-                mounts
-                    .push(PlannedMount { mount: Mount { kind, target, read_only: false }, volume });
+                let mount =
+                    Mount { kind: MountKind::Anonymous, target: target.clone(), read_only: false };
+                mounts.push(PlannedMount { mount, volume });
             }
         }
     }
@@ -106,68 +110,82 @@ pub(crate) fn not_primary_fault(reason: &str) -> Fault {
     Fault::new(ErrorCode::VolumeWaiting, reason).with("hint", hint)
 }
 
-impl Task {
-    /// Returns the reason why its data must not be mounted on this node now.
-    pub(crate) fn copy_fault(&self, state: &State) -> Option<Fault> {
-        if state.volume_copies.is_empty() {
-            return None;
-        }
-        let node = &self.instance.node;
-        let is_replaced = |name: &String| volume_location(state, name, node).is_none();
-        if let Some(name) = self.volume_names().find(is_replaced) {
-            let reason = format!("a restore has replaced this node's copy of volume {name}");
-            let hint = format!(
-                "`jaco volume restore` fills a new copy; to start empty, remove the old data with \
-                 `jaco volume rm {name} --copy 0`"
-            );
-            return Some(Fault::new(ErrorCode::VolumeWaiting, reason).with("hint", hint));
-        }
-        // A directory has its new content, or loses its old one, only once the node has renamed it.
-        let unfinished = state.volume_copies.values().find(|copy| {
-            (copy.key.node == *node && !copy.is_marked)
-                && (copy.role == Role::Primary || copy.role == Role::Retired && copy.is_folder())
-                && self.uses(copy)
-        })?;
-        let message = format!("waiting for the restore of {} to finish", unfinished.key.name);
-        Some(Fault::new(ErrorCode::VolumeWaiting, message))
+/// Returns the reason why an instance's data must not be mounted on its node now.
+pub(crate) fn copy_fault(assignment: &Assignment, state: &State) -> Option<Fault> {
+    if state.volume_copies.is_empty() {
+        return None;
     }
+    let node = &assignment.instance().node;
+    let is_replaced = |name: &String| volume_location(state, name, node).is_none();
+    if let Some(name) = volume_names(assignment).find(is_replaced) {
+        return Some(replaced_fault(&name));
+    }
+    let mut local = state.volume_copies.values().filter(|copy| copy.key.node == *node);
+    let unfinished = local.find(|copy| is_switching(copy) && uses(assignment, copy))?;
+    let message = format!("waiting for the restore of {} to finish", unfinished.key.name);
+    Some(Fault::new(ErrorCode::VolumeWaiting, message))
+}
 
-    /// Returns true if its container mounts other copies than a new one would.
-    pub(crate) fn has_stale_copy(&self, state: &State) -> bool {
-        let Some(container) = &self.container else { return false };
-        let node = &self.instance.node;
-        let named = self.volume_names().filter_map(|name| state.primary_copy(&name, node));
-        let anonymous = restored_anonymous(state, &self.instance, &self.service).into_values();
-        let mut wanted = named.map(VolumeCopy::location).chain(anonymous);
-        let is_replaced =
-            |name: &String| copy_at(state, name, node).is_some_and(|it| it.role != Role::Primary);
-        wanted.any(|name| !container.volumes.contains(&name))
-            || container.volumes.iter().any(is_replaced)
-    }
+fn replaced_fault(name: &str) -> Fault {
+    let reason = format!("a restore has replaced this node's copy of volume {name}");
+    let hint = format!(
+        "`jaco volume restore` fills a new copy; to start empty, remove the old data with \
+         `jaco volume rm {name} --copy 0`"
+    );
+    Fault::new(ErrorCode::VolumeWaiting, reason).with("hint", hint)
+}
 
-    /// Gives a missing copy the name by which users and the state refer to its volume.
-    pub(crate) fn with_volume_name(&self, mut fault: EngineFault, state: &State) -> EngineFault {
-        if fault.op == EngineFault::MISSING_VOLUME
-            && let Some(copy) = copy_at(state, &fault.reason, &self.instance.node)
-        {
-            fault.reason.clone_from(&copy.key.name);
-        }
-        fault
-    }
+/// Returns true until the node has carried out the switch of this copy. A directory has its new
+/// content, or loses its old one, only once the node has renamed it.
+fn is_switching(copy: &VolumeCopy) -> bool {
+    let is_retired_directory = copy.role == Role::Retired && copy.is_folder();
+    !copy.is_marked && (copy.role == Role::Primary || is_retired_directory)
+}
 
-    fn uses(&self, copy: &VolumeCopy) -> bool {
-        let Instance { deployment, service, slot, .. } = &*self.instance;
-        let is_own_part = (&copy.group.deployment, &copy.part.service, &copy.group.slot)
-            == (deployment, service, slot);
-        is_own_part
-            || self.volume_names().any(|name| name == copy.key.name)
-            || self.data_user().mounts().iter().any(|it| it.source == copy.key.name)
-    }
+fn uses(assignment: &Assignment, copy: &VolumeCopy) -> bool {
+    let instance = assignment.instance();
+    let is_own_part = copy.group.deployment == instance.deployment
+        && copy.part.service == instance.service
+        && copy.group.slot == instance.slot;
+    is_own_part
+        || volume_names(assignment).any(|name| name == copy.key.name)
+        || assignment.data_user().mounts().iter().any(|mount| mount.source == copy.key.name)
+}
 
-    fn volume_names(&self) -> impl Iterator<Item = String> {
-        let volumes = self.service.mounted_volumes();
-        volumes.filter_map(|key| {
-            Some(self.record.spec.volumes.get(key)?.name_for(&self.instance.slot))
-        })
+/// Returns true if the container mounts other copies than a new one would.
+pub(crate) fn has_stale_copy(
+    assignment: &Assignment,
+    container: &TrackedContainer,
+    state: &State,
+) -> bool {
+    let Some(container) = container.get() else { return false };
+    let instance = assignment.instance();
+    let node = &instance.node;
+    let named = volume_names(assignment).filter_map(|name| state.primary_copy(&name, node));
+    let anonymous = restored_anonymous(state, instance, assignment.service()).into_values();
+    let mut wanted = named.map(VolumeCopy::location).chain(anonymous);
+    let is_replaced =
+        |name: &String| copy_at(state, name, node).is_some_and(|copy| copy.role != Role::Primary);
+    wanted.any(|name| !container.volumes.contains(&name))
+        || container.volumes.iter().any(is_replaced)
+}
+
+/// Gives a missing copy the name by which users and the state refer to its volume.
+pub(crate) fn with_volume_name(
+    mut fault: EngineFault,
+    state: &State,
+    node: &NodeId,
+) -> EngineFault {
+    if fault.op == EngineFault::MISSING_VOLUME
+        && let Some(copy) = copy_at(state, &fault.reason, node)
+    {
+        fault.reason.clone_from(&copy.key.name);
     }
+    fault
+}
+
+fn volume_names(assignment: &Assignment) -> impl Iterator<Item = String> {
+    let keys = assignment.service().mounted_volumes();
+    let volumes = keys.filter_map(move |key| assignment.spec().volumes.get(key));
+    volumes.map(move |volume| volume.name_for(&assignment.instance().slot))
 }

@@ -2,37 +2,35 @@
 //!
 //! Tested by `tests/runtime/golden.rs` (scripts in `tests/testdata`) and `tests/runtime/random.rs`.
 
-mod reconcile;
-
 use crate::address_allocator::AddressAllocator;
-use crate::bridge::BridgeConfig;
+use crate::context::Context;
 use crate::engine_outage::OutageMonitor;
+use crate::garbage_collect::{self, GarbageCollector};
 use crate::hold::{Holds, Surroundings};
+use crate::host_network::HostNetwork;
+use crate::job::Clients;
 use crate::lease::Lease;
-use crate::lifecycle::Context;
 use crate::networks_volumes::Resources;
 use crate::node_status::{Condition, NodeMonitor};
 use crate::operations::{Operations, Subject};
 use crate::orphans::Orphans;
+use crate::published::Published;
 use crate::report::Reporter;
+use crate::restart_budget::RestartBudgets;
 use crate::shared_namespaces::NamespaceHosts;
-use crate::task::{Phase, Task};
-use crate::{
-    Effect, EngineEvent, EngineFault, Host, Input, Settings, garbage_collect, restart_budget,
-};
+use crate::task::Task;
+use crate::tasks::{Progress, Tasks};
+use crate::{ContainerFacts, Effect, EngineFault, Host, Input, Observation, Processes, Settings};
 use jaco_kit_core::{Core, Mono, Now, OpId, Restart};
-use jaco_model::command::VolumeReport;
 use jaco_model::entity::NodeStatus;
-use jaco_model::{ErrorCode, Fault, InstanceId, level};
+use jaco_model::{InstanceId, NodeId, level};
 use jaco_state::State;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// Maximum number of passes over all tasks in one step. Remaining work waits for the next step.
 const MAX_PASSES: usize = 16;
-
-/// MTU of bridges until [`Input::Mtu`] arrives: Ethernet's 1500 bytes minus WireGuard's overhead.
-const DEFAULT_MTU: u16 = 1420;
 
 /// Decides what the engine of one node must do so that its containers match the state.
 ///
@@ -47,69 +45,49 @@ const DEFAULT_MTU: u16 = 1420;
 pub struct RuntimeCore {
     host: Host,
     settings: Settings,
-    seed: u64,
     state: Option<Arc<State>>,
-    node: NodeMonitor,
-    outage: OutageMonitor,
-    tasks: BTreeMap<InstanceId, Task>,
-    orphans: Orphans,
-    resources: Resources,
-    reporter: Reporter,
-    ops: Operations,
-    /// Number of inputs so far. A logical clock that orders observations against task changes.
-    input_count: u64,
+    may_be_stale: bool,
     /// Timers up to this time have been handled.
     timers_handled_at: Option<Mono>,
-    /// Networks or volumes may have become unused.
-    needs_gc: bool,
-    may_be_stale: bool,
-    /// The runs for whose start a client waits.
-    clients: BTreeSet<InstanceId>,
-    /// The runs whose input was cut. The state may not list them yet.
-    cut_inputs: BTreeSet<InstanceId>,
+    ops: Operations,
+    node: NodeMonitor,
+    outage: OutageMonitor,
+    network: HostNetwork,
+    tasks: Tasks,
+    orphans: Orphans,
+    resources: Resources,
+    garbage: GarbageCollector,
     addresses: AddressAllocator,
-    /// Status of the firewall, or `None` before its first report.
-    isolation: Option<Result<(), Fault>>,
-    mtu: u16,
-    /// Volumes whose creation or removal is not in the replicated state yet.
-    volumes: BTreeMap<String, VolumeReport>,
-    /// The container addresses that were last published; `None` if a predecessor did that.
-    local_addresses: Option<BTreeMap<InstanceId, BTreeMap<String, String>>>,
+    clients: Clients,
     lease: Lease,
     holds: Holds,
-    /// The watchdog's list as it was set last.
-    kill_list: Option<BTreeMap<String, Mono>>,
+    reporter: Reporter,
+    published: Published,
 }
 
 impl RuntimeCore {
     /// Creates a core without a state or an engine. `seed` determines the jitter of back-offs.
     pub fn new(host: Host, settings: Settings, seed: u64) -> RuntimeCore {
         RuntimeCore {
-            node: NodeMonitor::new(seed),
-            outage: OutageMonitor::default(),
-            reporter: Reporter::new(seed),
             host,
             settings,
-            seed,
             state: None,
-            tasks: BTreeMap::new(),
-            orphans: Orphans::default(),
-            resources: Resources::default(),
-            ops: Operations::default(),
-            input_count: 0,
-            timers_handled_at: None,
-            needs_gc: false,
             may_be_stale: false,
-            clients: BTreeSet::new(),
-            cut_inputs: BTreeSet::new(),
+            timers_handled_at: None,
+            ops: Operations::default(),
+            node: NodeMonitor::new(seed),
+            outage: OutageMonitor::default(),
+            network: HostNetwork::default(),
+            tasks: Tasks::new(seed),
+            orphans: Orphans::new(seed),
+            resources: Resources::default(),
+            garbage: GarbageCollector::default(),
             addresses: AddressAllocator::default(),
-            isolation: None,
-            mtu: DEFAULT_MTU,
-            volumes: BTreeMap::new(),
-            local_addresses: Some(BTreeMap::new()),
+            clients: Clients::default(),
             lease: Lease::default(),
             holds: Holds::default(),
-            kill_list: None,
+            reporter: Reporter::new(seed),
+            published: Published::new(),
         }
     }
 
@@ -117,39 +95,40 @@ impl RuntimeCore {
         match input {
             Input::StateChanged(state) => self.state_changed(now, state),
             Input::StateMayBeStale(may_be_stale) => self.may_be_stale = may_be_stale,
-            Input::Isolation(result) => {
-                self.node.set_condition(Condition::IsolationUnavailable, result.is_err());
-                self.isolation = Some(result);
+            Input::Isolation(status) => {
+                self.node.set_condition(Condition::IsolationUnavailable, status.is_err());
+                self.network.set_isolation(status);
             }
-            Input::HostAddresses(own, others) => self.node.location = Some((own, others)),
+            Input::Mtu(mtu) => self.network.set_mtu(mtu),
+            Input::HostAddresses(endpoints, others) => self.node.set_addresses(endpoints, others),
             Input::Mesh(mesh) => self.node.set_mesh(mesh),
             Input::Condition(condition, is_set) => self.node.set_condition(condition, is_set),
             Input::DiskSampled { used, available } => self.node.disk_sampled(used, available),
-            Input::Client { instance, is_waiting: true } => _ = self.clients.insert(instance),
-            Input::Client { instance, is_waiting: false } => _ = self.clients.remove(&instance),
-            Input::InputCut(instance) => _ = self.cut_inputs.insert(instance),
-            Input::Hold { hold, request } => {
-                self.holds.request(hold, request, &mut self.tasks, now)
+            Input::Client { instance, is_waiting } => {
+                self.clients.set_waiting(instance, is_waiting)
             }
-            Input::Mtu(mtu) => self.mtu = mtu,
+            Input::InputCut(instance) => self.clients.cut_input(instance),
+            Input::Hold { hold, request } => {
+                self.holds.request(hold, request, &mut self.tasks, now);
+            }
             Input::EngineUp(facts) => {
                 // Events may have been missed before this connection.
                 self.forget_engine_state();
-                self.outage.had_live_restore = facts.has_live_restore;
+                self.outage.engine_up(&facts);
                 self.node.engine_up(now.mono, facts);
             }
-            Input::EngineDown { reason } => self.handle_engine_down(now, &reason),
-            Input::Event { container, event } => self.handle_event(now, &container, &event),
-            Input::Proposed { op, result: _ } => match self.ops.complete(op) {
-                Some(Subject::Report) => self.reporter.proposed(now.mono, op),
-                Some(Subject::NodeReport) => self.node.reported(now.mono, op),
-                _ => {}
-            },
+            Input::EngineDown { reason } => self.engine_down(now, &reason),
+            Input::Event { container, event } => {
+                if let Some(id) = self.tasks.owner_of(&container) {
+                    self.with_task(now, &id, |task, cx| task.handle_event(&event, cx));
+                }
+            }
+            Input::Proposed { op, result: _ } => self.proposed(now, op),
             Input::LeaseRenewed { op, is_current } => self.lease_renewed(op, is_current),
             Input::Observed { op, result } => self.observed(now, op, result.ok()),
             Input::ProcessesFound { op, result } => self.processes_found(now, op, result),
             Input::Pulled { op, result } => {
-                self.complete(now, op, |t, cx| t.pulled(op, result, cx))
+                self.complete(now, op, |task, _| task.pulled(op, result, now));
             }
             Input::Created { op, result } => {
                 self.complete(now, op, |task, cx| task.created(op, result, cx));
@@ -164,111 +143,30 @@ impl RuntimeCore {
                 self.complete(now, op, |task, cx| task.executed(op, result, cx));
             }
             Input::Probed { op, result } => {
-                self.complete(now, op, |task, cx| task.probed(op, result, cx.now));
+                self.complete(now, op, |task, _| task.probed(op, result, now));
             }
             Input::PortsListed { op, result } => {
                 self.complete(now, op, |task, cx| task.ports_listed(op, result, cx));
             }
             Input::Counted { op, result } => {
-                self.complete(now, op, |task, cx| task.counted(op, &result, cx));
+                self.complete(now, op, |task, cx| task.counted(op, result, cx));
             }
             Input::Finished { op, result } => self.finished(now, op, result),
         }
     }
 
-    fn finished(&mut self, now: Now, op: OpId, result: Result<(), EngineFault>) {
-        match self.ops.complete(op) {
-            Some(Subject::Network(name)) => {
-                self.resources.network_finished(&name, op, result);
-            }
-            Some(Subject::Volume(name)) => self.resources.volume_finished(&name, op, result),
-            Some(Subject::Orphan(id)) => {
-                self.needs_gc |= self.orphans.finished(now.mono, &id, op, &result);
-            }
-            Some(subject) => self.deliver(now, &subject, |t, cx| t.finished(op, result, cx)),
-            None => {}
+    fn state_changed(&mut self, now: Now, state: Arc<State>) {
+        let node = &self.host.node;
+        if self.state.is_none() {
+            // The quarantine does not survive a restart, so rebuild it from the last reports.
+            self.addresses.quarantine(now.mono, reported_addresses(&state, node));
         }
+        self.tasks.assign(&state, node, &self.settings, self.node.is_engine_observed());
+        self.garbage.state_changed(self.state.as_deref(), &state, node);
+        self.state = Some(state);
     }
 
-    fn lease_renewed(&mut self, op: OpId, is_current: bool) {
-        let Some(Subject::Lease(requested_at)) = self.ops.complete(op) else { return };
-        let node = self.state.as_ref().and_then(|state| state.nodes.get(&self.host.node));
-        // The replicas of a node that is declared down may already run elsewhere.
-        if is_current && node.is_some_and(|node| node.status != NodeStatus::Down) {
-            self.lease.confirm(requested_at);
-        }
-    }
-
-    /// Completes an operation and passes its result to the task that issued it.
-    fn complete(&mut self, now: Now, op: OpId, handle: impl FnOnce(&mut Task, &mut Context<'_>)) {
-        if let Some(subject) = self.ops.complete(op) {
-            self.deliver(now, &subject, handle);
-        }
-    }
-
-    fn deliver(
-        &mut self,
-        now: Now,
-        subject: &Subject,
-        handle: impl FnOnce(&mut Task, &mut Context<'_>),
-    ) {
-        let (Subject::Pull(id) | Subject::Launch(id) | Subject::Task(id)) = subject else { return };
-        let id = id.clone();
-        self.with_task(now, &id, handle);
-    }
-
-    fn with_task(
-        &mut self,
-        now: Now,
-        id: &InstanceId,
-        handle: impl FnOnce(&mut Task, &mut Context<'_>),
-    ) {
-        let Some(state) = self.state.clone() else { return };
-        let input_count = self.input_count;
-        let (tasks, mut cx) = self.context(now, &state);
-        let Some(task) = tasks.get_mut(id) else { return };
-        task.changed_at = input_count;
-        handle(task, &mut cx);
-    }
-
-    /// Lends out the tasks and their context. The sets that only [`Task::advance`] reads are empty.
-    fn context<'a>(
-        &'a mut self,
-        now: Now,
-        state: &'a State,
-    ) -> (&'a mut BTreeMap<InstanceId, Task>, Context<'a>) {
-        let cx = Context {
-            now,
-            host: &self.host,
-            settings: &self.settings,
-            state,
-            may_be_stale: self.may_be_stale,
-            clients: &self.clients,
-            cut_inputs: &self.cut_inputs,
-            engine: self.node.engine(),
-            namespaces: NamespaceHosts::of(&self.tasks),
-            bridge_config: self.bridge_config(),
-            isolation_fault: self.isolation_fault(),
-            ops: &mut self.ops,
-            resources: &mut self.resources,
-            addresses: &mut self.addresses,
-            lease: self.lease,
-            holds: &self.holds,
-            attached: BTreeSet::new(),
-            active: BTreeSet::new(),
-            orphan_names: BTreeSet::new(),
-            restart_budgets: BTreeMap::new(),
-        };
-        (&mut self.tasks, cx)
-    }
-
-    fn handle_event(&mut self, now: Now, container: &str, event: &EngineEvent) {
-        let has = |task: &&Task| task.container.as_ref().is_some_and(|c| c.id == container);
-        let Some(id) = self.tasks.values().find(has).map(|task| task.id().clone()) else { return };
-        self.with_task(now, &id, |task, cx| task.handle_event(event, cx));
-    }
-
-    fn handle_engine_down(&mut self, now: Now, reason: &str) {
+    fn engine_down(&mut self, now: Now, reason: &str) {
         self.forget_engine_state();
         self.node.engine_down(now.mono);
         let lacks_descriptors = reason.contains(EngineFault::NO_DESCRIPTORS)
@@ -282,17 +180,142 @@ impl RuntimeCore {
         self.resources.forget();
         self.orphans.forget();
         self.outage.forget();
-        for task in self.tasks.values_mut() {
-            task.mark_unknown();
+        self.tasks.iter_mut().for_each(Task::mark_unknown);
+    }
+
+    fn proposed(&mut self, now: Now, op: OpId) {
+        match self.ops.complete(op) {
+            Some(Subject::Report) => self.reporter.proposed(now.mono, op),
+            Some(Subject::NodeReport) => self.node.reported(now.mono, op),
+            _ => {}
         }
     }
 
-    /// Returns true if the state belongs to this cluster and contains this node. An empty state,
+    fn lease_renewed(&mut self, op: OpId, is_current: bool) {
+        let Some(Subject::Lease(requested_at)) = self.ops.complete(op) else { return };
+        let node = self.state.as_ref().and_then(|state| state.nodes.get(&self.host.node));
+        // The replicas of a node that is declared down may already run elsewhere.
+        if is_current && node.is_some_and(|node| node.status != NodeStatus::Down) {
+            self.lease.confirm(requested_at);
+        }
+    }
+
+    /// Matches the observed containers with the tasks, and marks the rest as orphans.
+    fn observed(&mut self, now: Now, op: OpId, seen: Option<Observation>) {
+        self.ops.complete(op);
+        let Some(seen) = seen else { return self.node.observation_failed(now.mono, op) };
+        let Some(requested_at) = self.node.observed(now.mono, op, &self.settings) else { return };
+        let Some(state) = self.member_state().cloned() else { return };
+        self.outage.engine_observed();
+        self.resources.observe(&seen.networks, &seen.volumes);
+        let ownership = self.tasks.find_owners(&seen.containers);
+        let orphan_addresses = ownership.orphans.iter().flat_map(|facts| facts.all_addresses());
+        self.addresses.observe(orphan_addresses.collect());
+        for id in self.tasks.covered_by(&ownership, requested_at, &self.ops) {
+            let facts = ownership.owned.get(&id).copied();
+            self.with_task(now, &id, |task, cx| task.observed(facts, cx));
+        }
+        if self.may_be_stale {
+            return;
+        }
+        for facts in ownership.orphans {
+            if !self.has_lost_revision(facts, &state) {
+                self.orphans.add(facts, &self.settings);
+            }
+        }
+        self.garbage.request();
+    }
+
+    /// Returns true for the container of a local instance that has no task. It is not touched.
+    fn has_lost_revision(&self, facts: &ContainerFacts, state: &State) -> bool {
+        let Some(id) = &facts.instance else { return false };
+        let is_local = state.instances.get(id).is_some_and(|found| found.node == self.host.node);
+        is_local && self.tasks.get(id).is_none()
+    }
+
+    /// Updates the tasks from the kernel's process table while the engine is down.
+    fn processes_found(&mut self, now: Now, op: OpId, found: Option<Processes>) {
+        self.ops.complete(op);
+        let loss_after = self.settings.engine_loss_after;
+        let is_long =
+            self.node.down_since().is_some_and(|since| now.mono >= since.plus(loss_after));
+        let Some(search) = self.outage.found(op, found, is_long) else { return };
+        for id in self.tasks.ids() {
+            self.with_task(now, &id, |task, cx| task.searched(&search, cx));
+        }
+    }
+
+    fn finished(&mut self, now: Now, op: OpId, result: Result<(), EngineFault>) {
+        match self.ops.complete(op) {
+            Some(Subject::Network(name)) => self.resources.network_finished(&name, op, result),
+            Some(Subject::Volume(name)) => self.resources.volume_finished(&name, op, result),
+            Some(Subject::Orphan(container)) => {
+                let is_gone = self.orphans.finished(now.mono, &container, op, &result);
+                if is_gone {
+                    self.garbage.request();
+                }
+            }
+            Some(Subject::Pull(id) | Subject::Launch(id) | Subject::Task(id)) => {
+                self.with_task(now, &id, |task, cx| task.finished(op, result, cx));
+            }
+            _ => {}
+        }
+    }
+
+    /// Completes an operation and passes its result to the task that issued it.
+    fn complete(&mut self, now: Now, op: OpId, handle: impl FnOnce(&mut Task, &mut Context<'_>)) {
+        let subject = self.ops.complete(op);
+        if let Some(id) = subject.as_ref().and_then(Subject::instance) {
+            self.with_task(now, id, handle);
+        }
+    }
+
+    fn with_task(
+        &mut self,
+        now: Now,
+        id: &InstanceId,
+        handle: impl FnOnce(&mut Task, &mut Context<'_>),
+    ) {
+        let Some(state) = self.state.clone() else { return };
+        let (tasks, mut cx) = self.context(now, &state);
+        if let Some(task) = tasks.change(id) {
+            handle(task, &mut cx);
+        }
+    }
+
+    /// Lends out the tasks and their context. The sets that only [`Task::advance`] reads are empty.
+    fn context<'a>(&'a mut self, now: Now, state: &'a State) -> (&'a mut Tasks, Context<'a>) {
+        let cx = Context {
+            now,
+            host: &self.host,
+            settings: &self.settings,
+            state,
+            may_be_stale: self.may_be_stale,
+            clients: &self.clients,
+            engine: self.node.engine(),
+            namespaces: NamespaceHosts::of(&self.tasks),
+            bridge_config: self.network.bridge_config(self.node.engine_version(), &self.settings),
+            isolation_fault: self.network.isolation_fault(&self.settings),
+            ops: &mut self.ops,
+            resources: &mut self.resources,
+            addresses: &mut self.addresses,
+            lease: self.lease,
+            holds: &self.holds,
+            attached: BTreeSet::new(),
+            active: BTreeSet::new(),
+            orphan_names: BTreeSet::new(),
+            restart_budgets: RestartBudgets::default(),
+        };
+        (&mut self.tasks, cx)
+    }
+
+    /// Returns the state if it belongs to this cluster and contains this node. An empty state,
     /// before log replay or `cluster init`, must not turn containers into orphans.
-    fn is_member(&self) -> bool {
-        self.state.as_ref().is_some_and(|state| {
-            let ours = state.cluster.as_ref().is_some_and(|c| c.cluster_id == self.host.cluster);
-            ours && state.nodes.contains_key(&self.host.node)
+    fn member_state(&self) -> Option<&Arc<State>> {
+        self.state.as_ref().filter(|state| {
+            let cluster = state.cluster.as_ref();
+            cluster.is_some_and(|cluster| cluster.cluster_id == self.host.cluster)
+                && state.nodes.contains_key(&self.host.node)
         })
     }
 
@@ -300,134 +323,90 @@ impl RuntimeCore {
     fn advance(&mut self, now: Now) -> Vec<Effect> {
         let mut effects = Vec::new();
         self.node.start_outage_timer(now.mono);
-        let held = self.tasks.values().flat_map(|task| task.reserved_addresses.iter().copied());
-        self.addresses.update(now.mono, held.collect());
-        if let Some(state) = self.state.clone().filter(|_| self.is_member()) {
-            self.node.observe(now.mono, self.input_count, &mut self.ops);
+        self.addresses.update(now.mono, self.tasks.reserved_addresses());
+        let is_engine_observed = self.node.is_engine_observed();
+        if let Some(state) = self.member_state().cloned() {
+            self.node.observe(now.mono, self.tasks.input_count(), &mut self.ops);
             self.outage.search(now.mono, self.node.down_since(), &self.tasks, &mut self.ops);
-            self.tasks.values_mut().for_each(|task| task.update_lease_policy(&state, self.lease));
-            let needs_lease = self.tasks.values().any(|task| task.lease_term.is_some());
-            self.lease.renew(now.mono, needs_lease, &mut self.ops);
-            if self.node.is_engine_observed() {
+            self.renew_lease(now, &state);
+            if is_engine_observed {
                 self.orphans.advance(now.mono, &mut self.ops);
-                for _ in 0..MAX_PASSES {
-                    if !self.advance_all(now, &state) {
-                        break;
-                    }
-                }
+                self.advance_tasks(now, &state);
                 self.collect_garbage(&state);
             }
-            let gone = |task: &Task| !task.listed && matches!(task.phase, Phase::Gone);
-            self.cut_inputs.retain(|id| !self.tasks.get(id).is_some_and(gone));
-            self.tasks.retain(|_, task| !gone(task));
+            for id in self.tasks.drop_finished() {
+                self.clients.forget_input(&id);
+            }
             self.report(now, &state);
-            effects.extend(self.publish_addresses(&state));
+            effects.extend(self.published.update_addresses(
+                &self.tasks,
+                &state,
+                is_engine_observed,
+            ));
             // The watchdog must have a container on its list before the container starts.
             effects.extend(self.update_kill_list());
         }
-        let (lease, is_engine_observed) = (self.lease, self.node.is_engine_observed());
-        let around = Surroundings { now: now.mono, lease, ops: &self.ops, is_engine_observed };
+        let around =
+            Surroundings { now: now.mono, lease: self.lease, ops: &self.ops, is_engine_observed };
         effects.extend(self.holds.advance(&mut self.tasks, around));
         self.timers_handled_at = Some(now.mono);
         effects.append(&mut self.ops.take());
         effects
     }
 
-    fn update_kill_list(&mut self) -> Option<Effect> {
-        let list = self.lease.kill_list(&self.tasks)?;
-        if self.may_be_stale || self.kill_list.as_ref() == Some(&list) {
-            return None;
+    fn renew_lease(&mut self, now: Now, state: &State) {
+        for task in self.tasks.iter_mut() {
+            task.update_lease_policy(state, self.lease);
         }
-        self.kill_list = Some(list.clone());
-        Some(Effect::SetKillList(list))
+        let is_needed = self.tasks.iter().any(|task| task.lease().needs_lease());
+        self.lease.renew(now.mono, is_needed, &mut self.ops);
     }
 
-    /// Publishes the container addresses if they have changed.
-    fn publish_addresses(&mut self, state: &State) -> Option<Effect> {
-        let local_addresses = |task: &Task| {
-            Some((task.id().clone(), task.local_addresses(state)))
-                .filter(|(_, local_addresses)| !local_addresses.is_empty())
-        };
-        let local_addresses: BTreeMap<_, _> =
-            self.tasks.values().filter_map(local_addresses).collect();
-        // The addresses of a predecessor stay in force until this core has seen the containers.
-        let is_early = self.local_addresses.is_none() && !self.node.is_engine_observed();
-        if is_early || self.local_addresses.as_ref() == Some(&local_addresses) {
-            return None;
-        }
-        self.local_addresses = Some(local_addresses.clone());
-        Some(Effect::LocalAddresses(local_addresses))
-    }
-
-    fn advance_all(&mut self, now: Now, state: &State) -> bool {
-        let restart_budgets = restart_budget::remaining(&self.tasks, state, &self.host.node);
-        let orphan_names = self.orphans.names();
-        // The networks of orphans are not tracked, so any network may be in use.
-        let has_orphans = !self.orphans.is_empty();
-        let attached = self.tasks.values().filter(|task| has_orphans || task.is_attached());
-        let attached = attached.flat_map(Task::resource_names).collect();
-        let active = self.tasks.values().filter(|task| task.is_wanted() || task.is_attached());
-        let active = active.map(|task| task.id().clone()).collect();
-        let input_count = self.input_count;
-        let (tasks, cx) = self.context(now, state);
-        let mut cx = Context { attached, active, orphan_names, restart_budgets, ..cx };
-        let (mut moved, mut has_gone) = (false, false);
-        for task in tasks.values_mut() {
-            if task.advance(&mut cx) {
-                task.changed_at = input_count;
-                has_gone |= matches!(task.phase, Phase::Gone);
-                moved = true;
+    /// Advances all tasks in turn, until none can take another step.
+    fn advance_tasks(&mut self, now: Now, state: &State) {
+        for _ in 0..MAX_PASSES {
+            let attached = self.tasks.attached_networks(!self.orphans.is_empty());
+            let active = self.tasks.active();
+            let orphan_names = self.orphans.names();
+            let restart_budgets = RestartBudgets::of(&self.tasks, state, &self.host.node);
+            let (tasks, cx) = self.context(now, state);
+            let mut cx = Context { attached, active, orphan_names, restart_budgets, ..cx };
+            let progress = tasks.advance(&mut cx);
+            self.tasks.mark_stale_networks(&self.resources.take_replaced());
+            match progress {
+                Progress::None => break,
+                Progress::Advanced => {}
+                Progress::Removed => self.garbage.request(),
             }
         }
-        self.needs_gc |= has_gone;
-        garbage_collect::mark_stale_networks(&mut self.tasks, &self.resources.take_replaced());
-        moved
     }
 
-    fn bridge_config(&self) -> BridgeConfig {
-        BridgeConfig {
-            engine: self.node.engine_version().to_owned(),
-            mtu: self.mtu,
-            has_firewall: self.settings.needs_isolation,
+    fn collect_garbage(&mut self, state: &State) {
+        // The removal of the last orphan requests another collection.
+        if !self.may_be_stale && self.garbage.take_request() && self.orphans.is_empty() {
+            let node = &self.host.node;
+            garbage_collect::collect(&self.tasks, state, node, &mut self.resources, &mut self.ops);
         }
-    }
-
-    /// Returns a fault while the firewall is not ready, which blocks creates and starts.
-    fn isolation_fault(&self) -> Option<Fault> {
-        let cause = match &self.isolation {
-            None if self.settings.needs_isolation => None,
-            None | Some(Ok(())) => return None,
-            Some(Err(fault)) => Some(fault),
-        };
-        let message = "the firewall of this node is not in place";
-        let fault = Fault::new(ErrorCode::IsolationUnavailable, message);
-        Some(match cause {
-            None => fault,
-            Some(cause) if cause.code == ErrorCode::IsolationUnavailable => cause.clone(),
-            Some(cause) => fault.with("reason", &cause.message),
-        })
     }
 
     fn report(&mut self, now: Now, state: &State) {
-        self.reporter.track_instances(now, self.tasks.values());
+        let node = &self.host.node;
+        self.reporter.track_instances(now, &self.tasks);
         if self.node.is_engine_observed() {
-            self.volumes = garbage_collect::unreported_volumes(
-                &self.tasks,
-                state,
-                &self.host.node,
-                &self.resources,
-            );
+            let unreported =
+                garbage_collect::unreported_volumes(&self.tasks, state, node, &self.resources);
+            self.reporter.set_unreported_volumes(unreported);
         }
-        self.reporter.track_volumes(now, &self.volumes);
-        self.reporter.flush(
-            now,
-            &self.host.node,
-            &self.tasks,
-            &self.volumes,
-            &self.settings,
-            &mut self.ops,
-        );
+        self.reporter.track_volumes(now);
+        self.reporter.flush(now, node, &self.tasks, &self.settings, &mut self.ops);
         self.node.report(now.mono, state, &self.host, &self.settings, &mut self.ops);
+    }
+
+    fn update_kill_list(&mut self) -> Option<Effect> {
+        if self.may_be_stale {
+            return None;
+        }
+        self.published.update_kill_list(self.lease.kill_list(&self.tasks)?)
     }
 }
 
@@ -436,7 +415,7 @@ impl Core for RuntimeCore {
     type Effect = Effect;
 
     fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
-        self.input_count += 1;
+        self.tasks.count_input();
         self.handle_input(now, input);
         self.advance(now)
     }
@@ -447,46 +426,33 @@ impl Core for RuntimeCore {
 
     /// Skips timers that were already handled: their owners are waiting for an input instead.
     fn deadline(&self) -> Option<Mono> {
-        if !self.is_member() {
-            return None;
+        self.member_state()?;
+        let mut timers = self.node.deadlines(&self.settings);
+        if self.node.is_engine_observed() {
+            timers.extend(self.tasks.iter().filter_map(|task| task.deadline(&self.settings)));
+            timers.extend(self.orphans.deadline());
         }
-        let tasks = self.tasks.values().filter(|_| self.node.is_engine_observed());
-        let tasks = tasks.filter_map(|task| task.deadline(&self.settings));
-        let orphans = self.orphans.deadline().filter(|_| self.node.is_engine_observed());
-        self.node
-            .deadlines(&self.settings)
-            .chain(tasks)
-            .chain(orphans)
-            .chain(self.outage.deadline())
-            .chain(self.lease.deadline())
-            .chain(self.reporter.deadline(&self.settings))
-            .filter(|at| {
-                self.timers_handled_at.is_none_or(|timers_handled_at| *at > timers_handled_at)
-            })
-            .min()
+        timers.extend(self.outage.deadline());
+        timers.extend(self.lease.deadline());
+        timers.extend(self.reporter.deadline(&self.settings));
+        let is_ahead = |at: &Mono| self.timers_handled_at.is_none_or(|handled| *at > handled);
+        timers.into_iter().filter(is_ahead).min()
     }
 
     fn check_invariants(&self) {
-        let mut owners: BTreeMap<&str, &InstanceId> = BTreeMap::new();
-        for (id, task) in &self.tasks {
-            debug_assert_eq!(id, task.id(), "a task is stored under its own id");
-            let Some(container) = &task.container else { continue };
-            let other = owners.insert(&container.id, id);
-            debug_assert!(other.is_none(), "{} belongs to {id} and {other:?}", container.id);
-        }
-        if !self.node.is_engine_observed() {
-            let unseen = |task: &Task| matches!(task.phase, Phase::Unseen { .. } | Phase::Gone);
-            debug_assert!(
-                self.tasks.values().all(unseen),
-                "tasks are unseen until the engine is observed"
-            );
-        }
+        self.tasks.check_invariants(self.node.is_engine_observed());
     }
 }
 
 impl Restart for RuntimeCore {
     fn resume(&mut self, _: Now, epoch: u32) {
         self.ops = Operations::of_epoch(epoch);
-        self.local_addresses = None;
+        self.published.inherit_addresses();
     }
+}
+
+/// The addresses that were last reported for the instances on `node`.
+fn reported_addresses(state: &State, node: &NodeId) -> impl Iterator<Item = Ipv4Addr> {
+    let all = state.instances_on(node).flat_map(|instance| instance.status.addresses.values());
+    all.filter_map(|address| address.parse().ok())
 }

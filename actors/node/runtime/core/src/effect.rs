@@ -296,7 +296,7 @@ pub struct ContainerPlan {
 impl ContainerPlan {
     /// The engine's names of its named and restored volumes.
     pub fn volumes(&self) -> Arc<BTreeSet<String>> {
-        Arc::new(self.mounts.iter().filter_map(|it| it.volume.clone()).collect())
+        Arc::new(self.mounts.iter().filter_map(|mount| mount.volume.clone()).collect())
     }
 }
 

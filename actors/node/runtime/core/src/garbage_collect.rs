@@ -1,83 +1,115 @@
 //! Finds the networks and volumes that can be removed, and volume changes that need a report.
 
-use crate::copies::volume_location;
+use crate::copies::{has_stale_copy, volume_location};
 use crate::networks_volumes::Resources;
+use crate::operations::Operations;
 use crate::task::{Phase, Task};
+use crate::tasks::Tasks;
+use jaco_model::NodeId;
 use jaco_model::command::VolumeReport;
 use jaco_model::entity::Scope;
-use jaco_model::{InstanceId, NodeId};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Notes the changes after which networks or volumes may have become unused.
+#[derive(Debug, Default)]
+pub(crate) struct GarbageCollector {
+    is_requested: bool,
+}
+
+impl GarbageCollector {
+    pub(crate) fn request(&mut self) {
+        self.is_requested = true;
+    }
+
+    pub(crate) fn state_changed(&mut self, before: Option<&State>, state: &State, node: &NodeId) {
+        self.is_requested |= before.is_none_or(|before| {
+            !state.deployments.ptr_eq(&before.deployments)
+                || !state.volumes.ptr_eq(&before.volumes)
+                || state.replicas.len() < before.replicas.len()
+                || !state.has_same_neighbours(before, node)
+        });
+    }
+
+    /// Returns true once after a request.
+    pub(crate) fn take_request(&mut self) -> bool {
+        std::mem::take(&mut self.is_requested)
+    }
+}
+
+/// Removes unused networks and volumes.
+pub(crate) fn collect(
+    tasks: &Tasks,
+    state: &State,
+    node: &NodeId,
+    resources: &mut Resources,
+    ops: &mut Operations,
+) {
+    let needed = needed_networks(tasks, state, node, &resources.planned_networks());
+    resources.remove_unused_networks(&needed, ops);
+    resources.remove_unused_anonymous(state, node, ops);
+    for name in unwanted_volumes(tasks, state, node) {
+        resources.remove_volume(&name, ops);
+    }
+}
+
 /// Engine names of the networks that a local instance uses or a deployment declares. An unused
 /// network with a subnet from the pool is needed only while this node holds the block.
-pub(crate) fn needed_networks(
-    tasks: &BTreeMap<InstanceId, Task>,
+fn needed_networks(
+    tasks: &Tasks,
     state: &State,
     node: &NodeId,
     planned: &BTreeSet<String>,
 ) -> BTreeSet<String> {
-    let used = present(tasks).flat_map(Task::resource_names);
+    let used = present(tasks).flat_map(|task| task.assignment().resource_names());
     let alive = state.deployments.values().filter(|deployment| deployment.deleting.is_none());
     let declared = alive
         .filter_map(|deployment| state.current(&deployment.name))
-        .flat_map(|r| r.spec.networks.keys().map(|key| r.spec.scope_of(key)));
+        .flat_map(|record| record.spec.networks.keys().map(|key| record.spec.scope_of(key)));
     let stays = |scope: &Scope| {
         !planned.contains(&scope.engine_name()) || state.block(scope, node).is_some()
     };
     used.chain(declared.filter(stays).map(|scope| scope.engine_name())).collect()
 }
 
-/// Marks the stopped containers that refer to replaced networks.
-pub(crate) fn mark_stale_networks(
-    tasks: &mut BTreeMap<InstanceId, Task>,
-    replaced: &BTreeSet<String>,
-) {
-    for task in tasks.values_mut().filter(|_| !replaced.is_empty()) {
-        let is_bound = task.resource_names().iter().any(|name| replaced.contains(name));
-        task.has_stale_network |= is_bound && task.container.is_some();
-    }
-}
-
 /// Engine names of the volumes that are marked for removal and that no local container uses. Of a
 /// volume with copies, that is only the primary.
-pub(crate) fn unwanted_volumes(
-    tasks: &BTreeMap<InstanceId, Task>,
-    state: &State,
-    node: &NodeId,
-) -> Vec<String> {
+fn unwanted_volumes(tasks: &Tasks, state: &State, node: &NodeId) -> Vec<String> {
     let removing = removing(state, node);
     if removing.is_empty() {
         return Vec::new();
     }
-    let used: BTreeSet<String> = present(tasks).flat_map(Task::resource_names).collect();
+    let used: BTreeSet<String> =
+        present(tasks).flat_map(|task| task.assignment().resource_names()).collect();
     let unused = removing.into_keys().filter(|name| !used.contains(name));
     unused.filter_map(|name| volume_location(state, &name, node)).collect()
 }
 
 /// Volumes whose creation or removal on this node is not in the state yet.
 pub(crate) fn unreported_volumes(
-    tasks: &BTreeMap<InstanceId, Task>,
+    tasks: &Tasks,
     state: &State,
     node: &NodeId,
     resources: &Resources,
 ) -> BTreeMap<String, VolumeReport> {
-    let mut reports: BTreeMap<String, VolumeReport> = removing(state, node)
-        .into_iter()
-        .filter(|(name, _)| {
-            volume_location(state, name, node).is_none_or(|it| resources.lacks_volume(&it))
-        })
-        .collect();
-    // The container of a finished job stays on a retired copy, which is no volume any more.
-    for task in present(tasks).filter(|task| task.listed && !task.has_stale_copy(state)) {
-        // A container proves that its volumes exist, even those that an observation does not list.
-        let exists = |it: &VolumeReport| {
-            volume_location(state, &it.name, node)
-                .is_some_and(|name| task.container.is_some() || resources.has_volume(&name))
-        };
-        let user = task.data_user();
-        let created = user.unrecorded_volumes(state, node).filter(exists);
-        reports.extend(created.map(|it| (it.name.clone(), it)));
+    let mut reports = removing(state, node);
+    reports.retain(|name, _| {
+        volume_location(state, name, node).is_none_or(|location| resources.lacks_volume(&location))
+    });
+    for task in present(tasks) {
+        let assignment = task.assignment();
+        // The container of a finished job stays on a retired copy, which is no volume any more.
+        if !assignment.is_listed() || has_stale_copy(assignment, task.container(), state) {
+            continue;
+        }
+        let user = assignment.data_user();
+        for volume in user.unrecorded_volumes(state, node) {
+            let Some(location) = volume_location(state, &volume.name, node) else { continue };
+            // A container proves that its volumes exist, even those that no observation lists.
+            if task.container().exists() || resources.has_volume(&location) {
+                reports.insert(volume.name.clone(), volume);
+            }
+        }
     }
     reports
 }
@@ -95,6 +127,6 @@ fn removing(state: &State, node: &NodeId) -> BTreeMap<String, VolumeReport> {
     here.map(|volume| (volume.name.clone(), report(volume))).collect()
 }
 
-fn present(tasks: &BTreeMap<InstanceId, Task>) -> impl Iterator<Item = &Task> {
-    tasks.values().filter(|task| !matches!(task.phase, Phase::Gone))
+fn present(tasks: &Tasks) -> impl Iterator<Item = &Task> {
+    tasks.iter().filter(|task| !matches!(task.phase(), Phase::Gone))
 }

@@ -17,16 +17,15 @@
 
 use crate::lease::Lease;
 use crate::operations::Operations;
-use crate::task::phase::stopping::AfterStop;
-use crate::task::{Phase, Task};
+
+use crate::task::{Assignment, Phase, Task};
+use crate::tasks::Tasks;
 use crate::{ContainerFacts, Effect, copies};
 use jaco_kit_core::{Mono, Now};
-use jaco_model::{InstanceId, ReplicaId};
+use jaco_model::ReplicaId;
 use jaco_state::State;
 use jaco_state::ownership::is_nested;
 use std::collections::{BTreeMap, BTreeSet};
-
-type Tasks = BTreeMap<InstanceId, Task>;
 
 /// The start of each container's process, by the engine's id.
 pub type HeldRuns = BTreeMap<String, Option<u64>>;
@@ -105,38 +104,19 @@ pub(crate) struct Surroundings<'a> {
 
 impl Holds {
     pub(crate) fn request(&mut self, id: u64, request: HoldRequest, tasks: &mut Tasks, now: Now) {
-        // A request for a hold of an earlier core only ends that hold.
         let is_known = self.0.contains_key(&id);
-        let hold = self.0.entry(id).or_insert_with(|| Hold {
-            kind: HoldKind::Stop,
-            stage: Stage::Resuming,
-            replicas: BTreeSet::new(),
-            sources: Vec::new(),
-            runs: HeldRuns::new(),
-            is_broken: false,
-        });
+        let hold = self.0.entry(id).or_insert_with(Hold::of_earlier_core);
         match request {
             HoldRequest::Reserve { kind, replicas, sources } => {
-                (hold.kind, hold.replicas, hold.sources) = (kind, replicas, sources);
+                hold.kind = kind;
+                hold.replicas = replicas;
+                hold.sources = sources;
                 hold.stage = Stage::Waiting;
             }
-            HoldRequest::Stop if hold.stage == Stage::Reserved && !hold.is_broken => {
-                hold.stage = Stage::Stopping;
-                for task in tasks.values_mut().filter(|it| hold.has_run_of(it)) {
-                    task.phase = Phase::stop(AfterStop::Hold, now);
-                }
-            }
-            HoldRequest::Release => {
-                let held = tasks.values_mut().filter(|it| hold.has_run_of(it));
-                held.for_each(|task| task.checks.release());
-                if hold.stage == Stage::Reserved {
-                    // None was stopped, so an exit is the process's own.
-                    hold.runs.clear();
-                }
-                hold.stage = Stage::Resuming;
-            }
+            HoldRequest::Stop => hold.stop(tasks, now),
+            HoldRequest::Release => hold.release(tasks),
             HoldRequest::Recover(runs) if !is_known => hold.runs = runs,
-            HoldRequest::Stop | HoldRequest::Recover(_) => {}
+            HoldRequest::Recover(_) => {}
         }
     }
 
@@ -144,24 +124,24 @@ impl Holds {
     pub(crate) fn advance(&mut self, tasks: &mut Tasks, around: Surroundings<'_>) -> Vec<Effect> {
         let mut effects = Vec::new();
         self.0.retain(|id, hold| {
-            let notice = hold.advance(tasks, around);
-            let stays = notice != Some(HoldNotice::Ended);
-            effects.extend(notice.map(|notice| Effect::NotifyHolder { hold: *id, notice }));
-            stays
+            let Some(notice) = hold.advance(tasks, around) else { return true };
+            let has_ended = notice == HoldNotice::Ended;
+            effects.push(Effect::NotifyHolder { hold: *id, notice });
+            !has_ended
         });
         effects
     }
 
     /// Returns true if the instance must take no step, because it may be paused.
-    pub(crate) fn freezes(&self, task: &Task) -> bool {
-        self.0.values().any(|hold| hold.stage == Stage::Reserved && hold.covers(task))
+    pub(crate) fn freezes(&self, assignment: &Assignment) -> bool {
+        self.0.values().any(|hold| hold.stage == Stage::Reserved && hold.covers(assignment))
     }
 
     /// Returns true if the instance must not be created or started. A create writes too: the engine
     /// fills an empty volume from the image.
-    pub(crate) fn delays_start(&self, task: &Task, state: &State) -> bool {
+    pub(crate) fn delays_start(&self, assignment: &Assignment, state: &State) -> bool {
         let mut active = self.0.values().filter(|hold| hold.stage != Stage::Resuming);
-        active.any(|hold| hold.covers(task) || hold.has_data_of(task, state))
+        active.any(|hold| hold.covers(assignment) || hold.has_data_of(assignment, state))
     }
 
     /// Returns true if this run of the container was stopped for a hold, or is being stopped.
@@ -172,45 +152,84 @@ impl Holds {
 }
 
 impl Hold {
+    /// A hold that this core has not begun. All that is left to do is to end it.
+    fn of_earlier_core() -> Hold {
+        Hold {
+            kind: HoldKind::Stop,
+            stage: Stage::Resuming,
+            replicas: BTreeSet::new(),
+            sources: Vec::new(),
+            runs: HeldRuns::new(),
+            is_broken: false,
+        }
+    }
+
+    fn stop(&mut self, tasks: &mut Tasks, now: Now) {
+        if self.stage != Stage::Reserved || self.is_broken {
+            return;
+        }
+        self.stage = Stage::Stopping;
+        for task in tasks.iter_mut().filter(|task| self.has_run_of(task)) {
+            task.stop_for_hold(now);
+        }
+    }
+
+    fn release(&mut self, tasks: &mut Tasks) {
+        for task in tasks.iter_mut().filter(|task| self.has_run_of(task)) {
+            task.resume_checks();
+        }
+        if self.stage == Stage::Reserved {
+            // None was stopped, so an exit is the process's own.
+            self.runs.clear();
+        }
+        self.stage = Stage::Resuming;
+    }
+
     fn advance(&mut self, tasks: &mut Tasks, around: Surroundings<'_>) -> Option<HoldNotice> {
         match self.stage {
             Stage::Waiting if around.is_engine_observed => self.reserve(tasks),
-            Stage::Waiting => None,
-            Stage::Resuming => {
-                let mut held = tasks.values().filter(|it| self.has_run_of(it));
-                let is_busy = held.any(|it| it.is_resuming(around.ops));
-                let is_seen = around.is_engine_observed || self.runs.is_empty();
-                (is_seen && !is_busy).then_some(HoldNotice::Ended)
-            }
-            _ if self.is_broken => None,
-            stage => {
-                if let Some(reason) = self.breach(tasks, around) {
-                    self.is_broken = true;
-                    return Some(HoldNotice::Broken(reason));
-                }
-                let runs = tasks.values().any(|it| self.covers(it) && it.running().is_some());
-                (stage == Stage::Stopping && !runs).then(|| {
-                    self.stage = Stage::Stopped;
-                    HoldNotice::Stopped
-                })
-            }
+            Stage::Resuming if self.has_resumed(tasks, around) => Some(HoldNotice::Ended),
+            Stage::Waiting | Stage::Resuming => None,
+            Stage::Reserved | Stage::Stopping | Stage::Stopped => self.watch(tasks, around),
         }
     }
 
     fn reserve(&mut self, tasks: &mut Tasks) -> Option<HoldNotice> {
-        let mut members: Vec<&mut Task> = tasks.values_mut().filter(|it| self.covers(it)).collect();
-        if !members.iter().all(|task| task.can_be_held(self.kind)) {
+        let members: Vec<&mut Task> =
+            tasks.iter_mut().filter(|task| self.covers(task.assignment())).collect();
+        if !members.iter().all(|task| can_be_held(task, self.kind)) {
             return None;
         }
-        for task in &mut members {
-            if let Some(container) = task.running() {
+        let mut containers = Vec::new();
+        for task in members {
+            let Some(container) = task.container().get() else { continue };
+            containers.push(container.id.clone());
+            if container.running {
                 self.runs.insert(container.id.clone(), container.started_at_ms);
-                task.checks.hold();
+                task.suspend_checks();
             }
         }
         self.stage = Stage::Reserved;
-        let containers = members.iter().filter_map(|task| task.container.as_ref());
-        Some(HoldNotice::Reserved(containers.map(|it| it.id.clone()).collect()))
+        Some(HoldNotice::Reserved(containers))
+    }
+
+    /// Reports the first breach of the hold, and the end of its stop.
+    fn watch(&mut self, tasks: &Tasks, around: Surroundings<'_>) -> Option<HoldNotice> {
+        if self.is_broken {
+            return None;
+        }
+        if let Some(reason) = self.breach(tasks, around) {
+            self.is_broken = true;
+            return Some(HoldNotice::Broken(reason));
+        }
+        let is_any_running = tasks
+            .iter()
+            .any(|task| self.covers(task.assignment()) && task.container().is_running());
+        if self.stage != Stage::Stopping || is_any_running {
+            return None;
+        }
+        self.stage = Stage::Stopped;
+        Some(HoldNotice::Stopped)
     }
 
     /// Returns the reason why the hold cannot go on. The driver finds out for itself whether
@@ -219,71 +238,66 @@ impl Hold {
         if !around.is_engine_observed {
             return Some("the connection to the Docker Engine was lost".to_owned());
         }
-        tasks.values().filter(|it| self.has_run_of(it)).find_map(|task| {
-            let has_expired = |term| around.lease.has_expired(around.now, term);
-            let event = if !task.is_wanted() {
+        for task in tasks.iter().filter(|task| self.has_run_of(task)) {
+            let event = if !task.assignment().is_wanted() {
                 "is being stopped or replaced"
-            } else if task.lease_term.is_some_and(has_expired) {
+            } else if task.lease().has_expired(around.lease, around.now) {
                 "must stop, because its node does not reach the majority"
-            } else if self.stage == Stage::Reserved && task.running().is_none() {
+            } else if self.stage == Stage::Reserved && !task.container().is_running() {
                 "has exited"
             } else {
-                return None;
+                continue;
             };
-            Some(format!("{} {event}", task.id().replica))
-        })
+            return Some(format!("{} {event}", task.assignment().id().replica));
+        }
+        None
     }
 
-    fn covers(&self, task: &Task) -> bool {
-        self.replicas.contains(&task.id().replica)
+    fn has_resumed(&self, tasks: &Tasks, around: Surroundings<'_>) -> bool {
+        let is_known = around.is_engine_observed || self.runs.is_empty();
+        is_known && !tasks.iter().any(|task| self.has_run_of(task) && is_resuming(task, around.ops))
+    }
+
+    fn covers(&self, assignment: &Assignment) -> bool {
+        self.replicas.contains(&assignment.id().replica)
     }
 
     fn has_run_of(&self, task: &Task) -> bool {
-        task.container.as_ref().is_some_and(|container| self.runs.contains_key(&container.id))
+        task.container().id().is_some_and(|id| self.runs.contains_key(id))
     }
 
-    fn has_data_of(&self, task: &Task, state: &State) -> bool {
-        task.data_user().mounts().iter().any(|mount| {
+    fn has_data_of(&self, assignment: &Assignment, state: &State) -> bool {
+        assignment.data_user().mounts().iter().any(|mount| {
             if mount.is_volume() {
-                let name = copies::volume_location(state, &mount.source, &task.instance.node);
+                let name =
+                    copies::volume_location(state, &mount.source, &assignment.instance().node);
                 return name.is_some_and(|name| self.sources.contains(&name));
             }
-            self.sources.iter().any(|it| it.starts_with('/') && is_nested(it, &mount.source))
+            self.sources
+                .iter()
+                .any(|source| source.starts_with('/') && is_nested(source, &mount.source))
         })
     }
 }
 
-impl Task {
-    /// Returns false while its container is changing, and for a job that a stop would cut short.
-    fn can_be_held(&self, kind: HoldKind) -> bool {
-        match self.phase {
-            Phase::Unseen { .. }
-            | Phase::Creating { .. }
-            | Phase::Starting { .. }
-            | Phase::PostStart { .. }
-            | Phase::Inspecting { .. }
-            | Phase::Stopping(_) => false,
-            Phase::Verifying { .. } | Phase::Ready { .. } | Phase::Degraded { .. } => {
-                kind == HoldKind::Pause || !self.is_job
-            }
-            Phase::Idle
-            | Phase::Pulling { .. }
-            | Phase::Waiting { .. }
-            | Phase::Preparing
-            | Phase::Created
-            | Phase::Backoff { .. }
-            | Phase::Ended { .. }
-            | Phase::Gone => true,
+/// Returns false while its container is changing, and for a job that a stop would cut short.
+fn can_be_held(task: &Task, kind: HoldKind) -> bool {
+    match task.phase() {
+        Phase::Unseen(_) | Phase::Starting(_) | Phase::Stopping(_) => false,
+        Phase::Provisioning(_) => task.phase().is_before_create(),
+        Phase::Running(_) => kind == HoldKind::Pause || !task.assignment().is_job(),
+        Phase::Created | Phase::Backoff { .. } | Phase::Completed | Phase::Failed | Phase::Gone => {
+            true
         }
     }
+}
 
-    /// Returns true until it runs again, or waits for something other than the engine.
-    fn is_resuming(&self, ops: &Operations) -> bool {
-        match &self.phase {
-            Phase::Stopping(stop) => !stop.is_final(),
-            Phase::Created => ops.has_pending(self.id()),
-            Phase::Starting { .. } | Phase::PostStart { .. } | Phase::Inspecting { .. } => true,
-            _ => false,
-        }
+/// Returns true until it runs again, or waits for something other than the engine.
+fn is_resuming(task: &Task, ops: &Operations) -> bool {
+    match task.phase() {
+        Phase::Stopping(stop) => !stop.is_final(),
+        Phase::Created => ops.has_pending(task.assignment().id()),
+        Phase::Starting(_) => true,
+        _ => false,
     }
 }

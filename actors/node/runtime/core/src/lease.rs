@@ -5,15 +5,18 @@
 
 use crate::Effect;
 use crate::operations::{Operations, Subject};
-use crate::task::Task;
+use crate::task::Assignment;
+use crate::tasks::Tasks;
 use jaco_kit_core::Mono;
-use jaco_model::{InstanceId, lease};
+use jaco_model::entity::InstanceStatus;
+use jaco_model::lease;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const RENEW_EVERY: Duration = Duration::from_secs(1);
 
+/// The renewals of the node's lease.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lease {
     /// The moment a replica first needed it; `None` while none does.
@@ -44,48 +47,86 @@ impl Lease {
     }
 
     /// Returns true if a replica with this term may start.
-    pub(crate) fn is_valid(self, now: Mono, term: Duration) -> bool {
+    fn is_valid(self, now: Mono, term: Duration) -> bool {
         self.renewed.is_some_and(|renewed| now < renewed.plus(term))
     }
 
     /// Returns true if a replica with this term must stop. A restarted daemon has one term for its
     /// first renewal; meanwhile the watchdog enforces the previous daemon's deadlines.
-    pub(crate) fn has_expired(self, now: Mono, term: Duration) -> bool {
+    fn has_expired(self, now: Mono, term: Duration) -> bool {
         self.renewed.or(self.needed_since).is_some_and(|since| now >= since.plus(term))
     }
 
     /// The next renewal, which is also the next check for expiry.
     pub(crate) fn deadline(self) -> Option<Mono> {
-        self.needed_since.map(|_| self.renew_at)
+        if self.needed_since.is_some() { Some(self.renew_at) } else { None }
     }
 
     /// The containers that the watchdog kills, each with its deadline. Returns `None` before the
     /// first renewal, so that the previous daemon's list stays in force.
-    pub(crate) fn kill_list(
-        self,
-        tasks: &BTreeMap<InstanceId, Task>,
-    ) -> Option<BTreeMap<String, Mono>> {
+    pub(crate) fn kill_list(self, tasks: &Tasks) -> Option<BTreeMap<String, Mono>> {
         let mut list = BTreeMap::new();
-        for task in tasks.values().filter(|task| task.leased || task.instance.status.leased) {
+        for task in tasks.iter() {
+            if !task.lease().is_leased() && !task.assignment().instance().status.leased {
+                continue;
+            }
             let deadline = self.renewed?.plus(lease::KILL_AFTER);
-            list.extend(task.view().container_id.map(|container| (container, deadline)));
+            if let Some(container) = task.status().container_id {
+                list.insert(container, deadline);
+            }
         }
         Some(list)
     }
 }
 
-impl Task {
-    /// Applies the lease policies of the current revision, which change without a new container.
-    pub(crate) fn update_lease_policy(&mut self, state: &State, lease: Lease) {
-        let (is_needed, is_reported) =
-            (state.needs_lease(&self.instance), self.instance.status.leased);
+/// The dependence of one instance on the lease.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeasePolicy {
+    /// It is reported as a singleton under the lease.
+    is_leased: bool,
+    /// Time that the instance may run after the last renewal; `None` is unlimited.
+    term: Option<Duration>,
+}
+
+impl LeasePolicy {
+    pub(crate) fn new(reported: &InstanceStatus) -> LeasePolicy {
+        LeasePolicy { is_leased: reported.leased, term: None }
+    }
+
+    /// Applies the policies of the current revision, which change without a new container.
+    pub(crate) fn update(&mut self, assignment: &Assignment, state: &State, lease: Lease) {
+        let is_needed = state.needs_lease(assignment.instance());
+        let is_reported = assignment.instance().status.leased;
         // The leader relies on `leased`, so the watchdog is armed before it is reported and
         // disarmed only after it is withdrawn.
-        self.leased = is_needed && (is_reported || lease.renewed.is_some());
-        let specs = state.current_specs_of(&self.instance).filter(|_| !self.is_job);
-        let partition =
-            specs.and_then(|(_, service)| service.partition_grace).map(|grace| grace.std());
-        let singleton = (is_needed || is_reported).then_some(lease::STOP_AFTER);
-        self.lease_term = singleton.into_iter().chain(partition).min();
+        self.is_leased = is_needed && (is_reported || lease.renewed.is_some());
+        let singleton = if is_needed || is_reported { Some(lease::STOP_AFTER) } else { None };
+        self.term = singleton.into_iter().chain(partition_grace(assignment, state)).min();
     }
+
+    pub(crate) fn is_leased(self) -> bool {
+        self.is_leased
+    }
+
+    pub(crate) fn needs_lease(self) -> bool {
+        self.term.is_some()
+    }
+
+    pub(crate) fn allows_start(self, lease: Lease, now: Mono) -> bool {
+        self.term.is_none_or(|term| lease.is_valid(now, term))
+    }
+
+    /// Returns true if the instance must stop.
+    pub(crate) fn has_expired(self, lease: Lease, now: Mono) -> bool {
+        self.term.is_some_and(|term| lease.has_expired(now, term))
+    }
+}
+
+/// The time for which a replica with `partition: stop` goes on without the majority.
+fn partition_grace(assignment: &Assignment, state: &State) -> Option<Duration> {
+    if assignment.is_job() {
+        return None;
+    }
+    let (_, service) = state.current_specs_of(assignment.instance())?;
+    Some(service.partition_grace?.std())
 }

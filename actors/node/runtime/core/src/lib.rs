@@ -5,12 +5,14 @@
 //! report. It does not call Docker: operations leave as [`Effect`]s, and their results return as
 //! [`Input`]s.
 //!
-//! The phases of an instance are documented in `task.rs`. The tests are in `tests/runtime`.
+//! The phases of an instance are documented in `task/phase/mod.rs`. The tests are in
+//! `tests/runtime`.
 
 #![forbid(unsafe_code)]
 
 mod address_allocator;
 mod bridge;
+mod context;
 mod copies;
 mod core;
 mod directories;
@@ -18,23 +20,25 @@ mod effect;
 mod engine_outage;
 mod garbage_collect;
 mod hold;
+mod host_network;
 mod input;
 mod job;
 mod labels;
 mod lease;
-mod lifecycle;
 mod networks_volumes;
 mod node_status;
 mod operations;
 mod orphans;
 mod plan;
 mod prune;
+mod published;
 mod report;
 mod resolv_conf;
 mod restart_budget;
 mod settings;
 mod shared_namespaces;
 mod task;
+mod tasks;
 mod template;
 
 pub use crate::core::RuntimeCore;

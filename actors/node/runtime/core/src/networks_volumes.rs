@@ -62,6 +62,19 @@ pub(crate) enum Availability {
     Failed(EngineFault),
 }
 
+impl Availability {
+    /// Combines the results for two resources. The first failure wins.
+    pub(crate) fn and(self, other: Availability) -> Availability {
+        match (self, other) {
+            (Availability::Failed(fault), _) | (_, Availability::Failed(fault)) => {
+                Availability::Failed(fault)
+            }
+            (Availability::Ready, Availability::Ready) => Availability::Ready,
+            _ => Availability::Pending,
+        }
+    }
+}
+
 impl Resources {
     /// Forgets which networks and volumes exist, but keeps the owners of anonymous volumes.
     pub(crate) fn forget(&mut self) {
@@ -171,7 +184,8 @@ impl Resources {
     /// Engine names of the networks whose subnet is a block of the pool.
     pub(crate) fn planned_networks(&self) -> BTreeSet<String> {
         let is_planned = |config: &NetworkConfig| config.revision.is_some();
-        let planned = self.networks.iter().filter(|(_, it)| it.existing().is_some_and(is_planned));
+        let planned =
+            self.networks.iter().filter(|(_, network)| network.existing().is_some_and(is_planned));
         planned.map(|(name, _)| name.clone()).collect()
     }
 
@@ -205,7 +219,7 @@ impl Resources {
         ops: &mut Operations,
     ) {
         let is_declared = |(name, service): &ServiceKey| {
-            state.current(name).is_some_and(|it| it.spec.services.contains_key(service))
+            state.current(name).is_some_and(|record| record.spec.services.contains_key(service))
         };
         let gone: Vec<_> = self
             .anonymous
@@ -319,14 +333,14 @@ fn finished<S: Clone>(
     result: Outcome,
 ) {
     let next = match (map.get(name), result) {
-        (Some(ResourceState::Creating(of, config)), Ok(())) if *of == op => {
+        (Some(ResourceState::Creating(awaited, config)), Ok(())) if *awaited == op => {
             Some(ResourceState::Present(config.clone()))
         }
-        (Some(ResourceState::Creating(of, _)), Err(fault)) if *of == op => {
+        (Some(ResourceState::Creating(awaited, _)), Err(fault)) if *awaited == op => {
             Some(ResourceState::Failed(fault))
         }
-        (Some(ResourceState::Removing(of, _)), Ok(())) if *of == op => None,
-        (Some(ResourceState::Removing(of, config)), Err(_)) if *of == op => {
+        (Some(ResourceState::Removing(awaited, _)), Ok(())) if *awaited == op => None,
+        (Some(ResourceState::Removing(awaited, config)), Err(_)) if *awaited == op => {
             Some(ResourceState::RemoveFailed(config.clone()))
         }
         _ => return,
@@ -346,20 +360,27 @@ mod tests {
 
     fn plan(subnet: &str, revision: &str) -> NetworkPlan {
         let subnet: Ipv4Net = subnet.parse().unwrap();
-        let (gateway, options) = (subnet.network(), BTreeMap::new());
-        let revision = revision.to_owned();
-        let bridge = Some(BridgePlan { subnet, gateway, options, revision });
-        let (name, labels) = (NAME.to_owned(), BTreeMap::new());
-        NetworkPlan { name, labels, internal: false, bridge }
+        let bridge = BridgePlan {
+            subnet,
+            gateway: subnet.network(),
+            options: BTreeMap::new(),
+            revision: revision.to_owned(),
+        };
+        NetworkPlan {
+            name: NAME.to_owned(),
+            labels: BTreeMap::new(),
+            internal: false,
+            bridge: Some(bridge),
+        }
     }
 
     /// Resources after observing one network.
     fn seen(subnet: &str, revision: Option<&str>) -> Resources {
         let label = |text: &str| (Label::BridgeRevision.key().to_owned(), text.to_owned());
         let labels = revision.map(label).into_iter().collect();
-        let (name, subnet) = (NAME.to_owned(), subnet.to_owned());
+        let network = ObservedNetwork { name: NAME.to_owned(), labels, subnet: subnet.to_owned() };
         let mut resources = Resources::default();
-        resources.observe(&[ObservedNetwork { name, labels, subnet }], &[]);
+        resources.observe(&[network], &[]);
         resources
     }
 
@@ -370,7 +391,8 @@ mod tests {
         is_attached: bool,
         strict: bool,
     ) -> (Availability, Option<Effect>) {
-        let attached = is_attached.then(|| NAME.to_owned()).into_iter().collect();
+        let attached =
+            if is_attached { BTreeSet::from([NAME.to_owned()]) } else { BTreeSet::new() };
         let mut ops = Operations::default();
         let result = resources.ensure_network(plan, &attached, strict, &mut ops);
         (result, ops.take().pop())
@@ -407,7 +429,7 @@ mod tests {
             };
             assert_eq!(resources.subnet(NAME), None);
             resources.network_finished(NAME, op, Ok(()));
-            assert_eq!(resources.subnet(NAME), planned.bridge.as_ref().map(|b| b.subnet));
+            assert_eq!(resources.subnet(NAME), planned.bridge.as_ref().map(|bridge| bridge.subnet));
             let result = ensure_network(&mut resources, &planned, false, true);
             assert!(matches!(result, (Availability::Ready, None)), "{result:?}");
         }
@@ -434,8 +456,8 @@ mod tests {
         let mut resources = seen("172.18.0.0/16", None);
         let result = ensure_network(&mut resources, &planned, false, true);
         let (_, Some(Effect::RemoveNetwork { op, .. })) = result else { panic!("{result:?}") };
-        let (op_name, reason) = ("remove network", "active endpoints".to_owned());
-        let fault = EngineFault { op: op_name, reason, retry: true };
+        let reason = "active endpoints".to_owned();
+        let fault = EngineFault { op: "remove network", reason, retry: true };
         resources.network_finished(NAME, op, Err(fault));
         assert!(has_failed(&ensure_network(&mut resources, &planned, false, true)));
         assert!(matches!(

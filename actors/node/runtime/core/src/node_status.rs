@@ -68,11 +68,10 @@ pub(crate) struct NodeMonitor {
     /// tunnels until its peers have them.
     is_mesh_new: bool,
     /// The node's WireGuard endpoints and its other host addresses.
-    pub(crate) location: Option<(Vec<SocketAddr>, Vec<Ipv4Addr>)>,
+    location: Option<(Vec<SocketAddr>, Vec<Ipv4Addr>)>,
     /// An observation has succeeded since the engine came up.
     seen: bool,
-    /// The observation in flight: its id, its start time, and the input count at that time.
-    observation: Option<(OpId, Mono, u64)>,
+    observation: Option<PendingObservation>,
     observe_at: Mono,
     /// Start of the current engine outage.
     down_since: Option<Mono>,
@@ -81,6 +80,14 @@ pub(crate) struct NodeMonitor {
     report: Option<OpId>,
     report_at: Mono,
     report_retry: Backoff,
+}
+
+/// An observation in flight.
+#[derive(Clone, Copy, Debug)]
+struct PendingObservation {
+    op: OpId,
+    requested_at: Mono,
+    input_count: u64,
 }
 
 impl NodeMonitor {
@@ -111,6 +118,10 @@ impl NodeMonitor {
         self.down_since = None;
         self.conditions.remove(&Condition::OpenFilesExhausted);
         self.retry.reset();
+    }
+
+    pub(crate) fn set_addresses(&mut self, endpoints: Vec<SocketAddr>, others: Vec<Ipv4Addr>) {
+        self.location = Some((endpoints, others));
     }
 
     pub(crate) fn set_mesh(&mut self, mesh: MeshFacts) {
@@ -167,35 +178,32 @@ impl NodeMonitor {
     }
 
     /// Starts an observation if one is due.
-    pub(crate) fn observe(&mut self, now: Mono, count: u64, ops: &mut Operations) {
+    pub(crate) fn observe(&mut self, now: Mono, input_count: u64, ops: &mut Operations) {
         if self.facts.is_some() && self.observation.is_none() && now >= self.observe_at {
             let op = ops.issue(Subject::Observe, |op| Effect::Observe { op });
-            self.observation = Some((op, now, count));
+            self.observation = Some(PendingObservation { op, requested_at: now, input_count });
         }
     }
 
-    /// Completes an observation. On success, returns the input count at its start.
-    pub(crate) fn observed(
-        &mut self,
-        now: Mono,
-        op: OpId,
-        succeeded: bool,
-        settings: &Settings,
-    ) -> Option<u64> {
-        let (_, _, count) = self.observation.take_if(|(of, _, _)| *of == op)?;
-        if succeeded {
-            self.seen = true;
-            self.down_since = None;
-            self.retry.reset();
-            self.observe_at = now.plus(settings.observe_every);
-            return Some(count);
+    /// Completes an observation, and returns the input count at its start.
+    pub(crate) fn observed(&mut self, now: Mono, op: OpId, settings: &Settings) -> Option<u64> {
+        let observation = self.observation.take_if(|pending| pending.op == op)?;
+        self.seen = true;
+        self.down_since = None;
+        self.retry.reset();
+        self.observe_at = now.plus(settings.observe_every);
+        Some(observation.input_count)
+    }
+
+    pub(crate) fn observation_failed(&mut self, now: Mono, op: OpId) {
+        if self.observation.take_if(|pending| pending.op == op).is_none() {
+            return;
         }
         if !self.seen {
             // An engine that connects but cannot list its containers is of no use either.
             self.down_since.get_or_insert(now);
         }
         self.observe_at = now.plus(self.retry.next_delay());
-        None
     }
 
     /// Reports the node's status and facts, unless the state already has them.
@@ -234,23 +242,28 @@ impl NodeMonitor {
     /// Completes a report. Its result is ignored, because the state shows whether another is
     /// needed.
     pub(crate) fn reported(&mut self, now: Mono, op: OpId) {
-        if self.report.take_if(|of| *of == op).is_some() {
+        if self.report.take_if(|awaited| *awaited == op).is_some() {
             self.report_at = now.plus(self.report_retry.next_delay());
         }
     }
 
-    pub(crate) fn deadlines(&self, settings: &Settings) -> impl Iterator<Item = Mono> {
-        let observe = self.observe_at;
-        let observe = (self.facts.is_some() && self.observation.is_none()).then_some(observe);
-        let unresponsive_since =
-            self.unresponsive_since().map(|since| since.plus(settings.engine_timeout));
-        let report = self.report.is_none().then_some(self.report_at);
-        [observe, unresponsive_since, report].into_iter().flatten()
+    pub(crate) fn deadlines(&self, settings: &Settings) -> Vec<Mono> {
+        let mut deadlines = Vec::new();
+        if self.facts.is_some() && self.observation.is_none() {
+            deadlines.push(self.observe_at);
+        }
+        if let Some(since) = self.unresponsive_since() {
+            deadlines.push(since.plus(settings.engine_timeout));
+        }
+        if self.report.is_none() {
+            deadlines.push(self.report_at);
+        }
+        deadlines
     }
 
     /// Start of the outage, or of the observation that the engine has not answered yet.
     fn unresponsive_since(&self) -> Option<Mono> {
-        self.down_since.or(self.observation.map(|(_, observation, _)| observation))
+        self.down_since.or(self.observation.map(|pending| pending.requested_at))
     }
 
     /// The status and facts to report, or `None` while an engine outage is too short to report.
@@ -273,7 +286,8 @@ impl NodeMonitor {
         if self.mesh.is_some() {
             facts.mesh.clone_from(&self.mesh);
         }
-        facts.conditions = self.conditions.iter().map(|it| it.as_str().to_owned()).collect();
+        facts.conditions =
+            self.conditions.iter().map(|condition| condition.as_str().to_owned()).collect();
         match &self.facts {
             _ if is_unavailable => {
                 facts.engine_version.clear();

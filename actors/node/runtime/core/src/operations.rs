@@ -33,6 +33,21 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
+    /// The instance whose task gets the result.
+    pub(crate) fn instance(&self) -> Option<&InstanceId> {
+        match self {
+            Subject::Pull(id) | Subject::Launch(id) | Subject::Task(id) => Some(id),
+            Subject::Observe
+            | Subject::Processes
+            | Subject::Network(_)
+            | Subject::Volume(_)
+            | Subject::Orphan(_)
+            | Subject::Report
+            | Subject::NodeReport
+            | Subject::Lease(_) => None,
+        }
+    }
+
     fn is_engine_op(&self) -> bool {
         !matches!(self, Subject::Report | Subject::NodeReport | Subject::Lease(_))
     }
@@ -56,6 +71,19 @@ impl Operations {
         self.pending.insert(op, subject);
         self.effects.push(effect(op));
         op
+    }
+
+    /// Issues an operation of an instance that counts against no limit.
+    pub(crate) fn issue_for(
+        &mut self,
+        instance: &InstanceId,
+        effect: impl FnOnce(OpId) -> Effect,
+    ) -> OpId {
+        self.issue(Subject::Task(instance.clone()), effect)
+    }
+
+    pub(crate) fn inspect(&mut self, instance: &InstanceId, container: &str) -> OpId {
+        self.issue_for(instance, |op| Effect::Inspect { op, container: container.to_owned() })
     }
 
     /// Completes an operation and returns its subject, or `None` if it was forgotten.
@@ -91,17 +119,7 @@ impl Operations {
 
     /// Returns true if the instance has an operation in flight.
     pub(crate) fn has_pending(&self, id: &InstanceId) -> bool {
-        self.pending.values().any(|subject| match subject {
-            Subject::Pull(of) | Subject::Launch(of) | Subject::Task(of) => of == id,
-            Subject::Observe
-            | Subject::Processes
-            | Subject::Network(_)
-            | Subject::Volume(_)
-            | Subject::Orphan(_)
-            | Subject::Report
-            | Subject::NodeReport
-            | Subject::Lease(_) => false,
-        })
+        self.pending.values().any(|subject| subject.instance() == Some(id))
     }
 
     /// Returns the effects issued since the last call, in order.

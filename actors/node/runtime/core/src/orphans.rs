@@ -9,9 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Time between the stop signal and the kill, for a container whose spec is gone.
 const GRACE: Millis = Millis::secs(10);
 
-/// Orphans that are being removed, by container id.
-#[derive(Debug, Default)]
-pub(crate) struct Orphans(BTreeMap<String, Orphan>);
+/// Orphans that are being removed.
+#[derive(Debug)]
+pub(crate) struct Orphans {
+    by_container: BTreeMap<String, Orphan>,
+    seed: u64,
+}
 
 #[derive(Debug)]
 struct Orphan {
@@ -30,39 +33,35 @@ enum Step {
 }
 
 impl Orphans {
+    pub(crate) fn new(seed: u64) -> Orphans {
+        Orphans { by_container: BTreeMap::new(), seed }
+    }
+
     /// Forgets all orphans. The next observation finds the remaining ones again.
     pub(crate) fn forget(&mut self) {
-        self.0.clear();
+        self.by_container.clear();
     }
 
-    /// Adds the orphans from an observation, keeping the progress of those already tracked.
-    pub(crate) fn add<'a>(
-        &mut self,
-        containers: impl Iterator<Item = &'a ContainerFacts>,
-        settings: &Settings,
-        seed: u64,
-    ) {
-        for facts in containers {
-            self.0.entry(facts.id.clone()).or_insert_with(|| Orphan {
-                instance: facts.instance.clone(),
-                step: Step::Begin,
-                retry: Backoff::new(settings.retry.0, settings.retry.1, seed),
-            });
-        }
+    /// Adds an orphan from an observation. One that is already tracked keeps its progress.
+    pub(crate) fn add(&mut self, facts: &ContainerFacts, settings: &Settings) {
+        let (first, limit) = settings.retry;
+        let retry = Backoff::new(first, limit, self.seed);
+        let orphan = Orphan { instance: facts.instance.clone(), step: Step::Begin, retry };
+        self.by_container.entry(facts.id.clone()).or_insert(orphan);
     }
 
-    /// The instance names that orphans still hold.
+    /// The instance names that orphans still have.
     pub(crate) fn names(&self) -> BTreeSet<InstanceId> {
-        self.0.values().filter_map(|orphan| orphan.instance.clone()).collect()
+        self.by_container.values().filter_map(|orphan| orphan.instance.clone()).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.by_container.is_empty()
     }
 
     /// Issues the next operation for each orphan.
     pub(crate) fn advance(&mut self, now: Mono, ops: &mut Operations) {
-        for (id, orphan) in &mut self.0 {
+        for (id, orphan) in &mut self.by_container {
             let container = id.clone();
             let subject = Subject::Orphan(id.clone());
             orphan.step = match orphan.step {
@@ -88,14 +87,14 @@ impl Orphans {
         op: OpId,
         result: &Result<(), EngineFault>,
     ) -> bool {
-        let Some(orphan) = self.0.get_mut(id) else { return false };
+        let Some(orphan) = self.by_container.get_mut(id) else { return false };
         orphan.step = match (orphan.step, result) {
-            (Step::Stop(of), Ok(())) if of == op => Step::Stopped,
-            (Step::Remove(of), Ok(())) if of == op => {
-                self.0.remove(id);
+            (Step::Stop(awaited), Ok(())) if awaited == op => Step::Stopped,
+            (Step::Remove(awaited), Ok(())) if awaited == op => {
+                self.by_container.remove(id);
                 return true;
             }
-            (Step::Stop(of) | Step::Remove(of), Err(_)) if of == op => {
+            (Step::Stop(awaited) | Step::Remove(awaited), Err(_)) if awaited == op => {
                 Step::Retry(now.plus(orphan.retry.next_delay()))
             }
             (step, _) => step,
@@ -109,6 +108,6 @@ impl Orphans {
             Step::Retry(at) => Some(at),
             Step::Begin | Step::Stop(_) | Step::Stopped | Step::Remove(_) => None,
         };
-        self.0.values().filter_map(retry).min()
+        self.by_container.values().filter_map(retry).min()
     }
 }

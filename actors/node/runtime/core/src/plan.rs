@@ -47,11 +47,11 @@ pub(crate) fn container(
     let ContainerExtras { shared, name_server, addresses } = extras;
     let endpoints = endpoints(instance, &record.spec, spec, &addresses);
     let named = volumes(cluster, state, instance, &record.spec, service);
-    let is_replaceable = |it: &&VolumePlan| {
+    let is_replaceable = |volume: &&VolumePlan| {
         state.feature_level() >= level::DEVICE_CHANGES
-            && !it.external
-            && it.driver == "local"
-            && it.driver_opts.contains_key("device")
+            && !volume.external
+            && volume.driver == "local"
+            && volume.driver_opts.contains_key("device")
     };
     let mut mounts =
         planned_mounts(state, instance, &record.spec, &state.task(instance, service).with_mounts());
@@ -62,7 +62,7 @@ pub(crate) fn container(
         !volume.external && !volume.holds_data && is_prune_guard(&volume.driver_opts)
     };
     let guarded_volumes = named.iter().filter(is_guarded).cloned().collect();
-    let required = named.into_iter().filter(|it| it.holds_data).map(|it| it.name);
+    let required = named.into_iter().filter(|volume| volume.holds_data).map(|volume| volume.name);
     ContainerPlan {
         instance: instance.id.clone(),
         image: instance.image.exact_name(),
@@ -158,7 +158,8 @@ pub(crate) fn network_names(
 
 pub(crate) fn attached(container: &ContainerSpec) -> impl Iterator<Item = &String> {
     let joins = container.network_mode == NetworkMode::Networks;
-    container.networks.iter().filter(move |_| joins).map(|attachment| &attachment.network)
+    let attachments = if joins { container.networks.as_slice() } else { &[] };
+    attachments.iter().map(|attachment| &attachment.network)
 }
 
 fn volume_name(instance: &Instance, spec: &DeploymentSpec, key: &str) -> String {
@@ -247,11 +248,13 @@ fn endpoints(
     let plan = |(position, attachment): (usize, &NetworkAttachment)| {
         // A container that is attached by hand has only the engine's resolver to find a service.
         let mut aliases = vec![instance.id.replica.to_string()];
-        aliases.extend(instance.run.is_none().then(|| instance.service.to_string()));
+        if instance.run.is_none() {
+            aliases.push(instance.service.to_string());
+        }
         aliases.extend(attachment.aliases.iter().cloned());
         aliases.sort();
         aliases.dedup();
-        let first = container.mac_address.clone().filter(|_| position == 0);
+        let first = if position == 0 { container.mac_address.clone() } else { None };
         let network = spec.scope_of(&attachment.network).engine_name();
         Endpoint {
             address: addresses.get(&network).copied(),

@@ -4,6 +4,7 @@ use crate::Effect;
 use crate::Settings;
 use crate::operations::{Operations, Subject};
 use crate::task::{Phase, Status, Task};
+use crate::tasks::Tasks;
 use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::InstanceState;
@@ -22,6 +23,8 @@ const REPEAT_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::
 pub(crate) struct Reporter {
     entries: BTreeMap<InstanceId, Entry>,
     volumes: BTreeMap<String, Entry>,
+    /// Volumes whose creation or removal is not in the replicated state yet.
+    unreported_volumes: BTreeMap<String, VolumeReport>,
     in_flight: BTreeMap<OpId, Vec<Key>>,
     seed: u64,
 }
@@ -76,39 +79,28 @@ impl Reporter {
     }
 
     /// Compares each task with its status in the replicated state.
-    pub(crate) fn track_instances<'a>(&mut self, now: Now, tasks: impl Iterator<Item = &'a Task>) {
+    pub(crate) fn track_instances(&mut self, now: Now, tasks: &Tasks) {
         let mut listed = BTreeMap::new();
-        for task in tasks.filter(|task| task.listed) {
-            let view = task.view();
-            let mut entry = self.entries.remove(task.id()).unwrap_or_else(|| Entry::new(self.seed));
-            if entry.current.is_none_or(|(state, _)| state != view.state) {
-                let status = &task.instance.status;
-                // Keep the stored transition time across a restart of the daemon.
-                let stored = entry.current.is_none() && status.state == view.state;
-                // A job may have ended while the daemon was down.
-                let is_done = matches!(task.phase, Phase::Ended { .. }) && task.is_job;
-                let end = task.container.as_ref().filter(|_| is_done).and_then(|it| it.finished_at);
-                let since = if stored { status.since } else { end.unwrap_or(WallMs(now.wall.0)) };
-                entry.current = Some((view.state, since));
-            }
-            entry.is_awaited = task.is_job && task.is_wanted() && task.container.is_some();
-            let stored = Status::of(&task.instance);
-            entry.compare(now.mono, &Payload::Instance(view.clone()), stored == view);
-            if !reachable(&stored, &view) {
-                entry.differs_since = None;
-            }
-            listed.insert(task.id().clone(), entry);
+        for task in tasks.iter().filter(|task| task.assignment().is_listed()) {
+            let id = task.assignment().id();
+            let mut entry = self.entries.remove(id).unwrap_or_else(|| Entry::new(self.seed));
+            entry.track(now, task);
+            listed.insert(id.clone(), entry);
         }
         self.entries = listed;
     }
 
-    /// Records the volumes whose creation or removal is not in the state yet.
-    pub(crate) fn track_volumes(&mut self, now: Now, unreported: &BTreeMap<String, VolumeReport>) {
+    pub(crate) fn set_unreported_volumes(&mut self, unreported: BTreeMap<String, VolumeReport>) {
+        self.unreported_volumes = unreported;
+    }
+
+    /// Starts the timer of each unreported volume, and forgets the others.
+    pub(crate) fn track_volumes(&mut self, now: Now) {
+        let unreported = &self.unreported_volumes;
         self.volumes.retain(|name, entry| unreported.contains_key(name) || entry.is_in_flight);
         for (name, report) in unreported {
-            let seed = self.seed;
-            let entry = self.volumes.entry(name.clone()).or_insert_with(|| Entry::new(seed));
-            entry.compare(now.mono, &Payload::Volume(report.present), false);
+            let entry = self.volumes.entry(name.clone()).or_insert_with(|| Entry::new(self.seed));
+            entry.differs(now.mono, &Payload::Volume(report.present));
         }
     }
 
@@ -123,8 +115,7 @@ impl Reporter {
         &mut self,
         now: Now,
         node: &NodeId,
-        tasks: &BTreeMap<InstanceId, Task>,
-        volumes: &BTreeMap<String, VolumeReport>,
+        tasks: &Tasks,
         settings: &Settings,
         ops: &mut Operations,
     ) {
@@ -134,20 +125,21 @@ impl Reporter {
         let mut keys = Vec::new();
         let mut instances = Vec::new();
         for (id, entry) in &mut self.entries {
-            let Some(task) = tasks.get(id).filter(|_| entry.can_send(now.mono, settings)) else {
+            let Some(task) = tasks.get(id) else { continue };
+            if !entry.can_send(now.mono, settings) {
                 continue;
-            };
+            }
             let since = entry.current.map_or(WallMs(now.wall.0), |(_, since)| since);
             instances.extend(reports(task, since));
-            entry.send(now.mono, Payload::Instance(task.view()), settings);
+            entry.send(now.mono, Payload::Instance(task.status()), settings);
             keys.push(Key::Instance(id.clone()));
         }
         let mut changed = Vec::new();
         for (name, entry) in &mut self.volumes {
-            let Some(report) = volumes.get(name).filter(|_| entry.can_send(now.mono, settings))
-            else {
+            let Some(report) = self.unreported_volumes.get(name) else { continue };
+            if !entry.can_send(now.mono, settings) {
                 continue;
-            };
+            }
             entry.send(now.mono, Payload::Volume(report.present), settings);
             changed.push(report.clone());
             keys.push(Key::Volume(name.clone()));
@@ -178,16 +170,45 @@ impl Entry {
         }
     }
 
-    /// Starts or clears the timer of a difference.
-    fn compare(&mut self, now: Mono, current: &Payload, stored: bool) {
-        if stored {
-            self.differs_since = None;
-            self.repeat.reset();
-            if !self.is_in_flight {
-                self.sent = self.sent.take().map(|_| current.clone());
+    /// Compares the task with its status in the replicated state.
+    fn track(&mut self, now: Now, task: &Task) {
+        let assignment = task.assignment();
+        let local = task.status();
+        let stored = Status::of(assignment.instance());
+        match self.current {
+            Some((state, _)) if state == local.state => {}
+            // Keep the stored transition time across a restart of the daemon.
+            None if stored.state == local.state => {
+                self.current = Some((local.state, assignment.instance().status.since));
             }
-            return;
+            Some(_) | None => {
+                let since = end_of_job(task).unwrap_or(WallMs(now.wall.0));
+                self.current = Some((local.state, since));
+            }
         }
+        self.is_awaited =
+            assignment.is_job() && assignment.is_wanted() && task.container().exists();
+        if stored == local {
+            return self.agrees(Payload::Instance(local));
+        }
+        let is_reachable = reachable(&stored, &local);
+        self.differs(now.mono, &Payload::Instance(local));
+        if !is_reachable {
+            self.differs_since = None;
+        }
+    }
+
+    /// Clears the timer of a difference.
+    fn agrees(&mut self, current: Payload) {
+        self.differs_since = None;
+        self.repeat.reset();
+        if !self.is_in_flight && self.sent.is_some() {
+            self.sent = Some(current);
+        }
+    }
+
+    /// Starts the timer of a difference.
+    fn differs(&mut self, now: Mono, current: &Payload) {
         let has_changed = self.sent.as_ref().is_none_or(|sent| sent != current);
         if has_changed {
             // The back-off applies only to repeats of the same report.
@@ -197,7 +218,10 @@ impl Entry {
     }
 
     fn due(&self, settings: &Settings) -> Option<Mono> {
-        let since = self.differs_since.filter(|_| !self.is_in_flight)?;
+        if self.is_in_flight {
+            return None;
+        }
+        let since = self.differs_since?;
         // Traffic and the next rollout step wait for a report of readiness.
         let is_urgent = self.is_awaited || self.current.is_some_and(|(state, _)| state.is_ready());
         let window = if is_urgent { settings.report_window / 10 } else { settings.report_window };
@@ -225,41 +249,49 @@ impl Entry {
     }
 }
 
+/// The end of a job's process, which may lie in a time when the daemon was down.
+fn end_of_job(task: &Task) -> Option<WallMs> {
+    if !task.assignment().is_job() || !matches!(task.phase(), Phase::Completed | Phase::Failed) {
+        return None;
+    }
+    task.container().get()?.finished_at
+}
+
 /// Returns true if the state machine accepts the transition, directly or through `pending`.
-fn reachable(stored: &Status, view: &Status) -> bool {
-    stored.state == view.state
-        || stored.state.may_become(view.state)
+fn reachable(stored: &Status, local: &Status) -> bool {
+    stored.state == local.state
+        || stored.state.may_become(local.state)
         || stored.state.may_become(InstanceState::Pending)
 }
 
 /// Builds the report of an instance, or two if the transition has to go through `pending`.
 fn reports(task: &Task, since: WallMs) -> Vec<InstanceReport> {
-    let view = task.view();
-    let stored = task.instance.status.state;
+    let local = task.status();
+    let stored = task.assignment().instance().status.state;
     let mut reports = Vec::new();
-    if stored != view.state && !stored.may_become(view.state) {
-        let between = Status { state: InstanceState::Pending, fault: None, ..view.clone() };
+    if stored != local.state && !stored.may_become(local.state) {
+        let between = Status { state: InstanceState::Pending, fault: None, ..local.clone() };
         reports.push(report(task, between, since));
     }
-    reports.push(report(task, view, since));
+    reports.push(report(task, local, since));
     reports
 }
 
-fn report(task: &Task, view: Status, at: WallMs) -> InstanceReport {
+fn report(task: &Task, local: Status, at: WallMs) -> InstanceReport {
     InstanceReport {
-        id: task.id().clone(),
-        state: view.state,
-        fault: view.fault,
-        container_id: view.container_id,
-        addresses: view.addresses,
-        restarts: view.restarts,
-        exit_code: view.exit_code,
-        in_place_done: view.in_place_done,
+        id: task.assignment().id().clone(),
+        state: local.state,
+        fault: local.fault,
+        container_id: local.container_id,
+        addresses: local.addresses,
+        restarts: local.restarts,
+        exit_code: local.exit_code,
+        in_place_done: local.in_place_done,
         at,
-        started_at: task.started_at,
-        last_health_at: task.last_health_at,
-        leased: view.leased,
-        listening: view.listening,
-        has_anonymous_volumes: task.has_anonymous_volumes,
+        started_at: task.container().started_at(),
+        last_health_at: task.last_health_at(),
+        leased: local.leased,
+        listening: local.listening,
+        has_anonymous_volumes: task.container().has_anonymous_volumes(),
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn resolv_conf(
 ) -> Option<String> {
     let container = &host_of(spec, service)?.container;
     let is_mounted = service.container.mounts.iter().any(|mount| mount.target == PATH);
-    (!is_mounted).then(|| text(&server.to_string(), container))
+    if is_mounted { None } else { Some(text(&server.to_string(), container)) }
 }
 
 /// The service whose network namespace a service uses: often its own.

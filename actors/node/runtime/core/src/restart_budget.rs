@@ -3,35 +3,55 @@
 //! The cause is then likely elsewhere, and restarting all replicas would make it worse. This node
 //! restarts at most a quarter of the replicas at a time, but at least one.
 
-use crate::task::{Phase, Task};
+use crate::tasks::Tasks;
+use jaco_model::NodeId;
 use jaco_model::entity::InstanceState;
-use jaco_model::{InstanceId, NodeId};
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the number of health restarts left for each limited service. Others are not listed.
-pub(crate) fn remaining(
-    tasks: &BTreeMap<InstanceId, Task>,
-    state: &State,
-    node: &NodeId,
-) -> BTreeMap<ServiceKey, usize> {
-    let key = |task: &Task| (task.instance.deployment.clone(), task.instance.service.clone());
-    let degraded = |task: &&Task| matches!(task.phase, Phase::Degraded { .. });
-    let services: BTreeSet<ServiceKey> = tasks.values().filter(degraded).map(key).collect();
-    let budget = |service: ServiceKey| {
-        let own = || tasks.values().filter(|task| key(task) == service);
-        let restarting = own().filter(|task| task.is_health_restart).count();
-        let unhealthy = own().filter(|task| degraded(task) || task.is_health_restart).count();
-        let replicas: Vec<_> = state.replicas_of(&service).collect();
-        let elsewhere = replicas
-            .iter()
-            .flat_map(|replica| state.instances_of(&replica.id))
-            .filter(|other| other.node != *node)
-            .filter(|other| other.status.state == InstanceState::Degraded)
-            .count();
-        let total = replicas.len().max(1);
-        let is_limited = (unhealthy + elsewhere) * 2 > total;
-        is_limited.then(|| (service, (total / 4).max(1).saturating_sub(restarting)))
-    };
-    services.into_iter().filter_map(budget).collect()
+/// The number of health restarts left for each limited service. Others are not listed.
+#[derive(Debug, Default)]
+pub(crate) struct RestartBudgets(BTreeMap<ServiceKey, usize>);
+
+impl RestartBudgets {
+    pub(crate) fn of(tasks: &Tasks, state: &State, node: &NodeId) -> RestartBudgets {
+        let degraded = tasks.iter().filter(|task| task.phase().is_degraded());
+        let services: BTreeSet<_> = degraded.map(|task| task.assignment().service_key()).collect();
+        let mut budgets = BTreeMap::new();
+        for service in services {
+            if let Some(left) = budget(&service, tasks, state, node) {
+                budgets.insert(service, left);
+            }
+        }
+        RestartBudgets(budgets)
+    }
+
+    /// Uses up one restart of the service. Returns false if none is left.
+    pub(crate) fn take(&mut self, service: &ServiceKey) -> bool {
+        match self.0.get_mut(service) {
+            None => true,
+            Some(0) => false,
+            Some(left) => {
+                *left -= 1;
+                true
+            }
+        }
+    }
+}
+
+/// Returns the restarts left for a service, or `None` if it has no limit.
+fn budget(service: &ServiceKey, tasks: &Tasks, state: &State, node: &NodeId) -> Option<usize> {
+    let local = || tasks.iter().filter(|task| task.assignment().service_key() == *service);
+    let restarting = local().filter(|task| task.is_health_restart()).count();
+    let unhealthy_here =
+        local().filter(|task| task.phase().is_degraded() || task.is_health_restart()).count();
+    let unhealthy_elsewhere = state
+        .instances_of_service(service)
+        .filter(|other| other.node != *node && other.status.state == InstanceState::Degraded)
+        .count();
+    let total = state.replicas_of(service).count().max(1);
+    if (unhealthy_here + unhealthy_elsewhere) * 2 <= total {
+        return None;
+    }
+    Some((total / 4).max(1).saturating_sub(restarting))
 }

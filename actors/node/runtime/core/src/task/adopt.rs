@@ -1,156 +1,157 @@
 //! Adopts existing containers after a restart of the daemon, after an engine outage, and at each
 //! periodic observation.
 
+use super::attempts::{Attempts, Exit};
+use super::health::{HealthMonitor, HealthStatus};
+use super::phase::{AfterStop, GracefulStop, Phase, Running, Startup, Unseen};
+use super::{Assignment, TrackedContainer, faults};
 use crate::ContainerFacts;
-use crate::lifecycle::Context;
-use crate::plan;
-use crate::task::health::checks::{Checks, HealthStatus};
-use crate::task::phase::stopping::{AfterStop, GracefulStop};
-use crate::task::restart_policy::{INTERRUPTED, exit_fault, interrupted, is_own_exit};
-use crate::task::{Phase, Task};
+use crate::context::Context;
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::RestartCondition;
-use jaco_model::{ErrorCode, InstanceId};
 
-impl Task {
-    /// Returns true if the container has this instance's id and spec hash.
-    pub(crate) fn owns(&self, facts: &ContainerFacts) -> bool {
-        facts.instance.as_ref() == Some::<&InstanceId>(self.id())
-            && facts.spec_hash == self.instance.spec_hash
+/// The circumstances in which an instance takes over what an observation has found.
+#[derive(Debug)]
+pub(super) struct Adoption<'a> {
+    assignment: &'a Assignment,
+    /// The last reported state.
+    before: InstanceState,
+    /// This core tracked the container before the engine went down.
+    after_outage: bool,
+}
+
+impl<'a> Adoption<'a> {
+    /// For the first observation since the engine came up.
+    pub(super) fn of_unseen(unseen: &Unseen, assignment: &'a Assignment) -> Adoption<'a> {
+        let before = state_before_loss(assignment, unseen.last_state());
+        Adoption { assignment, before, after_outage: unseen.is_after_outage() }
     }
 
-    /// Reconciles the task with its container in an observation of the engine.
-    pub(crate) fn observed(&mut self, facts: Option<&ContainerFacts>, cx: &mut Context<'_>) {
-        match (self.phase.clone(), facts) {
-            (Phase::Unseen { last, after_outage }, facts) => {
-                self.adopt(facts, self.state_before_loss(last.state), after_outage, cx)
-            }
-            (Phase::Ended { .. } | Phase::Backoff { .. }, Some(facts)) if facts.running => {
-                self.adopt_running(facts, None, cx);
-            }
-            (
-                Phase::Verifying { .. } | Phase::Ready { .. } | Phase::Degraded { .. },
-                Some(facts),
-            ) => {
-                self.update_container(facts);
-                self.checks.set_paused(facts.paused, cx.now.mono);
-                if !facts.running {
-                    self.exited(facts.exit_code.unwrap_or_default(), cx);
-                } else if !self.is_job && self.confirm_disconnected() {
-                    self.phase = Phase::stop(AfterStop::Recreate, cx.now);
-                }
-            }
-            // A create whose response was lost may have left a container behind.
-            (_, Some(facts)) if self.is_before_create() => {
-                if let Phase::Pulling { op, .. } = self.phase {
-                    cx.ops.forget(op);
-                }
-                self.adopt(Some(facts), InstanceState::Pending, false, cx);
-            }
-            (_, Some(facts)) if self.is_unstarted_job() && !facts.never_started => {
-                self.phase = self.inspect(cx);
-            }
-            (_, Some(_)) => {}
-            (Phase::Ended { .. } | Phase::Backoff { .. } | Phase::Stopping(_), None) => {
-                self.forget_container()
-            }
-            (_, None) => self.container_removed(cx),
-        }
+    /// For a container that appears, or runs, although the core has not asked for that.
+    pub(super) fn of_unexpected(assignment: &'a Assignment) -> Adoption<'a> {
+        Adoption { assignment, before: InstanceState::Pending, after_outage: false }
     }
 
-    /// Returns true if the container lacked one of its networks in two consecutive observations.
-    /// The engine does not reconnect it.
-    fn confirm_disconnected(&mut self) -> bool {
-        let Some(container) = &self.container else { return false };
-        let mut attached = plan::attached(&self.service.container);
-        let lacks_one = attached.any(|key| !container.addresses.contains_key(key));
-        std::mem::replace(&mut self.is_disconnected, lacks_one) && lacks_one
-    }
-
-    /// Adopts the container, if there is one. `before` is the last reported state. `after_outage`
-    /// is true if this core tracked the container before the engine went down.
-    fn adopt(
-        &mut self,
+    /// Adopts the container, if there is one.
+    pub(super) fn adopt(
+        &self,
         facts: Option<&ContainerFacts>,
-        before: InstanceState,
-        after_outage: bool,
+        container: &mut TrackedContainer,
+        attempts: &mut Attempts,
+        health: &mut HealthMonitor,
         cx: &mut Context<'_>,
-    ) {
+    ) -> Phase {
         let Some(facts) = facts else {
-            self.forget_container();
-            self.phase = Phase::without_container(before);
-            let may_have_run = self.is_job && self.instance.status.container_id.is_some();
-            if may_have_run && self.is_wanted() && !before.has_ended() {
-                self.exited_unseen(cx);
+            container.forget();
+            if !self.has_lost_attempt() {
+                return Phase::without_container(self.before);
             }
-            return;
+            let exit = Exit::new(attempts.assume_exit(self.assignment), container, health);
+            return attempts.exited(exit, self.assignment, cx);
         };
-        if before == InstanceState::Draining || !self.is_wanted() {
-            self.update_container(facts);
-            let resumed = before == InstanceState::Draining;
-            let stop = if resumed { GracefulStop::resumed } else { GracefulStop::new };
-            self.phase = Phase::Stopping(stop(AfterStop::Retire, cx.now.mono));
+        let stop = self.pending_stop(facts, cx);
+        if stop.is_none() && facts.running {
+            return self.adopt_running(facts, container, attempts, health, cx);
+        }
+        container.update(facts, self.assignment);
+        health.checks_mut().update(facts);
+        if let Some(stop) = stop {
+            return Phase::Stopping(stop);
+        }
+        if facts.never_started {
+            return Phase::Created;
+        }
+        self.adopt_exited(facts, container, attempts, health, cx)
+    }
+
+    /// Returns true for a job whose recorded container is missing, and so may have run.
+    fn has_lost_attempt(&self) -> bool {
+        let assignment = self.assignment;
+        let may_have_run =
+            assignment.is_job() && assignment.instance().status.container_id.is_some();
+        may_have_run && assignment.is_wanted() && !self.before.has_ended()
+    }
+
+    /// Returns the stop that the container was in, or is due for.
+    fn pending_stop(&self, facts: &ContainerFacts, cx: &Context<'_>) -> Option<GracefulStop> {
+        let now = cx.now.mono;
+        if self.before == InstanceState::Draining {
+            Some(GracefulStop::resumed(AfterStop::Retire, now))
+        } else if !self.assignment.is_wanted() {
+            Some(GracefulStop::new(AfterStop::Retire, now))
         } else if cx.holds.has_stopped(facts) {
-            self.update_container(facts);
-            self.phase = Phase::Stopping(GracefulStop::resumed(AfterStop::Hold, cx.now.mono));
-        } else if facts.running {
-            self.adopt_running(facts, Some(before), cx);
-        } else if facts.never_started {
-            self.update_container(facts);
-            self.phase = Phase::Created;
+            Some(GracefulStop::resumed(AfterStop::Hold, now))
         } else {
-            self.update_container(facts);
-            self.adopt_exited(facts, before, after_outage, cx);
+            None
         }
     }
 
     /// Adopts a running container without restarting it.
-    fn adopt_running(
-        &mut self,
+    pub(super) fn adopt_running(
+        &self,
         facts: &ContainerFacts,
-        before: Option<InstanceState>,
+        container: &mut TrackedContainer,
+        attempts: &mut Attempts,
+        health: &mut HealthMonitor,
         cx: &mut Context<'_>,
-    ) {
+    ) -> Phase {
         let now = cx.now.mono;
-        let known = match before {
-            Some(InstanceState::Running) => Some(true),
-            Some(InstanceState::Degraded) => Some(false),
+        let service = self.assignment.service();
+        let was_healthy = match self.before {
+            InstanceState::Running => Some(true),
+            InstanceState::Degraded => Some(false),
             _ => None,
         };
-        self.checks = Checks::start(&self.service, now, known);
-        self.update_container(facts);
-        self.checks.set_paused(facts.paused, now);
-        if self.joined.is_empty()
-            && let Ok((_, runs)) = cx.namespaces.hosts(self)
-        {
-            // If the host started after its guest, the guest is in stale namespaces. Recording the
-            // earlier time makes this show up as a host restart.
-            let mine = facts.started_at_ms;
-            self.joined = runs.into_iter().map(|(id, at)| (id, at.min(mine.or(at)))).collect();
-        }
-        let verdict = self.checks.verdict();
-        let unhealthy = verdict == HealthStatus::Unhealthy && !self.is_job;
-        self.phase = match before {
-            Some(InstanceState::Running) if unhealthy => {
-                self.fault = Some(self.checks.fault());
-                Phase::Degraded { since: now, detail: None }
+        container.update(facts, self.assignment);
+        health.restart(service, now, was_healthy);
+        health.checks_mut().update(facts);
+        health.checks_mut().set_paused(facts.paused, now);
+        self.find_joined_hosts(facts, container, cx);
+
+        let verdict = health.checks().verdict();
+        let is_unhealthy = verdict == HealthStatus::Unhealthy && !self.assignment.is_job();
+        match self.before {
+            InstanceState::Running if is_unhealthy => {
+                attempts.set_fault(health.checks().fault());
+                Phase::Running(Running::Degraded { since: now, detail: None })
             }
-            Some(InstanceState::Running) if !self.checks.awaits_engine() => {
-                self.fault = None;
-                Phase::Ready { since: now }
+            InstanceState::Running if !health.checks().awaits_engine() => {
+                attempts.clear_fault();
+                Phase::Running(Running::Ready { since: now })
             }
-            Some(InstanceState::Degraded) if unhealthy => {
-                Phase::Degraded { since: now, detail: None }
+            InstanceState::Degraded if is_unhealthy => {
+                Phase::Running(Running::Degraded { since: now, detail: None })
             }
-            Some(InstanceState::Degraded) if verdict != HealthStatus::Undecided => {
-                self.mark_ready(cx.now)
+            InstanceState::Degraded if verdict != HealthStatus::Undecided => {
+                Running::become_ready(attempts, health, cx.now)
             }
             // The hooks may or may not have run. They are guaranteed to run at least once.
-            Some(InstanceState::Starting) if !self.service.container.post_start.is_empty() => {
-                self.post_start(0, cx)
+            InstanceState::Starting if !service.container.post_start.is_empty() => {
+                Startup::run_hook(0, self.assignment, container, cx)
             }
-            _ => Phase::Verifying { since: now },
-        };
+            _ => Running::verify(now),
+        }
+    }
+
+    /// Infers the hosts that a guest has joined under an earlier daemon.
+    fn find_joined_hosts(
+        &self,
+        facts: &ContainerFacts,
+        container: &mut TrackedContainer,
+        cx: &Context<'_>,
+    ) {
+        if !container.joined().is_empty() {
+            return;
+        }
+        let Ok((_, mut hosts)) = cx.namespaces.hosts(self.assignment, container) else { return };
+        // If the host started after its guest, the guest is in stale namespaces. Recording the
+        // earlier time makes this show up as a host restart.
+        if let Some(own_start) = facts.started_at_ms {
+            for host in &mut hosts {
+                host.started_at_ms = host.started_at_ms.min(own_start);
+            }
+        }
+        container.join(hosts);
     }
 
     /// Adopts a container that exited while the daemon or the engine was down.
@@ -159,65 +160,64 @@ impl Task {
     /// with 0 when they are told to stop. Such an exit is no completion, and uses up an attempt only
     /// of a job.
     fn adopt_exited(
-        &mut self,
+        &self,
         facts: &ContainerFacts,
-        before: InstanceState,
-        after_outage: bool,
-        cx: &mut Context<'_>,
-    ) {
-        let code = facts.exit_code.unwrap_or_default();
-        let condition = self.service.restart.condition;
+        container: &TrackedContainer,
+        attempts: &mut Attempts,
+        health: &HealthMonitor,
+        cx: &Context<'_>,
+    ) -> Phase {
+        let Adoption { assignment, before, after_outage } = *self;
         let was_stopped = cx.engine.is_some_and(|engine| engine.has_stopped(facts));
-        self.is_end_unknown |= self.is_job && was_stopped && !self.is_signalled;
-        self.is_signalled |= was_stopped || before == InstanceState::Lost;
-        let is_unfinished =
-            code != 0 || self.is_signalled || self.is_server() || self.is_restart_due(before);
-        let restarts = condition == RestartCondition::Any
-            || (condition != RestartCondition::None && is_unfinished);
-        let is_revived = (after_outage || was_stopped) && self.was_exhausted_from_outside();
-        let is_looping =
-            self.fault.as_ref().is_some_and(is_own_exit) && !after_outage && !was_stopped;
-        let is_counted = after_outage && self.is_restart_due(before) && !self.has_one_attempt();
-        match before {
-            InstanceState::Completed => self.phase = Phase::Ended { completed: true },
-            InstanceState::Failed if !is_revived => self.phase = Phase::Ended { completed: false },
-            // A restart of the daemon must not cut the back-off of a crash loop short.
-            _ if is_looping || !restarts => self.exited(code, cx),
-            _ if self.is_job && !is_counted => self.exited(code, cx),
-            _ => {
-                let fault = exit_fault(code, facts.oom_killed, self.restarts);
-                self.exit_code = Some(code);
-                self.fault = Some(if self.is_signalled { interrupted(fault) } else { fault });
-                self.phase = self.start_again();
+        if was_stopped && assignment.is_job() {
+            attempts.mark_end_unknown();
+        } else if was_stopped || before == InstanceState::Lost {
+            attempts.mark_signalled();
+        }
+        if before == InstanceState::Completed {
+            return Phase::Completed;
+        }
+        let was_engine_down = after_outage || was_stopped;
+        let is_revived = was_engine_down && attempts.was_exhausted_from_outside(assignment);
+        if before == InstanceState::Failed && !is_revived {
+            return Phase::Failed;
+        }
+
+        let code = facts.exit_code.unwrap_or_default();
+        let exit = Exit::new(code, container, health);
+        // A restart of the daemon must not cut the back-off of a crash loop short.
+        let is_looping = !was_engine_down && attempts.fault().is_some_and(faults::is_own_exit);
+        let was_counted =
+            after_outage && attempts.is_restart_due(before) && !assignment.has_one_attempt();
+        let is_new_attempt = assignment.is_job() && !was_counted;
+        if is_looping || is_new_attempt || !self.policy_restarts(code, attempts, health) {
+            return attempts.exited(exit, assignment, cx);
+        }
+        attempts.excuse(exit);
+        attempts.start_again(container)
+    }
+
+    fn policy_restarts(&self, code: i64, attempts: &Attempts, health: &HealthMonitor) -> bool {
+        match self.assignment.service().restart.condition {
+            RestartCondition::Any => true,
+            RestartCondition::None => false,
+            RestartCondition::OnFailure | RestartCondition::UnlessCompleted => {
+                code != 0
+                    || attempts.is_interrupted()
+                    || attempts.is_restart_due(self.before)
+                    || self.assignment.is_server(health.listening())
             }
         }
     }
+}
 
-    /// Returns true if the instance has or declares a port. A server is not expected to complete.
-    pub(crate) fn is_server(&self) -> bool {
-        let has_port = !self.listening.is_empty()
-            || !self.service.ports.is_empty()
-            || self.routed_ports().next().is_some();
-        has_port && !self.is_job
+/// Replaces `lost` by the state before it for a job. The loss of a node ends no process.
+fn state_before_loss(assignment: &Assignment, state: InstanceState) -> InstanceState {
+    if !assignment.is_job() || state != InstanceState::Lost {
+        return state;
     }
-
-    /// Returns true if the last exit was handled, and the instance waited for its next start.
-    pub(crate) fn is_restart_due(&self, state: InstanceState) -> bool {
-        self.fault.as_ref().is_some_and(|fault| match fault.code {
-            ErrorCode::QuorumLost => true,
-            // The engine's outage hides whether the process has ended by itself.
-            ErrorCode::DockerError => false,
-            _ => state == InstanceState::Pending,
-        })
-    }
-
-    /// Returns true if the last attempt ended with a signal or an error of the engine. The instance
-    /// gets another attempt if the engine turns out to have stopped.
-    pub(crate) fn was_exhausted_from_outside(&self) -> bool {
-        self.fault.as_ref().is_some_and(|fault| {
-            fault.code == ErrorCode::RestartExhausted
-                && !self.is_job
-                && (fault.detail(INTERRUPTED).is_some() || fault.detail("op").is_some())
-        })
+    match assignment.instance().status.history.last() {
+        Some(step) if step.to == InstanceState::Lost => step.from,
+        _ => state,
     }
 }

@@ -1,35 +1,25 @@
-//! Applies operation results and container events to an instance.
+//! Passes the results of operations, the engine's events and observations to the parts of a task.
+//!
+//! A result is ignored unless the current phase still waits for it.
 
-use crate::job::exit_code_of_failed_start;
-use crate::lifecycle::{Context, engine_fault};
-use crate::operations::Subject;
-use crate::task::health::checks::Checks;
-use crate::task::phase::stopping::AfterStop;
-use crate::task::restart_policy::{RestartDecision, exit_fault, interrupted, interrupted_by};
-use crate::task::{Container, Phase, Task};
-use crate::{ContainerFacts, Effect, EngineEvent, EngineFault, ExecOutcome, Health, PullFault};
+use super::Task;
+use super::adopt::Adoption;
+use super::attempts::{Exit, UNKNOWN_EXIT_CODE};
+use super::phase::{AfterStop, Phase, Provisioning, Running, Startup};
+use crate::context::Context;
+use crate::engine_outage::Search;
+use crate::{
+    Connections, ContainerFacts, EngineEvent, EngineFault, ExecOutcome, PullFault, Writer,
+};
 use jaco_kit_core::{Now, OpId};
-use jaco_model::{ErrorCode, Fault, WallMs};
-use std::time::Duration;
-
-/// Exit code assumed when the real one is unknown: 128 + SIGKILL.
-const UNKNOWN_EXIT_CODE: i64 = 137;
-const INPUT_CUT: &str = "after it lost its client, so its input may have been cut";
-const END_UNKNOWN: &str =
-    "while Docker or the host was down, so it is not known whether it finished";
+use jaco_model::WallMs;
+use std::collections::BTreeSet;
 
 impl Task {
-    pub(crate) fn pulled(&mut self, op: OpId, result: Result<(), PullFault>, cx: &mut Context<'_>) {
-        if !matches!(self.phase, Phase::Pulling { op: of, .. } if of == op) {
-            return;
+    pub(crate) fn pulled(&mut self, op: OpId, result: Result<(), PullFault>, now: Now) {
+        if self.phase.pull() == Some(op) {
+            self.phase = Provisioning::pulled(result, &self.assignment, &mut self.attempts, now);
         }
-        self.phase = match result {
-            Ok(()) => {
-                self.clear_fault(&[ErrorCode::ImagePullFailed]);
-                Phase::Preparing
-            }
-            Err(fault) => self.pull_failed(&fault, cx.now),
-        };
     }
 
     pub(crate) fn created(
@@ -38,41 +28,23 @@ impl Task {
         result: Result<(String, Vec<String>), EngineFault>,
         cx: &mut Context<'_>,
     ) {
-        let mounted = match &self.phase {
-            Phase::Creating { op: of, volumes } if *of == op => volumes.clone(),
-            _ => return,
-        };
-        self.phase = match result {
-            Ok((id, volumes)) => {
-                self.has_anonymous_volumes = !volumes.is_empty();
-                cx.resources.add_anonymous(&self.service_key(), volumes);
-                self.container = Some(Container { id, volumes: mounted, ..Container::default() });
-                self.retries.start_failures = 0;
-                self.clear_fault(&[
-                    ErrorCode::DockerError,
-                    ErrorCode::SubnetPoolExhausted,
-                    ErrorCode::NetworkBlockFull,
-                    ErrorCode::VolumeWaiting,
-                ]);
-                Phase::Created
-            }
-            Err(fault) if fault.is_address_conflict() => {
-                // A foreign container has the address. Retry at once with another.
-                self.give_up_addresses(cx);
-                Phase::Preparing
-            }
-            Err(fault) => {
-                // A network or volume may have been removed by hand.
-                cx.resources.invalidate(self.resource_names().iter());
-                let fault = self.with_volume_name(fault, cx.state);
-                self.create_failed(&fault, cx)
-            }
-        };
+        let Task { assignment, phase, container, attempts, .. } = self;
+        if let Phase::Provisioning(step) = phase
+            && let Some(next) = step.created(op, result, assignment, container, attempts, cx)
+        {
+            *phase = next;
+        }
     }
 
-    fn give_up_addresses(&mut self, cx: &mut Context<'_>) {
-        let addresses = std::mem::take(&mut self.reserved_addresses);
-        cx.addresses.quarantine(cx.now.mono, addresses.into_iter());
+    pub(crate) fn writers_listed(
+        &mut self,
+        result: Result<Vec<Writer>, EngineFault>,
+        cx: &Context<'_>,
+    ) {
+        let Task { assignment, phase, container, attempts, gate, .. } = self;
+        if matches!(phase, Phase::Created) && assignment.is_wanted() {
+            gate.writers_listed(result, assignment, container, attempts, cx);
+        }
     }
 
     /// Handles the result of a start, stop or removal.
@@ -82,79 +54,16 @@ impl Task {
         result: Result<(), EngineFault>,
         cx: &mut Context<'_>,
     ) {
-        match self.phase.clone() {
-            Phase::Starting { op: of } if of == op => {
-                self.phase = match result {
-                    Ok(()) => self.started(cx),
-                    Err(fault) => self.start_failed(&fault, cx),
+        let Task { assignment, phase, container, attempts, health, .. } = self;
+        match phase {
+            Phase::Starting(startup) if startup.is_start(op) => {
+                *phase = match result {
+                    Ok(()) => startup.started(assignment, container, attempts, health, cx),
+                    Err(fault) => Startup::failed(&fault, assignment, container, attempts, cx),
                 };
             }
-            Phase::Stopping(stop) => self.stop_finished(stop, op, result, cx),
+            Phase::Stopping(stop) => stop.finished(op, &result, container, attempts, cx.now.mono),
             _ => {}
-        }
-    }
-
-    fn started(&mut self, cx: &mut Context<'_>) -> Phase {
-        self.in_place_done = self.instance.in_place;
-        self.retries.engine_backoff.reset();
-        (self.is_signalled, self.is_end_unknown) = (false, false);
-        self.retries.start_failures = 0;
-        self.clear_fault(&[ErrorCode::DockerError, ErrorCode::VolumeWaiting]);
-        self.checks = Checks::start(&self.service, cx.now.mono, None);
-        let Some(container) = self.container.as_mut() else { return Phase::Idle };
-        container.running = true;
-        container.oom_killed = false;
-        (container.started_at_ms, container.finished_at) = (None, None);
-        // The `die` event can overtake the response to the start. Hooks cannot run in that case.
-        if container.ended.is_some() { self.inspect(cx) } else { self.post_start(0, cx) }
-    }
-
-    /// Runs the hook at `index`, or inspects the container if no hook is left.
-    pub(crate) fn post_start(&mut self, index: usize, cx: &mut Context<'_>) -> Phase {
-        let hook = self.service.container.post_start.get(index).cloned();
-        let (Some(hook), Some(container)) = (hook, self.container.as_ref()) else {
-            return self.inspect(cx);
-        };
-        let container = container.id.clone();
-        let op = cx.ops.issue(Subject::Task(self.id().clone()), |op| Effect::Exec {
-            op,
-            container,
-            hook,
-            timeout: self.service.start_limit,
-        });
-        Phase::PostStart { op, index }
-    }
-
-    fn start_failed(&mut self, fault: &EngineFault, cx: &mut Context<'_>) -> Phase {
-        if fault.is_address_conflict() && !self.reserved_addresses.is_empty() {
-            // Addresses are fixed at creation, so changing them takes a new container.
-            self.give_up_addresses(cx);
-            return Phase::stop(AfterStop::Recreate, cx.now);
-        }
-        if fault.op == EngineFault::NOT_PRIMARY {
-            // A create is repeated until the primary is there, and uses up no attempt.
-            self.fault = Some(engine_fault(fault));
-            return Phase::stop(AfterStop::Recreate, cx.now);
-        }
-        if fault.op == EngineFault::CONNECT && self.is_job {
-            // The process may have started, and may even have ended.
-            return Phase::Inspecting { op: None, at: self.retries.retry_at(cx.now.mono, None) };
-        }
-        if fault.op == EngineFault::CONNECT {
-            // The engine is at fault, so this is neither an attempt nor a restart.
-            self.restarts = self.restarts.saturating_sub(1);
-            self.fault = Some(engine_fault(fault));
-            return Phase::Backoff { until: self.retries.retry_at(cx.now.mono, None) };
-        }
-        self.retries.start_failures += 1;
-        if self.is_job {
-            self.exit_code = exit_code_of_failed_start(&fault.reason).map(i64::from);
-        }
-        match self.decide_restart(UNKNOWN_EXIT_CODE, Duration::ZERO, engine_fault(fault), cx) {
-            RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
-            RestartDecision::Completed
-            | RestartDecision::Failed
-            | RestartDecision::Exhausted(_) => Phase::Ended { completed: false },
         }
     }
 
@@ -165,24 +74,16 @@ impl Task {
         result: Result<ExecOutcome, EngineFault>,
         cx: &mut Context<'_>,
     ) {
-        match self.phase.clone() {
-            Phase::PostStart { op: of, index } if of == op => {
-                self.phase = match result {
-                    Ok(outcome) if outcome.exit_code == 0 => self.post_start(index + 1, cx),
-                    Ok(outcome) => {
-                        let fault = Fault::new(ErrorCode::HookFailed, "a post_start hook failed")
-                            .with("hook", "post_start")
-                            .with("exit_code", outcome.exit_code);
-                        self.fail(fault, cx)
-                    }
-                    Err(error) => {
-                        let fault = Fault::new(ErrorCode::HookFailed, error.reason)
-                            .with("hook", "post_start");
-                        self.fail(fault, cx)
-                    }
-                };
+        let Task { assignment, phase, container, attempts, .. } = self;
+        match phase {
+            Phase::Starting(startup) => {
+                if let Some(next) =
+                    startup.executed(op, result, assignment, container, attempts, cx)
+                {
+                    *phase = next;
+                }
             }
-            Phase::Stopping(stop) => self.pre_stop_executed(stop, op, cx),
+            Phase::Stopping(stop) => stop.executed(op, assignment, container, cx),
             _ => {}
         }
     }
@@ -191,169 +92,186 @@ impl Task {
         &mut self,
         op: OpId,
         result: Result<Option<ContainerFacts>, EngineFault>,
-        cx: &mut Context<'_>,
+        cx: &Context<'_>,
     ) {
-        match self.phase.clone() {
-            Phase::Inspecting { op: Some(of), at } if of == op => match result {
-                Ok(Some(facts)) if facts.never_started && self.is_job => {
-                    self.phase = Phase::Created;
+        let Task { assignment, phase, container, attempts, health, .. } = self;
+        match phase {
+            Phase::Starting(startup) if startup.is_inspection(op) => match result {
+                Ok(Some(facts)) if facts.never_started && assignment.is_job() => {
+                    *phase = Phase::Created;
                 }
                 Ok(Some(facts)) => {
-                    self.update_container(&facts);
-                    self.phase = Phase::Verifying { since: cx.now.mono };
+                    container.update(&facts, assignment);
+                    health.checks_mut().update(&facts);
+                    *phase = Running::verify(cx.now.mono);
                     if !facts.running {
                         self.exited(facts.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx);
                     }
                 }
                 Ok(None) => self.container_removed(cx),
-                Err(_) => self.phase = Phase::Inspecting { op: None, at },
+                Err(_) => startup.repeat_inspection(),
             },
-            Phase::Verifying { .. } => self.checks_inspected(op, result.ok().flatten().as_ref()),
-            Phase::Degraded { since, detail: Some(of) } if of == op => {
-                self.phase = Phase::Degraded { since, detail: None };
-                if let Ok(Some(facts)) = result
-                    && matches!(facts.health, Health::Unhealthy | Health::Suspended)
-                {
-                    self.checks.set_docker_health(
-                        facts.health,
-                        Some((&facts.health_output, facts.failing_streak)),
-                    );
-                    self.fault = Some(self.checks.fault());
-                }
+            Phase::Running(running) => {
+                running.inspected(op, result.ok().flatten().as_ref(), attempts, health);
             }
             _ => {}
         }
     }
 
     pub(crate) fn probed(&mut self, op: OpId, result: Result<(), String>, now: Now) {
-        let passed = result.is_ok();
-        if self.checks.probed(op, result) && passed {
-            self.mark_healthy(now);
+        self.health.probed(op, result, now);
+    }
+
+    pub(crate) fn ports_listed(
+        &mut self,
+        op: OpId,
+        result: Result<BTreeSet<u16>, EngineFault>,
+        cx: &Context<'_>,
+    ) {
+        self.health.ports_listed(op, result.ok(), &self.assignment, cx);
+    }
+
+    pub(crate) fn counted(
+        &mut self,
+        op: OpId,
+        result: Result<Connections, EngineFault>,
+        cx: &Context<'_>,
+    ) {
+        if let Phase::Stopping(stop) = &mut self.phase {
+            stop.counted(op, result.ok(), &self.assignment, cx);
+        }
+    }
+
+    /// Handles a search for processes while the engine is down.
+    pub(crate) fn searched(&mut self, search: &Search, cx: &mut Context<'_>) {
+        let Task { assignment, phase, container, attempts, health, .. } = self;
+        if let Phase::Unseen(unseen) = phase
+            && let Some(next) = unseen.searched(search, assignment, container, attempts, health, cx)
+        {
+            *phase = next;
+        }
+    }
+
+    /// Reconciles the task with its container in an observation of the engine.
+    pub(crate) fn observed(&mut self, facts: Option<&ContainerFacts>, cx: &mut Context<'_>) {
+        let is_unstarted_job = self.is_unstarted_job();
+        let Task { assignment, phase, container, attempts, health, .. } = self;
+        match (&*phase, facts) {
+            (Phase::Unseen(unseen), facts) => {
+                let adoption = Adoption::of_unseen(unseen, assignment);
+                *phase = adoption.adopt(facts, container, attempts, health, cx);
+            }
+            (Phase::Backoff { .. } | Phase::Completed | Phase::Failed, Some(facts))
+                if facts.running =>
+            {
+                let adoption = Adoption::of_unexpected(assignment);
+                *phase = adoption.adopt_running(facts, container, attempts, health, cx);
+            }
+            (Phase::Running(_), Some(facts)) => {
+                container.update(facts, assignment);
+                health.checks_mut().update(facts);
+                health.checks_mut().set_paused(facts.paused, cx.now.mono);
+                if !facts.running {
+                    self.exited(facts.exit_code.unwrap_or_default(), cx);
+                } else if !assignment.is_job() && container.confirm_disconnected(assignment) {
+                    *phase = Phase::stop(AfterStop::Recreate, cx.now);
+                }
+            }
+            // A create whose response was lost may have left a container behind.
+            (_, Some(facts)) if phase.is_before_create() => {
+                if let Some(pull) = phase.pull() {
+                    cx.ops.forget(pull);
+                }
+                let adoption = Adoption::of_unexpected(assignment);
+                *phase = adoption.adopt(Some(facts), container, attempts, health, cx);
+            }
+            (_, Some(facts)) if is_unstarted_job && !facts.never_started => {
+                *phase = Startup::inspect(assignment, container, cx);
+            }
+            (_, Some(_)) => {}
+            (_, None) => self.container_removed(cx),
         }
     }
 
     pub(crate) fn handle_event(&mut self, event: &EngineEvent, cx: &mut Context<'_>) {
         match event {
-            EngineEvent::Died { exit_code } => self.died(*exit_code, cx),
-            EngineEvent::OutOfMemory => {
-                self.container.iter_mut().for_each(|container| container.oom_killed = true);
+            EngineEvent::Started => self.process_started(cx),
+            EngineEvent::Died { exit_code } => self.process_died(*exit_code, cx),
+            EngineEvent::OutOfMemory => self.container.mark_oom_killed(),
+            EngineEvent::Signalled => self.attempts.mark_signalled(),
+            EngineEvent::Paused(is_paused) => {
+                self.health.checks_mut().set_paused(*is_paused, cx.now.mono);
             }
-            EngineEvent::Signalled => self.is_signalled = true,
-            EngineEvent::Paused(is_paused) => self.checks.set_paused(*is_paused, cx.now.mono),
-            EngineEvent::Health(health) => {
-                self.checks.set_docker_health(*health, None);
-                if *health == Health::Healthy {
-                    self.mark_healthy(cx.now);
-                }
-            }
-            EngineEvent::Started if self.is_unstarted_job() => self.phase = self.inspect(cx),
-            // The event can arrive after a short job has ended.
-            EngineEvent::Started if self.is_job => {}
-            EngineEvent::Started => {
-                // The container was started externally, for example by `docker start`.
-                if matches!(self.phase, Phase::Backoff { .. } | Phase::Ended { .. }) {
-                    self.is_signalled = false;
-                    self.checks = Checks::start(&self.service, cx.now.mono, None);
-                    self.phase = self.inspect(cx);
-                }
-            }
+            EngineEvent::Health(health) => self.health.docker_reported(*health, cx.now),
             EngineEvent::Destroyed => self.container_removed(cx),
         }
     }
 
-    fn died(&mut self, code: i64, cx: &mut Context<'_>) {
-        if self.is_job {
-            // A short job ends before its first inspection.
-            self.started_at.get_or_insert(WallMs(cx.now.wall.0));
+    /// Takes note of a start that this core did not request, such as by `docker start`.
+    fn process_started(&mut self, cx: &mut Context<'_>) {
+        // The event of a short job can arrive after its end.
+        let is_revived = self.phase.is_after_exit() && !self.assignment.is_job();
+        if is_revived {
+            self.attempts.forget_interruption();
+            self.health.restart(self.assignment.service(), cx.now.mono, None);
         }
-        match self.phase {
-            Phase::PostStart { .. }
-            | Phase::Inspecting { .. }
-            | Phase::Verifying { .. }
-            | Phase::Ready { .. }
-            | Phase::Degraded { .. } => self.exited(code, cx),
-            Phase::Starting { .. } => {
-                self.container.iter_mut().for_each(|container| container.ended = Some(code));
-            }
+        if is_revived || self.is_unstarted_job() {
+            self.phase = Startup::inspect(&self.assignment, &self.container, cx);
+        }
+    }
+
+    fn process_died(&mut self, code: i64, cx: &Context<'_>) {
+        if self.assignment.is_job() {
+            // A short job ends before its first inspection.
+            self.container.assume_start(WallMs(cx.now.wall.0));
+        }
+        match &mut self.phase {
+            Phase::Starting(Startup::Requested { has_exited, .. }) => *has_exited = true,
+            Phase::Starting(_) | Phase::Running(_) => self.exited(code, cx),
             Phase::Stopping(_) => {
-                self.exit_code = Some(code);
-                self.container.iter_mut().for_each(|container| container.running = false);
+                self.attempts.record_exit_code(code);
+                self.container.set_running(false);
             }
-            Phase::Unseen { .. }
-            | Phase::Idle
-            | Phase::Pulling { .. }
-            | Phase::Waiting { .. }
-            | Phase::Preparing
-            | Phase::Creating { .. }
+            Phase::Unseen(_)
+            | Phase::Provisioning(_)
             | Phase::Created
             | Phase::Backoff { .. }
-            | Phase::Ended { .. }
+            | Phase::Completed
+            | Phase::Failed
             | Phase::Gone => {}
+        }
+    }
+
+    fn container_removed(&mut self, cx: &Context<'_>) {
+        if matches!(self.phase, Phase::Unseen(_)) {
+            return;
+        }
+        self.container.forget();
+        if matches!(self.phase, Phase::Created | Phase::Starting(_) | Phase::Running(_)) {
+            // Back off, to avoid a tight loop with a tool that keeps removing the container.
+            let code = self.attempts.assume_exit(&self.assignment);
+            self.exited(code, cx);
         }
     }
 
     /// Handles an exit that this core did not request.
-    pub(crate) fn exited(&mut self, code: i64, cx: &Context<'_>) {
-        let ready = match self.phase {
-            // A long attempt of a job counts like a short one.
-            Phase::Ready { since } if !self.is_job => cx.now.mono.since(since),
-            _ => Duration::ZERO,
-        };
-        let oom_killed = self.container.as_ref().is_some_and(|c| c.oom_killed);
-        self.container.iter_mut().for_each(|container| container.running = false);
-        self.exit_code = Some(code);
-        let fault = exit_fault(code, oom_killed, self.restarts);
-        let is_cut = cx.cut_inputs.contains(self.id());
-        // A command exits with 0 also after a part of its input.
-        self.is_signalled |= is_cut;
-        let fault = match self.is_signalled {
-            true if is_cut => interrupted_by(fault, INPUT_CUT),
-            true if self.is_end_unknown => interrupted_by(fault, END_UNKNOWN),
-            true => interrupted(fault),
-            false => fault,
-        };
-        self.phase = match self.decide_restart(code, ready, fault, cx) {
-            RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
-            RestartDecision::Completed => Phase::Ended { completed: true },
-            RestartDecision::Failed | RestartDecision::Exhausted(_) => {
-                Phase::Ended { completed: false }
-            }
-        };
+    fn exited(&mut self, code: i64, cx: &Context<'_>) {
+        let mut exit = Exit::new(code, &self.container, &self.health);
+        // A long attempt of a job counts like a short one.
+        if let Phase::Running(Running::Ready { since }) = self.phase
+            && !self.assignment.is_job()
+        {
+            exit.ready_for = cx.now.mono.since(since);
+        }
+        self.container.set_running(false);
+        self.phase = self.attempts.exited(exit, &self.assignment, cx);
     }
 
-    /// Handles the end of a process whose container is gone.
-    pub(crate) fn exited_unseen(&mut self, cx: &Context<'_>) {
-        self.is_signalled |= self.is_job;
-        self.exited(self.exit_code.unwrap_or(UNKNOWN_EXIT_CODE), cx);
-    }
-
-    /// Handles the removal of the container.
-    pub(crate) fn container_removed(&mut self, cx: &mut Context<'_>) {
-        if matches!(self.phase, Phase::Unseen { .. }) {
-            return;
-        }
-        self.forget_container();
-        match self.phase {
-            Phase::Created
-            | Phase::Starting { .. }
-            | Phase::PostStart { .. }
-            | Phase::Inspecting { .. }
-            | Phase::Verifying { .. }
-            | Phase::Ready { .. }
-            | Phase::Degraded { .. } => {
-                // Back off, to avoid a tight loop with a tool that keeps removing the container.
-                self.exited_unseen(cx);
-            }
-            Phase::Unseen { .. }
-            | Phase::Idle
-            | Phase::Pulling { .. }
-            | Phase::Waiting { .. }
-            | Phase::Preparing
-            | Phase::Creating { .. }
-            | Phase::Backoff { .. }
-            | Phase::Ended { .. }
-            | Phase::Stopping(_)
-            | Phase::Gone => {}
-        }
+    /// Returns true for a job that waits for its first start. The engine may still carry out the
+    /// request of an earlier daemon, and that start must count.
+    fn is_unstarted_job(&self) -> bool {
+        self.assignment.is_job()
+            && matches!(self.phase, Phase::Created)
+            && self.container.started_at().is_none()
     }
 }

@@ -1,12 +1,11 @@
 //! Readiness and liveness of a running container, from Docker's healthcheck and native probes.
 
-use crate::operations::{Operations, Subject};
-use crate::task::health::failing_check::Inspections;
-use crate::task::health::port_readiness::Listening;
-use crate::{Effect, Health};
+use super::probe::{Pace, ProbeState, Purpose, Target};
+use crate::operations::Operations;
+use crate::{ContainerFacts, Health};
 use jaco_kit_core::{Mono, OpId};
-use jaco_model::spec::{HealthcheckTest, Probe, ProbeCheck, ServiceSpec, default_start_limit};
-use jaco_model::{ErrorCode, Fault, InstanceId, Millis};
+use jaco_model::spec::{HealthcheckTest, Probe, ServiceSpec, default_start_limit};
+use jaco_model::{ErrorCode, Fault, Millis};
 use std::time::Duration;
 
 /// Docker's healthcheck defaults.
@@ -17,28 +16,30 @@ const DOCKER_RETRIES: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The checks of one run of a container's process.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Checks {
+#[derive(Debug, Default)]
+pub(in crate::task) struct Checks {
+    /// The status, last output and failing streak of Docker's healthcheck.
     health: Health,
     output: String,
     streak: u32,
-    probes: Vec<ProbeState>,
-    pub(crate) listening: Listening,
-    pub(crate) inspections: Inspections,
     /// Docker's healthcheck as a probe, if the engine would take long to run it for the first time.
-    pub(crate) healthcheck: Option<Probe>,
+    slow_healthcheck: Option<Probe>,
     /// Time that Docker's healthcheck needs to pass, including settings from the image.
-    pub(crate) limit: Millis,
-    /// The start limit has passed, and the process was left running.
-    pub(crate) is_overdue: bool,
-    /// Runs `healthcheck` ahead of the engine until it passes once.
-    early: Option<ProbeState>,
-    /// The healthcheck has passed, although the engine has not reported that yet.
-    passed_early: bool,
+    healthcheck_limit: Millis,
+    early: EarlyCheck,
+    probes: Vec<ProbeState>,
     pause: Pause,
-    /// The container is paused, whether or not it has checks.
-    is_paused: bool,
     hold: Hold,
+}
+
+/// The runs of a slow healthcheck ahead of the engine, which end when it passes once.
+#[derive(Debug, Default)]
+enum EarlyCheck {
+    #[default]
+    None,
+    Running(Box<ProbeState>),
+    /// The healthcheck has passed, although the engine has not reported that yet.
+    Passed,
 }
 
 /// The effect of a hold for a backup on Docker's healthcheck.
@@ -57,6 +58,8 @@ enum Hold {
 enum Pause {
     #[default]
     None,
+    /// The container has no checks, so it stays in service.
+    Unchecked,
     /// Failed checks do not count until this time.
     Tolerated(Mono),
     TooLong,
@@ -64,7 +67,7 @@ enum Pause {
 
 /// The combined result of all checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HealthStatus {
+pub(in crate::task) enum HealthStatus {
     /// There is no check. Readiness depends on open ports and elapsed time.
     Unchecked,
     /// Some check has not decided yet.
@@ -75,278 +78,256 @@ pub(crate) enum HealthStatus {
     Unhealthy,
 }
 
-/// Schedule and results of one probe.
-#[derive(Clone, Debug)]
-struct ProbeState {
-    probe: Probe,
-    /// True for a liveness probe, whose failure restarts the container.
-    restarts: bool,
-    op: Option<OpId>,
-    next_at: Mono,
-    passes: u32,
-    failures: u32,
-    verdict: Option<bool>,
-    last_error: String,
-}
-
-impl ProbeState {
-    fn new(probe: Probe, next_at: Mono) -> ProbeState {
-        ProbeState {
-            probe,
-            restarts: false,
-            op: None,
-            next_at,
-            passes: 0,
-            failures: 0,
-            verdict: None,
-            last_error: String::new(),
+impl EarlyCheck {
+    fn probe(&self) -> Option<&ProbeState> {
+        match self {
+            EarlyCheck::Running(probe) => Some(probe),
+            EarlyCheck::None | EarlyCheck::Passed => None,
         }
+    }
+
+    fn probe_mut(&mut self) -> Option<&mut ProbeState> {
+        match self {
+            EarlyCheck::Running(probe) => Some(probe),
+            EarlyCheck::None | EarlyCheck::Passed => None,
+        }
+    }
+
+    fn has_passed(&self) -> bool {
+        matches!(self, EarlyCheck::Passed)
     }
 }
 
+/// The inputs.
 impl Checks {
-    /// Creates the checks for a process that started at `started`. `known` is the last reported
-    /// health of an adopted container, which the probes start from.
-    pub(crate) fn start(service: &ServiceSpec, started: Mono, known: Option<bool>) -> Checks {
-        let run = |probe: &Probe, restarts| ProbeState {
-            restarts,
-            failures: if known == Some(false) { probe.failure_threshold } else { 0 },
-            verdict: known,
-            ..ProbeState::new(probe.clone(), started.plus(probe.start_interval.std()))
-        };
+    pub(super) fn start(service: &ServiceSpec, started: Mono, was_healthy: Option<bool>) -> Checks {
         let mut probes = Vec::new();
+        let mut add = |probe: &Option<Probe>, purpose| {
+            if let Some(probe) = probe {
+                let first_at = started.plus(probe.start_interval.std());
+                probes.push(ProbeState::new(probe.clone(), purpose, first_at, was_healthy));
+            }
+        };
         if let Some(spec) = &service.probe {
             // Identical probes run once and serve both purposes.
-            let same = spec.readiness == spec.liveness;
-            probes.extend(spec.readiness.iter().map(|probe| run(probe, same)));
-            probes.extend(spec.liveness.iter().filter(|_| !same).map(|probe| run(probe, true)));
+            if spec.readiness != spec.liveness {
+                add(&spec.readiness, Purpose::Readiness);
+            }
+            add(&spec.liveness, Purpose::Liveness);
         }
-        Checks {
-            probes,
-            listening: Listening::start(started),
-            passed_early: known == Some(true),
-            ..Checks::default()
-        }
+        let early = if was_healthy == Some(true) { EarlyCheck::Passed } else { EarlyCheck::None };
+        Checks { probes, early, ..Checks::default() }
     }
 
-    /// Creates the checks of a ready container whose engine is down: only the network probes.
-    pub(crate) fn without_engine(service: &ServiceSpec, now: Mono) -> Checks {
-        let mut checks = Checks::start(service, now, Some(true));
-        checks.probes.retain(|run| !matches!(run.probe.check, ProbeCheck::Exec { .. }));
-        checks
-    }
-
-    /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends
-    /// it.
-    pub(crate) fn start_limit(&self, service: &ServiceSpec) -> Millis {
-        let default =
-            default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
-        if service.start_limit == default { default.max(self.limit) } else { service.start_limit }
-    }
-
-    /// Returns true if readiness depends on the container's open ports.
-    pub(crate) fn needs_ports(&self) -> bool {
-        self.verdict() == HealthStatus::Unchecked
-            || (self.awaits_engine() && self.healthcheck.is_some())
+    /// Drops the probes that cannot run while the engine is down.
+    pub(in crate::task) fn keep_network_probes(&mut self) {
+        self.probes.retain(|probe| !probe.needs_engine());
     }
 
     /// Begins to run the healthcheck ahead of the engine, once the container listens. Not before:
     /// while PostgreSQL and MySQL initialise, a temporary server on a unix socket passes the usual
     /// checks.
-    pub(crate) fn begin_early_check(&mut self, now: Mono) {
-        if self.awaits_engine() && self.early.is_none() {
-            self.early = self.healthcheck.clone().map(|probe| ProbeState::new(probe, now));
+    pub(super) fn begin_early_check(&mut self, now: Mono) {
+        if self.awaits_engine()
+            && matches!(self.early, EarlyCheck::None)
+            && let Some(healthcheck) = self.slow_healthcheck.clone()
+        {
+            let probe = ProbeState::new(healthcheck, Purpose::Readiness, now, None);
+            self.early = EarlyCheck::Running(Box::new(probe));
         }
     }
 
-    /// Returns true if Docker's healthcheck has no result yet.
-    pub(crate) fn awaits_engine(&self) -> bool {
-        self.health == Health::Starting && !(self.passed_early && self.healthcheck.is_some())
+    /// Starts every probe that is due.
+    pub(super) fn run_probes(
+        &mut self,
+        now: Mono,
+        pace: Pace,
+        target: Target<'_>,
+        ops: &mut Operations,
+    ) {
+        if matches!(self.pause, Pause::Tolerated(until) if now >= until) {
+            self.pause = Pause::TooLong;
+        }
+        for probe in self.all_probes_mut() {
+            probe.run_if_due(now, pace, target, ops);
+        }
     }
 
-    /// Records Docker's health status and, if available, the check's output and failing streak.
-    pub(crate) fn set_docker_health(&mut self, health: Health, details: Option<(&str, u32)>) {
-        match (self.hold, health) {
-            (Hold::Held, Health::Unhealthy) => return,
-            (Hold::Released, Health::Unhealthy) if details.is_none_or(|(_, streak)| streak < 2) => {
-                return;
-            }
-            (Hold::Released, Health::Healthy) => self.hold = Hold::None,
-            _ => {}
+    /// Records a probe result. Returns false if `op` is not one of these probes.
+    pub(super) fn probed(&mut self, op: OpId, result: Result<(), String>) -> bool {
+        if result.is_ok() && self.early.probe().is_some_and(|probe| probe.awaits(op)) {
+            self.early = EarlyCheck::Passed;
+            return true;
         }
-        let is_undecided = self.health == Health::Starting || self.health == Health::None;
+        let is_excused = matches!(self.pause, Pause::Tolerated(_) | Pause::TooLong);
+        let Some(probe) = self.all_probes_mut().find(|probe| probe.awaits(op)) else {
+            return false;
+        };
+        match result {
+            Ok(()) => probe.passed(),
+            Err(_) if is_excused => probe.discard(),
+            Err(error) => probe.failed(error),
+        }
+        true
+    }
+
+    /// Takes over the settings and the results of Docker's healthcheck from an inspection.
+    pub(in crate::task) fn update(&mut self, facts: &ContainerFacts) {
+        self.slow_healthcheck.clone_from(&facts.slow_healthcheck);
+        self.healthcheck_limit = facts.healthcheck_limit;
+        self.update_docker_health(facts);
+    }
+
+    /// Takes over the status and the results of Docker's healthcheck.
+    pub(in crate::task) fn update_docker_health(&mut self, facts: &ContainerFacts) {
+        if !self.is_excused_by_hold(facts.health, facts.failing_streak) {
+            self.set_docker_health(facts.health);
+            self.update_docker_results(facts);
+        }
+    }
+
+    /// Takes over the last output and the failing streak of Docker's healthcheck.
+    pub(super) fn update_docker_results(&mut self, facts: &ContainerFacts) {
+        self.output = facts.health_output.to_string();
+        self.streak = facts.failing_streak;
+    }
+
+    /// Records the status from an event, which has no failing streak.
+    pub(super) fn docker_reported(&mut self, health: Health) {
+        if !self.is_excused_by_hold(health, 0) {
+            self.set_docker_health(health);
+        }
+    }
+
+    fn is_excused_by_hold(&self, health: Health, streak: u32) -> bool {
+        match self.hold {
+            Hold::None => false,
+            Hold::Held => health == Health::Unhealthy,
+            Hold::Released => health == Health::Unhealthy && streak < 2,
+        }
+    }
+
+    fn set_docker_health(&mut self, health: Health) {
+        if self.hold == Hold::Released && health == Health::Healthy {
+            self.hold = Hold::None;
+        }
+        let is_undecided = matches!(self.health, Health::Starting | Health::None);
         self.health = match health {
-            Health::Suspended if is_undecided && !self.passed_early => Health::Starting,
+            Health::Suspended if is_undecided && !self.early.has_passed() => Health::Starting,
             Health::Suspended => Health::Healthy,
             other => other,
         };
-        self.early.take_if(|_| self.health != Health::Starting);
-        if let Some((output, streak)) = details {
-            self.set_docker_results(output, streak);
+        if self.health != Health::Starting && !self.early.has_passed() {
+            self.early = EarlyCheck::None;
         }
     }
 
-    /// Records the last output and the failing streak of Docker's healthcheck.
-    pub(crate) fn set_docker_results(&mut self, output: &str, streak: u32) {
-        output.clone_into(&mut self.output);
-        self.streak = streak;
-    }
-
     /// Suspends the checks for a hold, and drops the results of the probes in flight.
-    pub(crate) fn hold(&mut self) {
+    pub(in crate::task) fn hold(&mut self) {
         self.hold = Hold::Held;
-        self.probes.iter_mut().chain(&mut self.early).for_each(|run| run.op = None);
+        self.all_probes_mut().for_each(ProbeState::discard);
     }
 
-    pub(crate) fn release(&mut self) {
+    pub(in crate::task) fn release(&mut self) {
         if self.hold == Hold::Held {
             self.hold = Hold::Released;
         }
     }
 
-    pub(crate) fn set_paused(&mut self, is_paused: bool, now: Mono) {
-        if is_paused && self.hold == Hold::Held {
-            return;
-        }
-        let has_checks = self.health != Health::None || !self.probes.is_empty();
-        self.is_paused = is_paused;
+    pub(in crate::task) fn set_paused(&mut self, is_paused: bool, now: Mono) {
         if !is_paused {
             self.pause = Pause::None;
-        } else if self.pause == Pause::None && has_checks {
-            self.pause = Pause::Tolerated(now.plus(PAUSE_MAX));
+            return;
         }
+        if self.hold == Hold::Held || matches!(self.pause, Pause::Tolerated(_) | Pause::TooLong) {
+            return;
+        }
+        self.pause = if self.has_checks() {
+            Pause::Tolerated(now.plus(PAUSE_MAX))
+        } else {
+            Pause::Unchecked
+        };
     }
 
-    /// The fault that tells users about a pause, also while the container stays in service.
-    pub(crate) fn pause_fault(&self) -> Option<Fault> {
-        let fault = || Fault::new(ErrorCode::Unhealthy, "its container is paused");
-        self.is_paused.then(|| fault().with("hint", "run `docker unpause` on its node"))
+    fn all_probes_mut(&mut self) -> impl Iterator<Item = &mut ProbeState> {
+        self.probes.iter_mut().chain(self.early.probe_mut())
     }
+}
 
-    pub(crate) fn verdict(&self) -> HealthStatus {
-        if self.pause == Pause::TooLong {
-            return HealthStatus::Unhealthy;
-        }
-        if self.health == Health::Unhealthy || self.probes.iter().any(|p| p.verdict == Some(false))
+/// The verdicts.
+impl Checks {
+    pub(in crate::task) fn verdict(&self) -> HealthStatus {
+        if self.pause == Pause::TooLong
+            || self.is_docker_unhealthy()
+            || self.probes.iter().any(ProbeState::is_failing)
         {
-            return HealthStatus::Unhealthy;
-        }
-        if self.health == Health::None && self.probes.is_empty() {
-            return HealthStatus::Unchecked;
-        }
-        let decided = self.probes.iter().all(|p| p.verdict == Some(true));
-        if decided && !self.awaits_engine() {
+            HealthStatus::Unhealthy
+        } else if !self.has_checks() {
+            HealthStatus::Unchecked
+        } else if self.probes.iter().all(ProbeState::is_passing) && !self.awaits_engine() {
             HealthStatus::Healthy
         } else {
             HealthStatus::Undecided
         }
     }
 
+    /// Returns true if Docker's healthcheck has no result yet.
+    pub(in crate::task) fn awaits_engine(&self) -> bool {
+        let has_passed_early = self.early.has_passed() && self.slow_healthcheck.is_some();
+        self.health == Health::Starting && !has_passed_early
+    }
+
+    pub(in crate::task) fn is_docker_unhealthy(&self) -> bool {
+        self.health == Health::Unhealthy
+    }
+
+    /// Returns true if readiness depends on the container's open ports.
+    pub(super) fn needs_ports(&self) -> bool {
+        self.verdict() == HealthStatus::Unchecked
+            || (self.awaits_engine() && self.slow_healthcheck.is_some())
+    }
+
+    /// Returns true if a check of a process that is `age` old has failed more than a normal start
+    /// explains. Docker counts no failure during `start_period`.
+    pub(super) fn fails_at_start(&self, age: Duration) -> bool {
+        self.has_docker_failed() || self.all_probes().any(|probe| probe.fails_at_start(age))
+    }
+
+    /// The service's start limit. Unless the user chose it, an image's slower HEALTHCHECK extends
+    /// it.
+    pub(in crate::task) fn start_limit(&self, service: &ServiceSpec) -> Millis {
+        let default =
+            default_start_limit(service.container.healthcheck.as_ref(), service.probe.as_ref());
+        if service.start_limit != default {
+            return service.start_limit;
+        }
+        default.max(self.healthcheck_limit)
+    }
+
     /// Returns when to restart a replica that became unhealthy at `since`: after `unhealthy_grace`,
     /// and only once it has failed twice as often as its threshold. Returns `None` if only the
     /// readiness probe fails, which stops traffic but causes no restart.
-    pub(crate) fn restart_at(
+    pub(in crate::task) fn restart_at(
         &self,
         service: &ServiceSpec,
         since: Mono,
         unhealthy_grace: Duration,
     ) -> Option<Mono> {
-        if self.health == Health::Unhealthy || self.pause == Pause::TooLong {
+        if self.is_docker_unhealthy() || self.pause == Pause::TooLong {
             return Some(since.plus(unhealthy_grace.max(docker_failure_time(service))));
         }
-        let failing = |run: &&ProbeState| run.restarts && run.verdict == Some(false);
-        let run = self.probes.iter().find(failing)?;
-        let enough = run.failures >= run.probe.failure_threshold.saturating_mul(2);
-        enough.then(|| since.plus(unhealthy_grace))
+        let failing = self.probes.iter().find(|probe| probe.is_failing_liveness())?;
+        if failing.has_failed_twice_over() { Some(since.plus(unhealthy_grace)) } else { None }
     }
 
-    /// Starts every probe that is due.
-    pub(crate) fn drive(
-        &mut self,
-        now: Mono,
-        ready: bool,
-        ops: &mut Operations,
-        at: (&InstanceId, &str, &str),
-    ) {
-        let (id, container, address) = at;
-        if matches!(self.pause, Pause::Tolerated(until) if now >= until) {
-            self.pause = Pause::TooLong;
-        }
-        for run in self.probes.iter_mut().chain(&mut self.early) {
-            if run.op.is_some() || now < run.next_at {
-                continue;
-            }
-            let wait = if ready { run.probe.interval } else { run.probe.start_interval };
-            run.next_at = now.plus(wait.std().max(Duration::from_millis(100)));
-            run.op = Some(ops.issue(Subject::Task(id.clone()), |op| Effect::Probe {
-                op,
-                address: address.to_owned(),
-                check: run.probe.check.clone(),
-                timeout: run.probe.timeout,
-                container: container.to_owned(),
-            }));
-        }
+    /// The time of the next probe, or the end of a tolerated pause.
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        let pause_ends = if let Pause::Tolerated(until) = self.pause { Some(until) } else { None };
+        self.all_probes().filter_map(ProbeState::deadline).chain(pause_ends).min()
     }
 
-    /// The time of the next probe or port poll, or the end of a tolerated pause.
-    pub(crate) fn deadline(&self) -> Option<Mono> {
-        let runs = self.probes.iter().chain(&self.early).filter(|run| run.op.is_none());
-        let pause = if let Pause::Tolerated(until) = self.pause { Some(until) } else { None };
-        runs.map(|run| run.next_at)
-            .chain(pause)
-            .chain(self.listening.poll_at.filter(|_| self.needs_ports()))
-            .chain(self.inspections.next_at.filter(|_| self.verdict() != HealthStatus::Healthy))
-            .min()
-    }
-
-    /// Records a probe result. Returns false if `op` is not one of these probes.
-    pub(crate) fn probed(&mut self, op: OpId, result: Result<(), String>) -> bool {
-        if self.early.take_if(|run| run.op == Some(op) && result.is_ok()).is_some() {
-            self.passed_early = true;
-            return true;
-        }
-        let Some(run) =
-            self.probes.iter_mut().chain(&mut self.early).find(|run| run.op == Some(op))
-        else {
-            return false;
-        };
-        run.op = None;
-        match result {
-            Ok(()) => {
-                run.failures = 0;
-                run.passes = run.passes.saturating_add(1);
-                if run.passes >= run.probe.success_threshold {
-                    run.verdict = Some(true);
-                }
-            }
-            Err(_) if self.pause != Pause::None => {}
-            Err(last_error) => {
-                run.last_error = last_error;
-                run.passes = 0;
-                // Before the first success only the start limit ends the wait.
-                run.failures = run.failures.saturating_add(1);
-                if run.verdict.is_some() && run.failures >= run.probe.failure_threshold {
-                    run.verdict = Some(false);
-                }
-            }
-        }
-        true
-    }
-
-    /// Returns true if Docker's healthcheck fails.
-    pub(crate) fn is_docker_unhealthy(&self) -> bool {
-        self.health == Health::Unhealthy
-    }
-
-    /// Returns true if a check of a process that is `age` old has failed more than a normal start
-    /// explains. Docker counts no failure during `start_period`.
-    pub(crate) fn fails_at_start(&self, age: Duration) -> bool {
-        let fails = |run: &ProbeState| {
-            let (probe, enough) = (&run.probe, run.probe.failure_threshold.max(DOCKER_RETRIES));
-            let allowed = probe.start_period.std() + probe.interval.std().saturating_mul(enough);
-            run.failures >= enough && age >= allowed
-        };
-        self.has_docker_failed() || self.probes.iter().chain(&self.early).any(fails)
+    fn has_checks(&self) -> bool {
+        self.health != Health::None || !self.probes.is_empty()
     }
 
     /// Returns true if Docker has counted a failure, and its healthcheck has not passed since.
@@ -354,27 +335,46 @@ impl Checks {
         self.streak > 0 && (self.is_docker_unhealthy() || self.awaits_engine())
     }
 
-    /// The kind and the last output of a check that does not pass.
-    fn last_failure(&self) -> Option<(&'static str, &str)> {
-        let probe = self.probes.iter().find(|run| run.verdict != Some(true) && run.failures > 0);
-        let early = self.early.as_ref().filter(|run| run.failures > 0);
-        match (probe, early) {
-            _ if self.pause == Pause::TooLong => Some(("healthcheck", "the container is paused")),
-            _ if self.health == Health::Unhealthy => Some(("healthcheck", &self.output)),
-            (Some(run), _) => Some(("probe", &run.last_error)),
-            (None, Some(run)) => Some(("healthcheck", &run.last_error)),
-            (None, None) => self.has_docker_failed().then_some(("healthcheck", &self.output)),
-        }
+    fn all_probes(&self) -> impl Iterator<Item = &ProbeState> {
+        self.probes.iter().chain(self.early.probe())
+    }
+}
+
+/// The faults for users.
+impl Checks {
+    /// The fault of a failing check. The failing streak is the one at the transition, so that
+    /// further failures cause no further reports.
+    pub(in crate::task) fn fault(&self) -> Fault {
+        let streak = match self.probes.iter().find(|probe| probe.is_failing()) {
+            Some(probe) if !self.is_docker_unhealthy() => probe.failure_threshold(),
+            _ => self.streak,
+        };
+        let message = self.failure().unwrap_or_else(|| "its healthcheck fails".to_owned());
+        Fault::new(ErrorCode::Unhealthy, message)
+            .with("output", self.output())
+            .with("failing_streak", streak)
     }
 
-    /// The last output of a check that does not pass.
-    pub(crate) fn output(&self) -> &str {
-        self.last_failure().map_or(&self.output, |(_, output)| output)
+    /// The fault of a container that was not ready within `limit`.
+    pub(in crate::task) fn start_timeout(&self, limit: Millis) -> Fault {
+        let cause = self.failure().map(|failure| format!(": {failure}")).unwrap_or_default();
+        Fault::new(ErrorCode::StartTimeout, format!("not ready within the start limit{cause}"))
+            .with("limit", limit)
+            .with("output", self.output())
+    }
+
+    /// The fault that tells users about a pause, also while the container stays in service.
+    pub(in crate::task) fn pause_fault(&self) -> Option<Fault> {
+        if self.pause == Pause::None {
+            return None;
+        }
+        let fault = Fault::new(ErrorCode::Unhealthy, "its container is paused");
+        Some(fault.with("hint", "run `docker unpause` on its node"))
     }
 
     /// Describes a check that does not pass. The output is put on one line, and cannot send escape
     /// sequences to a terminal.
-    pub(crate) fn failure(&self) -> Option<String> {
+    fn failure(&self) -> Option<String> {
         let (kind, output) = self.last_failure()?;
         Some(match output.replace(char::is_control, " ").trim() {
             "" => format!("its {kind} fails"),
@@ -382,18 +382,26 @@ impl Checks {
         })
     }
 
-    /// The fault of a failing check. The failing streak is the one at the transition, so that
-    /// further failures cause no further reports.
-    pub(crate) fn fault(&self) -> Fault {
-        let failing = self.probes.iter().find(|run| run.verdict == Some(false));
-        let streak = match failing {
-            Some(run) if self.health != Health::Unhealthy => run.probe.failure_threshold,
-            _ => self.streak,
-        };
-        let message = self.failure().unwrap_or_else(|| "its healthcheck fails".to_owned());
-        Fault::new(ErrorCode::Unhealthy, message)
-            .with("output", self.output())
-            .with("failing_streak", streak)
+    /// The last output of a check that does not pass.
+    fn output(&self) -> &str {
+        self.last_failure().map_or(&self.output, |(_, output)| output)
+    }
+
+    /// The kind and the last output of a check that does not pass.
+    fn last_failure(&self) -> Option<(&'static str, &str)> {
+        if self.pause == Pause::TooLong {
+            Some(("healthcheck", "the container is paused"))
+        } else if self.is_docker_unhealthy() {
+            Some(("healthcheck", &self.output))
+        } else if let Some(error) = self.probes.iter().find_map(ProbeState::error) {
+            Some(("probe", error))
+        } else if let Some(error) = self.early.probe().and_then(ProbeState::error) {
+            Some(("healthcheck", error))
+        } else if self.has_docker_failed() {
+            Some(("healthcheck", &self.output))
+        } else {
+            None
+        }
     }
 }
 

@@ -1,5 +1,185 @@
-//! The checks of a process.
+//! [`HealthMonitor`]: the checks, the open ports and the inspections of an instance's process.
 
-pub(crate) mod checks;
-pub(crate) mod failing_check;
-pub(crate) mod port_readiness;
+mod checks;
+mod failing_check;
+mod port_readiness;
+mod probe;
+
+pub(super) use checks::HealthStatus;
+pub(super) use probe::Pace;
+
+use super::{Assignment, TrackedContainer};
+use crate::context::Context;
+use crate::{ContainerFacts, Health};
+use checks::Checks;
+use failing_check::Inspections;
+use jaco_kit_core::{Mono, Now, OpId};
+use jaco_model::entity::InstanceStatus;
+use jaco_model::spec::ServiceSpec;
+use jaco_model::{WallMs, level};
+use port_readiness::PortWatch;
+use probe::Target;
+use std::collections::BTreeSet;
+
+/// Maximum number of reported ports. The first few of a large range are enough.
+const REPORTED_PORTS_MAX: usize = 16;
+
+/// Finds out whether the process of an instance serves.
+#[derive(Debug, Default)]
+pub(super) struct HealthMonitor {
+    checks: Checks,
+    ports: PortWatch,
+    inspections: Inspections,
+    /// The open ports that are reported. They outlast the process.
+    listening: Vec<u16>,
+    last_passed_at: Option<WallMs>,
+}
+
+impl HealthMonitor {
+    pub(super) fn new(reported: &InstanceStatus) -> HealthMonitor {
+        HealthMonitor {
+            listening: reported.listening.clone(),
+            last_passed_at: reported.last_health_at,
+            ..HealthMonitor::default()
+        }
+    }
+
+    /// Begins anew for a process that started at `now`. `was_healthy` is the last reported health of
+    /// an adopted container, which the probes start from.
+    pub(super) fn restart(&mut self, service: &ServiceSpec, now: Mono, was_healthy: Option<bool>) {
+        self.checks = Checks::start(service, now, was_healthy);
+        self.ports = PortWatch::start(now);
+        self.inspections = Inspections::default();
+    }
+
+    /// Starts the probes and the poll of the ports that are due.
+    pub(super) fn run_checks(
+        &mut self,
+        pace: Pace,
+        assignment: &Assignment,
+        container: &TrackedContainer,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(id) = container.id() else { return };
+        let address = cx.namespaces.probe_address(assignment, container).unwrap_or_default();
+        let target = Target { instance: assignment.id(), container: id, address: &address };
+        self.checks.run_probes(cx.now.mono, pace, target, cx.ops);
+        if self.checks.needs_ports() {
+            self.ports.poll(cx.now.mono, target, cx.ops);
+        }
+    }
+
+    /// Starts the probes that are due, if the container has an address.
+    pub(super) fn run_network_probes(
+        &mut self,
+        assignment: &Assignment,
+        container: &TrackedContainer,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(id) = container.id() else { return };
+        let Some(address) = cx.namespaces.probe_address(assignment, container) else { return };
+        let target = Target { instance: assignment.id(), container: id, address: &address };
+        self.checks.run_probes(cx.now.mono, Pace::Steady, target, cx.ops);
+    }
+
+    /// Returns true if a check of a process that started at `since` fails before it was ever ready.
+    /// Until then, fetches the results of Docker's healthcheck from time to time.
+    pub(super) fn fails_at_start(
+        &mut self,
+        since: Mono,
+        assignment: &Assignment,
+        container: &TrackedContainer,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let now = cx.now.mono;
+        if self.checks.fails_at_start(now.since(since)) {
+            self.inspections = Inspections::default();
+            return true;
+        }
+        if self.inspections.is_due(&self.checks, since, now)
+            && let Some(id) = container.id()
+        {
+            self.inspections.sent(cx.ops.inspect(assignment.id(), id));
+        }
+        false
+    }
+
+    /// Records the result of such an inspection. The health status itself comes from events, which
+    /// may be newer.
+    pub(super) fn inspected_at_start(&mut self, op: OpId, facts: Option<&ContainerFacts>) {
+        if self.inspections.complete(op)
+            && let Some(facts) = facts
+        {
+            self.checks.update_docker_results(facts);
+        }
+    }
+
+    pub(super) fn probed(&mut self, op: OpId, result: Result<(), String>, now: Now) {
+        let has_passed = result.is_ok();
+        if self.checks.probed(op, result) && has_passed {
+            self.mark_passed(now);
+        }
+    }
+
+    /// Records the open ports, which are `None` if they could not be read.
+    pub(super) fn ports_listed(
+        &mut self,
+        op: OpId,
+        open: Option<BTreeSet<u16>>,
+        assignment: &Assignment,
+        cx: &Context<'_>,
+    ) {
+        let Some(open) = self.ports.listed(op, open, assignment, cx) else { return };
+        if cx.state.feature_level() >= level::LISTENING_PORTS {
+            self.listening = open.iter().copied().take(REPORTED_PORTS_MAX).collect();
+        }
+        if !open.is_empty() {
+            self.checks.begin_early_check(cx.now.mono);
+        }
+    }
+
+    /// Handles the engine's event about its healthcheck.
+    pub(super) fn docker_reported(&mut self, health: Health, now: Now) {
+        self.checks.docker_reported(health);
+        if health == Health::Healthy {
+            self.mark_passed(now);
+        }
+    }
+
+    pub(super) fn mark_passed(&mut self, now: Now) {
+        self.last_passed_at = Some(WallMs(now.wall.0));
+    }
+
+    /// Returns true if a process that is starting may take traffic.
+    pub(super) fn is_ready(&self, assignment: &Assignment, cx: &Context<'_>) -> bool {
+        match self.checks.verdict() {
+            HealthStatus::Healthy => true,
+            HealthStatus::Unchecked => self.ports.seems_ready(assignment, cx),
+            HealthStatus::Undecided | HealthStatus::Unhealthy => false,
+        }
+    }
+
+    /// The time of the next probe, poll or inspection, or the end of a tolerated pause.
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        let poll = if self.checks.needs_ports() { self.ports.deadline() } else { None };
+        let is_healthy = self.checks.verdict() == HealthStatus::Healthy;
+        let inspection = if is_healthy { None } else { self.inspections.deadline() };
+        [self.checks.deadline(), poll, inspection].into_iter().flatten().min()
+    }
+
+    pub(super) fn checks(&self) -> &Checks {
+        &self.checks
+    }
+
+    pub(super) fn checks_mut(&mut self) -> &mut Checks {
+        &mut self.checks
+    }
+
+    pub(super) fn listening(&self) -> &[u16] {
+        &self.listening
+    }
+
+    pub(super) fn last_passed_at(&self) -> Option<WallMs> {
+        self.last_passed_at
+    }
+}

@@ -9,138 +9,139 @@
 //! the start limit: they can take the traffic meanwhile. It never fails for that, because a standby
 //! opens its port only when the active replica is gone.
 
-use crate::lifecycle::Context;
-use crate::operations::Subject;
-use crate::task::Task;
-use crate::{Effect, EngineFault};
+use super::probe::Target;
+use crate::context::Context;
+use crate::operations::Operations;
+use crate::task::Assignment;
+use crate::{Effect, Settings};
 use jaco_kit_core::{Mono, OpId};
-use jaco_model::entity::{Desired, Instance};
-use jaco_model::level;
-use jaco_model::spec::{NetworkMode, Protocol};
+use jaco_model::spec::NetworkMode;
+use jaco_state::State;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
-/// The shortest and the longest pause between two polls.
-const POLL: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// The shortest and the longest interval between two polls.
+const POLL_MIN: Duration = Duration::from_millis(50);
+const POLL_MAX: Duration = Duration::from_secs(2);
 
 /// Time after which a container without declared ports counts as ready.
 const WORKER_SETTLE: Duration = Duration::from_secs(1);
 
-/// Maximum number of reported ports. The first few of a large range are enough.
-const REPORTED_MAX: usize = 16;
-
 /// The polls of one run of a container's process.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Listening {
+#[derive(Debug, Default)]
+pub(super) struct PortWatch {
     started: Mono,
-    op: Option<OpId>,
-    /// Time of the next poll; `None` while one is in flight and after the last.
-    pub(crate) poll_at: Option<Mono>,
+    poll: Poll,
     /// The open ports that count; `None` while they cannot be read.
     open: Option<BTreeSet<u16>>,
 }
 
-impl Listening {
-    pub(crate) fn start(now: Mono) -> Listening {
-        Listening { started: now, poll_at: Some(now), ..Listening::default() }
-    }
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Poll {
+    #[default]
+    None,
+    Due(Mono),
+    InFlight(OpId),
 }
 
-impl Task {
+impl PortWatch {
+    pub(super) fn start(now: Mono) -> PortWatch {
+        PortWatch { started: now, poll: Poll::Due(now), open: None }
+    }
+
     /// Lists the open ports if a poll is due.
-    pub(crate) fn poll_ports(&mut self, container: String, cx: &mut Context<'_>) {
-        if self.checks.listening.poll_at.take_if(|at| *at <= cx.now.mono).is_some() {
-            let op = cx
-                .ops
-                .issue(Subject::Task(self.id().clone()), |op| Effect::ListPorts { op, container });
-            self.checks.listening.op = Some(op);
+    pub(super) fn poll(&mut self, now: Mono, target: Target<'_>, ops: &mut Operations) {
+        if self.deadline().is_some_and(|at| at <= now) {
+            let list = |op| Effect::ListPorts { op, container: target.container.to_owned() };
+            self.poll = Poll::InFlight(ops.issue_for(target.instance, list));
         }
     }
 
-    /// Records the open ports. Polling continues after a replica became ready by timeout, so that
-    /// the ports of a slow starter are reported for its successor.
-    pub(crate) fn ports_listed(
+    /// Records the result of a poll, and returns the open ports that count.
+    ///
+    /// Polling continues after a replica became ready by timeout, so that the ports of a slow
+    /// starter are reported for its successor.
+    pub(super) fn listed(
         &mut self,
         op: OpId,
-        result: Result<BTreeSet<u16>, EngineFault>,
+        open: Option<BTreeSet<u16>>,
+        assignment: &Assignment,
         cx: &Context<'_>,
-    ) {
-        if self.checks.listening.op.take_if(|of| *of == op).is_none() {
-            return;
+    ) -> Option<&BTreeSet<u16>> {
+        if self.poll != Poll::InFlight(op) {
+            return None;
         }
-        let declared = self.declared_ports();
+        let service = assignment.service();
+        let declared = assignment.declared_ports();
         // In a shared namespace, an undeclared port may belong to another container or the host.
         let any_counts =
-            declared.is_empty() && self.service.container.network_mode == NetworkMode::Networks;
-        let open = result.ok().map(|open| if any_counts { open } else { &open & &declared });
-        if let Some(open) =
-            open.as_ref().filter(|_| cx.state.feature_level() >= level::LISTENING_PORTS)
-        {
-            self.listening = open.iter().copied().take(REPORTED_MAX).collect();
-        }
-        if open.as_ref().is_some_and(|open| !open.is_empty()) {
-            self.checks.begin_early_check(cx.now.mono);
-        }
-        self.checks.listening.open = open;
-        let age = cx.now.mono.since(self.checks.listening.started);
-        if !self.listens() && age < self.service.start_limit.std() {
-            // Poll less often over time, but exactly when a readiness timeout expires.
-            let pause = (age / 4).clamp(POLL.0, POLL.1);
-            let marks = [WORKER_SETTLE, cx.settings.port_wait].map(|mark| mark.saturating_sub(age));
-            let pause = marks.into_iter().filter(|left| !left.is_zero()).fold(pause, Duration::min);
-            self.checks.listening.poll_at = Some(cx.now.mono.plus(pause));
-        }
+            declared.is_empty() && service.container.network_mode == NetworkMode::Networks;
+        self.open = open.map(|open| if any_counts { open } else { &open & &declared });
+
+        let age = cx.now.mono.since(self.started);
+        self.poll = if self.listens_on(&declared) || age >= service.start_limit.std() {
+            Poll::None
+        } else {
+            Poll::Due(cx.now.mono.plus(poll_interval(age, cx.settings)))
+        };
+        self.open.as_ref()
     }
 
     /// Returns true if a container without a health check is ready.
-    pub(crate) fn seems_ready(&self, cx: &Context<'_>) -> bool {
-        let (declared, limit) = (self.declared_ports(), self.service.start_limit.std());
-        let age = cx.now.mono.since(self.checks.listening.started);
-        let Some(open) = &self.checks.listening.open else {
-            return age >= cx.settings.port_wait.min(limit);
-        };
-        let least =
-            if declared.is_empty() { WORKER_SETTLE } else { cx.settings.port_wait.min(limit) };
-        let is_behind = || {
-            let counts = |port: &u16| declared.is_empty() || declared.contains(port);
-            // A sidecar opens its ports only after this container is ready.
-            let sidecar = NetworkMode::Service(self.service.name.clone());
-            age < limit * 3 / 4
-                && self.record.spec.services.values().all(|it| it.container.network_mode != sidecar)
-                && self.ports_of_siblings(cx).difference(open).any(counts)
-        };
-        let is_needed = !open.is_empty() && self.serving_siblings(cx).next().is_none();
-        self.listens() || is_needed || (age >= least && !is_behind())
+    pub(super) fn seems_ready(&self, assignment: &Assignment, cx: &Context<'_>) -> bool {
+        let age = cx.now.mono.since(self.started);
+        let limit = assignment.service().start_limit.std();
+        let port_wait = cx.settings.port_wait.min(limit);
+        let Some(open) = &self.open else { return age >= port_wait };
+        let declared = assignment.declared_ports();
+        if self.listens_on(&declared) {
+            return true;
+        }
+        if !open.is_empty() && !assignment.has_serving_sibling(cx.state) {
+            return true;
+        }
+        let least = if declared.is_empty() { WORKER_SETTLE } else { port_wait };
+        if age < least {
+            return false;
+        }
+        let counts = |port: &u16| declared.is_empty() || declared.contains(port);
+        let is_behind = ports_of_siblings(assignment, cx.state).difference(open).any(counts);
+        // A sidecar opens its ports only after this container is ready.
+        !is_behind || age >= limit * 3 / 4 || has_sidecar(assignment)
     }
 
-    fn listens(&self) -> bool {
-        let open = self.checks.listening.open.as_ref();
-        open.is_some_and(|open| !open.is_empty() && open.is_superset(&self.declared_ports()))
+    pub(super) fn deadline(&self) -> Option<Mono> {
+        match self.poll {
+            Poll::Due(at) => Some(at),
+            Poll::None | Poll::InFlight(_) => None,
+        }
     }
 
-    fn declared_ports(&self) -> BTreeSet<u16> {
-        let ports = self.service.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
-        ports.map(|port| port.target).chain(self.routed_ports()).collect()
+    fn listens_on(&self, declared: &BTreeSet<u16>) -> bool {
+        self.open.as_ref().is_some_and(|open| !open.is_empty() && open.is_superset(declared))
     }
+}
 
-    /// The other instances of its service that take traffic, on any node.
-    pub(crate) fn serving_siblings<'a>(
-        &'a self,
-        cx: &'a Context<'_>,
-    ) -> impl Iterator<Item = &'a Arc<Instance>> {
-        cx.state.instances_of_service(&self.service_key()).filter(|other| {
-            other.id != *self.id()
-                && other.desired == Desired::Run
-                && jaco_state::shown_state(cx.state, other).is_ready()
-        })
+/// Polls less often over time, but exactly when a readiness timeout expires.
+fn poll_interval(age: Duration, settings: &Settings) -> Duration {
+    let mut interval = (age / 4).clamp(POLL_MIN, POLL_MAX);
+    for timeout in [WORKER_SETTLE, settings.port_wait] {
+        if age < timeout {
+            interval = interval.min(timeout - age);
+        }
     }
+    interval
+}
 
-    /// The ports that all serving replicas have open.
-    fn ports_of_siblings(&self, cx: &Context<'_>) -> BTreeSet<u16> {
-        let ports = self
-            .serving_siblings(cx)
-            .map(|other| other.status.listening.iter().copied().collect::<BTreeSet<_>>());
-        ports.reduce(|all, more| &all & &more).unwrap_or_default()
-    }
+fn has_sidecar(assignment: &Assignment) -> bool {
+    let as_sidecar = NetworkMode::Service(assignment.service().name.clone());
+    assignment.spec().services.values().any(|other| other.container.network_mode == as_sidecar)
+}
+
+/// The ports that all serving replicas have open.
+fn ports_of_siblings(assignment: &Assignment, state: &State) -> BTreeSet<u16> {
+    let ports = assignment
+        .serving_siblings(state)
+        .map(|other| other.status.listening.iter().copied().collect::<BTreeSet<_>>());
+    ports.reduce(|all, more| &all & &more).unwrap_or_default()
 }

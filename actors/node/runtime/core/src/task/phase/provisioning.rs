@@ -1,239 +1,285 @@
-//! Launches an instance after its pull: ensures networks and volumes, allocates addresses, then
-//! creates and starts the container.
+//! [`Provisioning`]: pulls the image, ensures networks and volumes, allocates addresses, and
+//! creates the container.
 
-use crate::lifecycle::Context;
+use super::Phase;
+use crate::context::Context;
 use crate::networks_volumes::Availability;
 use crate::operations::Subject;
 use crate::plan::ContainerExtras;
-use crate::shared_namespaces::HostStatus;
-use crate::task::phase::stopping::AfterStop;
-use crate::task::{Phase, Task};
-use crate::{Effect, NetworkPlan, plan, resolv_conf};
-use jaco_model::entity::Instance;
+use crate::task::attempts::Attempts;
+use crate::task::start_gate::{awaits_copy, awaits_firewall, awaits_start_permit};
+use crate::task::{Assignment, TrackedContainer, faults};
+use crate::{Effect, EngineFault, PullFault, PullReason, Settings, copies, plan, resolv_conf};
+use jaco_kit_core::{Mono, Now, OpId};
+use jaco_model::entity::InstanceState;
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
-impl Task {
-    pub(crate) fn while_preparing(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
-        if self.awaits_copy(cx) || cx.holds.delays_start(self, cx.state) {
-            return None;
-        }
-        let found = self.ensure_resources(cx);
-        let failed = found.iter().find_map(|availability| match availability {
-            Availability::Failed(fault) => Some(fault.clone()),
-            Availability::Ready | Availability::Pending => None,
-        });
-        if let Some(fault) = failed {
-            return Some(self.create_failed(&fault, cx));
-        }
-        let ready = found.iter().all(|availability| *availability == Availability::Ready);
-        if !ready || self.awaits_firewall(cx) || self.awaits_start_permit(cx) {
-            return None;
-        }
-        let Ok((shared, runs)) = cx.namespaces.hosts(self) else { return Some(Phase::Idle) };
-        let addresses = match self.pick_addresses(cx) {
-            Ok(addresses) => addresses,
-            Err(phase) => return Some(phase),
-        };
-        self.joined = runs;
-        self.reserved_addresses = addresses.values().copied().collect();
-        self.reserved_addresses.iter().for_each(|address| cx.addresses.reserve(*address));
-        let spec = &self.record.spec;
-        let name_server = resolv_conf::name_server(cx.state, &cx.host.node, spec, &self.service)
-            .filter(|_| cx.settings.has_dns);
-        let plan = plan::container(
-            &cx.host.cluster,
-            cx.state,
-            &self.instance,
-            &self.record,
-            &self.service,
-            ContainerExtras { shared, addresses, name_server },
-        );
-        let volumes = plan.volumes();
-        let op = cx.ops.issue(Subject::Launch(self.id().clone()), |op| Effect::Create {
-            op,
-            plan: Box::new(plan),
-        });
-        Some(Phase::Creating { op, volumes })
-    }
+/// The steps towards a container.
+///
+/// | step | reported | transitions |
+/// |---|---|---|
+/// | `Idle` | pending | namespace hosts run, pull permit free → `Pulling` |
+/// | `Pulling` | pulling | image present → `Preparing`; error or timeout → `Waiting` |
+/// | `Waiting` | pending | back-off over → `Idle` |
+/// | `Preparing` | pulling | networks and volumes exist, start permit free → `Creating` |
+/// | `Creating` | starting | created → [`Phase::Created`]; error → `Waiting`, or [`Phase::Failed`] |
+#[derive(Debug)]
+pub(crate) enum Provisioning {
+    Idle,
+    Pulling {
+        op: OpId,
+        since: Mono,
+    },
+    /// Back-off after a failed pull or create.
+    Waiting {
+        until: Mono,
+    },
+    /// Networks and volumes are being created.
+    Preparing,
+    Creating {
+        op: OpId,
+        /// The engine's names of the volumes in the plan.
+        volumes: Arc<BTreeSet<String>>,
+    },
+}
 
-    /// Ensures that the instance's networks and volumes exist.
-    fn ensure_resources(&self, cx: &mut Context<'_>) -> Vec<Availability> {
-        let (cluster, spec) = (&cx.host.cluster, &self.record.spec);
-        let mut found = Vec::new();
-        for plan in self.network_plans(cx) {
-            let strict = cx.bridge_config.has_firewall;
-            found.push(cx.resources.ensure_network(&plan, &cx.attached, strict, cx.ops));
-        }
-        for plan in plan::volumes(cluster, cx.state, &self.instance, spec, &self.service) {
-            found.push(cx.resources.ensure_volume(&plan, cx.ops));
-        }
-        found
-    }
+/// A network whose block on this node has no free address.
+#[derive(Debug)]
+struct BlockFull {
+    fault: Fault,
+    /// The earliest end of a quarantine.
+    next_free: Option<Mono>,
+}
 
-    /// Picks an address in each network that has a block, keyed by the engine's network name.
-    /// Returns the phase to wait in if a block is full.
-    fn pick_addresses(&mut self, cx: &Context<'_>) -> Result<BTreeMap<String, Ipv4Addr>, Phase> {
-        let mut chosen = BTreeMap::new();
-        for key in plan::attached(&self.service.container) {
-            let scope = self.record.spec.scope_of(key);
-            let name = scope.engine_name();
-            let Some(block) = cx.state.block(&scope, &cx.host.node) else { continue };
-            // An outdated network has another subnet, so the engine chooses the address.
-            if cx.resources.subnet(&name) != Some(block.net) {
-                continue;
+impl Provisioning {
+    pub(in crate::task) fn advance(
+        &self,
+        assignment: &Assignment,
+        container: &mut TrackedContainer,
+        attempts: &mut Attempts,
+        cx: &mut Context<'_>,
+    ) -> Option<Phase> {
+        let is_due = self.deadline(cx.settings).is_some_and(|at| cx.now.mono >= at);
+        match self {
+            Provisioning::Idle => pull(assignment, container, attempts, cx),
+            Provisioning::Pulling { op, .. } if is_due => {
+                cx.ops.forget(*op);
+                let timeout = PullFault::new(PullReason::Network, "the pull timed out");
+                Some(attempts.pull_failed(&timeout, assignment, cx.now))
             }
-            // Reuse the address that a failed attempt reserved.
-            let held = self.reserved_addresses.iter().find(|address| block.net.contains(*address));
-            let free = held.copied().or_else(|| cx.addresses.lowest(block.net));
-            let Some(address) = free else {
-                let message = format!("all addresses of {scope} on this node are taken");
-                self.fault = Some(
-                    Fault::new(ErrorCode::NetworkBlockFull, message)
-                        .with("network", &scope)
-                        .with("block", block.net),
-                );
-                let retry = self.retries.retry_at(cx.now.mono, None);
-                let free = cx.addresses.next_free(block.net);
-                return Err(Phase::Waiting { until: free.map_or(retry, |at| at.max(retry)) });
-            };
-            chosen.insert(name, address);
+            Provisioning::Waiting { .. } if is_due => Some(Phase::IDLE),
+            Provisioning::Preparing => prepare(assignment, container, attempts, cx),
+            Provisioning::Pulling { .. }
+            | Provisioning::Waiting { .. }
+            | Provisioning::Creating { .. } => None,
         }
-        Ok(chosen)
     }
 
-    /// The instance's addresses within this node's blocks, by network key.
-    pub(crate) fn local_addresses(&self, state: &State) -> BTreeMap<String, String> {
-        let entry = |key: &String| {
-            let scope = self.record.spec.scope_of(key);
-            let block = state.block(&scope, &self.instance.node)?;
-            let address =
-                self.reserved_addresses.iter().find(|address| block.net.contains(*address))?;
-            Some((key.clone(), address.to_string()))
-        };
-        plan::attached(&self.service.container).filter_map(entry).collect()
-    }
-
-    /// Returns true if too many creates and starts are in flight. A create lasts as long as its
-    /// files are unpacked, so there is a reserve for services that hold no permit.
-    fn awaits_start_permit(&self, cx: &Context<'_>) -> bool {
-        let Instance { deployment, service, .. } = &*self.instance;
-        let mut holders = cx.ops.launches().filter_map(|id| cx.state.instances.get(id));
-        let holds_one = holders.any(|it| it.deployment == *deployment && it.service == *service);
-        let reserve = if holds_one { 0 } else { cx.settings.reserved_starts };
-        cx.ops.launches().count() >= cx.settings.max_concurrent_starts + reserve
-    }
-
-    /// Returns true if the instance must wait for the firewall, and updates its fault.
-    fn awaits_firewall(&mut self, cx: &Context<'_>) -> bool {
-        match &cx.isolation_fault {
-            Some(fault) => self.fault = Some(fault.clone()),
-            None => self.clear_fault(&[ErrorCode::IsolationUnavailable]),
+    pub(in crate::task) fn pulled(
+        result: Result<(), PullFault>,
+        assignment: &Assignment,
+        attempts: &mut Attempts,
+        now: Now,
+    ) -> Phase {
+        if let Err(failure) = result {
+            return attempts.pull_failed(&failure, assignment, now);
         }
-        cx.isolation_fault.is_some()
+        attempts.clear_fault_of(&[ErrorCode::ImagePullFailed]);
+        Phase::Provisioning(Provisioning::Preparing)
     }
 
-    /// Returns true if this node has no usable copy of its data, and sets its fault. The next create
-    /// or start clears the fault.
-    fn awaits_copy(&mut self, cx: &Context<'_>) -> bool {
-        self.copy_fault(cx.state).map(|fault| self.fault = Some(fault)).is_some()
-    }
-
-    /// Returns true if its start has to wait for the lease.
-    fn awaits_lease(&mut self, cx: &Context<'_>) -> bool {
-        self.clear_fault(&[ErrorCode::QuorumLost]);
-        if self.lease_has_expired(cx) {
-            let message = "stopped until its node reaches the majority again";
-            self.fault = Some(Fault::new(ErrorCode::QuorumLost, message));
-        }
-        // Report the container id before the start: after a restart, the daemon must be able to
-        // pass it to the watchdog even if the engine is down.
-        let id = self.container.as_ref().map(|container| &container.id);
-        let is_unreported =
-            self.instance.status.leased && self.instance.status.container_id.as_ref() != id;
-        is_unreported || self.lease_term.is_some_and(|term| !cx.lease.is_valid(cx.now.mono, term))
-    }
-
-    pub(crate) fn while_created(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
-        // A check that has just passed hands its start permit on.
-        let owns_data = self.data_check.take_passed();
-        if cx.namespaces.host_status(self) == HostStatus::Replaced || self.has_stale_copy(cx.state)
-        {
-            return Some(Phase::stop(AfterStop::Recreate, cx.now));
-        }
-        // Ids sort by replica, then generation, so a predecessor comes directly before this one.
-        let mut older = cx.active.range(..self.id());
-        self.is_staged = (self.has_anonymous_volumes
-            || self.record.is_stop_first(&self.service.name))
-            && older.next_back().is_some_and(|other| other.replica == self.id().replica);
-        if self.is_staged
-            || cx.holds.delays_start(self, cx.state)
-            || self.awaits_copy(cx)
-            || self.awaits_firewall(cx)
-            || self.awaits_lease(cx)
-            || self.awaits_record(cx)
-            || self.awaits_job_start(cx)
-            || !owns_data && self.awaits_start_permit(cx)
-        {
+    /// Handles the result of a create. Returns `None` if `op` is not the one in flight.
+    pub(in crate::task) fn created(
+        &self,
+        op: OpId,
+        result: Result<(String, Vec<String>), EngineFault>,
+        assignment: &Assignment,
+        container: &mut TrackedContainer,
+        attempts: &mut Attempts,
+        cx: &mut Context<'_>,
+    ) -> Option<Phase> {
+        let Provisioning::Creating { op: awaited, volumes } = self else { return None };
+        if *awaited != op {
             return None;
         }
-        if self.loses_network(cx) {
-            return Some(Phase::stop(AfterStop::Recreate, cx.now));
+        Some(match result {
+            Ok((id, anonymous)) => {
+                container.created(id, volumes.clone(), !anonymous.is_empty());
+                cx.resources.add_anonymous(&assignment.service_key(), anonymous);
+                attempts.created();
+                Phase::Created
+            }
+            Err(failure) if failure.is_address_conflict() => {
+                // A foreign container has the address. Retry at once with another.
+                cx.addresses.quarantine(cx.now.mono, container.give_up_addresses());
+                Phase::Provisioning(Provisioning::Preparing)
+            }
+            Err(failure) => {
+                // A network or volume may have been removed by hand.
+                cx.resources.invalidate(assignment.resource_names().iter());
+                let failure =
+                    copies::with_volume_name(failure, cx.state, &assignment.instance().node);
+                attempts.create_failed(&failure, assignment, cx)
+            }
+        })
+    }
+
+    pub(super) fn state(&self) -> InstanceState {
+        match self {
+            Provisioning::Idle | Provisioning::Waiting { .. } => InstanceState::Pending,
+            Provisioning::Pulling { .. } | Provisioning::Preparing => InstanceState::Pulling,
+            Provisioning::Creating { .. } => InstanceState::Starting,
         }
-        // A guest joins the namespaces of its host's current run.
-        match cx.namespaces.hosts(self) {
-            Ok((_, runs)) => self.joined = runs,
-            Err(_) => return None,
+    }
+
+    pub(in crate::task) fn deadline(&self, settings: &Settings) -> Option<Mono> {
+        match self {
+            Provisioning::Pulling { since, .. } => Some(since.plus(settings.pull_timeout)),
+            Provisioning::Waiting { until } => Some(*until),
+            Provisioning::Idle | Provisioning::Preparing | Provisioning::Creating { .. } => None,
         }
-        if !owns_data && self.awaits_data_check(cx) {
-            return None;
+    }
+}
+
+fn pull(
+    assignment: &Assignment,
+    container: &TrackedContainer,
+    attempts: &mut Attempts,
+    cx: &mut Context<'_>,
+) -> Option<Phase> {
+    if cx.orphan_names.contains(assignment.id()) {
+        // An orphan has this container name, so a create would conflict.
+        return None;
+    }
+    if let Err(host) = cx.namespaces.hosts(assignment, container) {
+        attempts.set_fault(faults::host_missing(host));
+        return None;
+    }
+    attempts.clear_fault_of(&[ErrorCode::DependsOnUnmet]);
+    if awaits_pull_permit(assignment, cx) {
+        return None;
+    }
+    let spec = &assignment.service().container;
+    let op = cx.ops.issue(Subject::Pull(assignment.id().clone()), |op| Effect::Pull {
+        op,
+        instance: assignment.id().clone(),
+        image: assignment.instance().image.clone(),
+        policy: spec.pull_policy,
+        platform: spec.platform.clone(),
+    });
+    Some(Phase::Provisioning(Provisioning::Pulling { op, since: cx.now.mono }))
+}
+
+/// Instances with the same image share one download, and so one permit.
+fn awaits_pull_permit(assignment: &Assignment, cx: &Context<'_>) -> bool {
+    let pulling = cx.ops.pulls().filter_map(|id| cx.state.instances.get(id));
+    let mut images: BTreeSet<_> = pulling.map(|instance| instance.image.exact_name()).collect();
+    images.insert(assignment.instance().image.exact_name());
+    images.len() > cx.settings.max_concurrent_pulls
+}
+
+/// Creates the container once it has all that it needs.
+fn prepare(
+    assignment: &Assignment,
+    container: &mut TrackedContainer,
+    attempts: &mut Attempts,
+    cx: &mut Context<'_>,
+) -> Option<Phase> {
+    if awaits_copy(assignment, attempts, cx) || cx.holds.delays_start(assignment, cx.state) {
+        return None;
+    }
+    match ensure_resources(assignment, cx) {
+        Availability::Ready => {}
+        Availability::Pending => return None,
+        Availability::Failed(failure) => {
+            return Some(attempts.create_failed(&failure, assignment, cx));
         }
-        let container = self.container.as_mut()?;
-        container.ended = None;
-        let id = container.id.clone();
-        // Before API 1.42, only the first start creates a new directory.
-        let directories = if self.started_at.is_some() {
-            crate::directories::required(cx.state, &self.instance)
-        } else {
-            Vec::new()
+    }
+    if awaits_firewall(attempts, cx) || awaits_start_permit(assignment, cx) {
+        return None;
+    }
+    let Ok((shared, hosts)) = cx.namespaces.hosts(assignment, container) else {
+        return Some(Phase::IDLE);
+    };
+    let addresses = match pick_addresses(assignment, container, cx) {
+        Ok(addresses) => addresses,
+        Err(BlockFull { fault, next_free }) => {
+            attempts.set_fault(fault);
+            let retry_at = attempts.retry_at(cx.now.mono);
+            let until = next_free.map_or(retry_at, |free_at| free_at.max(retry_at));
+            return Some(Phase::Provisioning(Provisioning::Waiting { until }));
+        }
+    };
+    container.join(hosts);
+    container.reserve_addresses(addresses.values().copied().collect());
+    for address in addresses.values() {
+        cx.addresses.reserve(*address);
+    }
+    let extras = ContainerExtras { shared, addresses, name_server: name_server(assignment, cx) };
+    Some(create(assignment, extras, cx))
+}
+
+/// Ensures that all networks and volumes exist. Returns the first failure, if there is one.
+fn ensure_resources(assignment: &Assignment, cx: &mut Context<'_>) -> Availability {
+    let is_strict = cx.bridge_config.has_firewall;
+    let mut all = Availability::Ready;
+    for plan in cx.network_plans(assignment) {
+        all = all.and(cx.resources.ensure_network(&plan, &cx.attached, is_strict, cx.ops));
+    }
+    for plan in cx.volume_plans(assignment) {
+        all = all.and(cx.resources.ensure_volume(&plan, cx.ops));
+    }
+    all
+}
+
+/// Picks an address in each network that has a block, keyed by the engine's network name.
+fn pick_addresses(
+    assignment: &Assignment,
+    container: &TrackedContainer,
+    cx: &Context<'_>,
+) -> Result<BTreeMap<String, Ipv4Addr>, BlockFull> {
+    let mut chosen = BTreeMap::new();
+    for key in plan::attached(&assignment.service().container) {
+        let scope = assignment.spec().scope_of(key);
+        let name = scope.engine_name();
+        let Some(block) = cx.state.block(&scope, &cx.host.node) else { continue };
+        // An outdated network has another subnet, so the engine chooses the address.
+        if cx.resources.subnet(&name) != Some(block.net) {
+            continue;
+        }
+        // Reuse the address that a failed attempt reserved.
+        let mut reserved = container.reserved_addresses().iter().copied();
+        let reserved = reserved.find(|address| block.net.contains(address));
+        let Some(address) = reserved.or_else(|| cx.addresses.lowest(block.net)) else {
+            let fault = faults::block_full(&scope, block);
+            return Err(BlockFull { fault, next_free: cx.addresses.next_free(block.net) });
         };
-        let files = self
-            .service
-            .container
-            .files
-            .iter()
-            .map(|file| (self.instance.deployment.clone(), file.clone()))
-            .collect();
-        let op = cx.ops.issue(Subject::Launch(self.id().clone()), |op| Effect::Start {
-            op,
-            container: id,
-            files,
-            directories,
-        });
-        Some(Phase::Starting { op })
+        chosen.insert(name, address);
     }
+    Ok(chosen)
+}
 
-    /// Returns true if a network of the stopped container was or is about to be replaced. The
-    /// container refers to the old network's id, so it cannot start in the new network.
-    fn loses_network(&self, cx: &Context<'_>) -> bool {
-        let is_outdated = |plan: &NetworkPlan| cx.resources.will_be_replaced(plan, &cx.attached);
-        self.has_stale_network || self.network_plans(cx).iter().any(is_outdated)
+fn name_server(assignment: &Assignment, cx: &Context<'_>) -> Option<Ipv4Addr> {
+    if !cx.settings.has_dns {
+        return None;
     }
+    resolv_conf::name_server(cx.state, &cx.host.node, assignment.spec(), assignment.service())
+}
 
-    fn network_plans(&self, cx: &Context<'_>) -> Vec<NetworkPlan> {
-        let (cluster, spec, container) =
-            (&cx.host.cluster, &self.record.spec, &self.service.container);
-        plan::networks(cluster, cx.state, &self.instance, spec, container, &cx.bridge_config)
-    }
-
-    /// Returns true if the container may be running, which prevents replacing its networks.
-    pub(crate) fn is_attached(&self) -> bool {
-        let may_run = matches!(
-            self.phase,
-            Phase::Creating { .. } | Phase::Starting { .. } | Phase::Unseen { .. }
-        );
-        may_run || self.running().is_some()
-    }
+fn create(assignment: &Assignment, extras: ContainerExtras, cx: &mut Context<'_>) -> Phase {
+    let plan = Box::new(plan::container(
+        &cx.host.cluster,
+        cx.state,
+        assignment.instance(),
+        assignment.record(),
+        assignment.service(),
+        extras,
+    ));
+    let volumes = plan.volumes();
+    let subject = Subject::Launch(assignment.id().clone());
+    let op = cx.ops.issue(subject, |op| Effect::Create { op, plan });
+    Phase::Provisioning(Provisioning::Creating { op, volumes })
 }

@@ -1,0 +1,124 @@
+//! The faults that tell users why an instance does not run.
+
+use crate::copies::not_primary_fault;
+use crate::{EngineFault, ExecOutcome};
+use jaco_kit_core::Now;
+use jaco_model::entity::{Block, Scope};
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
+use jaco_state::missing_volume_fault;
+use std::time::Duration;
+
+const NEXT_ATTEMPT_AT: &str = "next_attempt_at";
+
+/// The detail of a fault that [`interrupted`] sets.
+const INTERRUPTED: &str = "interrupted";
+
+/// The reasons for which an exit code proves nothing.
+pub(super) const SIGNALLED: &str = "when it was stopped by a signal, Docker or the host";
+pub(super) const INPUT_CUT: &str = "after it lost its client, so its input may have been cut";
+pub(super) const END_UNKNOWN: &str =
+    "while Docker or the host was down, so it is not known whether it finished";
+
+/// Converts an engine error into a fault with an error code.
+pub(super) fn engine_fault(fault: &EngineFault) -> Fault {
+    if fault.op == EngineFault::MISSING_VOLUME {
+        return missing_volume_fault(&fault.reason);
+    }
+    if fault.op == EngineFault::NOT_PRIMARY {
+        return not_primary_fault(&fault.reason);
+    }
+    let code = if fault.reason.contains("address pool") {
+        ErrorCode::SubnetPoolExhausted
+    } else {
+        ErrorCode::DockerError
+    };
+    Fault::new(code, format!("{} failed: {}", fault.op, fault.reason))
+        .with("op", fault.op)
+        .with("reason", &fault.reason)
+}
+
+pub(super) fn engine_silent() -> Fault {
+    Fault::new(ErrorCode::DockerError, "the Docker Engine of its node does not answer")
+        .with("op", EngineFault::CONNECT)
+        .with("hint", "run `systemctl status docker` on that node")
+}
+
+pub(super) fn host_missing(host: ServiceName) -> Fault {
+    let message = "the service it shares a namespace with is not running here";
+    Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", host)
+}
+
+pub(super) fn host_restarted() -> Fault {
+    let message = "stopped, because the service it shares a namespace with has restarted";
+    Fault::new(ErrorCode::DependsOnUnmet, message)
+}
+
+pub(super) fn block_full(scope: &Scope, block: &Block) -> Fault {
+    let message = format!("all addresses of {scope} on this node are taken");
+    Fault::new(ErrorCode::NetworkBlockFull, message).with("network", scope).with("block", block.net)
+}
+
+pub(super) fn lease_expired() -> Fault {
+    Fault::new(ErrorCode::QuorumLost, "stopped until its node reaches the majority again")
+}
+
+pub(super) fn no_client(within: Duration) -> Fault {
+    let seconds = within.as_secs();
+    let message = format!("not started: no client attached to it within {seconds} s");
+    let hint = "run it again; `jaco run --detach` needs no connection";
+    Fault::new(ErrorCode::WaitTimeout, message).with("hint", hint)
+}
+
+pub(super) fn post_start_failed(result: Result<ExecOutcome, EngineFault>) -> Fault {
+    match result {
+        Ok(outcome) => Fault::new(ErrorCode::HookFailed, "a post_start hook failed")
+            .with("hook", "post_start")
+            .with("exit_code", outcome.exit_code),
+        Err(error) => Fault::new(ErrorCode::HookFailed, error.reason).with("hook", "post_start"),
+    }
+}
+
+/// The fault for an exited process. Exit code 128 + n means signal n.
+pub(super) fn exited(code: i64, oom_killed: bool, restarts: u32) -> Fault {
+    let fault = Fault::new(ErrorCode::ContainerExited, format!("process ended with code {code}"))
+        .with("exit_code", code)
+        .with("oom_killed", oom_killed)
+        .with("restart_count", restarts);
+    match code {
+        129..=192 => fault.with("signal", code - 128),
+        _ => fault,
+    }
+}
+
+/// Marks the fault of an exit whose code proves nothing, and appends the reason to its message.
+pub(super) fn interrupted(fault: Fault, reason: &str) -> Fault {
+    let message = format!("{} {reason}", fault.message);
+    Fault { message, ..fault }.with(INTERRUPTED, true)
+}
+
+pub(super) fn is_interrupted(fault: &Fault) -> bool {
+    fault.detail(INTERRUPTED).is_some()
+}
+
+/// Returns true for the fault of a process that exited by itself.
+pub(super) fn is_own_exit(fault: &Fault) -> bool {
+    fault.code == ErrorCode::ContainerExited && !is_interrupted(fault)
+}
+
+/// Turns the fault of the last attempt into that of an instance which has no attempt left.
+pub(super) fn exhausted(fault: Fault, most: u32) -> Fault {
+    let message = format!("gave up after {most} restarts: {}", fault.message);
+    Fault { code: ErrorCode::RestartExhausted, message, ..fault }.with("max_attempts", most)
+}
+
+/// Adds the time of the next attempt, which follows after `wait`.
+pub(super) fn with_retry(fault: Fault, now: Now, wait: Duration) -> Fault {
+    let wait = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+    fault.with(NEXT_ATTEMPT_AT, WallMs(now.wall.0.saturating_add(wait)))
+}
+
+pub(super) fn without_retry(fault: &Fault) -> Fault {
+    let mut fault = fault.clone();
+    fault.details.remove(NEXT_ATTEMPT_AT);
+    fault
+}
