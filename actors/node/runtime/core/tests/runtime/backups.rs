@@ -12,7 +12,7 @@ pub(crate) fn hold(world: &mut World, words: &[&str]) {
     let request = match words {
         ["reserve", kind, replicas @ ..] => HoldRequest::Reserve {
             kind: if *kind == "stop" { HoldKind::Stop } else { HoldKind::Pause },
-            replicas: replicas.iter().map(|it| ReplicaId::from(*it)).collect(),
+            replicas: replicas.iter().map(|replica| ReplicaId::from(*replica)).collect(),
             sources: vec!["jaco_shop_pg".to_owned()],
         },
         ["stop"] => HoldRequest::Stop,
@@ -44,7 +44,7 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
             slot: Slot::Index(0),
         },
         part: Part { kind, service: "db".into(), target: target.to_owned() },
-        role: roles.into_iter().find(|it| it.as_str() == *role).expect("a role"),
+        role: roles.into_iter().find(|known| known.as_str() == *role).expect("a role"),
         epoch: 1,
         data_as_of: WallMs(0),
         changed_at: WallMs(0),

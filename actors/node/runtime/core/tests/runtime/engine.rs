@@ -71,13 +71,14 @@ impl FakeEngine {
     }
 
     pub(crate) fn writers(&self) -> Vec<Writer> {
-        let ours = self.containers.values().filter(|it| it.ours).map(|it| Writer {
-            id: it.facts.id.clone(),
-            name: it.facts.instance.iter().map(ToString::to_string).collect(),
-            instance: it.facts.instance.clone(),
-            mounts: it.mounts.clone(),
-            ..Writer::default()
-        });
+        let ours =
+            self.containers.values().filter(|container| container.ours).map(|container| Writer {
+                id: container.facts.id.clone(),
+                name: container.facts.instance.iter().map(ToString::to_string).collect(),
+                instance: container.facts.instance.clone(),
+                mounts: container.mounts.clone(),
+                ..Writer::default()
+            });
         ours.chain(self.foreign_writers.iter().cloned()).collect()
     }
 
@@ -115,8 +116,8 @@ impl FakeEngine {
         container.facts.fixed_addresses = networks.iter().filter_map(fixed).collect();
         container.networks = networks;
         let mount = |planned: &PlannedMount| {
-            let (source, target) = (planned.volume.clone()?, planned.mount.target.clone());
-            Some(DataMount { real: source.clone(), source, target })
+            let source = planned.volume.clone()?;
+            Some(DataMount { real: source.clone(), source, target: planned.mount.target.clone() })
         };
         container.mounts = plan.mounts.iter().filter_map(mount).collect();
         container.facts.volumes = plan.volumes();
@@ -127,12 +128,12 @@ impl FakeEngine {
             container.has_check = true;
             container.facts.healthcheck_limit = jaco_model::Millis::secs(100);
         }
-        let is_kept = |it: &&PlannedMount| {
-            plan.keeps_anonymous_volumes && it.mount.kind == MountKind::Anonymous
+        let is_kept = |planned: &&PlannedMount| {
+            plan.keeps_anonymous_volumes && planned.mount.kind == MountKind::Anonymous
         };
-        let name = |it: &PlannedMount| {
-            let own = || format!("{}{}", plan.instance.replica, it.mount.target);
-            it.volume.clone().unwrap_or_else(own)
+        let name = |planned: &PlannedMount| {
+            let own = || format!("{}{}", plan.instance.replica, planned.mount.target);
+            planned.volume.clone().unwrap_or_else(own)
         };
         let anonymous: Vec<_> = plan.mounts.iter().filter(is_kept).map(name).collect();
         container.facts.has_anonymous_volumes = !anonymous.is_empty();
@@ -243,7 +244,8 @@ impl FakeEngine {
 
     /// Adds a foreign network or, with the word `ours`, one of this cluster that has no block.
     pub(crate) fn put_network(&mut self, name: &str, words: &[&str]) {
-        let (name, mut labels) = (name.to_owned(), BTreeMap::new());
+        let name = name.to_owned();
+        let mut labels = BTreeMap::new();
         if words.contains(&"ours") {
             labels.insert("jaco.cluster_id".to_owned(), CLUSTER.to_owned());
         }
@@ -261,8 +263,10 @@ impl FakeEngine {
             return if fits { Ok(()) } else { Err(retryable_error("create network", "it exists")) };
         }
         let subnet = plan.bridge.as_ref().map(|bridge| bridge.subnet.to_string());
-        let (name, labels) = (plan.name.clone(), plan.labels.clone());
-        let mut options = plan.bridge.as_ref().map(|b| b.options.clone()).unwrap_or_default();
+        let name = plan.name.clone();
+        let labels = plan.labels.clone();
+        let mut options =
+            plan.bridge.as_ref().map(|bridge| bridge.options.clone()).unwrap_or_default();
         if plan.internal {
             options.insert("internal".to_owned(), "true".to_owned());
         }
@@ -273,7 +277,11 @@ impl FakeEngine {
     }
 
     pub(crate) fn remove_network(&mut self, name: &str) -> Outcome<()> {
-        if self.containers.values().any(|c| c.is_in(name) && c.facts.running) {
+        if self
+            .containers
+            .values()
+            .any(|container| container.is_in(name) && container.facts.running)
+        {
             return Err(retryable_error("remove network", "it has active endpoints"));
         }
         for container in self.containers.values_mut() {

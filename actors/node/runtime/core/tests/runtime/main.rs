@@ -6,5 +6,6 @@ mod engine;
 mod fixture;
 mod golden;
 mod random;
+mod script;
 mod trace;
 mod world;

@@ -25,10 +25,10 @@ impl Rng {
     fn below(&self, sides: u64) -> u64 {
         let mut seed = self.0.borrow_mut();
         *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = *seed;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % sides
+        let mut mixed = *seed;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (mixed ^ (mixed >> 31)) % sides
     }
 
     fn instance(&self, world: &World) -> Option<InstanceId> {
@@ -168,7 +168,7 @@ fn assert_matches(world: &World) {
         let networks = spec.container.networks.len();
         assert_eq!(instance.status.addresses.len(), networks, "{:?}", instance.status);
     }
-    let ours = world.engine.containers.values().filter(|c| c.ours).count();
+    let ours = world.engine.containers.values().filter(|container| container.ours).count();
     assert_eq!(ours, world.state.instances.len(), "orphans are left");
     let network = name::network_name(&DeploymentName::from(DEPLOYMENT), "_default");
     assert!(world.engine.networks.contains_key(&network));

@@ -1,7 +1,9 @@
 //! One node in virtual time: the real core and state machine, a fake engine, and an event queue.
 
+mod execute;
+
 use crate::address_checker::AddressChecker;
-use crate::engine::{FakeEngine, retryable_error};
+use crate::engine::FakeEngine;
 use crate::fixture::{self, CLUSTER, NODE, START};
 use crate::trace;
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
@@ -10,8 +12,7 @@ use jaco_model::entity::{Capacity, Desired};
 use jaco_model::event::Event;
 use jaco_model::{ClusterId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_runtime_core::{
-    Connections, Effect, EngineEvent, EngineFacts, ExecOutcome, Host, Input, Processes, PullFault,
-    PullReason, RuntimeCore, Settings,
+    Effect, EngineEvent, EngineFacts, Host, Input, PullReason, RuntimeCore, Settings,
 };
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -194,7 +195,9 @@ impl World {
             // Operations of a dead daemon still execute, but their results are dropped.
             Scheduled::Execute(effect) => self.execute(effect, incarnation == self.incarnation),
         };
-        if let Some(input) = input.filter(|_| incarnation == self.incarnation) {
+        if incarnation == self.incarnation
+            && let Some(input) = input
+        {
             self.deliver(input);
         }
     }
@@ -223,7 +226,7 @@ impl World {
 
     fn ignores_stop_signal(&self, container: &str) -> bool {
         self.failing.get("stubborn").is_some_and(|left| *left > 0)
-            && self.engine.containers.get(container).is_some_and(|c| c.facts.running)
+            && self.engine.containers.get(container).is_some_and(|found| found.facts.running)
     }
 
     fn enqueue(&mut self, wait: u64, scheduled: Scheduled) {
@@ -261,8 +264,9 @@ impl World {
             Effect::RemoveNetwork { name, .. } => {
                 let mut reported =
                     self.reported.iter().filter_map(|id| self.engine.containers.get(id));
-                let in_it = reported.any(|c| c.is_in(name) && c.facts.running);
-                assert!(!in_it, "{name} is removed while a container runs in it");
+                let is_used =
+                    reported.any(|container| container.is_in(name) && container.facts.running);
+                assert!(!is_used, "{name} is removed while a container runs in it");
             }
             Effect::Start { container, .. } | Effect::Exec { container, .. } => {
                 let held = self.engine.containers.get(container);
@@ -280,155 +284,6 @@ impl World {
             }
             _ => false,
         }
-    }
-
-    fn execute(&mut self, effect: Effect, alive: bool) -> Option<Input> {
-        if let Effect::Propose { op, command } = effect {
-            return Some(self.propose(op, command, alive));
-        }
-        if let Effect::RenewLease { op } = effect {
-            return Some(Input::LeaseRenewed { op, is_current: !self.fails("lease") });
-        }
-        match effect {
-            Effect::FindProcesses { op, mut containers } => {
-                let all = &self.engine.containers;
-                containers.retain(|id| all.get(id).is_some_and(|it| it.facts.running));
-                let found = Processes { running: containers, is_engine_gone: self.engine_gone };
-                Some(Input::ProcessesFound { op, result: Some(found) })
-            }
-            Effect::Terminate { op, container, by_force } => {
-                if by_force || !self.ignores_stop_signal(&container) {
-                    self.engine.end(&container, 0);
-                }
-                Some(Input::Finished { op, result: Ok(()) })
-            }
-            Effect::Probe { op, .. } => {
-                let result = self.probes_pass.then_some(()).ok_or_else(|| "refused".to_owned());
-                Some(Input::Probed { op, result })
-            }
-            _ if !self.engine_up => None,
-            Effect::Observe { op } => {
-                let error = self.fails("observe").then(|| retryable_error("observe", "no answer"));
-                let result = error.map_or_else(|| Ok(self.engine.observe()), Err);
-                Some(Input::Observed { op, result })
-            }
-            Effect::Pull { op, .. } => {
-                let reason = self.pull_reason;
-                let fault =
-                    PullFault { reason, message: "refused".to_owned(), retry_after_ms: None };
-                let result = if self.fails("pull") { Err(fault) } else { Ok(()) };
-                Some(Input::Pulled { op, result })
-            }
-            Effect::Create { op, plan } => {
-                let error =
-                    self.fails("create").then(|| retryable_error("create", "no space left"));
-                let result = error.map_or_else(|| self.engine.create(&plan), Err);
-                Some(Input::Created { op, result })
-            }
-            Effect::ListWriters { op, .. } => {
-                let error = self.fails("writers").then(|| retryable_error("list", "no answer"));
-                let result = error.map_or_else(|| Ok(self.engine.writers()), Err);
-                Some(Input::WritersListed { op, result })
-            }
-            Effect::Inspect { op, container } => {
-                let facts = self.engine.containers.get(&container).map(|c| c.facts.clone());
-                Some(Input::Inspected { op, result: Ok(facts) })
-            }
-            Effect::Exec { op, .. } => {
-                let exit_code = i64::from(self.fails("hook"));
-                let result = Ok(ExecOutcome { exit_code, output: String::new() });
-                Some(Input::Executed { op, result })
-            }
-            Effect::CountConnections { op, .. } => Some(self.count_connections(op)),
-            Effect::ListPorts { op, .. } => {
-                let result = self
-                    .open_ports
-                    .clone()
-                    .ok_or_else(|| retryable_error("read sockets", "hidepid"));
-                Some(Input::PortsListed { op, result })
-            }
-            other => self.finish(other, alive),
-        }
-    }
-
-    fn count_connections(&mut self, op: OpId) -> Input {
-        self.accepted += u64::from(self.fails("arrivals"));
-        let found = Connections { open: self.fails("drain").into(), accepted: self.accepted };
-        let error = self.fails("count").then(|| retryable_error("read sockets", "hidepid"));
-        Input::Counted { op, result: error.map_or(Ok(found), Err) }
-    }
-
-    fn finish(&mut self, effect: Effect, alive: bool) -> Option<Input> {
-        let (mut event, mut is_late) = (None, false);
-        let (op, result) = match effect {
-            Effect::Start { op, container, .. } => {
-                let failures =
-                    [("start", "no such file"), ("connect", "refused"), ("marker", "old")];
-                let error = failures.into_iter().find(|(op, _)| self.fails(op));
-                let error = error.map(|(op, reason)| retryable_error(op, reason));
-                let started = match error {
-                    Some(fault) => Err(fault),
-                    None => self.engine.start(&container, self.now),
-                };
-                (op, started.map(|e| event = e.map(|e| (container, e))))
-            }
-            Effect::Stop { op, container, .. } => {
-                event = self.engine.end(&container, 143).map(|e| (container, e));
-                (op, Ok(()))
-            }
-            Effect::Remove { op, container } => {
-                let removed = self.engine.remove(&container);
-                is_late = self.fails("late-remove");
-                (op, removed.map(|e| event = e.map(|e| (container, e))))
-            }
-            Effect::EnsureNetwork { op, plan } => {
-                let error = self.fails("network");
-                let result = if error {
-                    Err(retryable_error(
-                        "create network",
-                        "all predefined address pools are in use",
-                    ))
-                } else {
-                    self.engine.ensure_network(&plan)
-                };
-                (op, result)
-            }
-            Effect::EnsureVolume { op, plan } => {
-                self.engine.volumes.insert(plan.name, plan.labels);
-                (op, Ok(()))
-            }
-            Effect::RemoveNetwork { op, name } => (op, self.engine.remove_network(&name)),
-            Effect::RemoveVolume { op, name } => {
-                self.engine.volumes.remove(&name);
-                (op, Ok(()))
-            }
-            _ => return None,
-        };
-        if let Some((container, event)) = event {
-            self.emit_event(&container, event);
-        }
-        if is_late && alive {
-            self.enqueue(1_000, Scheduled::Deliver(Input::Finished { op, result }));
-            return None;
-        }
-        Some(Input::Finished { op, result })
-    }
-
-    fn propose(&mut self, op: OpId, command: Command, alive: bool) -> Input {
-        if self.fails("propose") {
-            let result = Err(Fault::new(ErrorCode::NoLeader, "election under way"));
-            return Input::Proposed { op, result };
-        }
-        if alive {
-            self.write(command);
-        } else {
-            // Reports of a dead daemon may be stale and dropped.
-            self.apply(command);
-        }
-        // A proposal can time out although it was applied.
-        let unknown = self.fails("answer");
-        let fault = Fault::new(ErrorCode::WaitTimeout, "no answer in time");
-        Input::Proposed { op, result: if unknown { Err(fault) } else { Ok(()) } }
     }
 
     /// Delivers an engine event after a short delay.
@@ -450,7 +305,8 @@ impl World {
 
     /// Breaks the engine connection. If the engine `dies`, operations in flight are lost.
     pub(crate) fn engine_down(&mut self, dies: bool) {
-        (self.engine_up, self.engine_gone) = (false, dies);
+        self.engine_up = false;
+        self.engine_gone = dies;
         if dies {
             self.queue.retain(|_, (_, scheduled)| {
                 matches!(scheduled, Scheduled::Execute(Effect::Propose { .. }))
