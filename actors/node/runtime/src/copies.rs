@@ -14,6 +14,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::io::ErrorKind;
 use std::path::Path;
 
+/// The daemon's unit has its own directories here, so it cannot see those of the host.
+const PRIVATE_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
+
 impl Engine {
     /// Creates the empty volume of a copy, with the labels, the driver and the options that the
     /// current revision gives the original.
@@ -34,7 +37,7 @@ impl Engine {
         match self.query_client().inspect_volume(&name).await {
             Ok(_) => Err(failed("it exists on its node")),
             Err(error) if is_not_found(&error) => {
-                self.create_volume(&plan).await.map_err(|it| failed(&it.reason))
+                self.create_volume(&plan).await.map_err(|fault| failed(&fault.reason))
             }
             Err(error) => Err(failed(&fault("inspect volume", &error).reason)),
         }
@@ -50,11 +53,12 @@ impl Engine {
             HashMap::from([("driver", vec!["local"]), ("label", vec![Label::CopyOf.key()])]);
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let listed = self.query_client().list_volumes(Some(options)).await;
-        for copy in listed.map_err(|it| fault("list volumes", &it))?.volumes.unwrap_or_default() {
-            if let Some(name) =
-                copy.labels.get(Label::CopyOf.key()).filter(|it| names.contains(*it))
+        let listed = listed.map_err(|error| fault("list volumes", &error))?;
+        for copy in listed.volumes.unwrap_or_default() {
+            if let Some(original) = copy.labels.get(Label::CopyOf.key())
+                && names.contains(original)
             {
-                require_not_replaced(name, &copy.name, &copy.mountpoint).await?;
+                require_not_replaced(original, &copy.name, &copy.mountpoint).await?;
             }
         }
         for name in &names {
@@ -81,16 +85,25 @@ pub(crate) async fn require_primary_mounts(mounts: &[MountPoint]) -> Result<(), 
 /// Fails if a host directory is missing. The engine would create an empty one.
 pub(crate) async fn require_directories(paths: &[String]) -> Result<(), EngineFault> {
     for path in paths {
-        // A daemon without its capabilities cannot tell, and still runs services.
-        if let Ok(false) = tokio::fs::try_exists(path).await {
-            let reason = format!(
-                "{path} is missing on this node, although it had data; mount its disk, restore a \
-                 backup, or start empty with `mkdir -p {path}` there"
-            );
-            return Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true });
+        let is_private =
+            PRIVATE_DIRECTORIES.iter().any(|private| Path::new(path).starts_with(private));
+        if !is_private {
+            require_directory(path).await?;
         }
     }
     Ok(())
+}
+
+async fn require_directory(path: &str) -> Result<(), EngineFault> {
+    // A daemon without its capabilities cannot tell, and still runs services.
+    if tokio::fs::try_exists(path).await.unwrap_or(true) {
+        return Ok(());
+    }
+    let reason = format!(
+        "{path} is missing on this node, although it had data; mount its disk, restore a backup, \
+         or start empty with `mkdir -p {path}` there"
+    );
+    Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true })
 }
 
 async fn require_not_replaced(name: &str, copy: &str, directory: &str) -> Result<(), EngineFault> {
@@ -129,7 +142,7 @@ pub(crate) async fn read_marker(directory: &str) -> Result<Option<Marker>, Strin
     }
     let file = directory.with_file_name(Marker::FILE);
     let marker = match tokio::fs::read(&file).await {
-        Ok(bytes) => serde_json::from_slice::<Marker>(&bytes).map_err(|it| it.to_string()),
+        Ok(bytes) => serde_json::from_slice::<Marker>(&bytes).map_err(|error| error.to_string()),
         // An original has no marker, and a daemon without its capabilities still runs services.
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
             return Ok(None);
@@ -146,11 +159,19 @@ mod tests {
     #[tokio::test]
     async fn a_missing_directory_is_named_with_the_ways_out() {
         let parent = tempfile::tempdir().unwrap();
-        let paths = [parent.path().join("pg").display().to_string()];
-        let fault = require_directories(&paths).await.unwrap_err();
-        assert!(fault.retry && fault.reason.contains(&format!("mkdir -p {}", paths[0])));
-        std::fs::create_dir(&paths[0]).unwrap();
-        require_directories(&paths).await.unwrap();
+        let path = parent.path().join("pg").display().to_string();
+        let fault = require_directory(&path).await.unwrap_err();
+        assert!(fault.retry && fault.reason.contains(&format!("mkdir -p {path}")));
+        std::fs::create_dir(&path).unwrap();
+        require_directory(&path).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_directory_that_the_daemon_cannot_see_is_not_required() {
+        for (parent, is_required) in [("/tmp", false), ("/var/tmp", false), ("/tmpfs", true)] {
+            let paths = [format!("{parent}/jaco-missing/pg")];
+            assert_eq!(require_directories(&paths).await.is_err(), is_required, "{parent}");
+        }
     }
 
     #[tokio::test]

@@ -7,10 +7,6 @@
 
 use jaco_model::entity::Instance;
 use jaco_state::{PartSource, State};
-use std::path::Path;
-
-/// The daemon's unit has its own directories here, so it cannot see those of the host.
-const PRIVATE: [&str; 2] = ["/tmp", "/var/tmp"];
 
 /// Returns the directories of the instance's data group that were written on its node, and that
 /// have a backup or come from a restore.
@@ -27,10 +23,9 @@ pub(crate) fn required(state: &State, instance: &Instance) -> Vec<String> {
     let mut required = Vec::new();
     for (_, source) in group.parts {
         let PartSource::Folder(path) = source else { continue };
-        let was_written = node.folders.iter().any(|folder| folder.path == path);
+        let was_written = node.folders.iter().any(|directory| directory.path == path);
         let was_restored = state.primary_copy(&path, &node.id).is_some();
-        let is_private = PRIVATE.iter().any(|private| Path::new(&path).starts_with(private));
-        if was_written && (has_backup || was_restored) && !is_private {
+        if was_written && (has_backup || was_restored) {
             required.push(path);
         }
     }
