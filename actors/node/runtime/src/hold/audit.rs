@@ -59,16 +59,7 @@ impl Audit {
     pub(super) async fn watch(&self) -> Fault {
         let mut events = pin!(self.events(None));
         while let Some(event) = events.next().await {
-            let checked = async {
-                let event = event?;
-                self.held.judge(&event)?;
-                // No event tells that a host path was mounted.
-                match event.action.as_deref() {
-                    Some("start") => self.check_writers().await,
-                    _ => Ok(()),
-                }
-            };
-            if let Err(fault) = checked.await {
+            if let Err(fault) = self.check_event(event).await {
                 return fault;
             }
         }
@@ -89,14 +80,24 @@ impl Audit {
         self.check_writers().await
     }
 
+    async fn check_event(&self, event: Result<EventMessage, Fault>) -> Result<(), Fault> {
+        let event = event?;
+        self.held.judge(&event)?;
+        // No event tells that a host path was mounted.
+        if event.action.as_deref() == Some("start") {
+            self.check_writers().await?;
+        }
+        Ok(())
+    }
+
     async fn check_writers(&self) -> Result<(), Fault> {
         let writers = self.engine.writers(&self.cluster_id, None).await.map_err(unknown)?;
-        for writer in writers.iter().filter(|it| !self.held.members.contains(&it.id)) {
-            let source = writer.mounts.iter().find_map(|it| self.held.source_behind(it));
+        for writer in writers.iter().filter(|writer| !self.held.members.contains(&writer.id)) {
+            let source = writer.mounts.iter().find_map(|mount| self.held.source_behind(mount));
             let Some(source) = source else { continue };
             // The list has this cluster's containers in any state.
-            if self.engine.inspect(&writer.id).await.map_err(unknown)?.is_some_and(|it| it.running)
-            {
+            let found = self.engine.inspect(&writer.id).await.map_err(unknown)?;
+            if found.is_some_and(|facts| facts.running) {
                 return Err(foreign_writer(&writer.name, source));
             }
         }
@@ -113,10 +114,9 @@ impl Audit {
         }
         // No timeout: some engine versions send the response headers only with the first event.
         let docker = self.engine.client(Duration::from_secs(u64::from(u32::MAX)));
-        docker.events(Some(options.build())).map(|event| {
-            event
-                .map_err(|it| broken(&format!("the engine's events broke: {}", error_message(&it))))
-        })
+        docker
+            .events(Some(options.build()))
+            .map(|event| event.map_err(|error| events_broke(&error)))
     }
 }
 
@@ -130,7 +130,7 @@ impl Held {
             // This also finds a container that has come and gone.
             ("mount", _) if self.sources.contains_key(&id) && text("read/write") == "true" => {
                 let container = text("container");
-                if self.members.iter().any(|it| it == container) {
+                if self.members.iter().any(|member| member == container) {
                     return Err(broken(&format!("volume {id} was mounted for a start or a copy")));
                 }
                 return Err(foreign_writer(container.get(..12).unwrap_or(container), &id));
@@ -167,6 +167,10 @@ fn foreign_writer(container: &str, source: &str) -> Fault {
     Fault::new(ErrorCode::ForeignWriter, message).with("by", container).with("hint", hint)
 }
 
+fn events_broke(error: &bollard::errors::Error) -> Fault {
+    broken(&format!("the engine's events broke: {}", error_message(error)))
+}
+
 fn unknown(fault: EngineFault) -> Fault {
     broken(&format!("the other containers cannot be listed: {}", fault.reason))
 }
@@ -198,7 +202,7 @@ mod tests {
             let attributes = serde_json::json!({"container": "other", "read/write": access});
             let event = serde_json::json!({"Action": action, "Actor": {"ID": id, "Attributes": attributes}});
             let judged = held(kind).judge(&serde_json::from_value(event).unwrap());
-            assert_eq!(judged.err().map(|it| it.code), expected, "{kind:?} {action} {id}");
+            assert_eq!(judged.err().map(|fault| fault.code), expected, "{kind:?} {action} {id}");
         }
     }
 

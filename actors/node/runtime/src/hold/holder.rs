@@ -41,7 +41,8 @@ impl Holder {
             prepared = timeout(BEGIN_WITHIN, self.prepare()) => prepared.unwrap_or(Err(busy())),
             _ = &mut is_released => Err(broken("it was cancelled")),
         };
-        let (deadline, stopwatch) = (sleep(self.limit).deadline(), Stopwatch::start());
+        let deadline = sleep(self.limit).deadline();
+        let stopwatch = Stopwatch::start();
         let noted = prepared.and_then(|(audit, runs)| Ok((audit, self.write_note(runs)?)));
         let (audit, note) = match noted {
             Ok(noted) => noted,
@@ -52,31 +53,19 @@ impl Holder {
                 return;
             }
         };
-        let mut held = self.freeze(&note, deadline).await;
-        if held.is_ok() {
-            let _ = begin.send(());
-            held = tokio::select! {
-                biased;
-                () = sleep_until(deadline) => Err(too_long(self.limit)),
-                notice = self.link.next() => Err(interruption(notice)),
-                fault = audit.watch() => Err(fault),
-                _ = is_released => Ok(()),
-            };
-        } else {
-            drop(begin);
-        }
+        let held = self.keep(&note, &audit, deadline, begin, is_released).await;
         let released_at_ns = Clock::wall_nanos();
         let unpaused = if note.is_stop { Ok(()) } else { self.unpause(&note).await };
-        let (paused_for, is_unpaused) = (stopwatch.elapsed(), unpaused.is_ok() && !note.is_stop);
+        let paused_for = stopwatch.elapsed();
+        let is_unpaused = unpaused.is_ok() && !note.is_stop;
         if is_unpaused {
             self.link.holds.watchdog.notes().remove(note.id);
         }
         // The core starts nothing before the release, so the audit finds none of its starts.
-        let audited = async {
-            held.and(unpaused)?;
-            audit.finish(released_at_ns).await
-        }
-        .await;
+        let audited = match held.and(unpaused) {
+            Ok(()) => audit.finish(released_at_ns).await,
+            Err(fault) => Err(fault),
+        };
         self.link.send(HoldRequest::Release);
         if is_unpaused {
             let _ = end.send(audited.map(|()| paused_for));
@@ -93,25 +82,22 @@ impl Holder {
 
     /// Reserves the group, and returns the runs to pause or stop.
     async fn prepare(&mut self) -> Result<(Audit, HeldRuns), Fault> {
-        let (kind, replicas, sources) = (self.kind, self.replicas.clone(), self.sources.clone());
-        self.link.send(HoldRequest::Reserve { kind, replicas, sources });
+        self.link.send(HoldRequest::Reserve {
+            kind: self.kind,
+            replicas: self.replicas.clone(),
+            sources: self.sources.clone(),
+        });
         let members = match self.link.next().await {
             HoldNotice::Reserved(members) => members,
             other => return Err(interruption(other)),
         };
-        let (engine, cluster_id) = (&self.engine, self.link.holds.cluster_id.clone());
+        let cluster_id = self.link.holds.cluster_id.clone();
         let checks = async {
             // A pause would wait for a copy, and use up its time.
-            join_all(members.iter().map(|it| engine.until_unlocked(it))).await;
-            let audit = Audit::begin(engine, cluster_id, kind, &members, &self.sources).await?;
-            let mut runs = HeldRuns::new();
-            for member in &members {
-                let found = engine.inspect(member).await.map_err(|it| broken(&it.reason))?;
-                // A container that a user has paused stays so.
-                let found = found.filter(|it| it.running && (kind == HoldKind::Stop || !it.paused));
-                runs.extend(found.map(|it| (it.id, it.started_at_ms)));
-            }
-            Ok((audit, runs))
+            join_all(members.iter().map(|member| self.engine.until_unlocked(member))).await;
+            let audit =
+                Audit::begin(&self.engine, cluster_id, self.kind, &members, &self.sources).await?;
+            Ok((audit, runs_to_hold(&self.engine, &members, self.kind).await?))
         };
         tokio::select! {
             checked = checks => checked,
@@ -131,33 +117,75 @@ impl Holder {
         Ok(note)
     }
 
-    async fn freeze(&mut self, note: &Note, deadline: Instant) -> Result<(), Fault> {
-        let (limit, docker) = (self.limit, self.engine.query_client());
-        let frozen = async {
-            if note.is_stop {
-                self.link.record_stop(note.runs.clone());
-                self.link.send(HoldRequest::Stop);
-                return match self.link.next().await {
-                    HoldNotice::Stopped => Ok(()),
-                    other => Err(interruption(other)),
-                };
-            }
-            // All requests are awaited, or an unpause could overtake one.
-            let paused = join_all(note.runs.keys().map(|it| docker.pause_container(it))).await;
-            let paused: Result<(), _> = paused.into_iter().collect();
-            paused.map_err(|it| broken(&format!("cannot pause: {}", error_message(&it))))
+    /// Pauses or stops the containers, and keeps them so until the release or a breach.
+    async fn keep(
+        &mut self,
+        note: &Note,
+        audit: &Audit,
+        deadline: Instant,
+        begin: oneshot::Sender<()>,
+        is_released: oneshot::Receiver<()>,
+    ) -> Result<(), Fault> {
+        let Ok(frozen) = timeout_at(deadline, self.freeze(note)).await else {
+            return Err(too_long(self.limit));
         };
-        timeout_at(deadline, frozen).await.unwrap_or_else(|_| Err(too_long(limit)))
+        frozen?;
+        let _ = begin.send(());
+        tokio::select! {
+            biased;
+            () = sleep_until(deadline) => Err(too_long(self.limit)),
+            notice = self.link.next() => Err(interruption(notice)),
+            fault = audit.watch() => Err(fault),
+            _ = is_released => Ok(()),
+        }
+    }
+
+    async fn freeze(&mut self, note: &Note) -> Result<(), Fault> {
+        if note.is_stop { self.stop(note).await } else { self.pause(note).await }
+    }
+
+    async fn stop(&mut self, note: &Note) -> Result<(), Fault> {
+        self.link.record_stop(note.runs.clone());
+        self.link.send(HoldRequest::Stop);
+        match self.link.next().await {
+            HoldNotice::Stopped => Ok(()),
+            other => Err(interruption(other)),
+        }
+    }
+
+    async fn pause(&self, note: &Note) -> Result<(), Fault> {
+        let docker = self.engine.query_client();
+        // All requests are awaited, or an unpause could overtake one.
+        let results = join_all(note.runs.keys().map(|id| docker.pause_container(id))).await;
+        let paused: Result<(), _> = results.into_iter().collect();
+        paused.map_err(|error| broken(&format!("cannot pause: {}", error_message(&error))))
     }
 
     /// Fails unless each container was still paused, and now runs.
     async fn unpause(&self, note: &Note) -> Result<(), Fault> {
         let docker = self.engine.query_client();
         let requests =
-            note.runs.keys().map(|it| self.engine.cutting_copies(it, docker.unpause_container(it)));
+            note.runs.keys().map(|id| self.engine.cutting_copies(id, docker.unpause_container(id)));
         let unpaused: Result<(), _> = join_all(requests).await.into_iter().collect();
-        unpaused.map_err(|it| broken(&error_message(&it)))
+        unpaused.map_err(|error| broken(&error_message(&error)))
     }
+}
+
+/// Returns the members that run. A pause leaves out those that a user has paused: they stay so.
+async fn runs_to_hold(
+    engine: &Engine,
+    members: &[String],
+    kind: HoldKind,
+) -> Result<HeldRuns, Fault> {
+    let mut runs = HeldRuns::new();
+    for member in members {
+        let found = engine.inspect(member).await.map_err(|fault| broken(&fault.reason))?;
+        let Some(facts) = found else { continue };
+        if facts.running && (kind == HoldKind::Stop || !facts.paused) {
+            runs.insert(facts.id, facts.started_at_ms);
+        }
+    }
+    Ok(runs)
 }
 
 fn interruption(notice: HoldNotice) -> Fault {

@@ -24,6 +24,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
+/// The notices before the end of a hold: `Reserved`, `Stopped` and `Broken`, each at most once.
+/// `Ended`, which a restarted core repeats, takes no place: it closes the channel.
+const NOTICES_MAX: usize = 3;
+
 /// Containers that are held. Dropping it releases them.
 #[derive(Debug)]
 pub struct Hold {
@@ -59,7 +63,7 @@ impl DriverHandle {
         let holder = Holder {
             engine: self.engine().ok_or_else(engine_unavailable)?,
             link: self.holds().link(self.holds().next_id.fetch_add(1, Relaxed)),
-            replicas: instances.iter().map(|it| it.id.replica.clone()).collect(),
+            replicas: instances.iter().map(|instance| instance.id.replica.clone()).collect(),
             sources: sources.to_vec(),
             kind,
             limit,
@@ -86,8 +90,11 @@ pub(crate) struct Holds {
     open: Mutex<BTreeMap<u64, Open>>,
 }
 
+/// A hold in progress.
 struct Open {
-    notices: mpsc::UnboundedSender<HoldNotice>,
+    /// `None` once the core has ended the hold.
+    notices: Option<mpsc::Sender<HoldNotice>>,
+    /// The runs that the core was asked to stop.
     stopped: HeldRuns,
 }
 
@@ -111,23 +118,31 @@ impl Holds {
 
     /// Passes a notice of the core on to its hold.
     pub(crate) fn notify(&self, id: u64, notice: HoldNotice) {
-        if let Some(open) = self.open().get(&id) {
-            // The receiver lives as long as the entry.
-            let _ = open.notices.send(notice);
+        let mut holds = self.open();
+        let Some(open) = holds.get_mut(&id) else { return };
+        if notice == HoldNotice::Ended {
+            open.notices = None;
+        } else if let Some(notices) = &open.notices {
+            let sent = notices.try_send(notice);
+            debug_assert!(
+                sent.is_ok(),
+                "the channel has room, and its receiver outlives the entry"
+            );
         }
     }
 
     /// Tells the core about held stops. It may be a new one that would take them for crashes.
     pub(crate) fn remind_core(&self) {
-        let stops: Vec<_> = self.open().iter().map(|(id, it)| (*id, it.stopped.clone())).collect();
+        let stops: Vec<_> =
+            self.open().iter().map(|(id, open)| (*id, open.stopped.clone())).collect();
         for (hold, runs) in stops.into_iter().filter(|(_, runs)| !runs.is_empty()) {
             (self.deliver)(Input::Hold { hold, request: HoldRequest::Recover(runs) });
         }
     }
 
     fn link(self: &Arc<Holds>, id: u64) -> Link {
-        let (sender, notices) = mpsc::unbounded_channel();
-        self.open().insert(id, Open { notices: sender, stopped: HeldRuns::new() });
+        let (sender, notices) = mpsc::channel(NOTICES_MAX);
+        self.open().insert(id, Open { notices: Some(sender), stopped: HeldRuns::new() });
         Link { holds: self.clone(), id, notices }
     }
 
@@ -140,7 +155,7 @@ impl Holds {
 struct Link {
     holds: Arc<Holds>,
     id: u64,
-    notices: mpsc::UnboundedReceiver<HoldNotice>,
+    notices: mpsc::Receiver<HoldNotice>,
 }
 
 impl Link {
@@ -153,7 +168,9 @@ impl Link {
     }
 
     fn record_stop(&self, runs: HeldRuns) {
-        self.holds.open().entry(self.id).and_modify(|it| it.stopped = runs);
+        if let Some(open) = self.holds.open().get_mut(&self.id) {
+            open.stopped = runs;
+        }
     }
 
     /// Completes when the containers of a note run again, and removes the note.
@@ -175,4 +192,30 @@ impl Drop for Link {
 
 fn broken(reason: &str) -> Fault {
     Fault::new(ErrorCode::BackupFailed, format!("the pause for the backup was broken: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn no_notice_is_lost_while_the_holder_is_busy() {
+        let directory = tempfile::tempdir().unwrap();
+        let watchdog = Watchdog::new(directory.path(), "unix:///nonexistent");
+        let holds = Holds::start(String::new(), watchdog, Arc::new(|_| {}));
+        let mut link = holds.link(1);
+        let notices = [
+            HoldNotice::Reserved(Vec::new()),
+            HoldNotice::Stopped,
+            HoldNotice::Broken(String::new()),
+            HoldNotice::Ended,
+            HoldNotice::Ended,
+        ];
+        for notice in &notices {
+            holds.notify(1, notice.clone());
+        }
+        for notice in notices {
+            assert_eq!(link.next().await, notice);
+        }
+    }
 }

@@ -46,8 +46,9 @@ impl Notes {
     }
 
     pub(crate) fn all(&self) -> Vec<Note> {
-        let paths = fs::read_dir(&self.0).into_iter().flatten().flatten().map(|it| it.path());
-        let whole = paths.filter(|path| path.extension().is_some_and(|it| it == "json"));
+        let paths = fs::read_dir(&self.0).into_iter().flatten().flatten().map(|entry| entry.path());
+        let whole =
+            paths.filter(|path| path.extension().is_some_and(|extension| extension == "json"));
         whole.filter_map(|path| serde_json::from_slice(&fs::read(path).ok()?).ok()).collect()
     }
 
@@ -64,7 +65,8 @@ impl Notes {
 impl Watchdog {
     /// Ends each hold whose deadline passes.
     pub(crate) async fn end_overdue_holds(&self) -> Infallible {
-        let (mut seen, mut ending) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut seen = BTreeSet::new();
+        let mut ending = FuturesUnordered::new();
         loop {
             for note in self.notes().all() {
                 if note.deadline <= Clock::since_boot() && seen.insert(note.id) {
@@ -80,41 +82,47 @@ impl Watchdog {
 
     /// Unpauses or starts the containers, waiting for the engine if need be, and removes the note.
     pub(super) async fn end_hold(&self, note: &Note) {
-        let (notes, mut was_done) = (self.notes(), false);
+        let notes = self.notes();
+        let mut was_done = false;
         while notes.path(note.id).try_exists().unwrap_or(true) {
             let is_late = Clock::since_boot().saturating_sub(note.deadline) > START_WITHIN_MS;
-            let is_done = note.is_stop && is_late || self.resume_containers(note).await;
+            let is_done = (note.is_stop && is_late) || self.resume_containers(note).await;
             // An engine that has hung may carry out a pause after it has answered an inspection.
-            if std::mem::replace(&mut was_done, is_done) && is_done {
+            if was_done && is_done {
                 return notes.remove(note.id);
             }
+            was_done = is_done;
             sleep(RETRY_EVERY).await;
         }
     }
 
     /// Returns true if nothing was left to do. A failure is tried again at the next call.
     async fn resume_containers(&self, note: &Note) -> bool {
-        let Ok(engine) = &Engine::connect(self.docker_host()).await else { return false };
-        let resumed = note.runs.iter().map(|(id, started_at_ms)| async move {
-            let Ok(found) = engine.inspect(id).await else { return false };
-            let Some(found) = found.filter(|it| it.started_at_ms == *started_at_ms) else {
-                return true;
-            };
-            if !note.is_stop {
-                if found.paused {
-                    let _ = engine.query_client().unpause_container(id).await;
-                }
-                return !found.paused;
-            }
-            if self.has_lease_expired(id) {
-                return true;
-            }
-            // One that still runs may be shutting down.
-            if !found.running {
-                let _ = engine.request_start(id).await;
-            }
-            false
-        });
+        let Ok(engine) = Engine::connect(self.docker_host()).await else { return false };
+        let resumed = note.runs.keys().map(|id| self.resume_container(&engine, note, id));
         join_all(resumed).await.into_iter().all(|is_done| is_done)
+    }
+
+    async fn resume_container(&self, engine: &Engine, note: &Note, id: &str) -> bool {
+        let Ok(found) = engine.inspect(id).await else { return false };
+        let Some(found) = found else { return true };
+        let is_held_run = note.runs.get(id) == Some(&found.started_at_ms);
+        if !is_held_run {
+            return true;
+        }
+        if !note.is_stop {
+            if found.paused {
+                let _ = engine.query_client().unpause_container(id).await;
+            }
+            return !found.paused;
+        }
+        if self.has_lease_expired(id) {
+            return true;
+        }
+        // One that still runs may be shutting down.
+        if !found.running {
+            let _ = engine.request_start(id).await;
+        }
+        false
     }
 }
