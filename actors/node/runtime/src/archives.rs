@@ -94,7 +94,8 @@ impl Engine {
     ) -> Result<(), EngineFault> {
         let options = UploadToContainerOptionsBuilder::new().path(directory);
         let options = options.no_overwrite_dir_non_dir("true").build();
-        let (docker, body) = (self.client(UPLOAD_TIMEOUT), bollard::body_try_stream(archive));
+        let docker = self.client(UPLOAD_TIMEOUT);
+        let body = bollard::body_try_stream(archive);
         let sent = docker.upload_to_container(container, Some(options), body).await;
         sent.map_err(|error| copy_fault(&error))
     }
@@ -107,7 +108,8 @@ impl Engine {
         directory: &str,
         name: &str,
     ) -> Result<bool, EngineFault> {
-        let (first, second) = (format!("{name}/1"), format!("{name}/2"));
+        let first = format!("{name}/1");
+        let second = format!("{name}/2");
         let archive = empty_entries(&[
             (EntryType::Directory, name, None),
             (EntryType::Regular, &first, None),
@@ -126,10 +128,11 @@ impl Engine {
     pub async fn remove_staging(&self, container: &str, directory: &str, name: &str) -> bool {
         let archive = stream::iter([empty_entries(&[(EntryType::Link, name, Some(name))])]);
         let options = UploadToContainerOptionsBuilder::new().path(directory).build();
-        let (docker, body) = (self.command_client(), bollard::body_try_stream(archive));
+        let docker = self.command_client();
+        let body = bollard::body_try_stream(archive);
         let _always_fails = docker.upload_to_container(container, Some(options), body).await;
         let left = self.path_entry(container, &format!("{directory}/{name}")).await;
-        left.is_ok_and(|it| it == PathEntry::Missing)
+        left.is_ok_and(|entry| entry == PathEntry::Missing)
     }
 }
 

@@ -75,7 +75,8 @@ impl Engine {
         let attach = async {
             let (reader, mut writer) = UnixStream::connect(self.socket()).await?.into_split();
             writer.write_all(request.as_bytes()).await?;
-            let (mut output, mut head) = (Output::new(reader), String::new());
+            let mut output = Output::new(reader);
+            let mut head = String::new();
             let mut text = (&mut output.reader).take(TEXT_MAX);
             while !head.ends_with("\r\n\r\n") && text.read_line(&mut head).await? > 0 {}
             if head.split(' ').nth(1) == Some(status) {
@@ -124,7 +125,7 @@ impl Output {
     pub(crate) async fn read_raw(&mut self) -> Option<Vec<u8>> {
         let bytes = self.reader.fill_buf().await.ok()?.to_vec();
         self.reader.consume(bytes.len());
-        Some(bytes).filter(|it| !it.is_empty())
+        if bytes.is_empty() { None } else { Some(bytes) }
     }
 
     /// Returns the exit code in the response of [`Engine::await_exit`].
@@ -136,7 +137,11 @@ impl Output {
 
     /// Returns bytes, and whether they are from standard error. `None` is the end, or a failure.
     pub(crate) async fn read(&mut self) -> Option<(bool, Vec<u8>)> {
-        if self.reader.fill_buf().await.inspect_err(|_| self.is_cut = true).ok()?.is_empty() {
+        let Ok(buffered) = self.reader.fill_buf().await else {
+            self.is_cut = true;
+            return None;
+        };
+        if buffered.is_empty() {
             return None;
         }
         let frames = self.read_frames().await;
@@ -145,11 +150,15 @@ impl Output {
     }
 
     async fn read_frames(&mut self) -> Option<(bool, Vec<u8>)> {
-        let (mut header, mut bytes) = ([0; HEADER], Vec::new());
+        let mut header = [0; HEADER];
+        let mut bytes = Vec::new();
         loop {
             self.reader.read_exact(&mut header).await.ok()?;
             let [stream, _, _, _, length @ ..] = header;
-            let length = Some(u32::from_be_bytes(length) as usize).filter(|it| *it <= FRAME_MAX)?;
+            let length = u32::from_be_bytes(length) as usize;
+            if length > FRAME_MAX {
+                return None;
+            }
             bytes.reserve(length.max(self.reader.buffer().len()));
             let read = (&mut self.reader).take(length as u64).read_to_end(&mut bytes).await.ok()?;
             self.is_cut |= read < length;

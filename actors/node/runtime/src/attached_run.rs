@@ -54,8 +54,8 @@ impl Clients {
         let note = if has_terminal { None } else { Some(files.note_open_input(name).await) };
         engine.request_start(container).await?;
         process.open_input = note.map(|note| OpenInput::new(note, deliver.clone()));
-        let state = engine.inspect_container(container).await.ok().and_then(|it| it.state);
-        process.pid = pid_of(state.and_then(|it| it.pid));
+        let state = engine.inspect_container(container).await.ok().and_then(|found| found.state);
+        process.pid = pid_of(state.and_then(|state| state.pid));
         // The run goes on if the client has just left.
         let _ = client.try_send(process);
         Ok(())
@@ -86,7 +86,8 @@ mod tests {
         let deliver: Deliver = Arc::new(move |input| {
             sender.send(matches!(input, Input::Client { is_waiting: true, .. })).unwrap();
         });
-        let (clients, run) = (Clients::default(), "shop-web.run1.g1".parse().unwrap());
+        let clients = Clients::default();
+        let run = "shop-web.run1.g1".parse().unwrap();
         let mut first = Box::pin(clients.wait(&run, &deliver));
         assert!((&mut first).now_or_never().is_none());
         assert!(matches!(clients.wait(&run, &deliver).now_or_never(), Some(None)));

@@ -59,12 +59,13 @@ impl DriverHandle {
         let container = found.container_id.unwrap_or_default();
         // The number of a process that has ended may name another one by now.
         let may_run = found.exit_code.is_none_or(|code| code == OUTPUT_BROKE);
-        let pid = pid_of(found.pid).filter(|_| may_run);
+        let pid = if may_run { pid_of(found.pid) } else { None };
         stopping(&container, pid, stop, Box::pin(self.outcome(&container, exec, pid))).await
     }
 
     async fn record(&self, process: &Process, instance: &InstanceId) {
-        let (clock, mut log) = (Clock::new(), RunLog::default());
+        let clock = Clock::new();
+        let mut log = RunLog::default();
         let now_ns = || clock.wall().0.saturating_mul(1_000_000);
         let mut save_at = None;
         loop {

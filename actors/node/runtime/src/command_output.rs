@@ -53,23 +53,30 @@ impl DriverHandle {
         let not_started = |reason: &str| failed(format!("cannot run {subject}: {reason}"));
         let engine = self.engine().ok_or_else(engine_unavailable)?;
         let found = engine.inspect(&instance.id.to_string()).await;
-        let found = found.map_err(|it| not_started(&it.reason))?;
-        let found = found.filter(|it| it.running && it.instance.as_ref() == Some(&instance.id));
+        let found = found.map_err(|fault| not_started(&fault.reason))?;
+        let found =
+            found.filter(|facts| facts.running && facts.instance.as_ref() == Some(&instance.id));
         let container = found.ok_or_else(|| not_started("its container is not running"))?.id;
         engine.until_unlocked(&container).await;
-        let (command, user) = (command.to_vec(), user.map(str::to_owned));
-        let spec = ProcessSpec { command, user, ..ProcessSpec::default() };
-        let process = engine.start_process(&container, spec).await.map_err(|it| match it {
-            NotStarted::Missing => not_started("the program does not exist in its image"),
-            NotStarted::NotExecutable => not_started("the program is not executable"),
-            NotStarted::Engine(fault) => not_started(&fault.reason),
-        })?;
+        let spec = ProcessSpec {
+            command: command.to_vec(),
+            user: user.map(str::to_owned),
+            ..ProcessSpec::default()
+        };
+        let process =
+            engine.start_process(&container, spec).await.map_err(|error| match error {
+                NotStarted::Missing => not_started("the program does not exist in its image"),
+                NotStarted::NotExecutable => not_started("the program is not executable"),
+                NotStarted::Engine(fault) => not_started(&fault.reason),
+            })?;
         let (sender, items) = mpsc::channel(QUEUED_MAX);
         // A task of its own, because the engine drops the last output unless it is taken in time.
         let pump = tokio::spawn(task::isolated("command-output", async move {
             let end = pass_output(&process, &sender).await;
-            let end =
-                end.map_err(|it| Fault { message: format!("{subject} {}", it.message), ..it });
+            let end = end.map_err(|fault| Fault {
+                message: format!("{subject} {}", fault.message),
+                ..fault
+            });
             // Nobody needs the end once the reader is gone.
             let _ = sender.send(end.map(|()| None)).await;
         }));
@@ -96,7 +103,7 @@ async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(
         }
     }
     let code = process.exit_code().await;
-    match code.map_err(|it| failed(format!("has no result: {}", it.reason)))? {
+    match code.map_err(|fault| failed(format!("has no result: {}", fault.reason)))? {
         0 if process.is_output_cut().await => Err(failed("has lost a part of its output".into())),
         0 => Ok(()),
         code => {

@@ -22,7 +22,8 @@ impl Confinement {
             let (uid, gid) = info.docker_root_dir.as_ref()?.rsplit('/').next()?.split_once('.')?;
             Some(IdShift { uid: uid.parse().ok()?, gid: gid.parse().ok()? })
         };
-        let shift = remapped().filter(|_| has("name=userns")).unwrap_or_default();
+        let shift =
+            if has("name=userns") { remapped().unwrap_or_default() } else { IdShift::default() };
         Confinement { has_selinux: has("name=selinux"), shift }
     }
 }

@@ -55,13 +55,15 @@ impl Engine {
             }
         }
         let table = self.network_tables(container, &["tcp", "tcp6"]).await?;
-        Err(failed(match sockets(&table, LISTEN).any(|(_, listed, _)| listed == port) {
-            false => format!("nothing listens on port {port}"),
-            true if listening(&table).contains(&port) => refusal,
-            true => format!(
-                "port {port} listens only on the container's loopback; have it listen on 0.0.0.0"
-            ),
-        }))
+        if !sockets(&table, LISTEN).any(|(_, listed, _)| listed == port) {
+            return Err(failed(format!("nothing listens on port {port}")));
+        }
+        if listening(&table).contains(&port) {
+            return Err(failed(refusal));
+        }
+        Err(failed(format!(
+            "port {port} listens only on the container's loopback; have it listen on 0.0.0.0"
+        )))
     }
 
     /// The addresses under which the host reaches a running container.
@@ -75,13 +77,20 @@ impl Engine {
                 retry: true,
             });
         }
-        let mode = found.host_config.and_then(|it| it.network_mode).unwrap_or_default();
+        let mode = found.host_config.and_then(|host| host.network_mode).unwrap_or_default();
         if let Some(owner) = mode.strip_prefix("container:") {
             return Box::pin(self.addresses(owner)).await;
         }
-        let networks = found.network_settings.and_then(|it| it.networks).unwrap_or_default();
-        let own = networks.into_values().filter_map(|it| it.ip_address?.parse().ok());
-        Ok(own.chain((mode == "host").then_some(Ipv4Addr::LOCALHOST)).collect())
+        let networks =
+            found.network_settings.and_then(|settings| settings.networks).unwrap_or_default();
+        let mut own: Vec<Ipv4Addr> = networks
+            .into_values()
+            .filter_map(|endpoint| endpoint.ip_address?.parse().ok())
+            .collect();
+        if mode == "host" {
+            own.push(Ipv4Addr::LOCALHOST);
+        }
+        Ok(own)
     }
 
     /// Concatenates files of proc_pid_net(5).
@@ -116,11 +125,10 @@ fn sockets<'a>(
         let mut fields = line.split_ascii_whitespace().skip(1);
         let (local, port) = fields.next()?.rsplit_once(':')?;
         let (peer, _) = fields.next()?.rsplit_once(':')?;
-        states.contains(&fields.next()?).then_some((
-            local,
-            u16::from_str_radix(port, 16).ok()?,
-            peer,
-        ))
+        if !states.contains(&fields.next()?) {
+            return None;
+        }
+        Some((local, u16::from_str_radix(port, 16).ok()?, peer))
     })
 }
 
@@ -132,7 +140,8 @@ fn open(table: &str, ports: &BTreeSet<u16>, from: impl Fn(Ipv4Addr) -> bool) -> 
 
 /// Reads `tcpPassiveOpens` (RFC 4022) from a line of names and a line of values.
 fn passive_opens(table: &str) -> Option<u64> {
-    let mut lines = table.lines().filter(|it| it.starts_with("Tcp:")).map(|it| it.split(' '));
+    let mut lines =
+        table.lines().filter(|line| line.starts_with("Tcp:")).map(|line| line.split(' '));
     let mut counters = lines.next()?.zip(lines.next()?);
     counters.find(|(name, _)| *name == "PassiveOpens")?.1.parse().ok()
 }
@@ -144,14 +153,18 @@ fn listening(table: &str) -> BTreeSet<u16> {
         None => local.bytes().all(|digit| digit == b'0'),
     };
     sockets(table, LISTEN)
-        .filter_map(|(local, port, _)| is_reachable(local).then_some(port))
+        .filter(|(local, _, _)| is_reachable(local))
+        .map(|(_, port, _)| port)
         .collect()
 }
 
 /// Parses an IPv4 address that the kernel printed as a hex number in native byte order.
 fn address(text: &str) -> Option<Ipv4Addr> {
     let word = MAPPED.iter().find_map(|mapped| text.strip_prefix(mapped)).unwrap_or(text);
-    let number = u32::from_str_radix(word, 16).ok().filter(|_| word.len() == 8)?;
+    if word.len() != 8 {
+        return None;
+    }
+    let number = u32::from_str_radix(word, 16).ok()?;
     Some(Ipv4Addr::from(number.to_ne_bytes()))
 }
 
@@ -186,12 +199,12 @@ mod tests {
     fn established_connections_from_the_ingress_are_counted() {
         let gateway = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1)]);
         let ports = BTreeSet::from([8080]);
-        assert_eq!(open(TABLE, &ports, |it| gateway.contains(&it)), 1);
-        assert_eq!(open(TABLE6, &ports, |it| gateway.contains(&it)), 1);
+        assert_eq!(open(TABLE, &ports, |peer| gateway.contains(&peer)), 1);
+        assert_eq!(open(TABLE6, &ports, |peer| gateway.contains(&peer)), 1);
         let both = BTreeSet::from([Ipv4Addr::new(10, 80, 32, 1), Ipv4Addr::new(10, 80, 32, 3)]);
-        assert_eq!(open(TABLE, &BTreeSet::from([8080, 8081]), |it| both.contains(&it)), 3);
+        assert_eq!(open(TABLE, &BTreeSet::from([8080, 8081]), |peer| both.contains(&peer)), 3);
         assert_eq!(open(TABLE, &ports, |_| false), 0);
-        assert_eq!(open("nonsense\n\n: : 01", &ports, |it| gateway.contains(&it)), 0);
+        assert_eq!(open("nonsense\n\n: : 01", &ports, |peer| gateway.contains(&peer)), 0);
     }
 
     #[test]

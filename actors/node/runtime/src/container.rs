@@ -44,7 +44,7 @@ impl Engine {
             .buffer_unordered(INSPECTIONS);
         let found: Vec<Option<ContainerFacts>> = inspections.try_collect().await?;
         let mut found: Vec<ContainerFacts> = found.into_iter().flatten().collect();
-        found.sort_by(|a, b| a.id.cmp(&b.id));
+        found.sort_by(|left, right| left.id.cmp(&right.id));
         Ok(found)
     }
 
@@ -91,7 +91,7 @@ impl Engine {
         self.bind_files(&mut request, plan, files).await?;
         self.require_volumes(&plan.required_volumes).await?;
         require_directories(&plan.required_directories).await?;
-        let named = plan.mounts.iter().filter_map(|it| it.volume.as_ref());
+        let named = plan.mounts.iter().filter_map(|mount| mount.volume.as_ref());
         self.require_primaries(named.chain(&request.anonymous_volumes).cloned().collect()).await?;
         self.update_devices(&plan.device_volumes).await?;
         self.create_missing(&plan.guarded_volumes).await?;
@@ -127,7 +127,8 @@ impl Engine {
         plan: &ContainerPlan,
         files: &Files,
     ) -> Result<(), EngineFault> {
-        let Some(spec) = plan.spec.services.get(&plan.service).map(|it| &it.container) else {
+        let Some(spec) = plan.spec.services.get(&plan.service).map(|service| &service.container)
+        else {
             return Ok(());
         };
         let Confinement { has_selinux, shift } = self.confinement().await?;
@@ -164,7 +165,7 @@ impl Engine {
         }
         let found = self.inspect_container(container).await;
         let host = found.map_err(|error| fault("start", &error))?.host_config;
-        let is_host = host.and_then(|it| it.userns_mode).is_some_and(|mode| mode == "host");
+        let is_host = host.and_then(|host| host.userns_mode).is_some_and(|mode| mode == "host");
         Ok(if is_host { IdShift::default() } else { shift })
     }
 
@@ -179,13 +180,13 @@ impl Engine {
         files.remove(&stop_deadline_file(container)).await;
         let found = self.inspect_container(container).await.map_err(|error| start_fault(&error))?;
         require_primary_mounts(found.mounts.as_deref().unwrap_or_default()).await?;
-        if let Some(config) = found.config.filter(|it| it.stdin_once == Some(true)) {
+        if let Some(config) = found.config.filter(|config| config.stdin_once == Some(true)) {
             let name = found.name.as_deref().unwrap_or_default().trim_start_matches('/');
             let has_terminal = config.tty == Some(true);
             return clients.start(self, (container, name), has_terminal, files, deliver).await;
         }
-        let ended = found.state.filter(|it| it.running == Some(false));
-        let is_restart = ended.and_then(|it| parse_rfc3339_ms(&it.started_at?)).is_some();
+        let ended = found.state.filter(|state| state.running == Some(false));
+        let is_restart = ended.and_then(|state| parse_rfc3339_ms(&state.started_at?)).is_some();
         let at = Clock::new().wall().0;
         self.request_start(container).await?;
         if is_restart {
@@ -276,7 +277,9 @@ impl Engine {
         }
         let image = match found {
             Some(image) => image,
-            None => self.inspect_image(&plan.image).await.map_err(|it| fault("create", &it))?,
+            None => {
+                self.inspect_image(&plan.image).await.map_err(|error| fault("create", &error))?
+            }
         };
         let volumes = image["Config"]["Volumes"].as_object().into_iter().flatten();
         Ok(ImageDefaults { volumes: volumes.map(|(path, _)| path.clone()).collect() })
@@ -352,7 +355,8 @@ impl Engine {
 }
 
 fn start_fault(error: &ClientError) -> EngineFault {
-    fault(status(error).map_or(EngineFault::CONNECT, |_| "start"), error)
+    let op = if status(error).is_some() { "start" } else { EngineFault::CONNECT };
+    fault(op, error)
 }
 
 /// The name of the file that holds the deadline of a stop in progress.

@@ -51,7 +51,7 @@ fn body(target: &str, image: String, may_trace: bool) -> ContainerCreateBody {
         auto_remove: Some(true),
         pid_mode: shared.clone(),
         network_mode: shared,
-        cap_add: may_trace.then(|| vec!["SYS_PTRACE".to_owned()]),
+        cap_add: if may_trace { Some(vec!["SYS_PTRACE".to_owned()]) } else { None },
         log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
         ..HostConfig::default()
     };

@@ -74,7 +74,9 @@ impl DriverHandle {
         let socket = PathBuf::from(config.docker_host.trim_start_matches("unix://"));
         let watchdog = Watchdog::new(&config.run_dir, &config.docker_host);
         let holds = Holds::start(cluster_id.clone(), watchdog, deliver.clone());
-        let (host, cluster, events) = (config.docker_host, cluster_id.clone(), deliver.clone());
+        let host = config.docker_host;
+        let cluster = cluster_id.clone();
+        let events = deliver.clone();
         let watch = runtime.spawn(task::restarting(Branch::Node, "engine-watch", move || {
             watch(host.clone(), cluster.clone(), current.clone(), events.clone())
         }));
@@ -261,7 +263,7 @@ impl Inner {
                 Input::Probed { op, result: probed.unwrap_or_else(|bug| Err(bug.to_string())) }
             }
             Effect::CountConnections { op, container, ports, from, outside } => {
-                let is_outside = |peer: Ipv4Addr| outside.is_some_and(|it| !it.contains(&peer));
+                let is_outside = |peer: Ipv4Addr| outside.is_some_and(|pool| !pool.contains(&peer));
                 let request = self.count_connections(&container, &ports, &from, is_outside);
                 Input::Counted { op, result: contain("count connections", request).await }
             }

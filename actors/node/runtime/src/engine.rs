@@ -157,7 +157,8 @@ impl Engine {
         let docker = self.query_client();
         let about = docker.version().await.map_err(|error| fault("version", &error))?;
         let info = docker.info().await.map_err(|error| fault("info", &error))?;
-        let positive = |n: Option<i64>| u64::try_from(n.unwrap_or_default()).unwrap_or_default();
+        let positive =
+            |number: Option<i64>| u64::try_from(number.unwrap_or_default()).unwrap_or_default();
         let mut generic = BTreeMap::new();
         for resource in info.generic_resources.unwrap_or_default() {
             if let Some(spec) = resource.discrete_resource_spec {
@@ -183,7 +184,9 @@ impl Engine {
                 memory: positive(info.mem_total),
                 generic,
             },
-            volume_drivers: sorted(info.plugins.and_then(|p| p.volume).unwrap_or_default()),
+            volume_drivers: sorted(
+                info.plugins.and_then(|plugins| plugins.volume).unwrap_or_default(),
+            ),
             runtimes: sorted(info.runtimes.unwrap_or_default().into_keys().collect()),
         };
         let now = info.system_time.as_deref().and_then(parse_rfc3339_ms);
@@ -223,13 +226,17 @@ impl Engine {
         path: &str,
         query: &str,
     ) -> Result<serde_json::Value, bollard::errors::Error> {
-        let escaped = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._/:@".contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
+        let escaped = |byte: u8| {
+            if byte.is_ascii_alphanumeric() || b"-._/:@".contains(&byte) {
+                char::from(byte).to_string()
+            } else {
+                format!("%{byte:02X}")
+            }
         };
         let path =
             format!("/v{}{}{query}", self.api, path.bytes().map(escaped).collect::<String>());
-        let docker = self.query_client().with_request_modifier(move |it| with_path(it, &path));
+        let docker =
+            self.query_client().with_request_modifier(move |request| with_path(request, &path));
         Ok(serde_json::from_str(&docker.ping().await?)?)
     }
 
@@ -276,7 +283,7 @@ fn started_at_ms(socket: &Path) -> u64 {
 /// The newest version that both sides support.
 fn negotiate(oldest: ApiVersion, newest: ApiVersion) -> Option<ApiVersion> {
     let api = newest.min(ApiVersion::NEWEST);
-    (api >= oldest && api >= ApiVersion::OLDEST).then_some(api)
+    if api >= oldest && api >= ApiVersion::OLDEST { Some(api) } else { None }
 }
 
 /// Prefixes the path with the API version. bollard omits it, and the engine would then use its
@@ -309,12 +316,12 @@ mod tests {
 
     #[test]
     fn the_newest_common_version_is_negotiated() {
-        let v = ApiVersion::v1;
-        assert_eq!(negotiate(v(12), v(41)), Some(v(41)));
-        assert_eq!(negotiate(v(24), v(51)), Some(v(51)));
-        assert_eq!(negotiate(v(44), v(57)), Some(ApiVersion::NEWEST));
-        assert_eq!(negotiate(v(12), v(40)), None);
-        assert_eq!(negotiate(v(54), v(60)), None);
+        let api = ApiVersion::v1;
+        assert_eq!(negotiate(api(12), api(41)), Some(api(41)));
+        assert_eq!(negotiate(api(24), api(51)), Some(api(51)));
+        assert_eq!(negotiate(api(44), api(57)), Some(ApiVersion::NEWEST));
+        assert_eq!(negotiate(api(12), api(40)), None);
+        assert_eq!(negotiate(api(54), api(60)), None);
     }
 
     #[test]

@@ -77,8 +77,11 @@ impl Engine {
 
     async fn kill_exec(&self, container: &str, exec: &str) {
         let Ok(state) = self.query_client().inspect_exec(exec).await else { return };
+        if state.running != Some(true) {
+            return;
+        }
         let pid = state.pid.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        let Some(pid) = pid.filter(|_| state.running == Some(true)) else { return };
+        let Some(pid) = pid else { return };
         let container = container.to_owned();
         task::blocking(move || processes::kill_command(&container, pid)).await;
     }

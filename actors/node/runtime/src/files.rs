@@ -56,7 +56,8 @@ impl Files {
     /// Creates or replaces the file of a container and returns its path.
     pub(crate) async fn write(&self, container: &str, text: &str) -> Result<String, String> {
         let path = self.directory.join(container);
-        let (path_text, text) = (path.display().to_string(), text.to_owned());
+        let path_text = path.display().to_string();
+        let text = text.to_owned();
         let written = tokio::task::spawn_blocking(move || replace(&path, &text)).await;
         let written = written.unwrap_or_else(|error| Err(std::io::Error::other(error)));
         written.map_err(|error| format!("cannot write {path_text}: {error}"))?;

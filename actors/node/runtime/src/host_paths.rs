@@ -50,7 +50,7 @@ pub(crate) async fn real_path(path: String) -> Option<String> {
 }
 
 fn resolve(path: &Path) -> Option<PathBuf> {
-    if std::fs::metadata(path).is_ok_and(|it| !it.is_dir() && !it.is_file()) {
+    if std::fs::metadata(path).is_ok_and(|found| !found.is_dir() && !found.is_file()) {
         return None;
     }
     let mut path = path.to_owned();
@@ -76,7 +76,8 @@ async fn look_up<T: Send + 'static>(path: &str, lookup: fn(&Path) -> T) -> Optio
     if stuck().contains(path) {
         return None;
     }
-    let (path, owned) = (path.to_owned(), PathBuf::from(path));
+    let owned = PathBuf::from(path);
+    let path = path.to_owned();
     let mut task = tokio::task::spawn_blocking(move || lookup(&owned));
     if let Ok(finished) = tokio::time::timeout(TIMEOUT, &mut task).await {
         return finished.ok();
@@ -111,6 +112,6 @@ impl Engine {
         if message.contains("source path does not exist") || message.contains("not a directory") {
             return Some(PathContent::Missing);
         }
-        (status(&error) == Some(404)).then_some(PathContent::Present)
+        if status(&error) == Some(404) { Some(PathContent::Present) } else { None }
     }
 }

@@ -24,7 +24,8 @@ pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFa
     let started_at_ms = state.started_at.as_deref().and_then(parse_rfc3339_ms);
     let running = state.running.unwrap_or_default();
     let (health, health_output, failing_streak) = health_facts(state.health.as_ref(), retries);
-    let networks = response.network_settings.and_then(|s| s.networks).unwrap_or_default();
+    let networks =
+        response.network_settings.and_then(|settings| settings.networks).unwrap_or_default();
     let networks: BTreeMap<String, EndpointSettings> = networks.into_iter().collect();
     let fixed = |(name, endpoint): (&String, &EndpointSettings)| {
         let address = endpoint.ipam_config.as_ref()?.ipv4_address.clone()?;
@@ -40,14 +41,16 @@ pub(crate) fn container_facts(response: ContainerInspectResponse) -> ContainerFa
         id: response.id.unwrap_or_default(),
         instance: instance(&labels),
         has_anonymous_volumes: labels.contains_key(Label::AnonymousVolumes.key()),
-        volumes: Arc::new(response.mounts.into_iter().flatten().filter_map(|it| it.name).collect()),
+        volumes: Arc::new(
+            response.mounts.into_iter().flatten().filter_map(|mount| mount.name).collect(),
+        ),
         slow_healthcheck,
         healthcheck_limit,
         spec_hash: labels.get(Label::SpecHash.key()).cloned().unwrap_or_default(),
         running,
         paused: state.paused.unwrap_or_default(),
         never_started: is_never_started(&state),
-        exit_code: state.exit_code.filter(|_| !running && started_at_ms.is_some()),
+        exit_code: if !running && started_at_ms.is_some() { state.exit_code } else { None },
         oom_killed: state.oom_killed.unwrap_or_default(),
         health,
         health_output: health_output.into(),
@@ -100,7 +103,10 @@ fn slow_healthcheck(config: &ContainerConfig) -> Option<Probe> {
     };
     command.extend_from_slice(args);
     let interval = Millis::secs(1);
-    (or_default(check.interval) > interval).then(|| Probe {
+    if or_default(check.interval) <= interval {
+        return None;
+    }
+    Some(Probe {
         check: ProbeCheck::Exec { command },
         interval,
         start_interval: interval,

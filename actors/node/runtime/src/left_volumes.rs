@@ -51,7 +51,7 @@ impl Engine {
                 epoch: marker.map_or(0, |marker| marker.epoch),
             });
         }
-        left.sort_by(|a, b| a.name.cmp(&b.name));
+        left.sort_by(|first, second| first.name.cmp(&second.name));
         Ok(left)
     }
 }

@@ -96,7 +96,8 @@ impl Engine {
 
     async fn reading(&self, container: ContainerSummary) -> Option<(String, Reading)> {
         let has_data = has_anonymous_volumes(&container);
-        let (id, labels) = (container.id?, container.labels?);
+        let id = container.id?;
+        let labels = container.labels?;
         let options = StatsOptionsBuilder::new().stream(false).one_shot(true).build();
         let stats = Box::pin(self.query_client().stats(&id, Some(options))).next().await?.ok()?;
         let reading = Reading {
@@ -117,8 +118,11 @@ impl Engine {
 /// that the engine named with 64 hex digits.
 fn has_anonymous_volumes(container: &ContainerSummary) -> bool {
     let mut names = container.mounts.iter().flatten().filter_map(|mount| mount.name.as_ref());
-    container.labels.as_ref().is_some_and(|it| it.contains_key(Label::AnonymousVolumes.key()))
-        || names.any(|name| name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit()))
+    container
+        .labels
+        .as_ref()
+        .is_some_and(|labels| labels.contains_key(Label::AnonymousVolumes.key()))
+        || names.any(|name| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Memory without the file cache, which `MemAvailable` counts as free.

@@ -37,7 +37,8 @@ pub struct CopyLock {
 impl CopyLock {
     /// Completes when the copy must end, because the container is to stop.
     pub async fn until_cut(&self) {
-        let is_cut = |all: &BTreeMap<_, Locked>| all.get(&self.id).is_some_and(|it| it.is_cut);
+        let is_cut =
+            |all: &BTreeMap<_, Locked>| all.get(&self.id).is_some_and(|locked| locked.is_cut);
         let _ = self.locks.subscribe().wait_for(is_cut).await;
     }
 }
@@ -45,8 +46,8 @@ impl CopyLock {
 impl Drop for CopyLock {
     fn drop(&mut self) {
         self.locks.send_modify(|all| {
-            all.entry(self.id.clone()).and_modify(|it| it.copies -= 1);
-            all.retain(|_, it| it.copies > 0);
+            all.entry(self.id.clone()).and_modify(|locked| locked.copies -= 1);
+            all.retain(|_, locked| locked.copies > 0);
         });
     }
 }
@@ -67,13 +68,13 @@ impl Engine {
 
     /// Returns true if a copy locks the container with this id or name.
     pub fn is_locked(&self, container: &str) -> bool {
-        self.locks().borrow().values().any(|it| it.is(container))
+        self.locks().borrow().values().any(|locked| locked.is(container))
     }
 
     /// Completes when no copy locks the container.
     pub async fn until_unlocked(&self, container: &str) {
         let mut locks = self.locks().subscribe();
-        let _ = locks.wait_for(|all| !all.values().any(|it| it.is(container))).await;
+        let _ = locks.wait_for(|all| !all.values().any(|locked| locked.is(container))).await;
     }
 
     /// Inspects a container by id or name, also while it is locked.
@@ -97,7 +98,9 @@ impl Engine {
     ) -> T {
         let cut = async || {
             self.locks().send_modify(|all| {
-                all.values_mut().filter(|it| it.is(container)).for_each(|it| it.is_cut = true);
+                all.values_mut()
+                    .filter(|locked| locked.is(container))
+                    .for_each(|locked| locked.is_cut = true);
             });
             let _ = timeout(CUT_WITHIN, self.until_unlocked(container)).await;
         };
@@ -114,7 +117,9 @@ impl Engine {
     async fn until_locked(&self, container: &str) -> ContainerInspectResponse {
         let mut locks = self.locks().subscribe();
         loop {
-            if let Some(locked) = locks.borrow_and_update().values().find(|it| it.is(container)) {
+            if let Some(locked) =
+                locks.borrow_and_update().values().find(|locked| locked.is(container))
+            {
                 return locked.inspected.clone();
             }
             // `self` keeps the channel open.
@@ -125,7 +130,7 @@ impl Engine {
 
 impl Locked {
     fn is(&self, container: &str) -> bool {
-        let name = self.inspected.name.as_deref().map(|it| it.trim_start_matches('/'));
+        let name = self.inspected.name.as_deref().map(|name| name.trim_start_matches('/'));
         [self.inspected.id.as_deref(), name].contains(&Some(container))
     }
 }

@@ -161,7 +161,7 @@ impl Engine {
         let mut tail = lines.saturating_add(1);
         loop {
             let read = self.pieces(container, LogQuery { tail: Some(tail), ..LogQuery::default() });
-            let sizes = read.await?.map_ok(|it| (it.line.len() / PIECE + 1) as u64);
+            let sizes = read.await?.map_ok(|piece| (piece.line.len() / PIECE + 1) as u64);
             let sizes: Vec<u64> = sizes.try_collect().await?;
             if sizes.len() as u64 > lines {
                 return Ok(sizes.iter().rev().take(lines as usize).sum());
@@ -230,7 +230,8 @@ impl Engine {
 async fn stall<F: Future<Output = ()>>(tick: Duration, probes: usize, probe: impl Fn() -> F) {
     for _ in 0..probes {
         sleep(tick).await;
-        let (mut answer, mut ticks) = (Box::pin(probe()), 0);
+        let mut answer = Box::pin(probe());
+        let mut ticks = 0;
         while timeout(tick, &mut answer).await.is_err() {
             ticks += 1;
             if ticks == PROBE_TICKS {
@@ -364,7 +365,7 @@ impl Assembler {
 
 /// Takes `2026-11-23T09:09:19.123456789Z ` off the front.
 fn split_time(piece: &[u8]) -> Option<(u64, &[u8])> {
-    let blank = piece.iter().take(40).position(|b| *b == b' ')?;
+    let blank = piece.iter().take(40).position(|byte| *byte == b' ')?;
     let time = std::str::from_utf8(&piece[..blank]).ok()?;
     let ms = parse_rfc3339_ms(time)?;
     // The milliseconds are in `ms`; the six digits after them are left.
@@ -388,7 +389,7 @@ mod tests {
             lines.piece(*source, text.as_bytes());
         }
         lines.end();
-        lines.ready.into_iter().map(|l| (l.ts_ns, l.stream, l.line)).collect()
+        lines.ready.into_iter().map(|line| (line.ts_ns, line.stream, line.line)).collect()
     }
 
     #[test]
@@ -412,7 +413,7 @@ mod tests {
         let frames =
             [(LogSource::Stdout, format!("{T0}cut")), (LogSource::Stdout, format!("{T1}next\n"))];
         let texts: Vec<String> =
-            read(&frames, &LogQuery::default()).into_iter().map(|l| l.2).collect();
+            read(&frames, &LogQuery::default()).into_iter().map(|(_, _, text)| text).collect();
         assert_eq!(texts, ["cut", "next"]);
     }
 
@@ -424,7 +425,8 @@ mod tests {
             (LogSource::Stdout, format!("{T1}new\n")),
         ];
         let query = LogQuery { since: Some(WallMs(1_500)), ..LogQuery::default() };
-        let texts: Vec<String> = read(&frames, &query).into_iter().map(|l| l.2).collect();
+        let texts: Vec<String> =
+            read(&frames, &query).into_iter().map(|(_, _, text)| text).collect();
         assert_eq!(texts, ["new"]);
     }
 

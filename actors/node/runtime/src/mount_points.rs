@@ -15,7 +15,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// Held while a directory has the daemon as its owner, because replicas share their uploads.
+/// Locked while a directory has the daemon as its owner, because replicas share their uploads.
 static CHANGING: Mutex<()> = Mutex::new(());
 
 /// A path in an uploaded directory on which something else is mounted.
@@ -33,14 +33,16 @@ pub(crate) fn find(request: &CreateRequest, uploads: &[(&FileMount, String)]) ->
     let Some(host) = &request.body.host_config else { return Vec::new() };
     let mut all: Vec<(&str, &str)> = Vec::new();
     for mount in host.mounts.iter().flatten() {
-        all.extend(mount.target.as_deref().map(|it| (mount.source.as_deref().unwrap_or(""), it)));
+        if let Some(target) = &mount.target {
+            all.push((mount.source.as_deref().unwrap_or(""), target.as_str()));
+        }
     }
-    for mut parts in host.binds.iter().flatten().map(|it| it.split(':')) {
+    for mut parts in host.binds.iter().flatten().map(|bind| bind.split(':')) {
         all.extend(parts.next().zip(parts.next()));
     }
     all.extend(host.tmpfs.iter().flatten().map(|(target, _)| ("", target.as_str())));
     let point = |(source, target): &(&str, &str)| {
-        let is_mounted = |path: &&Path| all.iter().any(|(_, it)| Path::new(it) == *path);
+        let is_mounted = |path: &&Path| all.iter().any(|(_, other)| Path::new(other) == *path);
         let parent = Path::new(target).ancestors().skip(1).find(is_mounted)?;
         let (_, upload) =
             uploads.iter().find(|(file, _)| file.read_only && Path::new(&file.target) == parent)?;
@@ -68,9 +70,10 @@ impl MountPoint {
     /// resolve.
     fn create(&self) -> io::Result<()> {
         let is_file =
-            self.source.is_absolute() && self.source.metadata().is_ok_and(|it| !it.is_dir());
+            self.source.is_absolute() && self.source.metadata().is_ok_and(|found| !found.is_dir());
         let _alone = CHANGING.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut directory, mut parts) = (File::open(&self.upload)?, self.inside.components());
+        let mut directory = File::open(&self.upload)?;
+        let mut parts = self.inside.components();
         while let Some(Component::Normal(name)) = parts.next() {
             let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             directory = match openat(&directory, name, flags, Mode::empty()) {
@@ -119,12 +122,15 @@ mod tests {
     #[test]
     fn missing_mount_points_are_added_and_nothing_else_changes() {
         let root = tempfile::tempdir().unwrap();
-        let (app, key) = (root.path().join("app"), root.path().join("key"));
+        let app = root.path().join("app");
+        let key = root.path().join("key");
         fs::create_dir(&app).and_then(|()| fs::write(&key, "")).unwrap();
         std::os::unix::fs::symlink("..", app.join("link")).unwrap();
         fs::set_permissions(&app, Permissions::from_mode(0o555)).unwrap();
         std::os::unix::fs::chown(&app, Some(70), Some(71)).unwrap();
-        let describe = |it: fs::Metadata| (it.uid(), it.gid(), it.mode(), it.modified().unwrap());
+        let describe = |found: fs::Metadata| {
+            (found.uid(), found.gid(), found.mode(), found.modified().unwrap())
+        };
         let before = describe(app.metadata().unwrap());
 
         let mut request = CreateRequest {
@@ -142,7 +148,8 @@ mod tests {
             request.bind(app.display().to_string(), target, true, false);
         }
         request.bind(key.display().to_string(), "/app/keys/tls", true, true);
-        let (source, target) = (FileSource::Project("app".into()), "/app".to_owned());
+        let source = FileSource::Project("app".into());
+        let target = "/app".to_owned();
         let file = FileMount { source, content: "1".into(), target, read_only: true };
         let points = find(&request, &[(&file, app.display().to_string())]);
         let rights = CapabilitySet::CHOWN | CapabilitySet::DAC_READ_SEARCH;

@@ -35,13 +35,13 @@ impl Engine {
         let networks = networks.map_err(|error| fault("list networks", &error))?;
         let networks = networks.into_iter().filter_map(observed_network);
         let mut networks: Vec<ObservedNetwork> = networks.collect();
-        networks.sort_by(|a, b| a.name.cmp(&b.name));
+        networks.sort_by(|left, right| left.name.cmp(&right.name));
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let volumes = docker.list_volumes(Some(options)).await;
         let volumes = volumes.map_err(|error| fault("list volumes", &error))?;
         let volumes = volumes.volumes.unwrap_or_default().into_iter().map(observed_volume);
         let mut volumes: Vec<ObservedVolume> = volumes.collect();
-        volumes.sort_by(|a, b| a.name.cmp(&b.name));
+        volumes.sort_by(|left, right| left.name.cmp(&right.name));
         let containers = self.containers(cluster_id).await?;
         Ok(Observation { containers, networks, volumes })
     }
@@ -105,7 +105,7 @@ impl Engine {
                 Ok(found) if is_outdated(&found, plan) => {
                     // It is in use until the containers of the earlier revision are gone.
                     let removed = self.remove_volume(&plan.name).await;
-                    removed.map_err(|it| EngineFault { retry: true, ..it })?;
+                    removed.map_err(|fault| EngineFault { retry: true, ..fault })?;
                 }
                 Ok(_) => continue,
                 Err(error) if is_not_found(&error) => {}
@@ -163,14 +163,14 @@ impl Engine {
     /// Lists the volumes that no JACO cluster has created.
     pub async fn foreign_volumes(&self) -> Result<Vec<ObservedVolume>, EngineFault> {
         let all = self.all_volumes().await?.into_iter().map(observed_volume);
-        Ok(all.filter(|it| !it.labels.contains_key(Label::ClusterId.key())).collect())
+        Ok(all.filter(|volume| !volume.labels.contains_key(Label::ClusterId.key())).collect())
     }
 
     /// Lists the volumes whose driver or options need the privileged right.
     pub async fn privileged_volumes(&self) -> Result<BTreeSet<String>, EngineFault> {
         let mut all = self.all_volumes().await?;
-        all.retain(|it| privileged_volume_field(&it.driver, &options_of(it)).is_some());
-        Ok(all.into_iter().map(|it| it.name).collect())
+        all.retain(|volume| privileged_volume_field(&volume.driver, &options_of(volume)).is_some());
+        Ok(all.into_iter().map(|volume| volume.name).collect())
     }
 
     async fn all_volumes(&self) -> Result<Vec<Volume>, EngineFault> {

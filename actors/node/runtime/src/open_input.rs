@@ -55,7 +55,9 @@ impl OpenInput {
 
 impl Drop for OpenInput {
     fn drop(&mut self) {
-        if let Some(instance) = instance_of(&self.note).filter(|_| self.is_open.load(Relaxed)) {
+        if self.is_open.load(Relaxed)
+            && let Some(instance) = instance_of(&self.note)
+        {
             (self.deliver)(Input::InputCut(instance));
         }
     }
@@ -86,7 +88,8 @@ mod tests {
         });
         let directory = tempfile::tempdir().unwrap();
         let files = Files { directory: directory.path().into(), content: None };
-        let (whole, cut) = ("shop-web.run1.g1", "shop-web.run2.g1");
+        let whole = "shop-web.run1.g1";
+        let cut = "shop-web.run2.g1";
         OpenInput::new(files.note_open_input(whole).await, deliver.clone()).close().await;
         drop(OpenInput::new(files.note_open_input(cut).await, deliver.clone()));
         assert_eq!(cuts.try_iter().collect::<Vec<_>>(), [cut]);

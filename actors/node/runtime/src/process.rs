@@ -90,7 +90,8 @@ impl Engine {
         spec: ProcessSpec,
     ) -> Result<Process, NotStarted> {
         // Only a command that has started can be killed, so the start outlasts its caller.
-        let (engine, container) = (self.clone(), container.to_owned());
+        let engine = self.clone();
+        let container = container.to_owned();
         let start = tokio::spawn(task::awaited("process-start", async move {
             let terminal = spec.terminal;
             let exec = engine.create_exec(&container, spec).await?;
@@ -137,7 +138,7 @@ impl Engine {
     pub async fn keeps_running(&self, container: &str) -> bool {
         sleep(Duration::from_millis(200)).await;
         let found = self.inspect_container(container).await;
-        found.is_ok_and(|it| it.state.and_then(|state| state.running) == Some(true))
+        found.is_ok_and(|found| found.state.and_then(|state| state.running) == Some(true))
     }
 }
 
@@ -155,7 +156,8 @@ pub(crate) async fn start(
         process.resize(columns, rows).await;
     }
     let _ = timeout(POLL_EVERY, process.output.get_mut().ready()).await;
-    let state = process.state_when(&exec, |it| it.pid > Some(0) || it.exit_code.is_some()).await?;
+    let state =
+        process.state_when(&exec, |state| state.pid > Some(0) || state.exit_code.is_some()).await?;
     process.pid = pid_of(state.pid);
     if process.pid.is_none() {
         // The engine writes its own error to the command's output.
@@ -173,7 +175,8 @@ impl Process {
         (output, input): (Output, OwnedWriteHalf),
     ) -> Process {
         let is_bound = AtomicBool::new(matches!(kind, Kind::Exec(_)));
-        let (output, input) = (Mutex::new(output), Mutex::new(input));
+        let output = Mutex::new(output);
+        let input = Mutex::new(input);
         Process { engine, container, kind, pid: None, is_bound, open_input: None, output, input }
     }
 
@@ -200,10 +203,10 @@ impl Process {
     /// Returns output, and whether it is from standard error, or `None` at its end.
     pub async fn read(&self) -> Option<(bool, Vec<u8>)> {
         let mut output = self.output.lock().await;
-        match self.is_terminal_run() {
-            true => Some((false, output.read_raw().await?)),
-            false => output.read().await,
+        if self.is_terminal_run() {
+            return Some((false, output.read_raw().await?));
         }
+        output.read().await
     }
 
     /// Returns true if the end that [`Process::read`] has found was a failure.
@@ -248,7 +251,9 @@ impl Process {
 
     /// Resizes the terminal, unless the command has ended.
     pub async fn resize(&self, columns: u16, rows: u16) {
-        let (docker, columns, rows) = (self.engine.query_client(), columns.into(), rows.into());
+        let docker = self.engine.query_client();
+        let columns = columns.into();
+        let rows = rows.into();
         let _ = match &self.kind {
             Kind::Exec(exec) => {
                 let size = ResizeExecOptionsBuilder::new().w(columns).h(rows).build();
@@ -269,9 +274,10 @@ impl Process {
     /// Returns the exit code after the end of the output. Fails if that end was the engine's.
     pub async fn exit_code(&self) -> Result<u8, EngineFault> {
         let code = match &self.kind {
-            Kind::Exec(exec) => {
-                self.state_when(exec, |it| it.exit_code.is_some()).await.map(|it| it.exit_code)
-            }
+            Kind::Exec(exec) => self
+                .state_when(exec, |state| state.exit_code.is_some())
+                .await
+                .map(|state| state.exit_code),
             Kind::Run { exit, .. } => {
                 let code = exit.lock().await.read_exit_code().await;
                 code.map(Some).ok_or_else(|| failed("the connection to the Docker Engine broke"))
@@ -314,7 +320,9 @@ impl Drop for Process {
     fn drop(&mut self) {
         // The core must learn of the cut before the exit.
         self.open_input = None;
-        if let Some(pid) = self.pid.filter(|_| self.is_bound()) {
+        if self.is_bound()
+            && let Some(pid) = self.pid
+        {
             processes::kill_command(&self.container, pid);
         }
     }

@@ -79,7 +79,7 @@ pub(crate) fn belongs_to(container: &str, pid: Pid) -> bool {
 
 /// The processes of a container.
 pub(crate) fn of(container: &str) -> impl Iterator<Item = Pid> {
-    all().filter_map(move |(pid, cgroups)| is_in(&cgroups, container).then_some(pid))
+    all().filter(move |(_, cgroups)| is_in(cgroups, container)).map(|(pid, _)| pid)
 }
 
 /// Every process with the text of its `/proc/PID/cgroup`.

@@ -27,8 +27,10 @@ impl Engine {
         for network in &found.networks {
             outcomes.push(self.remove_network(&network.name).await);
         }
-        for volume in found.volumes.iter().filter(|_| volumes) {
-            outcomes.push(self.remove_volume(&volume.name).await);
+        if volumes {
+            for volume in &found.volumes {
+                outcomes.push(self.remove_volume(&volume.name).await);
+            }
         }
         Ok(outcomes.into_iter().filter_map(Result::err).collect())
     }

@@ -63,7 +63,7 @@ impl RunLog {
 
     /// Returns the lines. A first one with the time zero stands for those that were dropped.
     pub(crate) fn stored(&self) -> Vec<Stored> {
-        let mark = self.is_cut.then(Stored::default);
+        let mark = if self.is_cut { Some(Stored::default()) } else { None };
         mark.into_iter().chain(self.lines.iter().cloned()).collect()
     }
 }
@@ -89,7 +89,10 @@ mod tests {
         log.write(30, false, b"b\n");
         log.finish(40);
         let lines = [(20, true, "x"), (21, true, ""), (30, false, "ab"), (40, true, "y")];
-        assert_eq!(log.stored(), lines.map(|(at, is_stderr, it)| (at, is_stderr, it.to_owned())));
+        assert_eq!(
+            log.stored(),
+            lines.map(|(at, is_stderr, text)| (at, is_stderr, text.to_owned()))
+        );
     }
 
     #[test]

@@ -37,10 +37,8 @@ impl SavedLogs {
     /// Saves the last lines of a container's log, on a best-effort basis.
     pub(crate) async fn save(&self, engine: &Engine, instance: &str, is_run: bool) {
         // One line more than a run keeps shows whether its log is cut.
-        let (tail, limit) = match is_run {
-            true => (run_log::LINES as u64 + 1, RUN_READ_TIMEOUT),
-            false => (LINES, READ_TIMEOUT),
-        };
+        let tail = if is_run { run_log::LINES as u64 + 1 } else { LINES };
+        let limit = if is_run { RUN_READ_TIMEOUT } else { READ_TIMEOUT };
         let read = async {
             let query = LogQuery { tail: Some(tail), ..LogQuery::default() };
             let mut lines = match engine.logs(instance, query).await {
@@ -87,7 +85,7 @@ impl SavedLogs {
         task::blocking(move || {
             for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
                 let instance = entry.file_name().to_str().and_then(|name| name.parse().ok());
-                if instance.is_some_and(|it: InstanceId| !kept.contains(&it)) {
+                if instance.is_some_and(|id: InstanceId| !kept.contains(&id)) {
                     // The next call tries again.
                     let _ = fs::remove_file(entry.path());
                 }
@@ -191,7 +189,8 @@ mod tests {
     async fn the_log_of_a_run_outlasts_other_containers_until_its_history_ends() {
         let directory = tempfile::tempdir().unwrap();
         let logs = SavedLogs(directory.path().join("logs"));
-        let (run, mut log) = ("a.run1.g1".parse::<InstanceId>().unwrap(), RunLog::default());
+        let run = "a.run1.g1".parse::<InstanceId>().unwrap();
+        let mut log = RunLog::default();
         log.write(5_000_000, false, &b"x\n".repeat(run_log::LINES + 1));
         logs.save_run(&run, &log).await;
         for index in 0..=CONTAINERS {

@@ -52,10 +52,11 @@ impl Cgroup {
     /// `cgroups` is the text of `/proc/PID/cgroup`.
     fn new(root: &Path, pid: i32, cgroups: &str, container: &str) -> Cgroup {
         let mut directories = BTreeMap::new();
-        for (names, path) in cgroups.lines().filter_map(|it| it.split_once(':')?.1.split_once(":/"))
+        for (names, path) in
+            cgroups.lines().filter_map(|line| line.split_once(':')?.1.split_once(":/"))
         {
             // An init system in the container moves its processes to groups further down.
-            let Some(depth) = path.split('/').position(|it| it.contains(container)) else {
+            let Some(depth) = path.split('/').position(|part| part.contains(container)) else {
                 continue;
             };
             let mut directory = root.join("sys/fs/cgroup").join(names);
@@ -106,7 +107,7 @@ impl Cgroup {
     /// A container in the host's network has no traffic of its own.
     fn network(&self) -> (u64, u64) {
         let [own, host] = [&self.process, &self.proc.join("self")]
-            .map(|it| interfaces(&read(&it.join("net/dev"))));
+            .map(|process| interfaces(&read(&process.join("net/dev"))));
         if own.keys().eq(host.keys()) {
             return (0, 0);
         }
@@ -118,7 +119,10 @@ impl Cgroup {
     }
 
     fn text(&self, controller: &str, file: &str) -> String {
-        self.directories.get(controller).map(|it| read(&it.join(file))).unwrap_or_default()
+        self.directories
+            .get(controller)
+            .map(|directory| read(&directory.join(file)))
+            .unwrap_or_default()
     }
 }
 

@@ -140,7 +140,8 @@ impl AgentContainer {
         }
         // The output also ends if the engine restarts, and before the engine records an exit.
         while let Some((engine, name)) = &self.removal.0 {
-            match engine.inspect_container(name).await.map(|it| it.state.unwrap_or_default()) {
+            match engine.inspect_container(name).await.map(|found| found.state.unwrap_or_default())
+            {
                 Err(error) if is_not_found(&error) => break,
                 Ok(state) if state.oom_killed == Some(true) => return AgentEnd::OutOfMemory,
                 Ok(state) if state.running == Some(false) => {
@@ -191,7 +192,7 @@ pub(crate) fn is_agent(labels: &HashMap<String, String>) -> bool {
 fn is_about_weights(reason: &str) -> bool {
     [".weight", "cpu.shares", "controller `io`", "controller `cpu`"]
         .iter()
-        .any(|it| reason.contains(it))
+        .any(|text| reason.contains(text))
 }
 
 fn refusal(reason: String) -> EngineFault {

@@ -67,7 +67,8 @@ async fn attach(docker_host: &str) -> Result<Attached, String> {
 /// Events are replayed from an engine time before `EngineUp`, so that none is missed between the
 /// core's first observation and the start of the stream.
 async fn follow(engine: &Engine, cluster_id: &str, since_ms: u64, deliver: &Deliver) -> String {
-    let filter = |values: &[&str]| values.iter().map(|v| (*v).to_owned()).collect::<Vec<String>>();
+    let filter =
+        |values: &[&str]| values.iter().map(|value| (*value).to_owned()).collect::<Vec<String>>();
     let mut filters = cluster_filter(cluster_id);
     filters.extend([
         ("type".to_owned(), filter(&["container"])),

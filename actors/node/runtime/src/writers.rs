@@ -25,16 +25,19 @@ impl Engine {
         let listed = self.query_client().list_containers(Some(options)).await;
         let listed = listed.map_err(|error| fault("list", &error))?;
         let mut writers: Vec<Writer> =
-            listed.into_iter().filter_map(|it| writer(it, cluster_id)).collect();
-        let sources = writers.iter().flat_map(|it| &it.mounts).map(|it| it.source.clone());
+            listed.into_iter().filter_map(|summary| writer(summary, cluster_id)).collect();
+        let sources =
+            writers.iter().flat_map(|writer| &writer.mounts).map(|mount| mount.source.clone());
         let real = self.real_paths(sources.collect()).await?;
         for writer in &mut writers {
             writer.mounts.retain_mut(|mount| {
-                real.get(&mount.source).map(|real| mount.real.clone_from(real)).is_some()
+                let Some(path) = real.get(&mount.source) else { return false };
+                mount.real.clone_from(path);
+                true
             });
         }
-        writers.retain(|it| !it.mounts.is_empty() || Some(it.id.as_str()) == own);
-        writers.sort_by(|a, b| a.name.cmp(&b.name));
+        writers.retain(|writer| !writer.mounts.is_empty() || Some(writer.id.as_str()) == own);
+        writers.sort_by(|left, right| left.name.cmp(&right.name));
         for writer in &mut writers {
             if writer.instance.is_none() || Some(writer.id.as_str()) == own {
                 self.add_times(writer).await?;
@@ -53,9 +56,11 @@ impl Engine {
         if sources.iter().any(|source| !source.starts_with('/')) {
             volumes = self.local_volumes().await?;
         }
-        let volumes: BTreeMap<_, _> = volumes.iter().map(|it| (it.name.as_str(), it)).collect();
+        let volumes: BTreeMap<_, _> =
+            volumes.iter().map(|volume| (volume.name.as_str(), volume)).collect();
         let lookups = sources.into_iter().map(|source| {
-            let path = volumes.get(source.as_str()).map_or(source.as_str(), |it| directory(it));
+            let path =
+                volumes.get(source.as_str()).map_or(source.as_str(), |volume| directory(volume));
             let path = path.to_owned();
             async move {
                 let real = if path.starts_with('/') { real_path(path).await? } else { path };
@@ -74,7 +79,8 @@ impl Engine {
         let time = |text: Option<String>| parse_rfc3339_ms(&text?).map(WallMs);
         let state = found.state.unwrap_or_default();
         writer.created_at = time(found.created).unwrap_or_default();
-        (writer.started_at, writer.exited_at) = (time(state.started_at), time(state.finished_at));
+        writer.started_at = time(state.started_at);
+        writer.exited_at = time(state.finished_at);
         Ok(())
     }
 }
@@ -85,31 +91,37 @@ fn writer(summary: ContainerSummary, cluster_id: &str) -> Option<Writer> {
         return None;
     }
     let is_ours = labels.get(Label::ClusterId.key()).is_some_and(|id| id == cluster_id);
-    let instance = instance(&labels).filter(|_| is_ours);
+    let instance = if is_ours { instance(&labels) } else { None };
     let can_write = match summary.state? {
         Status::CREATED | Status::EXITED => instance.is_some(),
         Status::DEAD | Status::REMOVING => false,
         _ => true,
     };
-    let mount = |point: MountPoint| {
-        let source = match point.typ.as_deref() {
-            Some("volume") => point.name?,
-            Some("bind") => point.source?,
-            _ => return None,
-        };
-        let mount = DataMount { real: source.clone(), source, target: point.destination? };
-        point.rw?.then_some(mount)
-    };
+    if !can_write {
+        return None;
+    }
     // A legacy link adds a name of the form `/other/alias`.
-    let name = summary.names?.into_iter().min_by_key(|it| it.matches('/').count())?;
-    can_write.then_some(Writer {
+    let name = summary.names?.into_iter().min_by_key(|name| name.matches('/').count())?;
+    Some(Writer {
         id: summary.id?,
         name: name.trim_start_matches('/').to_owned(),
         instance,
         shares: labels.get(SHARE_LABEL).is_some_and(|value| value == "true"),
-        mounts: summary.mounts.into_iter().flatten().filter_map(mount).collect(),
+        mounts: summary.mounts.into_iter().flatten().filter_map(writable_mount).collect(),
         ..Writer::default()
     })
+}
+
+fn writable_mount(point: MountPoint) -> Option<DataMount> {
+    if point.rw != Some(true) {
+        return None;
+    }
+    let source = match point.typ.as_deref() {
+        Some("volume") => point.name?,
+        Some("bind") => point.source?,
+        _ => return None,
+    };
+    Some(DataMount { real: source.clone(), source, target: point.destination? })
 }
 
 /// Returns the directory that a `local` volume binds, or else its own.

@@ -1,7 +1,7 @@
 //! Builds a container's `HostConfig`: resources, security, namespaces and logging.
 
 use super::network::NetworkRequest;
-use super::{Translation, Unsupported, hash_map, mounts, unless_empty};
+use super::{Translation, Unsupported, hash_map, map_unless_empty, mounts, unless_empty};
 use bollard::models::{
     DeviceMapping, DeviceRequest, HostConfig, HostConfigCgroupnsModeEnum, HostConfigLogConfig,
     ResourcesBlkioWeightDevice, ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
@@ -16,21 +16,21 @@ use jaco_runtime_core::ContainerPlan;
 const SMALLEST_RESERVATION: u64 = 6 * 1024 * 1024;
 
 pub(super) fn host_config(
-    t: &mut Translation,
+    translation: &mut Translation,
     plan: &ContainerPlan,
     spec: &ContainerSpec,
     network: &NetworkRequest,
 ) -> Result<HostConfig, Unsupported> {
-    let mounts = mounts::mounts(t, &plan.mounts)?;
+    let mounts = mounts::mounts(translation, &plan.mounts)?;
+    let has_annotations = !spec.annotations.is_empty() && translation.supports(43, "annotations");
     let mut host = HostConfig {
-        annotations: (!spec.annotations.is_empty() && t.supports(43, "annotations"))
-            .then(|| hash_map(&spec.annotations)),
+        annotations: if has_annotations { Some(hash_map(&spec.annotations)) } else { None },
         init: spec.init,
         readonly_rootfs: Some(spec.read_only),
         group_add: unless_empty(&spec.group_add),
         mounts: unless_empty(&mounts.mounts),
         binds: unless_empty(&mounts.binds),
-        tmpfs: (!mounts.tmpfs.is_empty()).then(|| hash_map(&mounts.tmpfs)),
+        tmpfs: map_unless_empty(&mounts.tmpfs),
         network_mode: Some(network.mode.clone()),
         port_bindings: network.bindings.clone(),
         log_config: Some(HostConfigLogConfig {
@@ -43,7 +43,7 @@ pub(super) fn host_config(
             maximum_retry_count: None,
         }),
         runtime: spec.runtime.clone(),
-        storage_opt: (!spec.storage_opt.is_empty()).then(|| hash_map(&spec.storage_opt)),
+        storage_opt: map_unless_empty(&spec.storage_opt),
         ..HostConfig::default()
     };
     if !matches!(spec.network_mode, NetworkMode::Service(_)) {
@@ -102,7 +102,7 @@ fn set_resources(host: &mut HostConfig, resources: &Resources) {
         device_ids: unless_empty(&request.device_ids),
         // The engine accepts alternative sets of capabilities; compose has a single set.
         capabilities: Some(vec![request.capabilities.clone()]),
-        options: (!request.options.is_empty()).then(|| hash_map(&request.options)),
+        options: map_unless_empty(&request.options),
     });
     host.device_requests = unless_empty(&requests.collect::<Vec<_>>());
     if let Some(blkio) = &resources.blkio {
@@ -139,12 +139,13 @@ fn set_security(host: &mut HostConfig, security: &Security) {
         .security_opt
         .iter()
         .cloned()
-        .partition(|it| it.replace(':', "=") == "systempaths=unconfined");
+        .partition(|option| option.replace(':', "=") == "systempaths=unconfined");
     host.security_opt = unless_empty(&options);
     if !unconfined.is_empty() {
-        (host.masked_paths, host.readonly_paths) = (Some(Vec::new()), Some(Vec::new()));
+        host.masked_paths = Some(Vec::new());
+        host.readonly_paths = Some(Vec::new());
     }
-    host.sysctls = (!security.sysctls.is_empty()).then(|| hash_map(&security.sysctls));
+    host.sysctls = map_unless_empty(&security.sysctls);
     host.cgroup_parent = security.cgroup_parent.clone();
 }
 
@@ -182,9 +183,15 @@ fn set_namespaces(
         Isolation::Host => Some("host".to_owned()),
         Isolation::Service(_) => Some(container_mode(plan.pid_of.as_ref(), "pid: service")?),
     };
-    host.uts_mode = security.uts_host.then(|| "host".to_owned());
-    host.userns_mode = security.userns_host.then(|| "host".to_owned());
-    host.cgroupns_mode = security.cgroup_host.then_some(HostConfigCgroupnsModeEnum::HOST);
+    if security.uts_host {
+        host.uts_mode = Some("host".to_owned());
+    }
+    if security.userns_host {
+        host.userns_mode = Some("host".to_owned());
+    }
+    if security.cgroup_host {
+        host.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::HOST);
+    }
     Ok(())
 }
 

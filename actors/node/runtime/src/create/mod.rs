@@ -10,7 +10,7 @@ mod network;
 use crate::engine::ApiVersion;
 use bollard::models::{ContainerCreateBody, EndpointSettings, HealthConfig, Mount, MountType};
 use jaco_model::Millis;
-use jaco_model::spec::{Healthcheck, HealthcheckTest};
+use jaco_model::spec::{ContainerSpec, Healthcheck, HealthcheckTest};
 use jaco_runtime_core::{ContainerPlan, Label};
 use std::collections::{BTreeMap, HashMap};
 
@@ -129,18 +129,15 @@ pub fn create_request(
     let service = service.ok_or_else(|| Unsupported::Service(plan.service.to_string()))?;
     let spec = &service.container;
     let mut translation = Translation { api, warnings: Vec::new() };
-    let t = &mut translation;
-    let network = network::network(t, plan, spec)?;
-    let mut host_config = host::host_config(t, plan, spec, &network)?;
+    let network = network::network(&mut translation, plan, spec)?;
+    let mut host_config = host::host_config(&mut translation, plan, spec, &network)?;
     let anonymous_volumes = mounts::name_anonymous(&mut host_config, plan, spec, image);
     let mut labels = hash_map(&plan.labels);
     if !anonymous_volumes.is_empty() {
         labels.extend([Label::AnonymousVolumes.entry(anonymous_volumes.join(","))]);
     }
     let name = plan.instance.to_string();
-    let hostname = network::has_own_hostname(t, spec).then(|| {
-        spec.hostname.clone().unwrap_or_else(|| hostname_of(plan.instance.replica.as_str()))
-    });
+    let hostname = hostname(&mut translation, plan, spec);
     let body = ContainerCreateBody {
         domainname: hostname.as_ref().and(spec.domainname.clone()),
         hostname,
@@ -151,11 +148,14 @@ pub fn create_request(
         exposed_ports: network.exposed,
         tty: Some(spec.tty),
         open_stdin: Some(spec.stdin_open),
-        stdin_once: plan.is_attached.then_some(true),
+        stdin_once: flag(plan.is_attached),
         env: Some(environment(&spec.environment)),
         cmd: spec.command.clone().filter(|command| !command.is_empty()),
         entrypoint: spec.entrypoint.clone(),
-        healthcheck: spec.healthcheck.as_ref().and_then(|check| healthcheck(t, check)),
+        healthcheck: spec
+            .healthcheck
+            .as_ref()
+            .and_then(|check| healthcheck(&mut translation, check)),
         image: Some(plan.image.clone()),
         working_dir: spec.working_dir.clone(),
         labels: Some(labels),
@@ -186,7 +186,18 @@ fn environment(variables: &BTreeMap<String, String>) -> Vec<String> {
     variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-fn healthcheck(t: &mut Translation, check: &Healthcheck) -> Option<HealthConfig> {
+fn hostname(
+    translation: &mut Translation,
+    plan: &ContainerPlan,
+    spec: &ContainerSpec,
+) -> Option<String> {
+    if !network::has_own_hostname(translation, spec) {
+        return None;
+    }
+    Some(spec.hostname.clone().unwrap_or_else(|| hostname_of(plan.instance.replica.as_str())))
+}
+
+fn healthcheck(translation: &mut Translation, check: &Healthcheck) -> Option<HealthConfig> {
     let test = match &check.test {
         HealthcheckTest::Inherit => None,
         HealthcheckTest::Disabled => return Some(health_test(vec!["NONE".to_owned()])),
@@ -196,10 +207,12 @@ fn healthcheck(t: &mut Translation, check: &Healthcheck) -> Option<HealthConfig>
             Some(head.chain(command.iter().cloned()).collect())
         }
     };
-    let start_interval = check
-        .start_interval
-        .filter(|_| t.supports(44, "healthcheck.start_interval"))
-        .and_then(nanoseconds);
+    let start_interval = match check.start_interval {
+        Some(interval) if translation.supports(44, "healthcheck.start_interval") => {
+            nanoseconds(interval)
+        }
+        Some(_) | None => None,
+    };
     let config = HealthConfig {
         test,
         interval: check.interval.and_then(nanoseconds),
@@ -208,7 +221,7 @@ fn healthcheck(t: &mut Translation, check: &Healthcheck) -> Option<HealthConfig>
         start_period: check.start_period.and_then(nanoseconds),
         start_interval,
     };
-    (config != HealthConfig::default()).then_some(config)
+    if config == HealthConfig::default() { None } else { Some(config) }
 }
 
 fn health_test(test: Vec<String>) -> HealthConfig {
@@ -231,7 +244,17 @@ pub(crate) fn hash_map(map: &BTreeMap<String, String>) -> HashMap<String, String
 
 /// Returns `None` for an empty list, so that the engine's default applies.
 fn unless_empty<T: Clone>(list: &[T]) -> Option<Vec<T>> {
-    (!list.is_empty()).then(|| list.to_vec())
+    if list.is_empty() { None } else { Some(list.to_vec()) }
+}
+
+/// Like [`unless_empty`], for a map.
+fn map_unless_empty(map: &BTreeMap<String, String>) -> Option<HashMap<String, String>> {
+    if map.is_empty() { None } else { Some(hash_map(map)) }
+}
+
+/// Leaves a flag out unless it is set.
+fn flag(is_set: bool) -> Option<bool> {
+    if is_set { Some(true) } else { None }
 }
 
 #[cfg(test)]

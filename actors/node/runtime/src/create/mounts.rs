@@ -1,6 +1,6 @@
 //! Volumes, binds, tmpfs and image mounts.
 
-use super::{ImageDefaults, Translation, Unsupported};
+use super::{ImageDefaults, Translation, Unsupported, flag};
 use bollard::models::{
     HostConfig, Mount as EngineMount, MountBindOptions,
     MountBindOptionsPropagationEnum as Propagation, MountImageOptions, MountTmpfsOptions,
@@ -20,7 +20,10 @@ pub(super) struct Mounts {
     pub(super) tmpfs: BTreeMap<String, String>,
 }
 
-pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mounts, Unsupported> {
+pub(super) fn mounts(
+    translation: &mut Translation,
+    planned: &[PlannedMount],
+) -> Result<Mounts, Unsupported> {
     let mut mounts = Mounts::default();
     for planned in planned {
         let mount = &planned.mount;
@@ -32,7 +35,7 @@ pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mo
         match &mount.kind {
             MountKind::Volume { no_copy, subpath, .. } => {
                 if subpath.is_some() {
-                    t.require(45, "volumes.volume.subpath")?;
+                    translation.require(45, "volumes.volume.subpath")?;
                 }
                 let options = MountVolumeOptions {
                     no_copy: Some(*no_copy),
@@ -50,7 +53,7 @@ pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mo
                 let source = planned.volume.clone();
                 mounts.mounts.push(EngineMount { typ: Some(MountType::VOLUME), source, ..plain });
             }
-            MountKind::Bind { .. } => bind(t, &mut mounts, mount, plain),
+            MountKind::Bind { .. } => bind(translation, &mut mounts, mount, plain),
             MountKind::Tmpfs { size, mode, options } if !options.is_empty() => {
                 let mut options = options.clone();
                 options.extend(size.map(|size| format!("size={size}")));
@@ -70,7 +73,7 @@ pub(super) fn mounts(t: &mut Translation, planned: &[PlannedMount]) -> Result<Mo
                 });
             }
             MountKind::Image { image, subpath } => {
-                t.require(48, "volumes of type image")?;
+                translation.require(48, "volumes of type image")?;
                 mounts.mounts.push(EngineMount {
                     typ: Some(MountType::IMAGE),
                     source: Some(image.clone()),
@@ -91,19 +94,19 @@ pub(super) fn name_anonymous(
     spec: &ContainerSpec,
     image: &ImageDefaults,
 ) -> Vec<String> {
-    let restored = plan.mounts.iter().filter(|it| it.mount.kind == MountKind::Anonymous);
-    let restored = restored.filter_map(|it| it.volume.clone());
+    let restored = plan.mounts.iter().filter(|planned| planned.mount.kind == MountKind::Anonymous);
+    let restored = restored.filter_map(|planned| planned.volume.clone());
     if !plan.keeps_anonymous_volumes {
         return restored.collect();
     }
-    let targets =
-        plan.mounts.iter().map(|it| &it.mount.target).chain(spec.files.iter().map(|it| &it.target));
+    let mounted = plan.mounts.iter().map(|planned| &planned.mount.target);
+    let targets = mounted.chain(spec.files.iter().map(|file| &file.target));
     // Paths compare by their components, as the engine compares them.
     let mut taken: BTreeSet<_> = targets.map(std::path::Path::new).collect();
     for target in image
         .volumes
         .iter()
-        .filter(|it| it.starts_with('/') && taken.insert(std::path::Path::new(*it)))
+        .filter(|path| path.starts_with('/') && taken.insert(std::path::Path::new(*path)))
     {
         let target = Some(target.trim_end_matches('/').to_owned());
         host.mounts.get_or_insert_default().push(EngineMount {
@@ -114,13 +117,13 @@ pub(super) fn name_anonymous(
     }
     let mut labels = super::hash_map(&plan.labels);
     labels.retain(|key, _| {
-        [Label::ClusterId, Label::Deployment, Label::Service].iter().any(|it| it.key() == key)
+        [Label::ClusterId, Label::Deployment, Label::Service].iter().any(|label| label.key() == key)
     });
     let anonymous = host
         .mounts
         .iter_mut()
         .flatten()
-        .filter(|it| it.typ == Some(MountType::VOLUME) && it.source.is_none());
+        .filter(|mount| mount.typ == Some(MountType::VOLUME) && mount.source.is_none());
     let name = |mount: &mut EngineMount| {
         let digest = blake3::hash(mount.target.as_deref().unwrap_or_default().as_bytes()).to_hex();
         let options = mount.volume_options.get_or_insert_default();
@@ -138,19 +141,20 @@ pub(super) fn name_anonymous(
 
 /// Adds a bind mount. Only the short form supports SELinux labels and, before API 1.42, creates
 /// missing directories.
-fn bind(t: &mut Translation, mounts: &mut Mounts, mount: &Mount, plain: EngineMount) {
+fn bind(translation: &mut Translation, mounts: &mut Mounts, mount: &Mount, plain: EngineMount) {
     let MountKind::Bind { source, create_host_path, propagation, recursive, selinux } = &mount.kind
     else {
         return;
     };
-    let short_only = selinux.is_some() || (*create_host_path && t.api < super::ApiVersion::v1(42));
+    let short_only =
+        selinux.is_some() || (*create_host_path && translation.api < super::ApiVersion::v1(42));
     if short_only {
         let access = if mount.read_only { "ro" } else { "rw" };
         let options = [Some(access), selinux.as_deref(), propagation.as_deref()];
         let options = options.into_iter().flatten().collect::<Vec<_>>().join(",");
         mounts.binds.push(format!("{source}:{}:{options}", mount.target));
         if recursive.is_some() {
-            t.warnings.push(format!(
+            translation.warnings.push(format!(
                 "bind.recursive of {} is left out: it cannot be joined with bind.selinux or, \
                  before engine API 1.42, with create_host_path",
                 mount.target
@@ -159,20 +163,22 @@ fn bind(t: &mut Translation, mounts: &mut Mounts, mount: &Mount, plain: EngineMo
         return;
     }
     let recursive = match recursive.as_deref() {
-        Some("writable" | "readonly") if !t.supports(44, "volumes.bind.recursive") => None,
+        Some("writable" | "readonly") if !translation.supports(44, "volumes.bind.recursive") => {
+            None
+        }
         other => other,
     };
     let options = MountBindOptions {
         propagation: propagation.as_deref().and_then(propagation_of),
-        non_recursive: (recursive == Some("disabled")).then_some(true),
-        create_mountpoint: create_host_path.then_some(true),
-        read_only_non_recursive: (recursive == Some("writable")).then_some(true),
-        read_only_force_recursive: (recursive == Some("readonly")).then_some(true),
+        non_recursive: flag(recursive == Some("disabled")),
+        create_mountpoint: flag(*create_host_path),
+        read_only_non_recursive: flag(recursive == Some("writable")),
+        read_only_force_recursive: flag(recursive == Some("readonly")),
     };
     mounts.mounts.push(EngineMount {
         typ: Some(MountType::BIND),
         source: Some(source.clone()),
-        bind_options: (options != MountBindOptions::default()).then_some(options),
+        bind_options: if options == MountBindOptions::default() { None } else { Some(options) },
         ..plain
     });
 }

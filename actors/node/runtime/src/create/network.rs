@@ -25,7 +25,7 @@ pub(super) struct NetworkRequest {
 }
 
 pub(super) fn network(
-    t: &mut Translation,
+    translation: &mut Translation,
     plan: &ContainerPlan,
     spec: &ContainerSpec,
 ) -> Result<NetworkRequest, Unsupported> {
@@ -36,7 +36,7 @@ pub(super) fn network(
         NetworkMode::Service(_) => {
             let dns = [&spec.extra_hosts, &spec.dns, &spec.dns_opt, &spec.dns_search];
             if dns.iter().any(|list| !list.is_empty()) {
-                t.warnings.push(
+                translation.warnings.push(
                     "extra_hosts and dns* are left out: with network_mode service: they are \
                      those of the other service"
                         .to_owned(),
@@ -44,16 +44,16 @@ pub(super) fn network(
             }
             Ok(mode(&container_mode(plan.network_of.as_ref(), "network_mode: service")?))
         }
-        NetworkMode::Networks => Ok(attached(t, plan, spec)),
+        NetworkMode::Networks => Ok(attached(translation, plan, spec)),
     }
 }
 
 /// Returns true if the container can have its own hostname. The engine rejects one in a shared
 /// network or UTS namespace.
-pub(super) fn has_own_hostname(t: &mut Translation, spec: &ContainerSpec) -> bool {
+pub(super) fn has_own_hostname(translation: &mut Translation, spec: &ContainerSpec) -> bool {
     let shared = matches!(spec.network_mode, NetworkMode::Service(_)) || spec.security.uts_host;
     if shared && (spec.hostname.is_some() || spec.domainname.is_some()) {
-        t.warnings.push(
+        translation.warnings.push(
             "hostname and domainname are left out: the container shares those of the host or of \
              another service"
                 .to_owned(),
@@ -62,20 +62,26 @@ pub(super) fn has_own_hostname(t: &mut Translation, spec: &ContainerSpec) -> boo
     !shared
 }
 
-fn attached(t: &mut Translation, plan: &ContainerPlan, spec: &ContainerSpec) -> NetworkRequest {
+fn attached(
+    translation: &mut Translation,
+    plan: &ContainerPlan,
+    spec: &ContainerSpec,
+) -> NetworkRequest {
     // Without a mode, Docker would use its default bridge, which foreign containers share.
     let Some(first) = plan.endpoints.first() else {
         return NetworkRequest { mode: "none".to_owned(), ..NetworkRequest::default() };
     };
-    let many = t.api >= MANY_ENDPOINTS;
+    let many = translation.api >= MANY_ENDPOINTS;
     let mut endpoints: Vec<(String, EndpointSettings)> = Vec::new();
     for (index, endpoint) in plan.endpoints.iter().enumerate() {
-        let mac = endpoint.mac_address.clone();
-        let mac = mac.or_else(|| spec.mac_address.clone().filter(|_| index == 0));
-        if mac.is_some() && index > 0 {
-            t.supports(44, "mac_address on a further network");
+        let mut mac = endpoint.mac_address.clone();
+        if mac.is_none() && index == 0 {
+            mac.clone_from(&spec.mac_address);
         }
-        let settings = settings(t, endpoint, mac.filter(|_| many));
+        if mac.is_some() && index > 0 {
+            translation.supports(44, "mac_address on a further network");
+        }
+        let settings = settings(translation, endpoint, if many { mac } else { None });
         endpoints.push((endpoint.network.clone(), settings));
     }
     let connect = if many { Vec::new() } else { endpoints.split_off(1) };
@@ -85,21 +91,24 @@ fn attached(t: &mut Translation, plan: &ContainerPlan, spec: &ContainerSpec) -> 
         mode: first.network.clone(),
         config: Some(NetworkingConfig { endpoints_config: Some(endpoints.into_iter().collect()) }),
         connect,
-        mac_address: first_mac.filter(|_| !many),
+        mac_address: if many { None } else { first_mac },
         exposed,
         bindings,
     }
 }
 
 fn settings(
-    t: &mut Translation,
+    translation: &mut Translation,
     endpoint: &Endpoint,
     mac_address: Option<String>,
 ) -> EndpointSettings {
-    let gw_priority =
-        Some(endpoint.gw_priority).filter(|p| *p != 0 && t.supports(48, "networks.gw_priority"));
-    let name = endpoint.interface_name.as_ref();
-    let name = name.filter(|_| t.supports(49, "networks.interface_name"));
+    let has_priority =
+        endpoint.gw_priority != 0 && translation.supports(48, "networks.gw_priority");
+    let gw_priority = if has_priority { Some(endpoint.gw_priority) } else { None };
+    let name = match &endpoint.interface_name {
+        Some(name) if translation.supports(49, "networks.interface_name") => Some(name),
+        Some(_) | None => None,
+    };
     let ipam_config = endpoint.address.map(|address| EndpointIpamConfig {
         ipv4_address: Some(address.to_string()),
         ..EndpointIpamConfig::default()
@@ -132,6 +141,5 @@ fn ports(publish: &[PortSpec]) -> (Option<Vec<String>>, Option<PortMap>) {
         }
         bindings.entry(key).or_default().get_or_insert_default().push(binding);
     }
-    let none = exposed.is_empty();
-    (Some(exposed).filter(|_| !none), Some(bindings).filter(|_| !none))
+    if exposed.is_empty() { (None, None) } else { (Some(exposed), Some(bindings)) }
 }

@@ -82,7 +82,7 @@ fn required_fields_are_rejected_on_old_engines() {
 
 #[test]
 fn command_and_entrypoint_follow_compose() {
-    let list = |items: &[&str]| items.iter().map(|i| (*i).to_owned()).collect::<Vec<_>>();
+    let list = |items: &[&str]| items.iter().map(|item| (*item).to_owned()).collect::<Vec<_>>();
     let image = &ImageDefaults::default();
     for (entrypoint, command, wanted_entrypoint, wanted_command) in [
         (None, None, None, None),
@@ -109,7 +109,8 @@ fn healthchecks_replace_adjust_or_disable() {
         start_period: None,
         start_interval: None,
     };
-    let list = |items: &[&str]| Some(items.iter().map(|i| (*i).to_owned()).collect::<Vec<_>>());
+    let list =
+        |items: &[&str]| Some(items.iter().map(|item| (*item).to_owned()).collect::<Vec<_>>());
     for (test, expected) in [
         (HealthcheckTest::Inherit, None),
         (HealthcheckTest::Disabled, list(&["NONE"])),
@@ -122,7 +123,7 @@ fn healthchecks_replace_adjust_or_disable() {
             create_request(&plan(spec), ApiVersion::OLDEST, &ImageDefaults::default()).unwrap();
         let config = request.body.healthcheck.unwrap();
         assert_eq!(config.test, expected);
-        assert_eq!(config.interval, (!disabled).then_some(1_500_000_000));
+        assert_eq!(config.interval, if disabled { None } else { Some(1_500_000_000) });
     }
 }
 
@@ -175,7 +176,10 @@ fn plan(container: ContainerSpec) -> ContainerPlan {
 }
 
 fn mount(kind: MountKind) -> PlannedMount {
-    let volume = matches!(kind, MountKind::Volume { .. }).then(|| "jaco_shop_data".to_owned());
+    let volume = match kind {
+        MountKind::Volume { .. } => Some("jaco_shop_data".to_owned()),
+        _ => None,
+    };
     let mount = Mount { kind, target: "/data".to_owned(), read_only: true };
     PlannedMount { mount, volume }
 }
@@ -199,7 +203,9 @@ fn shared() -> ContainerPlan {
         ..ContainerSpec::default()
     });
     let peer = Some("aaaa".to_owned());
-    (plan.network_of, plan.ipc_of, plan.pid_of) = (peer.clone(), peer.clone(), peer);
+    plan.network_of = peer.clone();
+    plan.ipc_of = peer.clone();
+    plan.pid_of = peer;
     plan
 }
 
@@ -290,10 +296,10 @@ fn full(minor: u16) -> ContainerPlan {
 fn endpoint(network: &str, mac_address: Option<String>) -> Endpoint {
     Endpoint {
         network: network.to_owned(),
-        address: mac_address.is_some().then(|| [10, 80, 32, 2].into()),
+        address: if mac_address.is_some() { Some([10, 80, 32, 2].into()) } else { None },
         aliases: texts(&["web", "www"]),
         gw_priority: i64::from(mac_address.is_some()),
-        interface_name: mac_address.is_some().then(|| "back0".to_owned()),
+        interface_name: if mac_address.is_some() { Some("back0".to_owned()) } else { None },
         mac_address,
     }
 }
@@ -312,7 +318,7 @@ fn mounts(minor: u16) -> Vec<PlannedMount> {
         MountKind::Volume {
             volume: "data".to_owned(),
             no_copy: true,
-            subpath: (minor >= 45).then(|| "a/b".to_owned()),
+            subpath: if minor >= 45 { Some("a/b".to_owned()) } else { None },
         },
         MountKind::Anonymous,
         bind(false, Some("rslave"), Some("disabled"), None),
@@ -322,8 +328,10 @@ fn mounts(minor: u16) -> Vec<PlannedMount> {
         MountKind::Tmpfs { size: Some(1024), mode: Some(0o1777), options: Vec::new() },
     ];
     if minor >= 48 {
-        let (image, subpath) = ("files:1".to_owned(), Some("etc".to_owned()));
-        kinds.push(MountKind::Image { image, subpath });
+        kinds.push(MountKind::Image {
+            image: "files:1".to_owned(),
+            subpath: Some("etc".to_owned()),
+        });
     }
     kinds.into_iter().map(mount).collect()
 }

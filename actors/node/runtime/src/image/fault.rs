@@ -56,9 +56,11 @@ pub(super) fn pull_fault(error: &ClientError) -> PullFault {
 fn reason_of(message: &str) -> Option<PullReason> {
     let message = message.to_lowercase();
     // GHCR sends the word alone. "Permission denied" is the error of a socket or file.
-    let is_denied = message.rsplit(':').next().is_some_and(|it| it.trim() == "denied");
-    let found = PATTERNS.iter().find(|(text, _)| message.contains(text));
-    found.map(|(_, reason)| *reason).or(is_denied.then_some(PullReason::Auth))
+    let is_denied = message.rsplit(':').next().is_some_and(|last| last.trim() == "denied");
+    if let Some((_, reason)) = PATTERNS.iter().find(|(text, _)| message.contains(text)) {
+        return Some(*reason);
+    }
+    if is_denied { Some(PullReason::Auth) } else { None }
 }
 
 /// Parses the `retry-after: <Go duration>` that registries put into error messages.
@@ -66,9 +68,10 @@ fn retry_after_ms(message: &str) -> Option<u64> {
     let message = message.to_lowercase();
     let (_, rest) = message.split_once("retry-after:")?;
     let rest = rest.trim_start();
-    let number = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
+    let number =
+        rest.find(|symbol: char| !symbol.is_ascii_digit() && symbol != '.').unwrap_or(rest.len());
     let value: f64 = rest[..number].parse().ok()?;
-    let unit: String = rest[number..].chars().take_while(|c| c.is_alphabetic()).collect();
+    let unit: String = rest[number..].chars().take_while(|symbol| symbol.is_alphabetic()).collect();
     let ms = match unit.as_str() {
         "ns" | "us" | "µs" | "μs" => 1.0,
         "ms" => value,

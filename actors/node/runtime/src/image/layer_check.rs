@@ -56,7 +56,7 @@ pub(super) async fn read_contents(archive: &ArchiveReader) -> Option<Contents> {
     let mut scan = Scan::default();
     for _ in 0..WINDOWS_MAX {
         let window = read_range(archive, scan.offset..scan.offset.checked_add(WINDOW)?).await;
-        scan.feed(&window.filter(|it| !it.is_empty())?).ok()?;
+        scan.feed(&window.filter(|bytes| !bytes.is_empty())?).ok()?;
         if scan.has_ended {
             let Scan { entries, manifest, end, .. } = scan;
             return Some(Contents { entries, manifest, end });
@@ -161,15 +161,19 @@ impl Scan {
     }
 
     fn take_header(&mut self) -> io::Result<()> {
-        let (block, extensions) =
-            (std::mem::take(&mut self.header), std::mem::take(&mut self.extensions));
+        let block = std::mem::take(&mut self.header);
+        let extensions = std::mem::take(&mut self.extensions);
         if block.iter().all(|byte| *byte == 0) {
             self.has_ended = true;
             return self.check();
         }
         let header = Header::from_byte_slice(&block);
-        let large = PaxExtensions::new(&extensions).flatten().find(|it| it.key() == Ok("size"));
-        let size = large.and_then(|it| it.value().ok()?.parse().ok()).or(header.entry_size().ok());
+        let large = PaxExtensions::new(&extensions)
+            .flatten()
+            .find(|extension| extension.key() == Ok("size"));
+        let size = large
+            .and_then(|extension| extension.value().ok()?.parse().ok())
+            .or(header.entry_size().ok());
         let ends = |size: u64| {
             let padded = size.checked_next_multiple_of(BLOCK as u64)?;
             Some((self.offset.checked_add(size)?, self.offset.checked_add(padded)?))
@@ -182,9 +186,13 @@ impl Scan {
             EntryType::XHeader => Content::Extensions,
             EntryType::GNULongName | EntryType::GNULongLink => Content::Other,
             kind => {
-                let link = header.link_name_bytes().filter(|_| kind.is_symlink());
-                let (span, data) = (self.end..end, self.offset..data_end);
-                let entry = Entry { span, data, first_byte: 0, link: link.map(|it| text(&it)) };
+                let link = if kind.is_symlink() { header.link_name_bytes() } else { None };
+                let entry = Entry {
+                    span: self.end..end,
+                    data: self.offset..data_end,
+                    first_byte: 0,
+                    link: link.map(|target| text(&target)),
+                };
                 self.entries.insert(name.clone(), entry);
                 self.end = end;
                 if name == MANIFEST { Content::Manifest } else { Content::Unread(name) }

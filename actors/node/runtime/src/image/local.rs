@@ -89,7 +89,7 @@ impl Engine {
             None,
         );
         let text: String = lines
-            .map_ok(|it| it.stream.unwrap_or_default())
+            .map_ok(|line| line.stream.unwrap_or_default())
             .try_collect()
             .await
             .map_err(|error| pull_fault(&error))?;
@@ -170,7 +170,11 @@ impl Engine {
             .filters(&HashMap::from([("reference", vec![repository])]))
             .build();
         let images = self.query_client().list_images(Some(options)).await.unwrap_or_default();
-        images.into_iter().flat_map(|it| [it.repo_tags, it.repo_digests]).flatten().collect()
+        images
+            .into_iter()
+            .flat_map(|image| [image.repo_tags, image.repo_digests])
+            .flatten()
+            .collect()
     }
 }
 

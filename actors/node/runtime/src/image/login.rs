@@ -20,7 +20,8 @@ pub(super) async fn with_logins<T, F: Future<Output = Result<T, PullFault>>>(
     logins: &[Login],
     request: impl Fn(Option<DockerCredentials>) -> F,
 ) -> Result<(T, Option<Login>), PullFault> {
-    let (mut untried, mut missing) = (logins.iter(), None);
+    let mut untried = logins.iter();
+    let mut missing = None;
     loop {
         let login = untried.next();
         let fault = match request(login.map(credentials)).await {
@@ -41,7 +42,7 @@ pub(super) async fn with_logins<T, F: Future<Output = Result<T, PullFault>>>(
 
 fn auth_error(logins: &[Login], anonymous: PullFault) -> PullFault {
     let users: Vec<_> =
-        logins.iter().map(|it| format!("{} for {}", it.username, it.registry)).collect();
+        logins.iter().map(|login| format!("{} for {}", login.username, login.registry)).collect();
     if users.is_empty() {
         return anonymous;
     }

@@ -50,7 +50,8 @@ impl Engine {
         archive: &ArchiveReader,
         id: Id,
     ) -> Result<Vec<String>, PullFault> {
-        let (mut loaded, mut incomplete) = (None, None);
+        let mut loaded = None;
+        let mut incomplete = None;
         for Trimmed { ranges, tail } in self.attempts(archive, id).await.unwrap_or_default() {
             let bytes = archive(Some(&ranges)).chain(stream::iter([Ok(tail)])).boxed();
             match self.load_images(bytes).await {
@@ -67,8 +68,9 @@ impl Engine {
             None => self.load_images(check_layers(archive(None))).await,
         };
         // Until here it has kept the new layers unpacked.
-        if let Some(id) = incomplete.filter(|id| !outcome.as_ref().is_ok_and(|it| it.contains(id)))
-            && self.inspect_image(&id).await.is_ok_and(|it| texts(&it["RepoTags"]).is_empty())
+        if let Some(id) = incomplete
+            && !outcome.as_ref().is_ok_and(|names| names.contains(&id))
+            && self.inspect_image(&id).await.is_ok_and(|image| texts(&image["RepoTags"]).is_empty())
         {
             let _ = self.command_client().remove_image(&id, None::<RemoveImageOptions>, None).await;
         }
@@ -77,35 +79,47 @@ impl Engine {
 
     /// Returns the archives to try before the whole one.
     async fn attempts(&self, archive: &ArchiveReader, id: Id) -> Option<Vec<Trimmed>> {
-        let (store, contents) = (self.image_store().await?, read_contents(archive).await?);
-        let config = trim::find_config(&contents).filter(|it| it.end - it.start <= KEPT_MAX as u64);
-        let config = read_range(archive, config?).await?;
+        let store = self.image_store().await?;
+        let contents = read_contents(archive).await?;
+        let place = trim::find_config(&contents)?;
+        if place.end - place.start > KEPT_MAX as u64 {
+            return None;
+        }
+        let config = read_range(archive, place).await?;
         let image = Image::new(&contents, &config)?;
         let known = self.known_layers(&image).await?;
         let ImageStore::Containerd { arch } = store else {
-            return (known > 0).then(|| vec![image.without(known)]);
+            return if known > 0 { Some(vec![image.without(known)]) } else { None };
         };
         // The archive may have further platforms, which its `manifest.json` does not list.
         if self.api() < REPORTS_BLOBS || *arch != image.arch {
             return None;
         }
+        let mut attempts = Vec::new();
         // A failed attempt reads the new layers in vain.
-        let short = image.is_much(known).then(|| match image.has_index() && id == Id::Stable {
-            true => Some(image.without(known)),
-            false => image.with_new_index(known),
-        });
+        if image.is_much(known) {
+            if image.has_index() && id == Id::Stable {
+                attempts.push(image.without(known));
+            } else {
+                attempts.extend(image.with_new_index(known));
+            }
+        }
         // Without an index, the engine would pick the blobs and so the id by what it happens to have.
-        let whole = (!image.has_index()).then(|| image.with_new_index(0));
-        Some([short, whole].into_iter().flatten().flatten().collect())
+        if !image.has_index() {
+            attempts.extend(image.with_new_index(0));
+        }
+        Some(attempts)
     }
 
     /// Returns the number of leading layers that the engine has.
     async fn known_layers(&self, image: &Image<'_>) -> Option<usize> {
         let mut layers = self.image_facts().layers.lock().await;
-        let (listed, mut earlier) =
-            (self.get("/images/json").await.ok()?, std::mem::take(&mut *layers));
-        for id in listed.as_array()?.iter().take(IMAGES_MAX).filter_map(|it| it["Id"].as_str()) {
-            let diff_ids = match earlier.remove(id).filter(|it| !it.is_empty()) {
+        let listed = self.get("/images/json").await.ok()?;
+        let mut earlier = std::mem::take(&mut *layers);
+        for id in
+            listed.as_array()?.iter().take(IMAGES_MAX).filter_map(|summary| summary["Id"].as_str())
+        {
+            let diff_ids = match earlier.remove(id).filter(|diff_ids| !diff_ids.is_empty()) {
                 Some(diff_ids) => diff_ids,
                 None => {
                     texts(&self.inspect_image(id).await.unwrap_or_default()["RootFS"]["Layers"])
@@ -113,20 +127,22 @@ impl Engine {
             };
             layers.insert(id.to_owned(), diff_ids);
         }
-        Some(layers.values().map(|it| image.shared_layers(it)).max().unwrap_or_default())
+        Some(
+            layers.values().map(|diff_ids| image.shared_layers(diff_ids)).max().unwrap_or_default(),
+        )
     }
 
     async fn is_complete(&self, id: &str) -> bool {
         let Some(ImageStore::Containerd { arch }) = self.image_store().await else { return true };
         let image = self.get_with(&format!("/images/{id}/json"), "?manifests=1").await;
-        let is_own = |it: &&Value| it["ImageData"]["Platform"]["architecture"] == *arch;
+        let is_own = |manifest: &&Value| manifest["ImageData"]["Platform"]["architecture"] == *arch;
         let image = image.unwrap_or_default();
         image["Manifests"]
             .as_array()
             .into_iter()
             .flatten()
             .filter(is_own)
-            .any(|it| it["Available"] == true)
+            .any(|manifest| manifest["Available"] == true)
     }
 
     async fn image_store(&self) -> Option<&ImageStore> {

@@ -160,7 +160,9 @@ impl PullTable {
             None => {
                 let progress = Progress::default();
                 let pull = Pull { engine: engine.clone(), image, progress: progress.clone() };
-                let (table, instance, ended) = (self.clone(), instance.clone(), key.clone());
+                let table = self.clone();
+                let instance = instance.clone();
+                let ended = key.clone();
                 let run = async move {
                     let download = task::attempt(async {
                         match &table.sources {
@@ -310,9 +312,11 @@ impl Layers {
     fn take(&mut self, line: &CreateImageInfo) {
         let (Some(id), Some(status)) = (&line.id, &line.status) else { return };
         let detail = line.progress_detail.as_ref();
-        let bytes = |n: Option<i64>| n.and_then(|n| u64::try_from(n).ok()).unwrap_or_default();
-        let (current, total) =
-            (bytes(detail.and_then(|d| d.current)), bytes(detail.and_then(|d| d.total)));
+        let bytes = |count: Option<i64>| {
+            count.and_then(|count| u64::try_from(count).ok()).unwrap_or_default()
+        };
+        let current = bytes(detail.and_then(|detail| detail.current));
+        let total = bytes(detail.and_then(|detail| detail.total));
         // Other lines, such as "Pulling from …", have the tag where layers have their id.
         match status.as_str() {
             "Pulling fs layer" | "Waiting" | "Verifying Checksum" | "Extracting" => {

@@ -34,10 +34,10 @@ pub struct Lookup {
 impl Lookup {
     /// Falls back to the current pin if the registry is unreachable or rate-limited.
     fn keep_current(&self, fault: &PullFault) -> Option<ResolvedImage> {
-        let pin = self
-            .current
-            .clone()
-            .filter(|_| matches!(fault.reason, PullReason::Network | PullReason::RateLimited))?;
+        if !matches!(fault.reason, PullReason::Network | PullReason::RateLimited) {
+            return None;
+        }
+        let pin = self.current.clone()?;
         Some(ResolvedImage {
             warning: Some(format!("{}: {}; keeping {}", pin.reference, fault.message, pin.digest)),
             ..pin.into()
@@ -74,7 +74,7 @@ impl Engine {
         copy: Option<&EngineImage>,
     ) -> Result<ResolvedImage, PullFault> {
         let reference = lookup.reference.as_str();
-        if let Some(image) = copy.filter(|it| it.built) {
+        if let Some(image) = copy.filter(|image| image.built) {
             return Ok(self.pin_build(lookup, image).await);
         }
         let own = copy.map(|image| pin_of(reference, image));
@@ -89,7 +89,10 @@ impl Engine {
                 self.query_registry(reference, lookup).await.ok()
             };
             let pin = ImagePin::registry(reference, digest);
-            return Ok(ResolvedImage { login: queried.and_then(|it| it.login), ..pin.into() });
+            return Ok(ResolvedImage {
+                login: queried.and_then(|answer| answer.login),
+                ..pin.into()
+            });
         }
         match own {
             None => self
@@ -100,7 +103,7 @@ impl Engine {
             Some(own) if own.local => Ok(own.into()),
             Some(own) => {
                 // The containerd store gives every image a repository digest, equal to its id.
-                let local = copy.is_some_and(|it| it.id == own.digest)
+                let local = copy.is_some_and(|image| image.id == own.digest)
                     && lookup.current.as_ref() != Some(&own);
                 self.choose(lookup, ImagePin { local, ..own }).await
             }
@@ -135,7 +138,8 @@ impl Engine {
                 || fault.reason == PullReason::Auth && !reference.contains('/')
         };
         let unanswered = |fault: &PullFault| {
-            let (reason, message) = (fault.reason.as_str(), &fault.message);
+            let reason = fault.reason.as_str();
+            let message = &fault.message;
             format!(
                 "the registry could not be asked for {reference} ({reason}: {message}); the local copy is used"
             )
@@ -160,9 +164,9 @@ impl Engine {
                 return Ok(own.into());
             }
             // A copy that is no build may be an old pull. An outage must not downgrade to it.
-            Err(fault) => match lookup.keep_current(&fault).filter(|_| !own.local) {
-                Some(kept) => return Ok(kept),
-                None => unanswered(&fault),
+            Err(fault) => match lookup.keep_current(&fault) {
+                Some(kept) if !own.local => return Ok(kept),
+                Some(_) | None => unanswered(&fault),
             },
         };
         Ok(ResolvedImage { warning: Some(warning), ..own.into() })
@@ -205,7 +209,7 @@ impl Engine {
 
 /// Pins an engine's image: by its digest in the repository of `reference`, or else by its id.
 pub fn pin_of(reference: &str, image: &EngineImage) -> ImagePin {
-    let mut digests = image.repo_digests.iter().filter_map(|it| it.split_once('@'));
+    let mut digests = image.repo_digests.iter().filter_map(|name| name.split_once('@'));
     let digest =
         digests.find(|(name, _)| canonical_repository(name) == canonical_repository(reference));
     ImagePin {
@@ -216,7 +220,7 @@ pub fn pin_of(reference: &str, image: &EngineImage) -> ImagePin {
 
 fn is_image_id(text: &str) -> bool {
     let digits = text.strip_prefix("sha256:").unwrap_or("");
-    digits.len() == 64 && digits.bytes().all(|b| b.is_ascii_hexdigit())
+    digits.len() == 64 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 pub(super) fn not_pullable(reference: &str) -> PullFault {
@@ -267,7 +271,7 @@ mod tests {
     fn an_image_without_digest_of_its_repository_is_local() {
         let image = |repo_digests: &[&str]| EngineImage {
             id: "sha256:id".to_owned(),
-            repo_digests: repo_digests.iter().map(|d| (*d).to_owned()).collect(),
+            repo_digests: repo_digests.iter().map(|digest| (*digest).to_owned()).collect(),
             ..EngineImage::default()
         };
         let pin = pin_of("web:1", &image(&[]));

@@ -35,18 +35,16 @@ pub(super) fn find_config(contents: &Contents) -> Option<Range<u64>> {
 
 impl<'a> Image<'a> {
     pub(super) fn new(contents: &'a Contents, config: &'a [u8]) -> Option<Image<'a>> {
-        let (listing, parsed) = (listing(contents)?, serde_json::from_slice::<Value>(config).ok()?);
+        let listing = listing(contents)?;
+        let parsed = serde_json::from_slice::<Value>(config).ok()?;
         let layers = listing["Layers"].as_array()?.iter().map(|name| file(contents, name));
         let layers: Vec<_> = layers.collect::<Option<_>>()?;
         let diff_ids = texts(&parsed["rootfs"]["diff_ids"]);
         let arch = parsed["architecture"].as_str()?.to_owned();
-        (diff_ids.len() == layers.len()).then_some(Image {
-            contents,
-            config,
-            arch,
-            diff_ids,
-            layers,
-        })
+        if diff_ids.len() != layers.len() {
+            return None;
+        }
+        Some(Image { contents, config, arch, diff_ids, layers })
     }
 
     pub(super) fn has_index(&self) -> bool {
@@ -61,7 +59,7 @@ impl<'a> Image<'a> {
 
     /// Returns true if the first `known` layers are a quarter of the archive or more.
     pub(super) fn is_much(&self, known: usize) -> bool {
-        let bytes: u64 = self.spans_of(known).iter().map(|it| it.end - it.start).sum();
+        let bytes: u64 = self.spans_of(known).iter().map(|span| span.end - span.start).sum();
         bytes >= self.contents.end / 4
     }
 
@@ -97,14 +95,15 @@ impl<'a> Image<'a> {
             tail.append_data(&mut header, name, text.as_bytes()).ok()?;
         }
         let mut omitted = self.spans_of(known);
-        let replaced = [INDEX, LAYOUT].into_iter().filter_map(|it| self.contents.entries.get(it));
-        omitted.extend(replaced.map(|it| it.span.clone()));
+        let replaced =
+            [INDEX, LAYOUT].into_iter().filter_map(|name| self.contents.entries.get(name));
+        omitted.extend(replaced.map(|entry| entry.span.clone()));
         Some(Trimmed { ranges: self.ranges_between(omitted), tail: tail.into_inner().ok()? })
     }
 
     /// Returns the places of the files that only the first `known` layers use.
     fn spans_of(&self, known: usize) -> Vec<Range<u64>> {
-        let uses = |layers: &[(&String, _)], name| layers.iter().any(|it| it.0 == name);
+        let uses = |layers: &[(&String, _)], name| layers.iter().any(|layer| layer.0 == name);
         let (old, new) = self.layers.split_at(known);
         let entries = self.contents.entries.iter();
         let unused = entries.filter(|(name, _)| uses(old, *name) && !uses(new, *name));
@@ -112,14 +111,15 @@ impl<'a> Image<'a> {
     }
 
     fn ranges_between(&self, mut omitted: Vec<Range<u64>>) -> Vec<Range<u64>> {
-        let (mut start, mut ranges) = (0, Vec::new());
-        omitted.sort_unstable_by_key(|it| it.start);
+        let mut start = 0;
+        let mut ranges = Vec::new();
+        omitted.sort_unstable_by_key(|span| span.start);
         for span in omitted {
             ranges.push(start..span.start);
             start = span.end;
         }
         ranges.push(start..self.contents.end);
-        ranges.retain(|it| !it.is_empty());
+        ranges.retain(|range| !range.is_empty());
         ranges
     }
 }
@@ -132,7 +132,7 @@ pub(super) fn texts(array: &Value) -> Vec<String> {
 /// Returns the entry of `manifest.json`, if that has exactly one, and one without names.
 fn listing(contents: &Contents) -> Option<Value> {
     let mut images: Vec<Value> = serde_json::from_slice(&contents.manifest).ok()?;
-    images.pop().filter(|it| images.is_empty() && texts(&it["RepoTags"]).is_empty())
+    images.pop().filter(|image| images.is_empty() && texts(&image["RepoTags"]).is_empty())
 }
 
 /// Finds a file, also behind the link that `docker save` writes for a repeated layer.
@@ -145,7 +145,7 @@ fn file<'a>(contents: &'a Contents, name: &Value) -> Option<(&'a String, &'a Ent
 }
 
 fn describe_layer(name: &str, entry: &Entry, diff_id: &str) -> Option<Value> {
-    let named = name.strip_prefix("blobs/").map(|it| it.replace('/', ":"));
+    let named = name.strip_prefix("blobs/").map(|path| path.replace('/', ":"));
     let (kind, digest) = match (named.as_deref().unwrap_or(diff_id), entry.first_byte) {
         (_, GZIP) => ("layer.v1.tar+gzip", named.as_deref()?),
         (digest, _) if digest == diff_id => ("layer.v1.tar", digest),
@@ -201,7 +201,7 @@ mod tests {
 
     fn cut(bytes: &[u8], ranges: &[Range<u64>]) -> Vec<u8> {
         let within = |offset: u64| (offset as usize).min(bytes.len());
-        let parts = ranges.iter().map(|it| &bytes[within(it.start)..within(it.end)]);
+        let parts = ranges.iter().map(|range| &bytes[within(range.start)..within(range.end)]);
         parts.collect::<Vec<_>>().concat()
     }
 
@@ -210,7 +210,8 @@ mod tests {
         bytes: &[u8],
         trim: impl Fn(&Image<'_>) -> Option<Trimmed>,
     ) -> Option<Vec<(String, Vec<u8>)>> {
-        let (stored, read) = (bytes.to_vec(), Arc::new(AtomicUsize::new(0)));
+        let stored = bytes.to_vec();
+        let read = Arc::new(AtomicUsize::new(0));
         let counter = read.clone();
         let reader: ArchiveReader = Arc::new(move |ranges| {
             let part = cut(&stored, ranges.unwrap());
@@ -224,7 +225,8 @@ mod tests {
         let bytes = [cut(bytes, &ranges), tail].concat();
         let mut archive = tar::Archive::new(bytes.as_slice());
         let files = archive.entries().unwrap().map(|entry| {
-            let (mut entry, mut content) = (entry.unwrap(), Vec::new());
+            let mut entry = entry.unwrap();
+            let mut content = Vec::new();
             std::io::copy(&mut entry, &mut content).unwrap();
             (entry.path().unwrap().display().to_string(), content)
         });
@@ -232,12 +234,13 @@ mod tests {
     }
 
     fn names(files: &[(String, Vec<u8>)]) -> String {
-        files.iter().map(|it| it.0.as_str()).collect::<Vec<_>>().join(" ")
+        files.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")
     }
 
     #[tokio::test]
     async fn only_the_leading_layers_that_an_image_shares_are_omitted() {
-        let (plain, linked) = ("manifest.json 3 1 c 2", "1/l 2/l 3/l>../1/l c manifest.json");
+        let plain = "manifest.json 3 1 c 2";
+        let linked = "1/l 2/l 3/l>../1/l c manifest.json";
         for (files, layers, other, expected) in [
             (plain, ["1", "2", "3"], "d:1 d:2 d:9", "manifest.json 3 c"),
             (plain, ["1", "2", "3"], "d:1 d:9 d:3", "manifest.json 3 c 2"),

@@ -48,7 +48,8 @@ impl Engine {
         let archive = archive().await.map_err(|error| unreadable(&error))?;
         let (repository, tag) = name.split_once(':').unwrap_or((name, "latest"));
         let options = CreateImageOptionsBuilder::new().from_src("-").repo(repository).tag(tag);
-        let (docker, body) = (self.client(IMPORT_TIMEOUT), bollard::body_try_stream(archive));
+        let docker = self.client(IMPORT_TIMEOUT);
+        let body = bollard::body_try_stream(archive);
         let progress = docker.create_image(Some(options.build()), Some(body), None);
         let imported = progress.try_for_each(|_| std::future::ready(Ok(()))).await;
         imported.map_err(|error| fault("import the image of the volume agent", &error))?;
@@ -101,7 +102,7 @@ async fn entry(
     let content = stream::try_unfold(file.take(size), |mut file| async move {
         let mut piece = Vec::with_capacity(PIECE);
         let read = file.read_buf(&mut piece).await?;
-        Ok((read > 0).then(|| (Bytes::from(piece), file)))
+        Ok(if read == 0 { None } else { Some((Bytes::from(piece), file)) })
     });
     let padding = Bytes::from(vec![0; (size.next_multiple_of(TAR_BLOCK) - size) as usize]);
     let start = stream::iter([Ok(Bytes::copy_from_slice(header.as_bytes()))]);
@@ -138,7 +139,8 @@ mod tests {
 
     #[tokio::test]
     async fn files_of_several_pieces_form_a_tar() {
-        let (file, content) = (tempfile::NamedTempFile::new().unwrap(), vec![7; PIECE + 3]);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let content = vec![7; PIECE + 3];
         std::fs::write(&file, &content).unwrap();
         let mut pieces: Vec<Bytes> = Vec::new();
         for path in ["/jacod", "/lib/libc.so.6"] {
@@ -147,7 +149,8 @@ mod tests {
         }
         let mut archive = tar::Archive::new(io::Cursor::new(pieces.concat()));
         let read = |entry: io::Result<tar::Entry<'_, _>>| {
-            let (mut entry, mut bytes) = (entry.unwrap(), Vec::new());
+            let mut entry = entry.unwrap();
+            let mut bytes = Vec::new();
             entry.read_to_end(&mut bytes).unwrap();
             assert!(bytes == content);
             entry.path().unwrap().display().to_string()

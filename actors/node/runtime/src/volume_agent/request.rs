@@ -57,7 +57,7 @@ pub(super) fn body(
     is_remapped: bool,
     has_weights: bool,
 ) -> ContainerCreateBody {
-    let texts = |texts: &[&str]| Some(texts.iter().map(|it| (*it).to_owned()).collect());
+    let texts = |texts: &[&str]| Some(texts.iter().map(|text| (*text).to_owned()).collect());
     let capabilities: &[&str] = match (plan.may_write, is_remapped) {
         (true, _) => {
             &["DAC_READ_SEARCH", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "MKNOD", "SETFCAP"]
@@ -81,8 +81,8 @@ pub(super) fn body(
         cap_add: texts(&capabilities),
         memory: Some(AgentPlan::MEMORY_MAX.cast_signed()),
         oom_score_adj: Some(OOM_SCORE_ADJUSTMENT),
-        cpu_shares: has_weights.then_some(CPU_SHARES),
-        blkio_weight: has_weights.then_some(IO_WEIGHT),
+        cpu_shares: if has_weights { Some(CPU_SHARES) } else { None },
+        blkio_weight: if has_weights { Some(IO_WEIGHT) } else { None },
         ..HostConfig::default()
     };
     ContainerCreateBody {
@@ -128,10 +128,9 @@ mod tests {
     #[test]
     fn only_an_agent_that_writes_can_change_owners() {
         let capabilities = |may_write, is_remapped| {
-            let (name, owner) = (String::new(), String::new());
             let plan = AgentPlan {
-                name,
-                owner,
+                name: String::new(),
+                owner: String::new(),
                 arguments: vec![],
                 mounts: vec![],
                 may_write,

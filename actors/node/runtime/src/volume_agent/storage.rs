@@ -33,17 +33,20 @@ impl Engine {
     pub async fn volume_layout(&self, name: &str) -> Result<Option<VolumeLayout>, EngineFault> {
         let Some(volume) = self.find_volume(name).await? else { return Ok(None) };
         let is_plain = volume.driver == "local" && !volume.options.contains_key("device");
+        if !is_plain {
+            return Ok(Some(VolumeLayout::Mounted));
+        }
         let above = volume.mountpoint.strip_suffix(VolumeLayout::FILES);
-        let Some(above) = above.and_then(|it| it.strip_suffix('/')).filter(|_| is_plain) else {
+        let Some(above) = above.and_then(|path| path.strip_suffix('/')) else {
             return Ok(Some(VolumeLayout::Mounted));
         };
         // Some users replace `_data` with a link to another disk, and the agent follows no link.
         let expected = real_path(above.to_owned()).await;
-        let expected = expected.map(|it| format!("{it}/{}", VolumeLayout::FILES));
-        Ok(Some(match real_path(volume.mountpoint.clone()).await == expected {
-            true => VolumeLayout::Below(above.to_owned()),
-            false => VolumeLayout::Mounted,
-        }))
+        let expected = expected.map(|real| format!("{real}/{}", VolumeLayout::FILES));
+        if real_path(volume.mountpoint.clone()).await != expected {
+            return Ok(Some(VolumeLayout::Mounted));
+        }
+        Ok(Some(VolumeLayout::Below(above.to_owned())))
     }
 
     /// Returns the paths at which an image declares volumes, or `None` if the engine lacks it.
@@ -53,7 +56,7 @@ impl Engine {
     ) -> Result<Option<BTreeSet<String>>, EngineFault> {
         let found = self.inspect_pinned(&image.exact_name()).await;
         let failed = |reason| EngineFault { op: "inspect image", reason, retry: true };
-        Ok(found.map_err(|it| failed(it.message))?.map(|(_, image)| {
+        Ok(found.map_err(|fault| failed(fault.message))?.map(|(_, image)| {
             let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
             let paths = paths.map(|(path, _)| path.trim_end_matches('/').to_owned());
             paths.filter(|path| path.starts_with('/')).collect()
@@ -99,7 +102,7 @@ impl Engine {
         for mount in &plan.mounts {
             let AgentSource::Volume(name) = &mount.source else { continue };
             let found = self.find_volume(name).await?;
-            if found.is_some_and(|it| it.labels.contains_key(INVENTED_LABEL)) {
+            if found.is_some_and(|volume| volume.labels.contains_key(INVENTED_LABEL)) {
                 self.remove_agent(&plan.name).await?;
                 self.remove_volume(name).await?;
                 return Err(refusal(format!("volume {name} has just been removed")));

@@ -38,7 +38,8 @@ impl Harness {
         host.import_probe(&probe_binary().unwrap(), IMAGE).unwrap();
         let (sender, inputs) = unbounded_channel();
         let files = host.run_dir().join("files");
-        let (docker_host, run_dir) = (host.docker_host(), host.run_dir().to_owned());
+        let docker_host = host.docker_host();
+        let run_dir = host.run_dir().to_owned();
         let config = EngineConfig { content: None, images: None, docker_host, files, run_dir };
         let driver = DriverHandle::spawn(config, &ClusterId::new(CLUSTER), move |input| {
             // The receiver is dropped first when a test ends.
@@ -77,9 +78,7 @@ impl Harness {
 
     pub(crate) async fn event(&mut self, id: &str, wanted: EngineEvent) {
         self.wait(&format!("{wanted:?}"), |input| match input {
-            Input::Event { container, event } => {
-                (container == id && *event == wanted).then_some(())
-            }
+            Input::Event { container, event } if container == id && *event == wanted => Some(()),
             _ => None,
         })
         .await;
@@ -93,7 +92,9 @@ impl Harness {
     }
 
     pub(crate) async fn outcome(&mut self, op: OpId) -> Input {
-        self.wait("outcome", |input| (op_of(input) == Some(op)).then(|| input.clone())).await
+        let answer =
+            |input: &Input| if op_of(input) == Some(op) { Some(input.clone()) } else { None };
+        self.wait("outcome", answer).await
     }
 
     pub(crate) async fn finish(

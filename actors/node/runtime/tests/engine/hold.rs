@@ -31,7 +31,8 @@ fn instance() -> Instance {
 }
 
 async fn hold(harness: &mut Harness, id: &str, limit: Duration) -> Result<Hold, Fault> {
-    let (driver, sources): (DriverHandle, _) = (harness.driver.clone(), texts(&["data"]));
+    let driver = harness.driver.clone();
+    let sources = texts(&["data"]);
     let core = async {
         let reserved = harness.wait("reservation", |input| match input {
             Input::Hold { hold, request: HoldRequest::Reserve { .. } } => Some(*hold),
@@ -53,8 +54,8 @@ async fn until_state(harness: &Harness, id: &str, wanted: &str) {
 }
 
 async fn output(driver: &DriverHandle, of: &Instance, command: &[&str]) -> Result<String, Fault> {
-    let (mut output, mut all) =
-        (driver.run_for_output(of, &texts(command), None).await?, Vec::new());
+    let mut output = driver.run_for_output(of, &texts(command), None).await?;
+    let mut all = Vec::new();
     while let Some(bytes) = output.next().await? {
         all.extend(bytes);
     }

@@ -31,7 +31,8 @@ async fn pull(
     image: &ImagePin,
     policy: PullPolicy,
 ) -> Result<(), PullFault> {
-    let (instance, image) = ("shop-web-0.g1".parse().unwrap(), image.clone());
+    let instance = "shop-web-0.g1".parse().unwrap();
+    let image = image.clone();
     match harness.run(|op| Effect::Pull { op, instance, image, policy, platform: None }).await {
         Input::Pulled { result, .. } => result,
         other => panic!("{other:?}"),
@@ -64,18 +65,18 @@ async fn references_are_pinned_and_pulled_by_digest() {
     harness.host().run_docker(&["rmi", "--force", PUSHED, IMAGE]).unwrap();
     let absent = pull(&mut harness, &found.pin, PullPolicy::Never).await.unwrap_err();
     assert_eq!(absent.reason, PullReason::NotFound);
-    let id = |n: u64| jaco_kit_core::OpId(1_000 + n);
-    for n in 0..2 {
+    let id = |index: u64| jaco_kit_core::OpId(1_000 + index);
+    for index in 0..2 {
         harness.driver.run(Effect::Pull {
-            op: id(n),
-            instance: format!("shop-web-{n}.g1").parse().unwrap(),
+            op: id(index),
+            instance: format!("shop-web-{index}.g1").parse().unwrap(),
             image: found.pin.clone(),
             policy: PullPolicy::Missing,
             platform: None,
         });
     }
-    for n in 0..2 {
-        let pulled = harness.outcome(id(n)).await;
+    for index in 0..2 {
+        let pulled = harness.outcome(id(index)).await;
         assert!(matches!(pulled, Input::Pulled { result: Ok(()), .. }), "{pulled:?}");
     }
     assert_eq!(harness.driver.pulls().progress(&"shop-web-0.g1".parse().unwrap()), None);

@@ -33,7 +33,8 @@ fn reply(request: &str) -> &'static str {
 async fn engine() -> (Engine, Requests, tempfile::TempDir) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("docker.sock");
-    let (listener, requests) = (UnixListener::bind(&path).unwrap(), Requests::default());
+    let listener = UnixListener::bind(&path).unwrap();
+    let requests = Requests::default();
     let recorded = requests.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let line = format!("{} {}", request.method(), request.uri().path());

@@ -228,7 +228,7 @@ async fn an_engine_that_dies_or_hangs_is_noticed() {
     let Input::Observed { result: Err(fault), .. } = late else { panic!("{late:?}") };
     assert!(fault.retry);
     jaco_lab::until("dockerd to end", std::time::Duration::from_secs(10), || {
-        Ok(harness.host().engine_pid().is_err().then_some(()))
+        Ok(if harness.host().engine_pid().is_err() { Some(()) } else { None })
     })
     .unwrap();
     // The killed dockerd stays a zombie of this process, so a new dockerd would consider the old

@@ -143,7 +143,8 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     assert_ne!(raw["Mounts"][0]["Source"], file.as_str());
 
     for container in [guest, id] {
-        let (stopped, grace) = (container.clone(), jaco_model::Millis(500));
+        let stopped = container.clone();
+        let grace = jaco_model::Millis(500);
         harness.finish(|op| Effect::Stop { op, container: stopped, grace }).await.unwrap();
         harness.finish(|op| Effect::Remove { op, container }).await.unwrap();
     }
@@ -169,7 +170,9 @@ impl Drop for OpenConnection {
 }
 
 async fn count(harness: &mut Harness, container: &str, port: u16, from: Ipv4Addr) -> Connections {
-    let (container, ports, from) = (container.to_owned(), [port].into(), [from].into());
+    let container = container.to_owned();
+    let ports = [port].into();
+    let from = [from].into();
     let input = harness
         .run(|op| Effect::CountConnections { op, container, ports, from, outside: None })
         .await;

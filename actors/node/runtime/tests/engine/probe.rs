@@ -85,14 +85,15 @@ async fn http_probes_judge_by_the_status() {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = vec![0; 2048];
-            let n = stream.read(&mut request).await.unwrap();
-            let request = String::from_utf8_lossy(&request[..n]).to_lowercase();
+            let length = stream.read(&mut request).await.unwrap();
+            let request = String::from_utf8_lossy(&request[..length]).to_lowercase();
             let healthy = request.starts_with("get /well ")
                 && request.contains("\r\nhost: web\r\n")
                 && request.contains("\r\nx-test: yes\r\n");
-            let response = match healthy {
-                true => "HTTP/1.1 302 Found\r\ncontent-length: 0\r\n\r\n".to_owned(),
-                false => format!("HTTP/1.1 503 No\r\n\r\nnot yet {}", "x".repeat(9_000)),
+            let response = if healthy {
+                "HTTP/1.1 302 Found\r\ncontent-length: 0\r\n\r\n".to_owned()
+            } else {
+                format!("HTTP/1.1 503 No\r\n\r\nnot yet {}", "x".repeat(9_000))
             };
             // The prober may have seen enough before the end.
             let _cut = stream.write_all(response.as_bytes()).await;
