@@ -119,8 +119,7 @@ impl AcmeCa {
         let is_open = |order: &Order| {
             order.domain == domain && matches!(order.stage, Stage::Pending | Stage::Ready)
         };
-        let open = self.orders.iter().position(is_open);
-        if let Some(at) = open.filter(|_| look) {
+        if look && let Some(at) = self.orders.iter().position(is_open) {
             return Ok(CallResponse::Order { url: url(at) });
         }
         if self.orders.iter().any(|order| is_open(order) && order.sender == sender) {

@@ -80,7 +80,9 @@ impl World {
                     self.check_token(secret_hash, &node);
                 }
                 let following = self.host(host).following;
-                let lineage = following.and_then(|it| it.target).unwrap_or(self.host(host).lineage);
+                let lineage = following
+                    .and_then(|following| following.target)
+                    .unwrap_or(self.host(host).lineage);
                 let peers = self.peers_for(&node, lineage);
                 if peers.is_empty() {
                     // No running daemon can list the members, so treat the response as lost.
@@ -121,8 +123,10 @@ impl World {
     /// Returns the members from the newest published state that includes `joiner`.
     fn peers_for(&self, joiner: &NodeId, lineage: Lineage) -> Vec<PeerRecord> {
         let running =
-            self.hosts.iter().filter(|it| it.lineage == lineage).filter_map(Host::running);
-        let views = running.filter(|it| it.published.is_some()).map(|it| it.member.view());
+            self.hosts.iter().filter(|host| host.lineage == lineage).filter_map(Host::running);
+        let views = running
+            .filter(|process| process.published.is_some())
+            .map(|process| process.member.view());
         let knows = views.filter(|view| view.state.nodes.contains_key(joiner));
         let newest = knows.max_by_key(|view| view.state.applied_index);
         newest.map(|view| view.member_list("").peers).unwrap_or_default()

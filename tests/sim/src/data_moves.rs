@@ -21,24 +21,24 @@ pub(crate) const BACKUP: &str = "backup";
 pub(crate) const SLOW_STOP: Millis = Millis::secs(6);
 
 const VOLUME: &str = "books";
-const FOLDER: &str = "/srv/journal";
-/// A symlink to [`FOLDER`] on every host.
+const DIRECTORY: &str = "/srv/journal";
+/// A symlink to [`DIRECTORY`] on every host.
 const LINK: &str = "/opt/journal";
 
 /// Services with their data. Each piece has one owner, and the first service depends on the second.
 const LAYOUTS: [&[(&str, &[&str])]; 6] = [
-    &[("db", &[VOLUME, FOLDER])],
+    &[("db", &[VOLUME, DIRECTORY])],
     &[("postgres", &[VOLUME, LINK])],
-    &[("db", &[VOLUME]), ("queue", &[FOLDER])],
+    &[("db", &[VOLUME]), ("queue", &[DIRECTORY])],
     &[("db", &[LINK]), ("queue", &[VOLUME])],
-    &[("db", &[]), ("postgres", &[VOLUME, FOLDER])],
+    &[("db", &[]), ("postgres", &[VOLUME, DIRECTORY])],
     &[("queue", &[VOLUME, "/srv/journal/../journal/wal"])],
 ];
 
 /// Resolves a mount as a host does.
 pub(crate) fn data_mount(planned: &PlannedMount) -> Option<DataMount> {
     let source = planned.volume.as_deref().or(planned.mount.bind_source())?.to_owned();
-    let real = source.replace(LINK, FOLDER).replace("/../journal", "");
+    let real = source.replace(LINK, DIRECTORY).replace("/../journal", "");
     Some(DataMount { source, real, target: planned.mount.target.clone() })
 }
 
@@ -46,16 +46,19 @@ impl World {
     /// Now and then sends the next change. After the faults it deletes the deployment, once that
     /// has come to rest.
     pub(crate) fn move_data(&mut self) {
-        let is_busy = self.requests.open().any(|it| matches!(it.owner, Owner::DataMover));
+        let is_busy = self.requests.open().any(|request| matches!(request.owner, Owner::DataMover));
         if self.plan.level == 1 || self.rescue.is_some() || self.backups.is_some() || is_busy {
             return;
         }
         let state = &self.ledger.newest;
-        let mut ours =
-            DEPLOYMENTS.iter().filter_map(|it| state.deployments.get(&DeploymentName::from(*it)));
-        let live = ours.find(|it| it.deleting.is_none());
-        let delete =
-            |it: &Deployment| Command::Delete { deployment: it.name.clone(), volumes: false };
+        let mut ours = DEPLOYMENTS
+            .iter()
+            .filter_map(|name| state.deployments.get(&DeploymentName::from(*name)));
+        let live = ours.find(|deployment| deployment.deleting.is_none());
+        let delete = |deployment: &Deployment| Command::Delete {
+            deployment: deployment.name.clone(),
+            volumes: false,
+        };
         let random = &mut self.random;
         let command = match (self.phase, live) {
             (Phase::Heal { .. }, Some(live)) if is_at_rest(state, live) => delete(live),
@@ -82,7 +85,7 @@ impl World {
     /// wait for each other's data.
     pub(crate) fn check_data_moved(&self) -> Result<(), String> {
         let mut deployments = self.ledger.newest.deployments.keys();
-        match deployments.find(|it| DEPLOYMENTS.contains(&it.as_str())) {
+        match deployments.find(|name| DEPLOYMENTS.contains(&name.as_str())) {
             Some(name) => Err(format!("{name} does not come to rest")),
             None => Ok(()),
         }
@@ -92,10 +95,10 @@ impl World {
 /// Returns true if the deployment runs, or waits for an operator.
 fn is_at_rest(state: &State, deployment: &Deployment) -> bool {
     let status = deployment_status(state, deployment).status;
-    let replicas = state.replicas.values().filter(|it| it.deployment == deployment.name);
-    let mut reasons = replicas.filter_map(|it| it.waiting.as_ref());
+    let replicas = state.replicas.values().filter(|replica| replica.deployment == deployment.name);
+    let mut reasons = replicas.filter_map(|replica| replica.waiting.as_ref());
     matches!(status, DeploymentStatus::Active | DeploymentStatus::Paused)
-        || reasons.any(|it| it.code != ErrorCode::DependsOnUnmet)
+        || reasons.any(|reason| reason.code != ErrorCode::DependsOnUnmet)
 }
 
 fn layout(deployment: &str, choice: u64) -> Command {
@@ -105,11 +108,13 @@ fn layout(deployment: &str, choice: u64) -> Command {
         let (service, condition) = (second.name.clone(), Condition::ServiceHealthy);
         first.depends_on.push(Dependency { service, condition, required: true, restart: false });
     }
-    services.push(writer(BACKUP, &[VOLUME, FOLDER]));
+    services.push(writer(BACKUP, &[VOLUME, DIRECTORY]));
     let mut request = apply(&deployment.into(), 0, 0, 0, None);
-    let pin = |it: &ServiceSpec| (it.name.clone(), ImagePin::registry("web:0", "sha256:web:0"));
+    let pin =
+        |service: &ServiceSpec| (service.name.clone(), ImagePin::registry("web:0", "sha256:web:0"));
     request.images = services.iter().map(pin).collect();
-    request.spec.services = services.into_iter().map(|it| (it.name.clone(), it)).collect();
+    request.spec.services =
+        services.into_iter().map(|service| (service.name.clone(), service)).collect();
     let (name, driver) = (VOLUME.to_owned(), "local".to_owned());
     let volume = VolumeSpec { name, driver, external: true, ..VolumeSpec::default() };
     request.spec.volumes.insert(VOLUME.to_owned(), volume);

@@ -144,7 +144,7 @@ impl Engine {
     }
 
     pub(crate) fn start(&mut self, id: &str, now: Micros) -> Outcome<Option<EngineEvent>> {
-        self.inspect(id).map_or(Ok(()), |it| self.require_primaries(&it.volumes))?;
+        self.inspect(id).map_or(Ok(()), |container| self.require_primaries(&container.volumes))?;
         let made = self.made;
         let Some(Container { facts, networks, has_healthcheck, .. }) = self.containers.get_mut(id)
         else {
@@ -169,7 +169,7 @@ impl Engine {
     /// Fails as the driver does if one of the volumes has a marker that is not `primary`.
     fn require_primaries(&self, volumes: &BTreeSet<String>) -> Outcome<()> {
         let mut markers = volumes.iter().filter_map(|name| self.markers.get(name));
-        match markers.find(|it| it.role != Role::Primary) {
+        match markers.find(|marker| marker.role != Role::Primary) {
             Some(marker) => Err(transient_error(EngineFault::NOT_PRIMARY, marker.role.as_str())),
             None => Ok(()),
         }

@@ -159,12 +159,18 @@ impl World {
     fn break_cores(&mut self, host: HostId) {
         let World { hosts, random, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref_mut() else { return };
-        let shells = process.cores.all().into_iter().filter(|_| random.chance(400));
-        shells.for_each(|shell| shell.panic_at_next_step());
+        for shell in process.cores.all() {
+            if random.chance(400) {
+                shell.panic_at_next_step();
+            }
+        }
     }
 
     fn toggle_drain(&mut self, host: HostId) {
-        let node = self.host(host).node.as_ref().filter(|_| self.plan.level > 1);
+        if self.plan.level <= 1 {
+            return;
+        }
+        let node = self.host(host).node.as_ref();
         let Some(node) = node.and_then(|node| self.ledger.newest.nodes.get(node)).cloned() else {
             return;
         };

@@ -130,6 +130,7 @@ impl World {
 
     /// A process that exits before its node has seen its open port cannot be told from a job.
     fn has_served(&self, id: &InstanceId) -> bool {
-        self.ledger.newest.instances.get(id).is_some_and(|it| !it.status.listening.is_empty())
+        let instance = self.ledger.newest.instances.get(id);
+        instance.is_some_and(|instance| !instance.status.listening.is_empty())
     }
 }

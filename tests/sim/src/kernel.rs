@@ -42,10 +42,12 @@ impl Kernel {
         delta: &Delta,
         generation: u32,
     ) -> Result<Written, FirewallError> {
-        let table = self.table.as_mut().filter(|_| generation == self.generation);
-        let Some(table) = table else {
-            let message = "somebody else wrote in between".to_owned();
-            return Err(FirewallError { kind: FirewallErrorKind::Conflict, message });
+        let table = match &mut self.table {
+            Some(table) if generation == self.generation => table,
+            _ => {
+                let message = "somebody else wrote in between".to_owned();
+                return Err(FirewallError { kind: FirewallErrorKind::Conflict, message });
+            }
         };
         delta.apply(table);
         self.generation += 1;

@@ -265,7 +265,9 @@ impl World {
 
     /// Cancels the reports about volumes of a daemon that has ended.
     pub(crate) fn cancel_reports_of(&mut self, host: HostId) {
-        self.requests.open.retain(|_, it| !matches!(it.owner, Owner::Volumes(of, _) if of == host));
+        self.requests
+            .open
+            .retain(|_, request| !matches!(request.owner, Owner::Volumes(of, _) if of == host));
     }
 
     fn command_ends(&mut self, request: Request, answer: Result<Reply, Fault>) {

@@ -81,7 +81,7 @@ impl Plan {
             // The scenario ends the faults.
             chaos: 3_600 * SECOND,
             faults: FAULTS
-                .map(|(it, weight)| weight * u64::from(EARLY_FAULTS.contains(&it)))
+                .map(|(fault, weight)| weight * u64::from(EARLY_FAULTS.contains(&fault)))
                 .into(),
             has_readers: false,
             clients: 3,
@@ -140,7 +140,7 @@ impl World {
     }
 
     fn survivors(&self, rescue: &Rescue) -> Vec<HostId> {
-        self.hosts.iter().map(|host| host.id).filter(|it| !rescue.lost.contains(it)).collect()
+        self.hosts.iter().map(|host| host.id).filter(|id| !rescue.lost.contains(id)).collect()
     }
 
     fn rescue_cluster(&mut self, rescue: &Rescue) -> Step {
@@ -177,8 +177,11 @@ impl World {
             Ok::<_, String>((node, report, log))
         };
         let (node, own, log) = describe(host)?;
-        let others = reachable.iter().filter(|it| **it != host).map(|it| describe(*it));
-        let others = others.map(|it| it.map(|(node, report, _)| (node, Contact::Survivor(report))));
+        let others = reachable.iter().filter(|other| **other != host).map(|other| describe(*other));
+        let others = others.map(|described| {
+            let (node, report, _) = described?;
+            Ok::<_, String>((node, Contact::Survivor(report)))
+        });
         let others = others.collect::<Result<_, _>>()?;
         let survey = Survey { state: &log.state, own, uncommitted: log.uncommitted(), others };
         let request = RecoverRequest { confirm: Some("sim".to_owned()), force: true };
@@ -188,7 +191,8 @@ impl World {
         let now = WallMs(self.clock(host).wall.0);
         let file = log.rescue((node, raft_id), lineage, survey.reachable(), now);
         let file = file.map_err(|fault| fault.to_string())?;
-        let state = decode_state(file.meta.at.index, &file.data).map_err(|it| it.to_string())?;
+        let state =
+            decode_state(file.meta.at.index, &file.data).map_err(|error| error.to_string())?;
         self.begin_lineage(&state, file.meta.members.clone());
         let log = first_log(file.meta.at, &file.meta.members);
         self.replace_log(host, lineage, Disk::with_snapshot(raft_id, log, file.data));
@@ -207,7 +211,8 @@ impl World {
         let survivors = self.survivors(rescue);
         let answers = |host: &HostId| {
             let host = self.host(*host);
-            let is_loaded = host.running().is_some_and(|it| it.member.state().cluster.is_some());
+            let is_loaded =
+                host.running().is_some_and(|process| process.member.state().cluster.is_some());
             host.lineage != Lineage::FIRST && is_loaded && host.paused_until.is_none()
         };
         let is_heard = survivors.iter().any(answers);
@@ -216,7 +221,7 @@ impl World {
         } else if is_heard {
             // Nothing keeps the returning hosts from hearing of the rescue.
             self.network = crate::plan::NetworkConditions::healthy();
-            self.plan.faults = FAULTS.map(|(it, _)| u64::from(it == Fault::SlowDisk)).into();
+            self.plan.faults = FAULTS.map(|(fault, _)| u64::from(fault == Fault::SlowDisk)).into();
             rescue.leaders_at_return = Some(self.ledger_of(Lineage::FIRST).leader_count());
         }
         for host in &rescue.lost {
@@ -238,11 +243,9 @@ impl World {
             rescue.listed.iter().any(|line| line.contains(&format!(" deployment={name} ")))
         };
         let state = &self.ledger.newest;
-        match rescue
-            .acknowledged
-            .iter()
-            .find(|it| !state.deployments.contains_key(*it) && !is_listed(it))
-        {
+        let is_lost =
+            |name: &&DeploymentName| !state.deployments.contains_key(*name) && !is_listed(name);
+        match rescue.acknowledged.iter().find(is_lost) {
             Some(name) => {
                 Err(format!("invariant 201: {name} was acknowledged, and is dropped unlisted"))
             }

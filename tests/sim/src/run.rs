@@ -81,11 +81,13 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         world.violate(format!("panic: {what}"));
     }
     let ended_incidents = world.alerts.n_ended();
-    let succeeded = world.backups.as_ref().map(|it| (it.backups.len(), it.restores.len()));
+    let succeeded =
+        world.backups.as_ref().map(|scenario| (scenario.backups.len(), scenario.restores.len()));
     let (backups, restores) = succeeded.unwrap_or_default();
     let World { trace, violation, now, ledger, clients, stranded, rescue, schedules, .. } = world;
-    let (begins, n_recorded) = schedules.map_or((0, 0), |it| (it.begins, it.n_recorded()));
-    let n_acknowledged = rescue.as_ref().map_or(0, |it| it.acknowledged.len());
+    let (begins, n_recorded) =
+        schedules.map_or((0, 0), |scenario| (scenario.begins, scenario.n_recorded()));
+    let n_acknowledged = rescue.as_ref().map_or(0, |rescue| rescue.acknowledged.len());
     let (hash, events) = (trace.hash(), trace.count());
     let lines = trace.into_lines();
     Outcome {
@@ -96,7 +98,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         entries: ledger.newest.applied_index,
         operations: (clients.history.len() + n_acknowledged + n_recorded + backups + restores)
             as u64,
-        listed: rescue.map_or(0, |it| it.listed.len() as u64),
+        listed: rescue.map_or(0, |rescue| rescue.listed.len() as u64),
         stranded,
         ended_incidents,
         backups,
@@ -154,7 +156,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let is_upgrading = seed.is_multiple_of(4) && bug.is_none() && !has_backups && unfit.is_none();
     let plan = if is_upgrading { plan.at_released_level() } else { plan };
     let mut world = World {
-        now: schedules.as_ref().map_or(0, |it| it.begins),
+        now: schedules.as_ref().map_or(0, |scenario| scenario.begins),
         queue: Queue::new(),
         hosts: bootstrap::hosts(&plan, &mut random),
         trace: Trace::new(detail),

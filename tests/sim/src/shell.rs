@@ -63,7 +63,9 @@ impl<C: Routed> Shell<C> {
         effects: Vec<C::Effect>,
     ) -> Vec<Step> {
         self.core.check_invariants();
-        if let Some(factory) = self.factory.as_ref().filter(|_| self.is_doomed) {
+        if self.is_doomed
+            && let Some(factory) = &self.factory
+        {
             (self.is_doomed, self.epoch) = (false, self.epoch + 1);
             self.core = factory(now, self.epoch);
             self.batch.clear();

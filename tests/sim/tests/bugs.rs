@@ -23,7 +23,8 @@ const INVARIANTS: [(Bug, &str); 5] = [
 fn finds_every_injected_bug() {
     let mut missed = Vec::new();
     for bug in Bug::all() {
-        let expected = INVARIANTS.iter().find(|it| it.0 == bug).map_or("", |it| it.1);
+        let found = INVARIANTS.iter().find(|(of, _)| *of == bug);
+        let expected = found.map_or("", |(_, invariant)| *invariant);
         match first_failure(bug) {
             Some((seed, what)) if what.contains(expected) => {
                 println!("{} {seed}: {what}", bug.name());

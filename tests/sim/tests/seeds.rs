@@ -69,7 +69,7 @@ fn seeds_57_to_64_pass() {
 #[test]
 fn rescues_drop_no_command_without_listing_it() {
     let outcomes = passing((1..=12).map(|seed| RESCUE_SEEDS + seed));
-    let with_conflict = outcomes.iter().filter(|it| it.listed > 0).count();
+    let with_conflict = outcomes.iter().filter(|outcome| outcome.listed > 0).count();
     assert!((1..outcomes.len()).contains(&with_conflict), "{with_conflict}");
 }
 

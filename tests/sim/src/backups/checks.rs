@@ -13,10 +13,14 @@ impl World {
     /// has that state.
     pub(super) fn check_one_hold(&mut self, id: u64, group: &GroupKey) {
         let operations = &self.ledger.newest.data_operations;
-        let counts = |id: &u64| operations.get(id).is_some_and(|it| it.phase != DataPhase::Failed);
+        let counts = |id: &u64| {
+            operations.get(id).is_some_and(|operation| operation.phase != DataPhase::Failed)
+        };
         let mut notes = self.hosts.iter().flat_map(|host| &host.hold_notes);
-        let other = notes.find(|(of, it)| counts(of) && it.group.service == group.service);
-        if let Some((_, other)) = other.filter(|_| counts(&id)) {
+        let other = notes.find(|(of, note)| counts(of) && note.group.service == group.service);
+        if let Some((_, other)) = other
+            && counts(&id)
+        {
             self.violate(format!("invariant 244: {group} is held beside {}", other.group));
         }
     }
@@ -27,24 +31,27 @@ impl World {
         let Effect::Start { container, .. } = effect else { return };
         let Some(facts) = this.engine.inspect(container) else { return };
         let is_unfinished = |volume: &&String| {
-            let role = this.engine.markers.get(*volume).map(|it| it.role);
-            name_of(volume) != *volume && role.is_none_or(|it| it == Role::Filling)
+            let role = this.engine.markers.get(*volume).map(|marker| marker.role);
+            name_of(volume) != *volume && role.is_none_or(|role| role == Role::Filling)
         };
-        let state = this.running().and_then(|it| it.volumes.state.as_ref());
+        let state = this.running().and_then(|process| process.volumes.state.as_ref());
         if let Some(volume) = facts.volumes.iter().find(is_unfinished) {
             self.violate(format!("invariant 245: {host} starts a container on {volume}"));
-        } else if let Some(volume) = state.and_then(|it| replaced_volume(this, &facts, it)) {
+        } else if let Some(volume) = state.and_then(|state| replaced_volume(this, &facts, state)) {
             self.violate(format!("invariant 246: {host} starts a container on {volume}"));
         }
     }
 
     /// Invariant 246: routes and DNS answers have only instances of the state.
     pub(crate) fn check_no_replaced_instance(&mut self) {
+        if self.backups.is_none() {
+            return;
+        }
         let state = &self.ledger.newest;
-        let found = state.instances.values().filter(|_| self.backups.is_some()).find_map(|it| {
-            let host = self.host(self.host_of(&it.node)?);
-            let volume = replaced_volume(host, host.engine.by_instance(&it.id)?, state)?;
-            Some(format!("invariant 246: the state has {}, which mounts {volume}", it.id))
+        let found = state.instances.values().find_map(|instance| {
+            let host = self.host(self.host_of(&instance.node)?);
+            let volume = replaced_volume(host, host.engine.by_instance(&instance.id)?, state)?;
+            Some(format!("invariant 246: the state has {}, which mounts {volume}", instance.id))
         });
         self.require(found.map_or(Ok(()), Err));
     }
@@ -58,40 +65,46 @@ impl World {
         if let Some(open) = state.open_operations().next() {
             return Err(format!("operation {} of {} is {:?}", open.id, open.group, open.phase));
         }
-        if let Some(copy) = state.volume_copies.values().find(|it| !it.is_marked) {
+        if let Some(copy) = state.volume_copies.values().find(|copy| !copy.is_marked) {
             return Err(format!("{} is not marked as {:?}", copy.location(), copy.role));
         }
-        for (host, node) in self.hosts.iter().filter_map(|it| Some((it, it.node.as_ref()?))) {
+        for (host, node) in self.hosts.iter().filter_map(|host| Some((host, host.node.as_ref()?))) {
             let mut marked = host.engine.markers.keys();
-            if let Some(volume) = marked.find(|it| copy_at(state, it, node).is_none()) {
+            if let Some(volume) = marked.find(|volume| copy_at(state, volume, node).is_none()) {
                 return Err(format!("{} has {volume}, and the state does not", host.id));
             }
         }
         let groups = state.groups_of(&DEPLOYMENT.into());
-        let (running, off): (Vec<_>, Vec<_>) = groups.iter().partition(|it| self.runs(it));
-        match running.len() == 1 + RING_REPLICAS as usize {
-            true => Ok(()),
-            false => Err(format!("{:?} are off", Vec::from_iter(off.iter().map(|it| &it.key)))),
+        let (running, off): (Vec<_>, Vec<_>) = groups.iter().partition(|group| self.runs(group));
+        if running.len() != 1 + RING_REPLICAS as usize {
+            let keys = Vec::from_iter(off.iter().map(|group| &group.key));
+            return Err(format!("{keys:?} are off"));
         }
+        Ok(())
     }
 
     fn runs(&self, group: &DataGroup) -> bool {
-        let Some(host) = group.node.as_ref().and_then(|it| self.host_of(it)) else { return false };
+        let Some(host) = group.node.as_ref().and_then(|node| self.host_of(node)) else {
+            return false;
+        };
         let (host, state) = (self.host(host), &self.ledger.newest);
         let has_data = |facts: &ContainerFacts| {
             let mut names = group.parts.iter().map(|(part, source)| source.copy_name(part));
-            names.all(|name| facts.volumes.iter().any(|it| name_of(it) == name))
+            names.all(|name| facts.volumes.iter().any(|volume| name_of(volume) == name))
         };
-        let mut running = host.engine.containers().filter(|it| it.running && !it.paused);
-        running.any(|it| has_data(it) && replaced_volume(host, it, state).is_none())
+        let mut running =
+            host.engine.containers().filter(|container| container.running && !container.paused);
+        running.any(|container| {
+            has_data(container) && replaced_volume(host, container, state).is_none()
+        })
     }
 }
 
 /// Returns a volume of the container whose epoch is older than one that the state has.
 fn replaced_volume(host: &Host, facts: &ContainerFacts, state: &State) -> Option<String> {
     let is_replaced = |volume: &&String| {
-        let epoch = host.engine.markers.get(*volume).map_or(0, |it| it.epoch);
-        state.copies_named(name_of(volume)).any(|it| it.epoch > epoch)
+        let epoch = host.engine.markers.get(*volume).map_or(0, |marker| marker.epoch);
+        state.copies_named(name_of(volume)).any(|copy| copy.epoch > epoch)
     };
     facts.volumes.iter().find(is_replaced).cloned()
 }

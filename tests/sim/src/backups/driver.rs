@@ -74,15 +74,15 @@ impl Driver {
 impl World {
     /// Takes the steps that are due, and starts the work that the daemon's state has.
     pub(super) fn drive_volumes(&mut self, host: HostId) {
-        let running = self.host(host).running().filter(|_| self.host(host).paused_until.is_none());
-        let Some((process, state)) = running.and_then(|it| Some((it, it.published.clone()?)))
-        else {
+        if self.host(host).paused_until.is_some() {
             return;
-        };
+        }
+        let Some(process) = self.host(host).running() else { return };
+        let Some(state) = process.published.clone() else { return };
         let (me, mut jobs) = (process.me.clone(), process.volumes.jobs.clone());
         jobs.retain(|work, job| {
             let owner = Owner::Volumes(host, job.number);
-            if self.requests.open().any(|it| it.owner == owner) {
+            if self.requests.open().any(|request| request.owner == owner) {
                 return true;
             }
             let goes_on = job.step != Step::Done;
@@ -91,7 +91,9 @@ impl World {
             }
             goes_on
         });
-        let Some(driver) = self.process_mut(host).map(|it| &mut it.volumes) else { return };
+        let Some(driver) = self.process_mut(host).map(|process| &mut process.volumes) else {
+            return;
+        };
         for work in next_work(&state, &me, &jobs.keys().cloned().collect()) {
             driver.last_job += 1;
             jobs.insert(work, Job { number: driver.last_job, step: Step::Begin, due: 0 });
@@ -142,8 +144,9 @@ impl World {
         step: Step,
     ) -> Result<Next, &'static str> {
         let operation = state.data_operations.get(&id);
-        let operation =
-            operation.filter(|it| it.phase == DataPhase::Waiting || is_performed(it.phase));
+        let operation = operation.filter(|operation| {
+            operation.phase == DataPhase::Waiting || is_performed(operation.phase)
+        });
         let operation = operation.ok_or("the cluster has ended the operation")?;
         if self.host(host).engine.mode != Mode::Up {
             return Err("the engine does not answer");
@@ -151,9 +154,10 @@ impl World {
         if step == Step::Transfer && self.phase == Phase::Chaos && self.random.chance(100) {
             return Err("the target does not answer");
         }
-        match is_backup(operation) {
-            true => self.back_up(host, state, operation, step),
-            false => self.fill(host, state, operation, step),
+        if is_backup(operation) {
+            self.back_up(host, state, operation, step)
+        } else {
+            self.fill(host, state, operation, step)
         }
     }
 
@@ -166,7 +170,7 @@ impl World {
     ) -> Result<Next, &'static str> {
         let (id, group) = (operation.id, state.group(&operation.group).ok_or("no such group")?);
         let phase = |phase| Some(DataReport::Phase { operation: id, phase });
-        let notice = self.process_mut(host).and_then(|it| it.volumes.notices.remove(&id));
+        let notice = self.process_mut(host).and_then(|process| process.volumes.notices.remove(&id));
         Ok(match (step, notice) {
             (Step::Begin, _) => (Step::Prepare, phase(DataPhase::Capturing)),
             (Step::Prepare, _) => {
@@ -224,8 +228,8 @@ impl World {
             (Step::Prepare, DataWork::Restore(restore)) => {
                 let engine = &mut self.host_mut(host).engine;
                 for (_, key) in &restore.copies {
-                    let plan = state.volume_copies.get(key).and_then(|it| copy_plan(state, it));
-                    let plan = plan.filter(|it| !engine.has_volume(&it.name));
+                    let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
+                    let plan = plan.filter(|plan| !engine.has_volume(&plan.name));
                     let plan = plan.ok_or("the copy cannot be created")?;
                     engine.ensure_volume(plan.name.clone(), plan.labels);
                     engine.markers.insert(plan.name, Marker { role: Role::Filling, epoch: 0 });
@@ -244,10 +248,12 @@ impl World {
         name: &str,
         me: &NodeId,
     ) -> Option<DataReport> {
-        let unmarked = state.copies_named(name).filter(|it| {
-            it.key.node == *me && !it.is_marked && matches!(it.role, Role::Primary | Role::Retired)
+        let unmarked = state.copies_named(name).filter(|copy| {
+            copy.key.node == *me
+                && !copy.is_marked
+                && matches!(copy.role, Role::Primary | Role::Retired)
         });
-        let copy = unmarked.min_by_key(|it| it.role == Role::Primary)?;
+        let copy = unmarked.min_by_key(|copy| copy.role == Role::Primary)?;
         let engine = &mut self.host_mut(host).engine;
         let mut role = copy.role;
         if engine.has_volume(&copy.location()) {
@@ -260,9 +266,10 @@ impl World {
 
     /// Removes a copy, unless a container has it. The work is then chosen again.
     fn remove_copy(&mut self, host: HostId, state: &State, key: &CopyKey) -> Option<DataReport> {
-        let name = state.volume_copies.get(key).filter(|it| it.role == Role::Removing)?.location();
+        let name =
+            state.volume_copies.get(key).filter(|copy| copy.role == Role::Removing)?.location();
         let engine = &mut self.host_mut(host).engine;
-        if engine.containers().any(|it| it.volumes.contains(&name)) {
+        if engine.containers().any(|container| container.volumes.contains(&name)) {
             return None;
         }
         engine.remove_volume(&name);

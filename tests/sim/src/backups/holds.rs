@@ -26,11 +26,12 @@ impl World {
         group: &DataGroup,
     ) {
         let node = &operation.node;
-        let instances = state.group_instances(group).into_iter().filter(|it| it.node == *node);
+        let instances =
+            state.group_instances(group).into_iter().filter(|instance| instance.node == *node);
         let names = group.parts.iter().map(|(part, source)| source.copy_name(part));
         let request = HoldRequest::Reserve {
             kind: kind_of(group),
-            replicas: instances.map(|it| it.id.replica.clone()).collect(),
+            replicas: instances.map(|instance| instance.id.replica.clone()).collect(),
             sources: names.filter_map(|name| volume_location(state, &name, node)).collect(),
         };
         self.request_hold(host, operation.id, request);
@@ -46,11 +47,15 @@ impl World {
     ) -> HoldKind {
         self.check_one_hold(id, &group.key);
         let (kind, engine) = (kind_of(group), &self.host(host).engine);
-        let found = members.iter().filter_map(|it| engine.inspect(it));
-        let running = found.filter(|it| it.running && (kind == HoldKind::Stop || !it.paused));
-        let runs: HeldRuns = running.map(|it| (it.id, it.started_at_ms)).collect();
-        for container in runs.keys().filter(|_| kind == HoldKind::Pause) {
-            self.set_paused(host, container.clone(), true);
+        let found = members.iter().filter_map(|member| engine.inspect(member));
+        let running = found
+            .filter(|container| container.running && (kind == HoldKind::Stop || !container.paused));
+        let runs: HeldRuns =
+            running.map(|container| (container.id, container.started_at_ms)).collect();
+        if kind == HoldKind::Pause {
+            for container in runs.keys() {
+                self.set_paused(host, container.clone(), true);
+            }
         }
         self.host_mut(host).hold_notes.insert(id, Note { group: group.key.clone(), kind, runs });
         kind
@@ -64,7 +69,7 @@ impl World {
     /// Ends the pauses that a daemon has left behind, as the watchdog or the next daemon does.
     pub(super) fn end_abandoned_pauses(&mut self, host: HostId) {
         let this = self.host(host);
-        let is_held = |id: u64| this.running().is_some_and(|it| it.volumes.holds(id));
+        let is_held = |id: u64| this.running().is_some_and(|process| process.volumes.holds(id));
         for id in Vec::from_iter(this.hold_notes.keys().copied().filter(|id| !is_held(*id))) {
             self.end_pause(host, id);
         }
@@ -72,9 +77,10 @@ impl World {
 
     fn end_pause(&mut self, host: HostId, id: u64) {
         let this = self.host_mut(host);
-        let is_pause = this.hold_notes.get(&id).is_some_and(|it| it.kind == HoldKind::Pause);
+        let is_pause = this.hold_notes.get(&id).is_some_and(|note| note.kind == HoldKind::Pause);
         if is_pause && this.engine.mode == Mode::Up {
-            let runs = this.hold_notes.remove(&id).into_iter().flat_map(|it| it.runs.into_keys());
+            let runs =
+                this.hold_notes.remove(&id).into_iter().flat_map(|note| note.runs.into_keys());
             runs.for_each(|container| self.set_paused(host, container, false));
         }
     }
@@ -94,7 +100,9 @@ impl World {
 
     pub(crate) fn notify_holder(&mut self, host: HostId, id: u64, notice: HoldNotice) {
         if notice == HoldNotice::Ended {
-            self.host_mut(host).hold_notes.retain(|of, it| *of != id || it.kind == HoldKind::Pause);
+            self.host_mut(host)
+                .hold_notes
+                .retain(|of, note| *of != id || note.kind == HoldKind::Pause);
         }
         if let Some(process) = self.process_mut(host) {
             process.volumes.notices.insert(id, notice);

@@ -98,7 +98,11 @@ impl World {
     pub(crate) fn advance_backups(&mut self) {
         let Some(scenario) = &mut self.backups else { return };
         let state = self.ledger.newest.clone();
-        for done in state.data_operations.values().filter(|it| it.phase == DataPhase::Succeeded) {
+        for done in state
+            .data_operations
+            .values()
+            .filter(|operation| operation.phase == DataPhase::Succeeded)
+        {
             match done.work {
                 DataWork::Restore(_) => scenario.restores.insert(done.id),
                 DataWork::Promote(_) => scenario.promotions.insert(done.id),
@@ -109,7 +113,7 @@ impl World {
             self.end_abandoned_pauses(host);
             self.drive_volumes(host);
         }
-        if self.requests.open().any(|it| it.owner == Owner::DataMover) {
+        if self.requests.open().any(|request| request.owner == Owner::DataMover) {
             return;
         }
         let command = match self.phase {
@@ -126,8 +130,10 @@ impl World {
     fn change_data(&mut self, state: &State) -> Option<Command> {
         let groups = state.groups_of(&DEPLOYMENT.into());
         let mut lost = groups.clone();
-        lost.retain(|it| it.node.as_ref().is_some_and(|node| !is_usable(state, node)));
-        if let Some(group) = self.random.pick(&lost).filter(|_| self.random.chance(500)) {
+        lost.retain(|group| group.node.as_ref().is_some_and(|node| !is_usable(state, node)));
+        if let Some(group) = self.random.pick(&lost)
+            && self.random.chance(500)
+        {
             return self.restore_anywhere(state, &group);
         }
         let group = self.random.pick(&groups)?;
@@ -145,7 +151,8 @@ impl World {
                 DataChange::Cancel { group: self.random.pick(&open)?.group.clone() }
             }
             4 => {
-                let retired = state.volume_copies.values().filter(|it| it.role == Role::Retired);
+                let retired =
+                    state.volume_copies.values().filter(|copy| copy.role == Role::Retired);
                 DataChange::RemoveCopy(self.random.pick(&Vec::from_iter(retired))?.key.clone())
             }
             _ => {
@@ -173,20 +180,20 @@ impl World {
 
     /// Restores a group whose node was removed, or is being removed.
     fn restore_lost_data(&mut self, state: &State) -> Option<Command> {
-        let leaves = |node| state.nodes.get(node).is_none_or(|it| it.leaving.is_some());
+        let leaves = |node| state.nodes.get(node).is_none_or(|node| node.leaving.is_some());
         let groups = state.groups_of(&DEPLOYMENT.into());
-        let mut idle = groups.iter().filter(|it| state.open_operation(&it.key).is_none());
-        let group = idle.find(|it| it.node.as_ref().is_some_and(leaves))?;
+        let mut idle = groups.iter().filter(|group| state.open_operation(&group.key).is_none());
+        let group = idle.find(|group| group.node.as_ref().is_some_and(leaves))?;
         self.restore_anywhere(state, group)
     }
 
     fn restore_anywhere(&mut self, state: &State, group: &DataGroup) -> Option<Command> {
-        let nodes = Vec::from_iter(state.nodes.keys().filter(|it| is_usable(state, it)));
+        let nodes = Vec::from_iter(state.nodes.keys().filter(|node| is_usable(state, node)));
         Some(restore(state, group, self.random.pick(&nodes)?.clone()))
     }
 }
 
 fn is_usable(state: &State, node: &NodeId) -> bool {
-    let node = state.nodes.get(node).filter(|it| it.status == NodeStatus::Ready);
-    node.is_some_and(|it| it.schedulable && it.leaving.is_none() && !it.lacks_engine())
+    let node = state.nodes.get(node).filter(|node| node.status == NodeStatus::Ready);
+    node.is_some_and(|node| node.schedulable && node.leaving.is_none() && !node.lacks_engine())
 }

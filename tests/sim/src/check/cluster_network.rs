@@ -34,10 +34,10 @@ fn check_firewall(host: &Host, process: &Process) -> Result<(), String> {
     let Some(policy) = process.cores.firewall.core.policy() else {
         return Err(format!("{}: the firewall has no policy", host.id));
     };
-    match host.kernel.table() == Some(&jaco_firewall_core::ruleset(policy)) {
-        true => Ok(()),
-        false => Err(format!("{}: the kernel's ruleset differs from the policy", host.id)),
+    if host.kernel.table() != Some(&jaco_firewall_core::ruleset(policy)) {
+        return Err(format!("{}: the kernel's ruleset differs from the policy", host.id));
     }
+    Ok(())
 }
 
 fn check_mesh(host: &Host, process: &Process, state: &State) -> Result<(), String> {
@@ -80,11 +80,12 @@ fn check_names(
     for service in spec.services.keys() {
         let Some(name) = QueryName::from_text(service.as_str()) else { continue };
         let those = |holds: fn(InstanceState) -> bool| -> BTreeSet<Ipv4Addr> {
-            let all = state
-                .instances
-                .values()
-                .filter(|it| it.deployment == client.deployment && it.service == *service);
-            all.filter(|it| holds(it.status.state)).flat_map(|it| addresses(it)).collect()
+            let all = state.instances.values().filter(|instance| {
+                instance.deployment == client.deployment && instance.service == *service
+            });
+            all.filter(|instance| holds(instance.status.state))
+                .flat_map(|instance| addresses(instance))
+                .collect()
         };
         let ready = those(InstanceState::is_ready);
         let expected = if ready.is_empty() { those(InstanceState::has_process) } else { ready };

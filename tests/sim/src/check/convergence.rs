@@ -46,7 +46,8 @@ impl World {
         }
         if let Some(node) = state.nodes.values().find(|node| !is_at_rest(state, node)) {
             let (name, status, leaving) = (&node.name, node.status, node.leaving);
-            let left: Vec<_> = state.unfinished_on(&node.id).map(|it| it.id.to_string()).collect();
+            let left: Vec<_> =
+                state.unfinished_on(&node.id).map(|instance| instance.id.to_string()).collect();
             return Err(format!("{name} is {status:?}, leaving {leaving:?}, with {left:?}"));
         }
         if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
@@ -143,7 +144,7 @@ fn is_at_rest(state: &State, node: &Node) -> bool {
     let is_held = || {
         state.instances_on(&node.id).any(|of| {
             let replica = state.replicas.get(&of.id.replica);
-            is_paused(&of.deployment) || replica.is_some_and(|it| waits_for_data(it))
+            is_paused(&of.deployment) || replica.is_some_and(|replica| waits_for_data(replica))
         })
     };
     node.status == NodeStatus::Ready && (node.leaving.is_none() || is_held())

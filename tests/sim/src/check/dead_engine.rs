@@ -33,11 +33,13 @@ impl Host {
         let runs = self.engine.by_instance(&instance.id).is_some_and(|facts| facts.running);
         let may_have_completed =
             spec.restart.condition != RestartCondition::Any && spec.ports.is_empty();
-        let waiting = state.replicas.get(&instance.id.replica).and_then(|it| it.waiting.as_ref());
+        let waiting =
+            state.replicas.get(&instance.id.replica).and_then(|replica| replica.waiting.as_ref());
         let fits_nowhere = waiting.is_some_and(|fault| fault.code == ErrorCode::Unschedulable);
         let is_tied = spec.writes_data() || spec.on_node_loss.action == NodeLossAction::Wait;
         let has_failed = instance.status.state == InstanceState::Failed;
-        let has_successor = state.instances_of(&instance.id.replica).any(|it| it.id > instance.id);
+        let has_successor =
+            state.instances_of(&instance.id.replica).any(|other| other.id > instance.id);
         runs || has_failed || has_successor || may_have_completed || is_tied || fits_nowhere
     }
 }

@@ -177,7 +177,7 @@ impl World {
         // A removed host keeps its containers until it is told, while their names can be used again.
         let members = &self.ledger.newest.nodes;
         let is_member =
-            |host: &&Host| host.node.as_ref().is_some_and(|it| members.contains_key(it));
+            |host: &&Host| host.node.as_ref().is_some_and(|node| members.contains_key(node));
         let elsewhere = self.hosts.iter().filter(is_member).find(|host| {
             host.id != operation.incarnation.host && host.engine.by_instance(id).is_some()
         });

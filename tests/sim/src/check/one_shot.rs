@@ -35,7 +35,12 @@ impl World {
         };
         let mut due = Vec::new();
         for host in &self.hosts {
-            due.extend(host.engine.containers().filter(is_due).map(|it| (host.id, it.clone())));
+            due.extend(
+                host.engine
+                    .containers()
+                    .filter(is_due)
+                    .map(|container| (host.id, container.clone())),
+            );
         }
         for (host, facts) in due {
             self.one_shot.ended.extend(facts.instance);
@@ -64,10 +69,12 @@ impl OneShot {
     }
 
     fn record(&mut self, state: &State) -> Result<(), String> {
-        let mut completed =
-            state.instances.values().filter(|it| it.status.state == InstanceState::Completed);
+        let mut completed = state
+            .instances
+            .values()
+            .filter(|instance| instance.status.state == InstanceState::Completed);
         let ends_itself = |id| self.ended.contains(id) || crate::hopeless::is_of(id, "quitting");
-        if let Some(instance) = completed.find(|it| !ends_itself(&it.id)) {
+        if let Some(instance) = completed.find(|instance| !ends_itself(&instance.id)) {
             return Err(format!("invariant 130: {} is completed, but was stopped", instance.id));
         }
         let Some(replica) = state.replicas.get(&ReplicaId::from(ONE_SHOT)) else { return Ok(()) };
@@ -79,7 +86,7 @@ impl OneShot {
             return Err("invariant 131: the one-shot is no longer completed".to_owned());
         }
         self.completed_at =
-            self.completed_at.or(Some(state.applied_index)).filter(|_| is_completed);
+            if is_completed { self.completed_at.or(Some(state.applied_index)) } else { None };
         self.is_settled =
             self.completed_at.is_some_and(|at| state.applied_index > at + ENTRIES_IN_FLIGHT);
         Ok(())

@@ -11,12 +11,13 @@ impl World {
     /// Checked whenever a container starts.
     pub(crate) fn check_one_writer(&mut self, host: HostId, container: &str) {
         let engine = &self.host(host).engine;
-        let is_owner = |it: &Writer| {
-            !it.name.contains(BACKUP) && engine.inspect(&it.id).is_some_and(|facts| facts.running)
+        let is_owner = |writer: &Writer| {
+            !writer.name.contains(BACKUP)
+                && engine.inspect(&writer.id).is_some_and(|facts| facts.running)
         };
         let owners: Vec<Writer> = engine.writers().into_iter().filter(is_owner).collect();
-        let Some(new) = owners.iter().find(|it| it.id == container) else { return };
-        for other in owners.iter().filter(|it| it.id != container) {
+        let Some(new) = owners.iter().find(|owner| owner.id == container) else { return };
+        for other in owners.iter().filter(|owner| owner.id != container) {
             let mut pairs = new
                 .mounts
                 .iter()

@@ -51,7 +51,7 @@ impl World {
             return Err(statement);
         }
         let replicas = self.ledger.newest.replicas.values();
-        for replica in replicas.filter(|it| it.deployment.as_str() == HOPELESS) {
+        for replica in replicas.filter(|replica| replica.deployment.as_str() == HOPELESS) {
             let view = self.why(replica);
             let blamed = view.chain.iter().find_map(|step| step.code.as_deref());
             let causes = CAUSES.iter().filter(|(service, _)| *service == replica.service.as_str());
@@ -65,7 +65,8 @@ impl World {
     /// Returns true if no fault keeps a report from being committed. Engines may be down.
     fn can_report(&self) -> bool {
         let works = |host: &Host| {
-            host.running().is_some_and(|it| it.leader.is_some() && it.published.is_some())
+            host.running()
+                .is_some_and(|process| process.leader.is_some() && process.published.is_some())
                 && host.paused_until.is_none()
                 && self.ailment(host.id).is_none()
                 && host.disk.as_ref().is_some_and(|disk| !disk.is_full)
@@ -80,9 +81,11 @@ impl World {
         for replica in state.replicas.values() {
             let (view, instance) = (self.why(replica), assess(state, replica).instance);
             // Each instance has its own time.
-            let name = instance.map_or_else(|| replica.id.to_string(), |it| it.id.to_string());
-            let is_off =
-                instance.is_none_or(|it| !self.serves(it) && !self.one_shot.has_ended(&it.id));
+            let name =
+                instance.map_or_else(|| replica.id.to_string(), |instance| instance.id.to_string());
+            let is_off = instance.is_none_or(|instance| {
+                !self.serves(instance) && !self.one_shot.has_ended(&instance.id)
+            });
             if view.hint.is_some_and(|hint| hint.starts_with("in progress")) {
                 found.push(format!("invariant 140: why says that {name} is in progress"));
             } else if view.ok && is_off {
@@ -102,7 +105,7 @@ impl World {
         let state = &self.ledger.newest;
         let spec = state
             .current(&replica.deployment)
-            .and_then(|it| it.spec.services.get(&replica.service));
+            .and_then(|revision| revision.spec.services.get(&replica.service));
         let slots = state.replicas_of(&(replica.deployment.clone(), replica.service.clone()));
         let wanted = state.deployments.get(&replica.deployment).zip(spec);
         wanted.is_some_and(|(of, spec)| {

@@ -110,8 +110,11 @@ impl World {
         self.think(client);
         let RequestKind::Command(Command::Apply(deployment)) = &request.kind else { return };
         let name = deployment.spec.name.clone();
-        if let Some(rescue) = self.rescue.as_mut().filter(|_| answer.is_ok()) {
-            rescue.acknowledged.extend(name.as_str().starts_with(UNIQUE).then(|| name.clone()));
+        if answer.is_ok()
+            && name.as_str().starts_with(UNIQUE)
+            && let Some(rescue) = &mut self.rescue
+        {
+            rescue.acknowledged.insert(name.clone());
         }
         if !REGISTERS.contains(&name.as_str()) {
             return;

@@ -74,17 +74,19 @@ impl Ledger {
         self.steps_back += u32::from(went_back);
         let is_after_faults = healed_at.is_some_and(|at| at.abs_diff(now) < TIME_OFF_MAX);
         for schedule in &mut self.schedules {
-            let is_paused = state.schedules.get(&schedule.key).is_some_and(|it| it.paused);
+            let is_paused = state.schedules.get(&schedule.key).is_some_and(|stored| stored.paused);
             if went_back || schedule.is_paused {
                 schedule.checked_until = now;
             }
             schedule.is_paused &= is_paused;
             let service = (schedule.key.deployment.clone(), schedule.key.service.clone());
             // One entry of a batch may have pruned the records that another has made.
-            let n_ended = state.runs_of(&service).filter(|it| it.state.has_ended()).count();
+            let n_ended = state.runs_of(&service).filter(|run| run.state.has_ended()).count();
             let first_new =
-                state.runs_of(&service).find(|it| !schedule.runs.contains_key(it.id.as_str()));
-            if let Some(run) = first_new.filter(|_| is_batch && n_ended >= HISTORY as usize)
+                state.runs_of(&service).find(|run| !schedule.runs.contains_key(run.id.as_str()));
+            if is_batch
+                && n_ended >= HISTORY as usize
+                && let Some(run) = first_new
                 && let Trigger::Schedule { time: Some(time), .. } = run.trigger
             {
                 schedule.checked_until = schedule.checked_until.max(time.0.min(now));
@@ -122,12 +124,16 @@ impl Ledger {
             let is_first = !std::mem::replace(&mut self.has_job_started, true);
             return is_first.then_some(()).ok_or(format!("invariant 214: {instance} runs again"));
         }
-        let found = self.schedules.iter_mut().find_map(|it| Some((*it.runs.get(id)?, it)));
+        let found = self
+            .schedules
+            .iter_mut()
+            .find_map(|schedule| Some((*schedule.runs.get(id)?, schedule)));
         let (time, schedule) = found.ok_or(format!("invariant 211: {id} has no record"))?;
         if !schedule.started.insert(time) {
             return Err(format!("invariant 210: {id} is the second start for {time}"));
         }
-        let own = running.iter().filter(|it| schedule.runs.contains_key(it.replica.as_str()));
+        let own =
+            running.iter().filter(|instance| schedule.runs.contains_key(instance.replica.as_str()));
         let own = Vec::from_iter(own.map(ToString::to_string));
         if schedule.concurrency == Concurrency::Forbid && own.len() > 1 {
             return Err(format!("invariant 212: {own:?} overlap"));

@@ -135,8 +135,9 @@ fn job(name: &str) -> ServiceSpec {
 fn deployment(name: &str, services: Vec<ServiceSpec>) -> Command {
     let mut request = apply(&DeploymentName::from(name), 0, 0, 0, None);
     let pin = ImagePin::registry("web:0", "sha256:web:0");
-    request.images = services.iter().map(|it| (it.name.clone(), pin.clone())).collect();
-    request.spec.services = services.into_iter().map(|it| (it.name.clone(), it)).collect();
+    request.images = services.iter().map(|service| (service.name.clone(), pin.clone())).collect();
+    request.spec.services =
+        services.into_iter().map(|service| (service.name.clone(), service)).collect();
     Command::Apply(Box::new(request))
 }
 
@@ -174,8 +175,8 @@ impl World {
         // Long runs would only delay the end.
         let due = scenario.processes.extract_if(.., |(ends, ..)| *ends <= now || !is_chaos);
         for (_, host, container) in due {
-            let facts = self.host(host).engine.inspect(&container).filter(|it| it.running);
-            self.one_shot.ended.extend(facts.and_then(|it| it.instance));
+            let facts = self.host(host).engine.inspect(&container).filter(|facts| facts.running);
+            self.one_shot.ended.extend(facts.and_then(|facts| facts.instance));
             self.end_process(host, container, 0);
         }
         if is_chaos && scenario.has_jumps && self.random.chance(20) {
@@ -202,10 +203,13 @@ impl World {
 
     /// Pauses or resumes one of the schedules that are in the other state.
     fn pause_schedules(&mut self, paused: bool) {
-        let others = self.ledger.newest.schedules.values().filter(|it| it.paused != paused);
-        let others = Vec::from_iter(others.map(|it| it.key.clone()));
-        let is_busy = self.requests.open().any(|it| it.owner == Owner::Operator);
-        if let Some(key) = self.random.pick(&others).filter(|_| !is_busy) {
+        let others =
+            self.ledger.newest.schedules.values().filter(|schedule| schedule.paused != paused);
+        let others = Vec::from_iter(others.map(|schedule| schedule.key.clone()));
+        let is_busy = self.requests.open().any(|request| request.owner == Owner::Operator);
+        if let Some(key) = self.random.pick(&others)
+            && !is_busy
+        {
             let change = Box::new(RunChange::Pause { schedules: vec![key], paused });
             let command = RequestKind::Command(Command::ChangeRuns { change });
             self.start_request(Owner::Operator, command, None);
@@ -214,8 +218,11 @@ impl World {
 
     /// Checks the start of a process, and plans its end. Some outlast the next time.
     pub(crate) fn run_started(&mut self, host: HostId, container: &str) {
-        let instance = self.host(host).engine.inspect(container).and_then(|it| it.instance);
-        let Some(instance) = instance.filter(|_| self.schedules.is_some()) else { return };
+        if self.schedules.is_none() {
+            return;
+        }
+        let instance = self.host(host).engine.inspect(container).and_then(|facts| facts.instance);
+        let Some(instance) = instance else { return };
         let is_long = instance.replica.as_str() == JOB || self.random.chance(300);
         let seconds = if is_long { self.random.between(30, 90) } else { self.random.below(10) };
         let running = self.running_on_members();
@@ -228,10 +235,13 @@ impl World {
     /// Ignores removed hosts, because a forced removal asserts that the host is powered off.
     fn running_on_members(&self) -> Vec<InstanceId> {
         let members =
-            self.ledger.newest.nodes.values().filter(|it| it.leaving != Some(Leaving::Force));
+            self.ledger.newest.nodes.values().filter(|node| node.leaving != Some(Leaving::Force));
         let hosts = members.filter_map(|node| self.host_of(&node.id));
         let containers = hosts.flat_map(|host| self.host(host).engine.containers());
-        containers.filter(|it| it.running).filter_map(|it| it.instance.clone()).collect()
+        containers
+            .filter(|container| container.running)
+            .filter_map(|container| container.instance.clone())
+            .collect()
     }
 
     /// Checks the records of the newest state.

@@ -33,7 +33,7 @@ impl Alerts {
     /// Returns the number of replicated incidents whose end the first channel has.
     pub(crate) fn n_ended(&self) -> usize {
         let received = self.0.iter().filter(|((channel, _), _)| channel == CHANNELS[0]);
-        received.filter(|(_, it)| it.is_replicated && !it.ends.is_empty()).count()
+        received.filter(|(_, received)| received.is_replicated && !received.ends.is_empty()).count()
     }
 }
 
@@ -64,7 +64,8 @@ impl World {
         let is_deposed = disks.any(|disk| disk.durable.hard_state.term > term);
         let phase = alert.ended.map_or(IncidentPhase::Beginning, |_| IncidentPhase::End);
         let is_replicated = alert.kind != ProblemKind::NoLeader;
-        let due = self.ledger.newest.incidents.get(&alert.id).and_then(|it| it.due_on(channel));
+        let incidents = &self.ledger.newest.incidents;
+        let due = incidents.get(&alert.id).and_then(|incident| incident.due_on(channel));
         if is_replicated && !is_deposed && self.rescue.is_none() && due != Some(phase) {
             return Err("the committed state does not ask for this alert");
         }
@@ -88,11 +89,16 @@ impl World {
     pub(crate) fn check_alerts(&self) -> Result<(), String> {
         let incidents = &self.ledger.newest.incidents;
         for (id, incident) in incidents {
-            if let Some(channel) = CHANNELS.iter().find(|it| incident.due_on(it).is_some()) {
+            if let Some(channel) =
+                CHANNELS.iter().find(|channel| incident.due_on(channel).is_some())
+            {
                 return Err(format!("invariant 220: an alert of {id} is due on {channel}"));
             }
         }
-        for ((channel, id), received) in self.alerts.0.iter().filter(|_| self.rescue.is_none()) {
+        if self.rescue.is_some() {
+            return Ok(());
+        }
+        for ((channel, id), received) in &self.alerts.0 {
             let is_gone = received.is_replicated && !incidents.contains_key(id);
             if is_gone && channel == CHANNELS[0] && received.ends.is_empty() {
                 return Err(format!("invariant 220: {id} was removed without its end"));

@@ -97,8 +97,11 @@ impl Process {
 
     /// Restamps a proposal with the local clock if this daemon runs the first release.
     pub(crate) fn stamp(&self, now: Now, delivery: Delivery) -> Delivery {
+        if !self.is_old {
+            return delivery;
+        }
         let Delivery::Raft(Input::Propose { op, data }) = &delivery else { return delivery };
-        let own = jaco_wiring::decode(data).ok().filter(|_| self.is_old);
+        let own = jaco_wiring::decode(data).ok();
         let own = own.map(|envelope| Envelope { at: WallMs(now.wall.0), ..envelope });
         match own.and_then(|envelope| jaco_wiring::encode(&envelope, 1).ok()) {
             Some(data) => Delivery::Raft(Input::Propose { op: *op, data }),

@@ -38,7 +38,7 @@ impl World {
             // The next core is chosen at random, to model actors that share a thread.
             let shells = process.cores.all().into_iter().enumerate();
             let busy: Vec<usize> =
-                shells.filter(|(_, it)| it.has_input()).map(|(at, _)| at).collect();
+                shells.filter(|(_, shell)| shell.has_input()).map(|(at, _)| at).collect();
             if let Some(core) = self.random.pick(&busy) {
                 self.step(host, core);
             } else if !self.wake(host) {
@@ -89,7 +89,7 @@ impl World {
         let now = self.clock(host);
         let Some(process) = self.process_mut(host) else { return false };
         let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now.mono);
-        if let Some(core) = process.cores.all().iter().position(|it| is_due(it.deadline())) {
+        if let Some(core) = process.cores.all().iter().position(|shell| is_due(shell.deadline())) {
             self.step(host, core);
         } else if is_due(process.member.deadline()) {
             let steps = process.member.wake(now);
@@ -104,7 +104,7 @@ impl World {
     fn report_stuck_timer(&mut self, host: HostId) {
         let now = self.clock(host).mono;
         let Some(process) = self.process_mut(host) else { return };
-        let timers = process.cores.all().map(|it| (it.name(), it.deadline()));
+        let timers = process.cores.all().map(|shell| (shell.name(), shell.deadline()));
         let mut timers = timers.into_iter().chain([("member", process.member.deadline())]);
         let late = timers.find(|(_, at)| at.is_some_and(|at| at <= now));
         self.violate(format!("{host}: a timer is stuck at {now:?}: {late:?}"));
@@ -115,7 +115,7 @@ impl World {
         let from = self.now;
         let this = self.host_mut(host);
         let Some(process) = this.process.as_deref_mut() else { return };
-        let deadlines = process.cores.all().map(|it| it.deadline());
+        let deadlines = process.cores.all().map(|shell| shell.deadline());
         let next = deadlines.into_iter().chain([process.member.deadline()]).flatten().min();
         let at = next.map(|mono| this.clock.when(mono, from));
         let old = process.alarm;

@@ -150,8 +150,11 @@ impl World {
 
     /// Kills the containers whose lease has expired, whatever daemons and engines do.
     pub(crate) fn run_watchdogs(&mut self) {
+        if !self.has_watchdogs() {
+            return;
+        }
         let mut expired = Vec::new();
-        for host in self.hosts.iter().filter(|_| self.has_watchdogs()) {
+        for host in &self.hosts {
             let due = host.kill_list.iter().filter(|(_, deadline)| **deadline <= self.now);
             expired.extend(due.map(|(container, _)| (host.id, container.clone())));
         }

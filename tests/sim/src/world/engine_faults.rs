@@ -97,7 +97,9 @@ impl World {
     /// Pauses a container for a while, preferably one with a health check.
     pub(crate) fn pause_container(&mut self, host: HostId) {
         let engine = &self.host(host).engine;
-        let checked = engine.containers().find(|it| it.running && it.health != Health::None);
+        let checked = engine
+            .containers()
+            .find(|container| container.running && container.health != Health::None);
         let ids = checked.map_or_else(|| engine.running(), |facts| vec![facts.id.clone()]);
         let Some(container) = self.random.pick(&ids) else { return };
         self.set_paused(host, container.clone(), true);

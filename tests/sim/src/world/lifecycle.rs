@@ -78,7 +78,8 @@ impl World {
             session: self.random.next(),
             clock: super::clocks::SETTINGS,
         };
-        let has_peers = self.host_of(&node).is_some_and(|it| self.host(it).known_peers.len() > 1);
+        let has_peers =
+            self.host_of(&node).is_some_and(|host| self.host(host).known_peers.len() > 1);
         let raft = self.raft(disk, has_peers)?;
         let me = LocalMember { node: node.clone(), raft_id: disk.raft_id };
         Ok(Process {

@@ -56,7 +56,9 @@ impl World {
     /// Moves a host into a lineage. Its old log still counts for the majorities of the old one.
     pub(crate) fn replace_log(&mut self, host: HostId, lineage: Lineage, disk: Disk) {
         if let Some(old) = self.host_mut(host).disk.replace(disk) {
-            self.with_ledger_of(host, |it| it.ledger.record_wiped_log(old.raft_id, old.durable));
+            self.with_ledger_of(host, |world| {
+                world.ledger.record_wiped_log(old.raft_id, old.durable)
+            });
         }
         self.host_mut(host).lineage = lineage;
     }
@@ -73,7 +75,10 @@ impl World {
     /// Asks a node's join API for its lineage.
     pub(crate) fn query_lineage(&mut self, caller: HostId, node: &NodeId) -> Option<LineageReport> {
         let server = self.host(self.host_of(node)?);
-        let process = server.running().filter(|_| server.paused_until.is_none())?;
+        if server.paused_until.is_some() {
+            return None;
+        }
+        let process = server.running()?;
         let (server, report) =
             (server.id, process.member.view().lineage_report(self.host(caller).node.as_ref()?));
         (self.passes(caller, server) && self.passes(server, caller)).then_some(report)
@@ -91,7 +96,7 @@ impl World {
     }
 
     pub(crate) fn follow_rescues(&mut self) {
-        let is_due = |it: Following| it.next_attempt <= self.now;
+        let is_due = |following: Following| following.next_attempt <= self.now;
         let due = self.hosts.iter().filter(|host| host.following.is_some_and(is_due));
         for host in due.map(|host| host.id).collect::<Vec<_>>() {
             self.cancel_requests_of(host);
@@ -106,10 +111,10 @@ impl World {
         let log = self.replay(host).map_err(|what| self.violate(what)).ok()?;
         let this = self.host(host);
         let (own, node, raft_id) = (this.lineage, this.node.clone()?, this.disk.as_ref()?.raft_id);
-        let peers = self.hosts.iter().filter_map(|it| it.node.clone()).collect::<Vec<_>>();
+        let peers = self.hosts.iter().filter_map(|peer| peer.node.clone()).collect::<Vec<_>>();
         let reports = peers.iter().filter_map(|peer| self.query_lineage(host, peer));
-        let successors = reports.filter(|it| is_superseded(own, &log.state, it));
-        let report = successors.max_by_key(|it| rank(it.recoveries.last()))?;
+        let successors = reports.filter(|report| is_superseded(own, &log.state, report));
+        let report = successors.max_by_key(|report| rank(report.recoveries.last()))?;
         let discards = matches!(self.phase, Phase::Heal { .. });
         match check_follow(own, &report, &log.lacking_in(own, &report), false) {
             Ok(()) => {}

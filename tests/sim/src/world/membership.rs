@@ -32,7 +32,8 @@ impl World {
             Effect::SetRoster(roster) => {
                 let Some(process) = self.process_mut(host) else { return };
                 let records = roster.into_iter().map(|peer| peer.record);
-                return process.peers = records.map(|it| (it.node, it.raft_id)).collect();
+                return process.peers =
+                    records.map(|record| (record.node, record.raft_id)).collect();
             }
             Effect::StorePeers(peers) => return self.host_mut(host).known_peers = peers,
             Effect::QueryMembers(node) => {
@@ -72,8 +73,9 @@ impl World {
 
     /// Queries the join API at an address, which accepts any caller.
     fn query_standing(&mut self, caller: Incarnation, node: &NodeId, address: &str) {
-        let server = self.hosts.iter().find(|it| format!("{}:7000", it.id.address()) == address);
-        let Some(server) = server.filter(|it| it.paused_until.is_none()) else { return };
+        let server =
+            self.hosts.iter().find(|host| format!("{}:7000", host.id.address()) == address);
+        let Some(server) = server.filter(|server| server.paused_until.is_none()) else { return };
         let (Some(process), Some(me)) = (server.running(), &self.host(caller.host).node) else {
             return;
         };
@@ -88,7 +90,7 @@ impl World {
     pub(crate) fn receive_removal_notice(&mut self, incarnation: Incarnation, by: HostId) {
         let Some(sender) = self.host(by).node.clone() else { return };
         let process = self.host(incarnation.host).running();
-        if process.is_some_and(|it| it.member.view().accepts_removal_notice(&sender)) {
+        if process.is_some_and(|process| process.member.view().accepts_removal_notice(&sender)) {
             self.leave(incarnation);
         }
     }
@@ -96,7 +98,7 @@ impl World {
     /// Invariant 175: a node deletes its data only after its removal.
     fn leave(&mut self, incarnation: Incarnation) {
         let host = incarnation.host;
-        let own = self.host(host).node.as_ref().and_then(|it| self.ledger.newest.nodes.get(it));
+        let own = self.host(host).node.as_ref().and_then(|node| self.ledger.newest.nodes.get(node));
         if own.is_some_and(|own| own.leaving.is_none()) {
             return self.violate(format!("invariant 175: {host} leaves, but is a member"));
         }

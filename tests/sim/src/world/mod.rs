@@ -186,8 +186,10 @@ impl World {
 
     /// Returns the daemon if this incarnation is still running.
     pub(crate) fn alive_mut(&mut self, incarnation: Incarnation) -> Option<&mut Process> {
-        let is_same = self.host(incarnation.host).incarnation == incarnation.number;
-        self.process_mut(incarnation.host).filter(|_| is_same)
+        if self.host(incarnation.host).incarnation != incarnation.number {
+            return None;
+        }
+        self.process_mut(incarnation.host)
     }
 
     /// The host with the certificate of a node.

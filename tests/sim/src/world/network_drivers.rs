@@ -16,9 +16,10 @@ impl World {
         if matches!(effect, Effect::Report(_)) {
             return;
         }
-        let delay = match self.random.chance(self.plan.slow_kernel) {
-            false => self.random.between(100, 5 * MILLI),
-            true => self.random.between(5 * MILLI, 300 * MILLI),
+        let delay = if self.random.chance(self.plan.slow_kernel) {
+            self.random.between(5 * MILLI, 300 * MILLI)
+        } else {
+            self.random.between(100, 5 * MILLI)
         };
         self.after(delay, Event::Kernel(incarnation, Box::new(effect)));
     }
@@ -35,9 +36,10 @@ impl World {
                 Input::Written { op: *op, result }
             }
             Effect::WriteElements { op, delta, generation } => {
-                let result = match refuses {
-                    true => Err(refused()),
-                    false => kernel.write_elements(delta, *generation),
+                let result = if refuses {
+                    Err(refused())
+                } else {
+                    kernel.write_elements(delta, *generation)
                 };
                 Input::Written { op: *op, result }
             }
