@@ -48,7 +48,7 @@ pub(crate) fn breaking_changes(known: &str, found: &BTreeSet<String>) -> Vec<Str
         None => Some(format!("{}.", line.strip_suffix(" object optional")?)),
     };
     let new_objects: Vec<_> = added.clone().filter_map(prefix).collect();
-    let added = added.filter(|line| !new_objects.iter().any(|it| line.starts_with(it)));
+    let added = added.filter(|line| !new_objects.iter().any(|object| line.starts_with(object)));
     let added = added.filter(|line| owners.contains(&owner(line)) && is_demand(line));
     gone.chain(added.map(|line| format!("not optional: {line}"))).collect()
 }

@@ -54,12 +54,11 @@ fuzz_target!(|bytes: &[u8]| {
 fn read(path: &str, habits: u8) -> Option<String> {
     let [decodes, takes_backslashes, cuts, merges, folds] =
         [1, 2, 4, 8, 16].map(|bit| habits & bit != 0);
-    let text = match decodes {
-        true => percent_decode_str(path).decode_utf8_lossy(),
-        false => path.into(),
-    };
+    let text = if decodes { percent_decode_str(path).decode_utf8_lossy() } else { path.into() };
     let mut names = Vec::new();
-    for name in text.split(|it| it == '/' || takes_backslashes && it == '\\').skip(1) {
+    for name in
+        text.split(|character| character == '/' || takes_backslashes && character == '\\').skip(1)
+    {
         match if cuts { name.split(';').next()? } else { name } {
             "" if merges => {}
             "." => {}

@@ -33,7 +33,7 @@ struct Name {
 impl Name {
     fn write(&self, root: &Path, field: &mut [u8]) {
         let words = self.words.iter().flatten().map(|word| WORDS[usize::from(*word) % WORDS.len()]);
-        let root = root.to_str().filter(|_| self.is_absolute);
+        let root = if self.is_absolute { root.to_str() } else { None };
         let text = root.into_iter().chain(words).collect::<Vec<_>>().join("/");
         // An empty first word would make the name absolute.
         let text = if self.is_absolute { &text } else { text.trim_start_matches('/') };
@@ -76,7 +76,8 @@ fn describe(path: &Path, target: &Path) -> Vec<String> {
     let content = found.is_file().then(|| (found.len(), found.nlink(), found.mtime()));
     let mut lines = vec![format!("{path:?} {:o} {} {content:?}", found.mode(), found.uid())];
     let entries = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-    lines.extend(entries.filter(|it| it != target).flat_map(|it| describe(&it, target)));
+    lines
+        .extend(entries.filter(|child| child != target).flat_map(|child| describe(&child, target)));
     lines.sort();
     lines
 }

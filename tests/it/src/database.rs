@@ -46,7 +46,8 @@ impl Inserts {
             let threads = [scope.spawn(|| inserts.write()), scope.spawn(|| inserts.watch())];
             let worked = work(&inserts);
             inserts.is_done.store(true, Ordering::Relaxed);
-            let ended = threads.map(|it| it.join().map_err(|_| anyhow!("the client panicked"))?);
+            let ended =
+                threads.map(|client| client.join().map_err(|_| anyhow!("the client panicked"))?);
             ended.into_iter().collect::<Result<()>>().and(worked)
         })?;
         inserts.verify()
@@ -134,7 +135,8 @@ impl Inserts {
 fn servers_on(host: &Host) -> Vec<String> {
     let running = host.engine().get("/containers/json").unwrap_or_default();
     let running = running.as_array().into_iter().flatten();
-    let servers =
-        running.filter(|it| it["Command"].as_str().is_some_and(|it| it.ends_with("postgres")));
-    servers.filter_map(|it| it["Id"].as_str().map(str::to_owned)).collect()
+    let servers = running.filter(|container| {
+        container["Command"].as_str().is_some_and(|command| command.ends_with("postgres"))
+    });
+    servers.filter_map(|server| server["Id"].as_str().map(str::to_owned)).collect()
 }

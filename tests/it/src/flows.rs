@@ -144,7 +144,7 @@ fn through_the_mesh(member: &NodeAddresses, topology: &Topology) -> Vec<Flow> {
             topology.endpoints.iter().filter(|one| elsewhere(one.node) && one.may_reach(to));
         let meshes = topology.nodes.iter().filter(|one| elsewhere(one.node));
         // One source per target is enough; the mesh has to carry each packet before it is dropped.
-        let source = siblings.map(Endpoint::address).next().filter(|_| to.node % 2 == 0);
+        let source = if to.node % 2 == 0 { siblings.map(Endpoint::address).next() } else { None };
         if let Some(source) = source.or_else(|| meshes.map(|one| one.mesh).next()) {
             all.push(flow(&member.name, "udp", source, to.address(), UDP_PORT));
         }

@@ -31,7 +31,8 @@ pub fn everywhere(name: &str, image: &str) -> Result<Stack> {
 pub fn all_run(c: &Cluster, stack: &Stack, version: &str) -> Result<()> {
     for node in c.nodes() {
         let only = until("one container", Duration::from_secs(60), || {
-            Ok(node.container(stack.name(), "app").ok().filter(|it| it.state == "running"))
+            let app = node.container(stack.name(), "app").ok();
+            Ok(app.filter(|app| app.state == "running"))
         })?;
         let container = node.engine().inspect(&only.id)?;
         let found = &container["Config"]["Labels"]["file"];
@@ -55,8 +56,8 @@ pub fn build_base(c: &Cluster, node: usize, tag: &str) -> Result<()> {
 pub fn only_changed_layers_are_loaded(c: &Cluster, node: usize, base: &str) -> Result<()> {
     let (stack, builder) = (everywhere("layers", "layers")?, c.node(node));
     let counters = || -> Result<Vec<u64>> {
-        let others = c.nodes().iter().filter(|it| it.name() != builder.name());
-        others.map(|it| bytes_read(it.host())).collect()
+        let others = c.nodes().iter().filter(|node| node.name() != builder.name());
+        others.map(|node| bytes_read(node.host())).collect()
     };
     for (version, reads_base) in [("first", true), ("second", false)] {
         builder.host().build_image("layers", base, version, version.as_bytes())?;

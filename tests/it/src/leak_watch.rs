@@ -204,7 +204,8 @@ impl LeakWatch {
             if flow.may_reach.is_empty() {
                 report.forbidden_packets += rounds[&flow.from];
             } else if flow.expects_reply {
-                let replies = seen.get(&(*id, flow.from.clone())).map_or(0, |it| it.count);
+                let replies =
+                    seen.get(&(*id, flow.from.clone())).map_or(0, |arrivals| arrivals.count);
                 let missed = (rounds[&flow.from] / 2).saturating_sub(replies);
                 report.outage = report.outage.take().max(Some((missed, flow.to_string())));
                 report.silent += usize::from(replies == 0);

@@ -22,7 +22,7 @@ pub fn check(members: &[&Node]) -> Result<()> {
             let text = fs::read_to_string(node.daemon_dir().join("node/peers.json"))?;
             let peers: Value = serde_json::from_str(&text)?;
             let peers = list(&peers)?;
-            Ok(keys.iter().all(|key| peers.iter().any(|it| it["key"] == **key)).then_some(()))
+            Ok(keys.iter().all(|key| peers.iter().any(|peer| peer["key"] == **key)).then_some(()))
         })?;
         let address = format!("{}:7000", node.host().address());
         for name in [node.name(), &node.host().address().to_string()] {
@@ -65,7 +65,7 @@ fn only_the_ca_is_readable(node: &Node) -> Result<()> {
         let path = entry?.path();
         let mode = if path.ends_with("ca.crt") { 0o644 } else { 0o600 };
         // A temporary file may be gone already.
-        let found = path.metadata().map_or(mode, |it| it.mode() & 0o777);
+        let found = path.metadata().map_or(mode, |metadata| metadata.mode() & 0o777);
         ensure!(found == mode, "{path:?} has mode {found:o}");
     }
     Ok(())
@@ -75,7 +75,7 @@ fn leaves_no_core_dump(node: &Node) -> Result<()> {
     let limits = format!("/proc/{}/limits", node.process().pid().context("no daemon")?);
     let text = fs::read_to_string(&limits)?;
     let core = text.lines().find_map(|line| line.strip_prefix("Max core file size"));
-    ensure!(core.is_some_and(|it| it.split_whitespace().eq(["0", "0", "bytes"])), "{text}");
+    ensure!(core.is_some_and(|limit| limit.split_whitespace().eq(["0", "0", "bytes"])), "{text}");
     // The kernel gives these files to root if the process is not dumpable.
     ensure!(fs::metadata(&limits)?.uid() == 0, "the daemon can be traced");
     Ok(())

@@ -88,9 +88,12 @@ fn trials_of(from: &Endpoint, topology: &Topology) -> Vec<Trial> {
             }
             add(format!("icmp:{address}"), &what, is_allowed);
         }
+        if !topology.has_names {
+            continue;
+        }
         let what = format!("{} by name", to.replica);
         let names = [to.replica.clone(), format!("{}.{}.jaco.internal", to.replica, to.deployment)];
-        for name in names.into_iter().filter(|_| topology.has_names) {
+        for name in names {
             add(format!("tcp:{name}:{TCP_PORT}"), &what, from.may_reach(to));
             if !from.may_reach(to) || to.replies_to_udp_from(from) {
                 add(format!("udp:{name}:{UDP_PORT}"), &what, from.may_reach(to));

@@ -61,7 +61,7 @@ impl Publisher {
             objdump -h {copy_path} | awk '$2 == \".text\" {{ print $4, $6 }}'",
             symbols.display()
         ))?;
-        let numbers = numbers.split_whitespace().map(|it| u64::from_str_radix(it, 16));
+        let numbers = numbers.split_whitespace().map(|hex| u64::from_str_radix(hex, 16));
         let numbers: [u64; 3] =
             numbers.collect::<Result<Vec<_>, _>>()?.try_into().ok().context("no daemon")?;
         let [function, text, offset] = numbers;

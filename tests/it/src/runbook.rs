@@ -150,7 +150,7 @@ impl Cluster {
 fn commands(block: &str) -> Option<String> {
     let mut parts = block.split('#');
     let (page, heading) = (parts.next()?, parts.next()?);
-    let number = parts.next().map_or(Some(1), |it| it.parse().ok())?;
+    let number = parts.next().map_or(Some(1), |digits| digits.parse().ok())?;
     let page = fs::read_to_string(Path::new(MANUAL).join(page)).ok()?;
     let section = page.split_once(&format!("\n## {heading}\n"))?.1.split("\n## ").next()?;
     Some(section.split("```sh\n").nth(number)?.split_once("```")?.0.to_owned())
@@ -161,7 +161,7 @@ fn fill(line: &str, output: &str) -> String {
     [("--peer=", "PEER"), ("--token=", "TOKEN")].iter().fold(
         line.to_owned(),
         |line, (flag, word)| {
-            let printed = output.split_whitespace().find(|it| it.starts_with(flag));
+            let printed = output.split_whitespace().find(|argument| argument.starts_with(flag));
             line.replace(&format!("{flag}{word}"), printed.unwrap_or_default())
         },
     )

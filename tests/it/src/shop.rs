@@ -48,7 +48,7 @@ pub fn check_content(node: &Node) -> Result<usize> {
     let banner = node.jaco(&["config", "cat", "banner"])?.exits(0)?.stdout;
     ensure!(banner == FILES[4].1, "{}: {banner}", node.name());
     let mut containers = node.containers("shop")?;
-    containers.retain(|it| it.service == "web");
+    containers.retain(|container| container.service == "web");
     for web in &containers {
         let pid = node.engine().inspect(&web.id)?["State"]["Pid"].take();
         for (file, expected) in FILES {

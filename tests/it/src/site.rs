@@ -91,8 +91,9 @@ pub fn inventory(host: &Host) -> Result<String> {
 /// Compares the host with an earlier [`inventory`].
 pub fn is_unchanged(host: &Host, before: &str) -> Result<()> {
     let after = inventory(host)?;
-    let only =
-        |a: &str, b: &str| a.lines().filter(|it| !b.contains(it)).collect::<Vec<_>>().join("\n");
+    let only = |a: &str, b: &str| {
+        a.lines().filter(|line| !b.contains(line)).collect::<Vec<_>>().join("\n")
+    };
     ensure!(
         after == before,
         "{} had\n{}\nand has\n{}",

@@ -132,7 +132,7 @@ fn ssh_failures_are_explained(c: &Cluster, user: &User) -> Result<()> {
 
     let path = user.0.host().path("/root/.ssh/known_hosts");
     let known = fs::read_to_string(&path)?;
-    let other_key = known.lines().last().and_then(|it| it.split_once(' ')).context("no key")?.1;
+    let other_key = known.lines().last().and_then(|line| line.split_once(' ')).context("no key")?.1;
     fs::write(&path, format!("{} {other_key}\n", c.node(0).host().address()))?;
     user.fails("--server ssh://node-1 ps", "unreachable", "host key has changed")?;
     user.fails("--server ssh://node-2 ps", "unreachable", "host key is not known")?;
@@ -190,8 +190,9 @@ fn no_ssh_outlives_its_command(user: &User) -> Result<()> {
 
 /// Counts the processes of a group that are not zombies.
 fn live_processes(group: u32) -> Result<usize> {
-    let stats =
-        fs::read_dir("/proc")?.flatten().flat_map(|it| fs::read_to_string(it.path().join("stat")));
+    let stats = fs::read_dir("/proc")?
+        .flatten()
+        .flat_map(|entry| fs::read_to_string(entry.path().join("stat")));
     let is_member = |stat: &String| {
         let fields: Vec<&str> = stat.rsplit(") ").next().unwrap_or_default().split(' ').collect();
         matches!(fields[..], [state, _, id, ..] if state != "Z" && id == group.to_string())

@@ -94,7 +94,8 @@ fn channels_are_tested(c: &Cluster, r: &Receivers) -> Result<()> {
     ensure!(list(&view["channels"])?.len() == cases.len(), "{view}");
     for ((name, _, part), result) in cases.iter().zip(list(&view["channels"])?) {
         let error = result["error"].as_str();
-        let is_expected = error.map_or(part.is_empty(), |it| !part.is_empty() && it.contains(part));
+        let is_expected =
+            error.map_or(part.is_empty(), |error| !part.is_empty() && error.contains(part));
         ensure!(result["name"] == *name && is_expected, "{name}: {result}");
     }
     let (posts, mails) = r.inbox()?;
@@ -127,10 +128,13 @@ fn an_error_stays_text(c: &Cluster, r: &Receivers, leader: usize) -> Result<()> 
     c.node(leader).ok(&["apply", "--detach", &stack.path()])?;
     let alerts = r.await_alerts(2)?;
     for kind in ["rollout_failed", "service_down"] {
-        let (alert, mail) = alerts.iter().find(|(it, _)| it["kind"] == kind).context(kind)?;
+        let (alert, mail) = alerts.iter().find(|(alert, _)| alert["kind"] == kind).context(kind)?;
         ensure!(alert["deployment"] == "shop" && alert["status"] == "firing", "{alert}");
-        ensure!(alert["summary"].as_str().is_some_and(|it| it.contains(SCRIPT)), "{alert}");
-        ensure!(mail["body"].as_str().is_some_and(|it| it.contains(SCRIPT)), "{mail}");
+        ensure!(
+            alert["summary"].as_str().is_some_and(|summary| summary.contains(SCRIPT)),
+            "{alert}"
+        );
+        ensure!(mail["body"].as_str().is_some_and(|body| body.contains(SCRIPT)), "{mail}");
         ensure!(mail["headers"]["content-type"] == "text/plain; charset=\"utf-8\"", "{mail}");
         ensure!(mail["to"] == json!(["ops@example.com"]), "{mail}");
     }

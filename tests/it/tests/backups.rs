@@ -62,7 +62,8 @@ fn five_destroyed_nodes_are_restored_on_new_hosts() -> Result<()> {
             c.node(node).with_token(&token, &["status"])?.exits(0)?;
         }
         wait_for_content(c, &NEW)?;
-        c.node(NEW[0]).replica_until("shop-db-0", TIMEOUT, |it| it["code"] == "volume_waiting")?;
+        c.node(NEW[0])
+            .replica_until("shop-db-0", TIMEOUT, |replica| replica["code"] == "volume_waiting")?;
 
         the_old_host_brings_its_data(c, &manual)?;
         ensure!(orders()? == 1, "{}", pebble.log()?);
@@ -81,7 +82,7 @@ fn form_with_acme(c: &mut Cluster) -> Result<Pebble> {
         pebble.env().iter().for_each(|(name, value)| daemon.set_env(name, value));
         daemon.start_again()?;
     }
-    NEW.iter().try_for_each(|it| c.node(*it).host().run_docker(&["image", "prune", "-af"]))?;
+    NEW.iter().try_for_each(|node| c.node(*node).host().run_docker(&["image", "prune", "-af"]))?;
     c.node(0).init("home")?;
     OLD[1..].iter().try_for_each(|node| c.join(*node, 0))?;
     c.healthy(&OLD).map(|_| pebble)
@@ -96,9 +97,9 @@ fn database(host: &str) -> Value {
         "volumes": ["data:/var/lib/postgresql/data"],
         // The new hosts are allowed, so that only the data keeps it from starting there.
         "deploy": { "placement": { "constraints": OLD.iter()
-            .map(|it| format!("node-{}", it + 1))
-            .filter(|it| it != host)
-            .map(|it| format!("node.hostname != {it}"))
+            .map(|node| format!("node-{}", node + 1))
+            .filter(|name| name != host)
+            .map(|name| format!("node.hostname != {name}"))
             .collect::<Vec<_>>() } },
     });
     json!({ "services": { "db": db }, "volumes": { "data": {} } })
@@ -109,7 +110,7 @@ fn sql(c: &Cluster, statement: &str) -> Result<String> {
     until("the database", TIMEOUT, || {
         let Ok(db) = c.node(HOME).container("shop", "db") else { return Ok(None) };
         let psql = ["exec", &db.id, "psql", "--username=postgres", "-qtA", "--command", statement];
-        Ok(Run::of(&mut c.node(HOME).host().docker(psql))?.exits(0).ok().map(|it| it.stdout))
+        Ok(Run::of(&mut c.node(HOME).host().docker(psql))?.exits(0).ok().map(|run| run.stdout))
     })
 }
 
@@ -117,17 +118,18 @@ fn sql(c: &Cluster, statement: &str) -> Result<String> {
 fn served_certificate(c: &mut Cluster, manual: &Runbook, node: usize) -> Result<String> {
     let curl = "curl -sSf --cacert root.pem --resolve shop.test:443:127.0.0.1 -o /dev/null \
                 -w '%{certs}' https://shop.test/";
-    until("an answer by HTTPS", TIMEOUT, || {
-        Ok(Some(manual.shell(c, node, curl)?).filter(|it| it.code == Some(0)).map(|it| it.stdout))
-    })
-    .and_then(|it| {
-        it.contains("BEGIN CERTIFICATE").then_some(it).context("curl shows no certificate")
-    })
+    let certificates = until("an answer by HTTPS", TIMEOUT, || {
+        let run = manual.shell(c, node, curl)?;
+        Ok((run.code == Some(0)).then_some(run.stdout))
+    })?;
+    ensure!(certificates.contains("BEGIN CERTIFICATE"), "curl shows no certificate");
+    Ok(certificates)
 }
 
 fn wait_for_content(c: &Cluster, nodes: &[usize]) -> Result<()> {
-    let count = || nodes.iter().map(|it| shop::check_content(c.node(*it))).sum::<Result<usize>>();
-    until("two replicas of web", TIMEOUT, || Ok(count().ok().filter(|it| *it == 2)))
+    let count =
+        || nodes.iter().map(|node| shop::check_content(c.node(*node))).sum::<Result<usize>>();
+    until("two replicas of web", TIMEOUT, || Ok(count().ok().filter(|replicas| *replicas == 2)))
         .map(drop)
         .with_context(|| format!("{:?}", count()))
 }
@@ -179,13 +181,13 @@ fn backups_follow_the_schedule(c: &mut Cluster, manual: &Runbook) -> Result<()> 
             Ok(Some(c.node(0).ok(&["status"])?["backups"][0].clone()).filter(is_met))
         })
     };
-    row(c, &|it| it["error"].to_string().contains("recovery-key create"))?;
+    row(c, &|schedule| schedule["error"].to_string().contains("recovery-key create"))?;
     manual.run(c, "backups.md#Create the key", &[0])?;
-    let failed = row(c, &|it| it["error"].to_string().contains("backup.command: cp"))?;
+    let failed = row(c, &|schedule| schedule["error"].to_string().contains("backup.command: cp"))?;
     ensure!(failed["last_success"].is_null(), "{failed}");
     fs::create_dir(&copies)?;
     std::os::unix::fs::chown(&copies, Some(jaco_lab::SERVICE_USER), None)?;
-    row(c, &|it| it["last_success"].is_string() && it["error"].is_null())?;
+    row(c, &|schedule| schedule["last_success"].is_string() && schedule["error"].is_null())?;
     until("three copies", TIMEOUT, || Ok((fs::read_dir(&copies)?.count() >= 3).then_some(())))?;
     ensure!(c.node(0).jaco(&["doctor"])?.stdout.contains("last success 2"));
 
@@ -193,7 +195,7 @@ fn backups_follow_the_schedule(c: &mut Cluster, manual: &Runbook) -> Result<()> 
     daemon.stop()?;
     daemon.set_env("JACO_BACKUP_SCHEDULE", "daily");
     daemon.start_again()?;
-    row(c, &|it| it["error"].to_string().contains("no cron expression"))?;
+    row(c, &|schedule| schedule["error"].to_string().contains("no cron expression"))?;
     let check = format!(
         "for file in {}/*; do jaco restore --check --key-file recovery.key --input $file; done",
         directory.display()
@@ -219,7 +221,7 @@ fn drill_during_an_election(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     let before = production(c)?;
     manual.run(c, "recovery.md#Drill", &[SPARE])?;
     c.node_mut(leader).daemon().kill()?;
-    c.leader(&Vec::from_iter(PRODUCTION.into_iter().filter(|it| *it != leader)))?;
+    c.leader(&Vec::from_iter(PRODUCTION.into_iter().filter(|node| *node != leader)))?;
     c.node_mut(leader).daemon().start_again()?;
     c.healthy(&PRODUCTION)?;
     c.healthy(&[SPARE])?;

@@ -33,9 +33,10 @@ impl Trial<'_> {
     fn containers(&self) -> Result<Vec<(String, Value)>> {
         let mut all = Vec::new();
         for engine in self.site.servers.iter().map(jaco_lab::Host::engine) {
-            for it in Container::of_deployment(&engine, "shop")? {
-                ensure!(it.state == "running", "{it:?}");
-                all.push((it.id.clone(), engine.inspect(&it.id)?["State"]["StartedAt"].take()));
+            for container in Container::of_deployment(&engine, "shop")? {
+                ensure!(container.state == "running", "{container:?}");
+                let started_at = engine.inspect(&container.id)?["State"]["StartedAt"].take();
+                all.push((container.id.clone(), started_at));
             }
         }
         Ok(all)
@@ -144,7 +145,7 @@ fn a_majority_is_given_up_only_on_request_and_is_not_needed(t: &Trial<'_>) -> Re
 fn under_load(t: &Trial<'_>, line: &str) -> Result<(jaco_it::Run, Vec<u64>)> {
     let servers = t.site.servers;
     let mut loads =
-        servers.iter().map(|it| Load::start(it).map(Some)).collect::<Result<Vec<_>>>()?;
+        servers.iter().map(|server| Load::start(server).map(Some)).collect::<Result<Vec<_>>>()?;
     let mut command = t.site.command(line);
     let mut upgrade = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let (mut stderr, mut times) = (String::new(), Vec::new());

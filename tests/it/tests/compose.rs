@@ -66,8 +66,8 @@ fn the_example_outlives_a_host(c: &mut Cluster) -> Result<()> {
         .as_array()
         .into_iter()
         .flatten()
-        .find(|it| it["Destination"] == "/run/secrets/db_password");
-    let secret = secret.and_then(|it| it["Source"].as_str()).context("the secret's file")?;
+        .find(|mount| mount["Destination"] == "/run/secrets/db_password");
+    let secret = secret.and_then(|mount| mount["Source"].as_str()).context("the secret's file")?;
     Run::of(c.node(db).host().command("rm").arg(secret))?.exits(0)?;
     c.node(db).ok(&["restart", "--in-place", "visits/db"])?;
     ensure!(c.node(db).container("visits", "db")?.id == old);
@@ -165,7 +165,7 @@ fn data_stays_where_it_is(c: &Cluster) -> Result<()> {
     });
     let root = tempfile::tempdir()?;
     let [first, second] =
-        ["one/legacy", "two/legacy"].map(|it| root.path().join(it).display().to_string());
+        ["one/legacy", "two/legacy"].map(|path| root.path().join(path).display().to_string());
     for directory in [&first, &second] {
         fs::create_dir_all(directory)?;
         fs::write(format!("{directory}/compose.yaml"), compose.to_string())?;
@@ -306,8 +306,10 @@ fn find(c: &Cluster, target: &str) -> Result<(usize, String)> {
     let found = c
         .containers(deployment)?
         .into_iter()
-        .find(|(_, it)| it.service == service && it.state == "running");
-    found.map(|(node, it)| (node, it.id)).with_context(|| format!("{target} does not run"))
+        .find(|(_, container)| container.service == service && container.state == "running");
+    found
+        .map(|(node, container)| (node, container.id))
+        .with_context(|| format!("{target} does not run"))
 }
 
 fn prints(c: &Cluster, target: &str, script: &str, expected: &str) -> Result<()> {

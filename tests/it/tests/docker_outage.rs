@@ -94,7 +94,8 @@ fn replicas_leave_a_killed_engine(c: &Cluster) -> Result<()> {
         Ok((second.containers("shop")?.len() == 2).then_some(()))
     })?;
     await_state(c, "seed", "completed", 0)?;
-    let moved: Vec<String> = first.containers("shop")?.into_iter().map(|it| it.service).collect();
+    let moved: Vec<String> =
+        first.containers("shop")?.into_iter().map(|container| container.service).collect();
     ensure!(moved == ["one", "web", "worker"], "{moved:?}");
     Ok(())
 }

@@ -123,7 +123,8 @@ fn an_image_that_lacks_a_layer_in_the_containerd_store_runs_and_is_not_passed_on
         // The id is the pin, so it must not depend on the layers that the engine had.
         build_base(c, 0, "pushed")?;
         let push = ["image", "push", "pushed", "--docker-host", &classic.docker_host()];
-        let ids = [c.node(1).ok(&push)?, c.node(1).ok(&push)?].map(|it| it[0]["digest"].clone());
+        let ids =
+            [c.node(1).ok(&push)?, c.node(1).ok(&push)?].map(|pushed| pushed[0]["digest"].clone());
         ensure!(ids[0].is_string() && ids[0] == ids[1], "{ids:?}");
         Ok(())
     })

@@ -152,7 +152,7 @@ fn replicas_get_their_own_directories(c: &Cluster) -> Result<()> {
     let app = json!({ "volumes": ["./data/{{ .Task.Slot }}:/data"], "scale": 2 });
     let stack = Stack::new("slots", json!({ "services": { "app": shell(app) } }))?;
     c.node(0).ok(&["apply", &stack.path()])?;
-    ensure!(["data/1", "data/2"].iter().all(|it| stack.dir().join(it).is_dir()));
+    ensure!(["data/1", "data/2"].iter().all(|path| stack.dir().join(path).is_dir()));
     c.node(0).ok(&["delete", "slots", "--yes"])?;
 
     // Spreading alone would place one of the two services away from its data.
@@ -209,7 +209,7 @@ fn a_device_is_in_the_project_and_can_be_corrected(c: &Cluster) -> Result<()> {
     };
     let (node, stack) = (c.node(0), Stack::new("device", compose("./store"))?);
     fs::set_permissions(stack.dir(), fs::Permissions::from_mode(0o755))?;
-    ["store", "other"].iter().try_for_each(|it| fs::create_dir(stack.dir().join(it)))?;
+    ["store", "other"].iter().try_for_each(|name| fs::create_dir(stack.dir().join(name)))?;
     let mut wrong = compose("/srv/nowhere");
     wrong["services"]["app"]["deploy"]["placement"] =
         json!({ "constraints": [format!("node.hostname == {}", node.name())] });
@@ -290,8 +290,9 @@ fn find(c: &Cluster, target: &str) -> Result<(usize, String)> {
     let (deployment, service) = target.split_once('/').context("a service")?;
     until(&format!("one container of {target}"), TIMEOUT, || {
         let mut found = c.containers(deployment)?;
-        found.retain(|(_, it)| it.service == service && it.state == "running");
-        Ok(found.pop().filter(|_| found.is_empty()).map(|(node, it)| (node, it.id)))
+        found.retain(|(_, container)| container.service == service && container.state == "running");
+        let [(node, container)] = &found[..] else { return Ok(None) };
+        Ok(Some((*node, container.id.clone())))
     })
 }
 

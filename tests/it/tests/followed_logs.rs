@@ -136,7 +136,10 @@ fn full_sockets(node: &Node) -> Result<usize> {
     let unread = |row: &str| {
         let fields: Vec<_> = row.split_whitespace().collect();
         let (_, received) = fields.get(4)?.split_once(':')?;
-        usize::from_str_radix(received, 16).ok().filter(|_| fields[2].ends_with(":1B59"))
+        if !fields[2].ends_with(":1B59") {
+            return None;
+        }
+        usize::from_str_radix(received, 16).ok()
     };
     Ok(table.lines().filter_map(unread).filter(|bytes| *bytes > 16 << 10).count())
 }

@@ -38,7 +38,8 @@ impl User<'_> {
     fn running_instances(&self) -> Result<Vec<Value>> {
         let rows = self.run(0, "compose ps --format json")?.json()?;
         let rows = rows.as_array().context("no list")?.iter();
-        Ok(rows.filter(|it| it["state"] == "running").map(|it| it["instance"].clone()).collect())
+        let running = rows.filter(|row| row["state"] == "running");
+        Ok(running.map(|row| row["instance"].clone()).collect())
     }
 }
 
@@ -70,7 +71,8 @@ fn a_rollout_is_readable_through_resizes(user: &User<'_>) -> Result<()> {
     let apply = user.terminal(200, "apply")?;
     apply.wait_until("web to be done", |screen| screen.ends_with("web 1/1 running"))?;
     status_keeps_the_reason(user)?;
-    let wide = apply.wait_until("a long line", |it| it.lines().any(|line| line.len() > 80))?;
+    let wide =
+        apply.wait_until("a long line", |screen| screen.lines().any(|line| line.len() > 80))?;
     apply.resize(80, 30)?;
     apply.wait_until("lines that jaco has wrapped", |screen| screen.contains("\n    "))?;
     let narrow = apply.history()?;
@@ -99,7 +101,7 @@ fn status_keeps_the_reason(user: &User<'_>) -> Result<()> {
         watch.resize(columns, 30)?;
         watch.wait_until(&format!("the status at {columns} columns"), |screen| {
             let replicas =
-                screen.split("Replicas:").nth(1).and_then(|it| it.split("Routes:").next());
+                screen.split("Replicas:").nth(1).and_then(|rest| rest.split("Routes:").next());
             screen.starts_with("Deployments:")
                 && screen.matches("REPLICA_ID").count() == 1
                 && screen.contains("CONTAINER_ID") == has_id
@@ -129,7 +131,8 @@ fn a_second_apply_prints_only_what_is_new(user: &User<'_>) -> Result<()> {
     // The apply ends when the new instances serve, so the old ones may still be stopping.
     until("only new instances run", Duration::from_secs(30), || {
         let after = user.running_instances()?;
-        Ok((after.len() == 2 && before.iter().all(|it| !after.contains(it))).then_some(()))
+        let are_new = before.iter().all(|instance| !after.contains(instance));
+        Ok((after.len() == 2 && are_new).then_some(()))
     })?;
     ensure!(user.run(0, "compose ps -q")?.stdout == "shop-db-0\nshop-web-0\n");
     ensure!(user.run(0, "ps -q")?.stdout.starts_with("REPLICA_ID"));

@@ -219,7 +219,10 @@ impl Setup<'_> {
             all_run(self.c, stack, stack.name())?;
         }
         ensure!(
-            !self.requests()?.lines().any(|it| it.contains(" red ") && it.contains("/v2/blue/")),
+            !self
+                .requests()?
+                .lines()
+                .any(|request| request.contains(" red ") && request.contains("/v2/blue/")),
             "the longest prefix is first"
         );
         self.configure(&stale)?;

@@ -161,7 +161,7 @@ fn a_host_that_returns(c: &mut Cluster) -> Result<()> {
     ensure!(anonymous_volume(c.node(1))? == before, "the anonymous volume was made anew");
     let lost = c.node(0).ok(&["volume", "ls"])?;
     ensure!(
-        names(&lost, |it| it["lost"] == true) == ["jaco_home_moved", "jaco_home_wiped"],
+        names(&lost, |volume| volume["lost"] == true) == ["jaco_home_moved", "jaco_home_wiped"],
         "{lost}"
     );
     ensure!(lost[1]["in_use_by"] == json!(["home-each-0.g2"]), "{lost}");
@@ -185,12 +185,15 @@ fn anonymous_volume(node: &Node) -> Result<Value> {
     let listed = node.engine().get("/volumes")?;
     let mut volumes = listed["Volumes"].as_array().into_iter().flatten();
     volumes
-        .find(|it| it["Labels"]["jaco.service"] == "named")
+        .find(|volume| volume["Labels"]["jaco.service"] == "named")
         .cloned()
         .context("no anonymous volume")
 }
 
 fn names(volumes: &Value, is_wanted: impl Fn(&Value) -> bool) -> Vec<&str> {
     let volumes = volumes.as_array().into_iter().flatten();
-    volumes.filter(|it| is_wanted(it)).filter_map(|it| it["name"].as_str()).collect()
+    volumes
+        .filter(|volume| is_wanted(volume))
+        .filter_map(|volume| volume["name"].as_str())
+        .collect()
 }

@@ -119,11 +119,13 @@ fn only_new_chunks_are_sent(c: &Cluster, laptop: &Laptop) -> Result<()> {
         let (bytes, logins) = (sent()? - before, c.node(0).host().ssh_logins()? - logins);
         ensure!((added..most).contains(&bytes) && logins <= 3, "{bytes} bytes, {logins} logins");
     }
-    let newest = c.containers("large")?.into_iter().max_by_key(|(_, it)| it.generation);
+    let newest =
+        c.containers("large")?.into_iter().max_by_key(|(_, container)| container.generation);
     let (node, container) = newest.context("a container")?;
     let inspected = c.node(node).engine().inspect(&container.id)?;
     let mounts = inspected["Mounts"].as_array().context("its mounts")?;
-    let mount = mounts.iter().find(|it| it["Destination"] == "/large").context("the mount")?;
+    let mount =
+        mounts.iter().find(|mount| mount["Destination"] == "/large").context("the mount")?;
     let copy = Path::new(mount["Source"].as_str().context("its source")?);
     ensure!(copy != file && fs::read(copy)? == fs::read(&file)?, "{mount}");
     Ok(())

@@ -50,7 +50,7 @@ impl Project {
             "from alembic import op\nrevision = '{number}'\ndown_revision = '{}'\ndef upgrade():\n",
             number - 1
         );
-        text.extend(statements.iter().map(|it| format!("    op.execute({it:?})\n")));
+        text.extend(statements.iter().map(|statement| format!("    op.execute({statement:?})\n")));
         Ok(fs::write(self.file(&format!("migrations/versions/{number}_test.py")), text)?)
     }
 
@@ -193,9 +193,10 @@ fn serves(c: &Cluster, answer: &str) -> Result<()> {
 }
 
 fn web_containers(c: &Cluster) -> Result<Vec<String>> {
-    let all = c.containers("notes")?.into_iter().map(|(_, it)| it);
-    let web = all.filter(|it| it.replica == "notes-web-0" && it.state == "running");
-    Ok(web.map(|it| it.id).collect())
+    let all = c.containers("notes")?.into_iter().map(|(_, container)| container);
+    let web =
+        all.filter(|container| container.replica == "notes-web-0" && container.state == "running");
+    Ok(web.map(|container| container.id).collect())
 }
 
 /// Queries the database through its engine, which needs no daemon.

@@ -227,7 +227,10 @@ fn the_pool_grows_downwards(m: &mut Matrix<'_>) -> Result<()> {
     let stack = Stack::new("gamma", json!({ "services": { "web": web } }))?;
     m.cluster.node(1).ok(&["apply", &stack.path()])?;
     let added = m.cluster.containers("gamma")?;
-    ensure!(added.iter().all(|(_, it)| it.address.starts_with("10.64.")), "{added:?}");
+    ensure!(
+        added.iter().all(|(_, container)| container.address.starts_with("10.64.")),
+        "{added:?}"
+    );
     let nodes = Matrix::new(m.cluster, &ALL, &["alpha", "gamma"])?.topology.nodes;
     ensure!(before == (m.cluster.start_times("alpha")?, nodes), "changed: {before:?}");
     m.cluster.node(1).ok(&["delete", "gamma", "--yes"])?;

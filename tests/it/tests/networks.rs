@@ -104,7 +104,7 @@ fn callers_are_seen_under_their_names(c: &Cluster) -> Result<()> {
         let words = ["exec", &container.id, "/probe", "client", verb, what];
         anyhow::Ok(Run::of(&mut c.node(*node).host().docker(words))?.exits(0)?.stdout)
     };
-    let of = |service| containers.iter().filter(move |(_, it)| it.service == service);
+    let of = |service| containers.iter().filter(move |(_, container)| container.service == service);
     for (from, to) in [("edge", "web"), ("edge", "db"), ("web", "edge"), ("db", "edge")] {
         let named = run_client(of(to).next().context("no container")?, "resolve", from)?;
         let named = named.lines().map(str::parse).collect::<Result<Vec<Ipv4Addr>, _>>()?;

@@ -29,7 +29,8 @@ fn cores_panic_under_load_and_no_request_fails() -> Result<()> {
         compose["services"]["one"] = probe(json!({ "x-jaco": { "singleton": true } }));
         let stack = Stack::new("shop", compose)?;
         c.node(0).ok(&["apply", &stack.path()])?;
-        let pids = |c: &Cluster| c.nodes().iter().map(|it| it.process().pid()).collect::<Vec<_>>();
+        let pids =
+            |c: &Cluster| c.nodes().iter().map(|node| node.process().pid()).collect::<Vec<_>>();
         let (containers, daemons) = (c.start_times("shop")?, pids(c));
 
         without_failed_requests(c, 0, "a broken scheduler", |c| the_scheduler_keeps_panicking(c))?;
@@ -95,7 +96,8 @@ fn each_core_panics_once(c: &Cluster) -> Result<()> {
     let cores = cores.filter_map(|child| child["name"].as_str());
     let cores: Vec<_> = cores.filter(|core| !["raft", "scheduler"].contains(core)).collect();
     ensure!(cores.len() >= 7, "{cores:?}");
-    let everywhere = || c.nodes().iter().flat_map(|it| cores.iter().map(move |core| (it, *core)));
+    let everywhere =
+        || c.nodes().iter().flat_map(|node| cores.iter().map(move |core| (node, *core)));
     let slow = slow_requests(c)?;
     for (node, core) in everywhere() {
         fs::write(node.daemon_dir().join(format!("panic-once-{core}")), "")?;

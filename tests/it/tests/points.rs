@@ -31,7 +31,8 @@ const PROGRAMS: [(&str, &str, &str); 4] = [
 
 #[test]
 fn programs_start_from_each_point() -> Result<()> {
-    let points = std::env::var("POINTS").map_or(Ok(POINTS), |it| it.parse()).context("POINTS")?;
+    let points =
+        std::env::var("POINTS").map_or(Ok(POINTS), |count| count.parse()).context("POINTS")?;
     with_cluster("points", 1, 1, |c| {
         import_image(c)?;
         let (node, host) = (c.node(0), c.node(0).host());

@@ -20,7 +20,9 @@ fn firewall(host: &Host, hook: &str, rules: &str) -> Result<()> {
 fn checks(summary: &Value, result: &str) -> Result<String> {
     let checks = list(&summary["checks"])?.iter().filter(|check| check["result"] == result);
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    Ok(checks.map(|it| format!("{}: {}\n", text(&it["id"]), text(&it["message"]))).collect())
+    Ok(checks
+        .map(|check| format!("{}: {}\n", text(&check["id"]), text(&check["message"])))
+        .collect())
 }
 
 fn the_first_host_needs_one_login(site: &Site<'_>) -> Result<()> {
@@ -36,7 +38,7 @@ fn the_first_host_needs_one_login(site: &Site<'_>) -> Result<()> {
     let created = site.ok("cluster init ssh://root@node-1 --name home")?;
     ensure!(host.ssh_logins()? == logins + 1, "{} logins", host.ssh_logins()? - logins);
     ensure!(created["added"] == true && created["context"] == "home", "{created:#}");
-    ensure!(created["operator_token"].as_str().is_some_and(|it| it.starts_with("JACOT-")));
+    ensure!(created["operator_token"].as_str().is_some_and(|token| token.starts_with("JACOT-")));
     ensure!(checks(&created, "ok")?.contains("ports: listens on"), "{created:#}");
     ensure!(shell(host, "systemctl is-enabled jaco")? == "enabled\n");
     site.refuses(
@@ -118,7 +120,10 @@ fn a_stack_runs_and_a_second_round_changes_nothing(site: &Site<'_>) -> Result<()
         site.servers.iter().map(|host| Container::of_deployment(&host.engine(), "shop")).collect()
     };
     let running = containers()?;
-    ensure!(running.iter().all(|it| it.len() == 1 && it[0].state == "running"), "{running:#?}");
+    ensure!(
+        running.iter().all(|on_host| on_host.len() == 1 && on_host[0].state == "running"),
+        "{running:#?}"
+    );
 
     let contexts = || site.ok("context ls");
     let issued = || site.ok("audit --type token_issue");

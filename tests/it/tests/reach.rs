@@ -87,8 +87,8 @@ impl Setup<'_> {
         fs::copy(self.c.probe(), stack.dir().join("probe"))?;
         let named = || {
             let rows = node.ok(&["image", "ls"])?.as_array().cloned().unwrap_or_default();
-            let named = rows.into_iter().filter(|it| it["reference"] != "<none>");
-            Ok::<_, anyhow::Error>(Vec::from_iter(named.map(|it| it["digest"].clone())))
+            let named = rows.into_iter().filter(|image| image["reference"] != "<none>");
+            Ok::<_, anyhow::Error>(Vec::from_iter(named.map(|image| image["digest"].clone())))
         };
         let before = named()?;
         for (version, builder) in [("one", 0), ("two", 1)] {

@@ -79,7 +79,7 @@ fn back_up_and_restore(node: &mut Node, mut remote: Remote) -> Result<()> {
     let stack = Stack::new("shop", compose)?;
     node.ok(&["apply", &stack.path()])?;
     let path = |name: &str| format!("{}/{name}", stack.path());
-    let volume = || node.container("shop", "db").map(|it| format!("{}:/data/.", it.id));
+    let volume = || node.container("shop", "db").map(|db| format!("{}:/data/.", db.id));
     write_tree(Path::new(&path("tree")))?;
     node.host().run_docker(&["cp", &path("tree/."), &volume()?])?;
 
@@ -129,7 +129,7 @@ fn the_cluster_is_backed_up_too(node: &mut Node, remote: &mut Remote, key: &str)
     let wait_for = |field: &str, text: &str| {
         until(&format!("{text} in {field} of the schedule"), TIMEOUT, || {
             let row = node.ok(&["status"])?["backups"][0].take();
-            Ok(row[field].as_str().is_some_and(|it| it.contains(text)).then_some(()))
+            Ok(row[field].as_str().is_some_and(|shown| shown.contains(text)).then_some(()))
         })
     };
     wait_for("last_success", "Z")?;

@@ -24,7 +24,7 @@ fn apply_shop(c: &Cluster, replicas: usize) -> Result<()> {
 /// Waits until these nodes are a healthy cluster of this epoch.
 fn reach_epoch(c: &mut Cluster, nodes: &[usize], epoch: u64) -> Result<()> {
     c.supervise("the new epoch", |c| {
-        let is_there = |node: &usize| c.node(*node).view().is_ok_and(|it| it["epoch"] == epoch);
+        let is_there = |node: &usize| c.node(*node).view().is_ok_and(|view| view["epoch"] == epoch);
         Ok(nodes.iter().all(is_there).then_some(()))
     })?;
     c.healthy(nodes).map(drop)
@@ -33,7 +33,7 @@ fn reach_epoch(c: &mut Cluster, nodes: &[usize], epoch: u64) -> Result<()> {
 /// Returns the node's error if it is `epoch_conflict`.
 fn conflict(c: &Cluster, node: usize) -> Option<Value> {
     let error = c.node(node).api_error("GET", "/v1/cluster", &Value::Null).ok();
-    error.filter(|it| it["code"] == "epoch_conflict")
+    error.filter(|error| error["code"] == "epoch_conflict")
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn two_survivors_are_rescued(c: &mut Cluster, manual: &Runbook) -> Result<()> {
     }
     c.lab().heal()?;
     let (loser, error) = c.supervise("a conflict", |c| {
-        Ok([0, 1].into_iter().find_map(|it| Some((it, conflict(c, it)?))))
+        Ok([0, 1].into_iter().find_map(|node| Some((node, conflict(c, node)?))))
     })?;
     ensure!(
         error["details"]["commands"].to_string().contains(&format!("side-{loser}")),

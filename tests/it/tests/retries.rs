@@ -66,7 +66,7 @@ fn writes(c: &Cluster) -> Result<Vec<Write>> {
     };
     let login = json!({ "registry": "registry.test", "username": "ann", "secret": "hush" });
     // A node that has not applied the first attempt yet looks for the image itself.
-    c.nodes().iter().try_for_each(|it| it.host().run_docker(&["tag", IMAGE, "pushed:1"]))?;
+    c.nodes().iter().try_for_each(|node| node.host().run_docker(&["tag", IMAGE, "pushed:1"]))?;
     Ok(vec![
         ("POST", "/v1/deployments", apply("one")),
         ("POST", "/v1/deployments", apply("two")),

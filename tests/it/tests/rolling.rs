@@ -15,7 +15,10 @@ fn start_first_never_drops_below_the_wanted_number() -> Result<()> {
             json!({ "services": { "web": checked(more), "client": Client::service("web") } })
         };
         let replicas = |c: &Node| -> Result<Vec<_>> {
-            Ok(c.containers("shop")?.into_iter().filter(|it| it.service == "web").collect())
+            Ok(c.containers("shop")?
+                .into_iter()
+                .filter(|container| container.service == "web")
+                .collect())
         };
         let stack = Stack::new("shop", web("blue"))?;
         c.ok(&["apply", &stack.path()])?;

@@ -191,7 +191,8 @@ fn an_editor_has_a_terminal(c: &Cluster, team: &Team) -> Result<()> {
         tmux.resize(columns, rows)?;
         // The title is in the middle of the first row, and the help in the last.
         tmux.wait_until("an editor of this size", |screen| {
-            let title = screen.lines().next().and_then(|it| it.find("/note")).unwrap_or_default();
+            let title =
+                screen.lines().next().and_then(|line| line.find("/note")).unwrap_or_default();
             title.abs_diff(usize::from(columns) / 2) < 8
                 && screen.lines().count() == usize::from(rows)
         })?;
@@ -214,7 +215,7 @@ fn debug_brings_tools(c: &Cluster, team: &Team) -> Result<()> {
             Run::of(&mut node.host().docker(["ps", "-aqf", "label=jaco.debug"]))
         };
         let lists = c.nodes().iter().map(list).collect::<Result<Vec<Run>>>()?;
-        Ok(lists.iter().all(|it| it.stdout.is_empty()).then_some(()))
+        Ok(lists.iter().all(|listing| listing.stdout.is_empty()).then_some(()))
     })
 }
 
@@ -251,12 +252,12 @@ fn a_forward_outlives_a_rollout(c: &Cluster, team: &Team) -> Result<()> {
         answers.push(team.run(c, Way::Tls, &psql(15432))?.stdout);
     }
     // A query that meets the server's own stop fails; those after it wait for the successor.
-    ensure!(apply.wait()?.success() && answers.first().is_some_and(|it| it == "30000\n"));
+    ensure!(apply.wait()?.success() && answers.first().is_some_and(|answer| answer == "30000\n"));
     ensure!(team.sh(c, Way::Tls, &psql(15432))? == "30000\n");
     forward.kill()?;
     let messages = String::from_utf8(forward.wait_with_output()?.stderr)?;
     let expected = ["nothing listens on port 9", "Forwarding to shop-db-0.g2 on node-3"];
-    ensure!(expected.iter().all(|it| messages.contains(it)), "{messages}");
+    ensure!(expected.iter().all(|message| messages.contains(message)), "{messages}");
     Ok(())
 }
 

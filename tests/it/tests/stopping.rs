@@ -46,7 +46,7 @@ fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
         ensure!(apply.stdout.contains("No changes") && apply.stderr.contains(note), "{apply:?}");
         until("the route", TIMEOUT, || Ok((route_status(c.node(0))? == "200").then_some(())))?;
         let after = placement(c.node(0))?;
-        ensure!(before.iter().all(|it| after.contains(it)), "{before:?} became {after:?}");
+        ensure!(before.iter().all(|placed| after.contains(placed)), "{before:?} became {after:?}");
         let volumes = c.node(0).ok(&["volume", "ls"])?;
         ensure!(only(&volumes)?["in_use_by"] == json!(["shop-db-0.g2"]), "{volumes:#}");
 
@@ -148,7 +148,7 @@ fn until_followed(node: &Node, output: &Path) -> Result<Vec<Value>> {
 
 fn check_order(events: &[Value]) -> Result<()> {
     let position = |(instance, to): (&str, &str)| {
-        events.iter().position(|it| it["instance"] == instance && it["to"] == to)
+        events.iter().position(|event| event["instance"] == instance && event["to"] == to)
     };
     for (first, then) in [
         (("shop-web-0.g1", "stopped"), ("shop-db-0.g1", "stopping")),

@@ -114,7 +114,8 @@ fn a_removed_port_is_released(node: &Node, stack: &Stack, store: &FdStore) -> Re
         Ok(node.dial("tcp", "127.0.0.1:9000")?.stderr.contains("refused").then_some(()))
     })?;
     let names = until("only UDP in the store", TIMEOUT, || {
-        let names: Vec<_> = store.names().into_iter().filter(|it| it.ends_with("_9000")).collect();
+        let names: Vec<_> =
+            store.names().into_iter().filter(|name| name.ends_with("_9000")).collect();
         Ok(names.iter().all(|name| name.starts_with("http@")).then_some(names))
     })?;
     ensure!(names.iter().any(|name| name == "http@0.0.0.0_9000"), "{names:?}");

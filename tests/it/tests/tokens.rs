@@ -152,7 +152,7 @@ fn call_with_curl(node: &Node, token: &str) -> Result<()> {
         for token in ["", token] {
             let reply = curl(token, &[], &format!("{main}{path}"))?;
             ensure!(
-                [" 401", " 403", " 404"].iter().any(|it| reply.ends_with(it)),
+                [" 401", " 403", " 404"].iter().any(|status| reply.ends_with(status)),
                 "{path}: {reply}"
             );
         }

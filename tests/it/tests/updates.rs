@@ -93,7 +93,7 @@ fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
     ensure!(text.contains("left running"), "{text}");
     let status = until("the end of the pause", TIMEOUT, || {
         Ok(Some(node.ok(&["status", "late"])?)
-            .filter(|it| it["deployments"][0]["state"] == "active"))
+            .filter(|status| status["deployments"][0]["state"] == "active"))
     })?;
     ensure!(
         status["deployments"][0]["revision"] == 2 && status["replicas"][0]["restart_count"] == 0,

@@ -95,7 +95,8 @@ fn stats_agree_with_the_engine(c: &Cluster) -> Result<()> {
         let cache = number(&cache["total_inactive_file"]).max(number(&cache["inactive_file"]));
         let sent = docker["networks"].as_object().context("no networks")?.values();
         let is_equal = number(&loud["memory_bytes"]) == number(&memory["usage"]) - cache
-            && number(&loud["net_tx_bytes"]) == sent.map(|it| number(&it["tx_bytes"])).sum::<u64>()
+            && number(&loud["net_tx_bytes"])
+                == sent.map(|network| number(&network["tx_bytes"])).sum::<u64>()
             && loud["pids"] == docker["pids_stats"]["current"];
         ensure!(loud["memory_limit_bytes"] == 64 << 20 && loud["host"] == "node-3", "{loud:#}");
         Ok((is_equal && rows[2]["cpu_percent"].as_f64() > Some(0.0)).then_some(()))
@@ -122,7 +123,7 @@ fn crash(c: &Cluster, followers: &[Follower]) -> Result<()> {
 fn selections(node: &Node) -> Result<()> {
     let all = logs(node, &[WEB])?;
     // A bound is exact to the millisecond.
-    let (until, before) = (all[4].ts.as_str(), |it: &&Line| it.ts[..23] < all[4].ts[..23]);
+    let (until, before) = (all[4].ts.as_str(), |line: &&Line| line.ts[..23] < all[4].ts[..23]);
     let earlier = Vec::from_iter(all.iter().filter(before).cloned());
     let last = logs(node, &[WEB, "--until", until, "--tail", "1"])?;
     ensure!(last.len() == 1 && earlier.ends_with(&last), "{last:?}");
@@ -175,7 +176,8 @@ fn lose_host(c: &Cluster, followers: &[Follower; 2]) -> Result<()> {
     c.lab().heal()?;
     for follower in followers {
         follower.wait_for_warning(&["lines of shop-loud-0.g1 on node-3 may be missing between"])?;
-        let has_last = |lines: Vec<Line>| lines.iter().any(|it| it.text.starts_with("line 500 of"));
+        let has_last =
+            |lines: Vec<Line>| lines.iter().any(|line| line.text.starts_with("line 500 of"));
         until("the last line", TIMEOUT, || Ok(has_last(follower.lines()?).then_some(())))?;
     }
     local.wait_for_warning(&["logs of shop-web-0.g3 on node-3 resumed at"])?;
@@ -250,7 +252,7 @@ impl Follower {
 
     /// Returns the lines of each run of [`WEB`].
     fn runs(&self) -> Result<Vec<Vec<Line>>> {
-        let lines = Vec::from_iter(self.lines()?.into_iter().filter(|it| it.replica == WEB));
+        let lines = Vec::from_iter(self.lines()?.into_iter().filter(|line| line.replica == WEB));
         let runs = lines.chunk_by(|_, next| !next.text.starts_with("probe: worker"));
         Ok(runs.map(<[Line]>::to_vec).collect())
     }

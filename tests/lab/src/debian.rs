@@ -182,8 +182,9 @@ fn find(root: &Path, name: &str) -> Option<PathBuf> {
     let places = ["usr/bin", "usr/sbin", "bin", "sbin"];
     // PostgreSQL has a directory for each version.
     let versions = fs::read_dir(root.join("usr/lib/postgresql")).into_iter().flatten().flatten();
-    let places =
-        versions.map(|it| it.path().join("bin")).chain(places.map(|place| root.join(place)));
+    let places = versions
+        .map(|version| version.path().join("bin"))
+        .chain(places.map(|place| root.join(place)));
     places.map(|place| place.join(name)).find(|path| path.is_file())
 }
 

@@ -108,7 +108,8 @@ fn remove(directory: &Path) -> Result<()> {
 fn unpack(root: &Path, suite: &str, packages: &[&str]) -> Result<()> {
     let apt = Apt::new(root, suite)?;
     let foreign = packages.iter().filter_map(|package| package.split_once(':'));
-    let options: Vec<_> = foreign.map(|(_, it)| format!("-oAPT::Architectures::={it}")).collect();
+    let options: Vec<_> =
+        foreign.map(|(_, architecture)| format!("-oAPT::Architectures::={architecture}")).collect();
     let options: Vec<_> = options.iter().map(String::as_str).collect();
     apt.run(&[&options, &["update"][..]].concat())?;
     apt.run(&[&options, &["install", "--yes", "--download-only"][..], packages].concat())?;

@@ -98,7 +98,7 @@ impl FdStore {
 fn update(received: &Mutex<Received>) -> MutexGuard<'_, Received> {
     let mut received = received.lock().unwrap_or_else(PoisonError::into_inner);
     while let Some((message, socket)) = received.next() {
-        let has = |line| message.lines().any(|it| it == line);
+        let has = |line| message.lines().any(|sent| sent == line);
         let name = message.lines().find_map(|line| line.strip_prefix("FDNAME="));
         received.pings += u64::from(has("WATCHDOG=1"));
         match (name, socket) {

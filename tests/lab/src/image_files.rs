@@ -95,7 +95,7 @@ impl ImageFiles {
     pub fn add(&mut self, inside: &Path, source: &Path) -> Result<()> {
         if source.is_file() {
             self.0.insert(inside.display().to_string(), fs::read(source)?);
-        } else if source.is_dir() && !NEEDLESS.iter().any(|it| source.ends_with(it)) {
+        } else if source.is_dir() && !NEEDLESS.iter().any(|name| source.ends_with(name)) {
             for entry in fs::read_dir(source)?.flatten() {
                 self.add(&inside.join(entry.file_name()), &entry.path())?;
             }

@@ -108,7 +108,9 @@ impl Drop for Tmux {
 /// Formats a command with its directory and environment for `sh`.
 fn shell_line(command: &Command) -> String {
     let mut words = vec!["env".to_owned()];
-    words.extend(command.get_current_dir().map(|it| format!("-C {}", quoted(it.as_os_str()))));
+    words.extend(
+        command.get_current_dir().map(|directory| format!("-C {}", quoted(directory.as_os_str()))),
+    );
     let removed = command.get_envs().filter(|(_, value)| value.is_none());
     words.extend(removed.map(|(key, _)| format!("-u {}", quoted(key))));
     let set = command.get_envs().filter_map(|(key, value)| Some((key, value?)));

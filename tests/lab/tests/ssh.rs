@@ -25,7 +25,8 @@ fn servers_have_their_own_system_and_accept_the_laptop() {
     server.start_sshd().unwrap();
     assert_eq!(printed(&server.address().to_string(), "hostname"), "node-1");
 
-    let files = ["/etc", "/run", "/usr/local", "/var/lib"].map(|it| format!("{it}/of-a-lab"));
+    let files =
+        ["/etc", "/run", "/usr/local", "/var/lib"].map(|directory| format!("{directory}/of-a-lab"));
     printed(&format!("{SUDO_USER}@node-2"), &format!("sudo touch {}", files.join(" ")));
     for file in &files {
         assert!(bare.path(file).is_file() && !server.path(file).is_file(), "{file}");

@@ -47,9 +47,10 @@ pub(crate) fn serve_udp(socket: UdpSocket, counters: Arc<Counters>) -> io::Resul
                         counters.watched.lock().unwrap_or_else(PoisonError::into_inner);
                     *watched.entry(path).or_insert(0) += 1;
                 }
-                let _lost = match buffer[..count].starts_with(b"who am I") {
-                    true => socket.send_to(peer.ip().to_canonical().to_string().as_bytes(), peer),
-                    false => socket.send_to(&buffer[..count], peer),
+                let _lost = if buffer[..count].starts_with(b"who am I") {
+                    socket.send_to(peer.ip().to_canonical().to_string().as_bytes(), peer)
+                } else {
+                    socket.send_to(&buffer[..count], peer)
                 };
             }
         }

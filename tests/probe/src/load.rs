@@ -157,7 +157,9 @@ impl Sender<'_> {
     /// Sends one request. The flag is true if the server had closed the idle connection, which is
     /// not a failure.
     fn request(&mut self) -> (Result<(), String>, bool) {
-        if let Some(open) = self.open.take().filter(|_| self.plan.kind != Kind::Fresh) {
+        if let Some(open) = self.open.take()
+            && self.plan.kind != Kind::Fresh
+        {
             match self.request_on(open) {
                 Err(RequestError::Unanswered(_)) => {
                     return (self.request_on_new_connection(), true);

@@ -53,7 +53,9 @@ fn roll_out(c: &Cluster, browser: &mut Browser) -> Result<()> {
         apply(c, name, &services, &["--detach"])?;
     }
     apply(c, "mail", &stacks::mail(), &[])?;
-    for (node, relay) in c.containers("mail")?.iter().filter(|(_, it)| it.service == "relay") {
+    for (node, relay) in
+        c.containers("mail")?.iter().filter(|(_, container)| container.service == "relay")
+    {
         c.node(*node).host().run_docker(&["kill", &relay.id])?;
     }
     apply(c, "shop", &stacks::shop("2.5.0", "1h"), &["--detach"])?;

@@ -9,7 +9,7 @@ pub(crate) const MARKUP: &str = "<script>alert(1)</script><img src=x onerror=ale
 
 /// Applies a deployment through the first node, after giving its images to all hosts.
 pub(crate) fn apply(c: &Cluster, name: &str, services: &Value, flags: &[&str]) -> Result<()> {
-    for service in services.as_object().into_iter().flat_map(|it| it.values()) {
+    for service in services.as_object().into_iter().flat_map(|by_name| by_name.values()) {
         let image = service["image"].as_str().unwrap_or_default();
         c.lab().import_probe_everywhere(c.probe(), image)?;
     }

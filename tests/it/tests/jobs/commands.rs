@@ -143,8 +143,8 @@ pub(crate) fn a_part_of_the_input_is_no_success(c: &mut Cluster) -> Result<()> {
     c.node_mut(1).daemon().start_again()?;
     c.healthy(&[0, 1])?;
     let run =
-        c.node(0).run_until("shop/web", |it| it["run"] == cut["run"] && it["ended"] == true)?;
-    let names_input = run["message"].as_str().is_some_and(|it| it.contains("input"));
+        c.node(0).run_until("shop/web", |run| run["run"] == cut["run"] && run["ended"] == true)?;
+    let names_input = run["message"].as_str().is_some_and(|message| message.contains("input"));
     ensure!(run["state"] == "failed" && names_input, "{run:#}");
     Ok(())
 }
@@ -167,7 +167,7 @@ fn start_worker(c: &Cluster, variable: &str) -> Result<(Child, BufReader<ChildSt
 }
 
 fn is_canceled(c: &Cluster, run: &Value) -> Result<()> {
-    let has_ended = |it: &Value| it["run"] == run["run"] && it["ended"] == true;
+    let has_ended = |listed: &Value| listed["run"] == run["run"] && listed["ended"] == true;
     let run = c.node(0).run_until("shop/web", has_ended)?;
     ensure!(run["state"] == "failed" && run["code"] == "run_canceled", "{run:#}");
     Ok(())

@@ -46,7 +46,7 @@ fn at_most_two_ran_at_once(c: &Cluster) -> Result<()> {
         }
     }
     let running = |time| spans.iter().filter(|span| span.contains(time)).count();
-    ensure!(spans.len() == 4 && spans.iter().all(|it| running(&it.start) <= 2), "{spans:#?}");
+    ensure!(spans.len() == 4 && spans.iter().all(|span| running(&span.start) <= 2), "{spans:#?}");
     Ok(())
 }
 

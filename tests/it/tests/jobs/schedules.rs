@@ -105,7 +105,8 @@ fn history_keeps_the_last_runs(c: &Cluster) -> Result<()> {
     let ids = |runs: &[Value]| Vec::from_iter(runs.iter().map(|run| run["run"].clone()));
     ensure!(ids(&kept) == ids(&started[1..]), "of {:?}, {kept:#?} are kept", ids(&started));
     until("the removal of the containers", TIMEOUT, || {
-        Ok(c.containers("cron")?.iter().all(|(_, it)| it.service != "report").then_some(()))
+        let containers = c.containers("cron")?;
+        Ok(containers.iter().all(|(_, container)| container.service != "report").then_some(()))
     })?;
     kept.iter().try_for_each(|run| c.node(1).run_log_until(run, "a report").map(drop))
 }

@@ -190,17 +190,20 @@ fn check_rules(prometheus: &Prometheus) -> Result<()> {
 fn check_dashboard(prometheus: &Prometheus) -> Result<()> {
     let filled = DASHBOARD.replace("$__rate_interval", "1m").replace("$service", ".*");
     let dashboard: Value = serde_json::from_str(&filled.replace("$cluster", "production"))?;
-    for panel in list(&dashboard["panels"])?.iter().filter(|it| it["type"] != "row") {
+    for panel in list(&dashboard["panels"])?.iter().filter(|panel| panel["type"] != "row") {
         for target in list(&panel["targets"])? {
             let query = target["expr"].as_str().context("no query")?;
             prometheus.check(query, &target["legendFormat"].to_string())?;
         }
     }
-    for variable in
-        list(&dashboard["templating"]["list"])?.iter().filter(|it| it["type"] == "query")
+    for variable in list(&dashboard["templating"]["list"])?
+        .iter()
+        .filter(|variable| variable["type"] == "query")
     {
-        let query = variable["query"].as_str().and_then(|it| it.strip_prefix("label_values("));
-        let (selector, label) = query.and_then(|it| it.rsplit_once(", ")).context("no query")?;
+        let query =
+            variable["query"].as_str().and_then(|query| query.strip_prefix("label_values("));
+        let (selector, label) =
+            query.and_then(|arguments| arguments.rsplit_once(", ")).context("no query")?;
         ensure!(
             prometheus.labels_of(selector)?.contains(label.trim_end_matches(')')),
             "{variable}"
@@ -215,11 +218,12 @@ fn check_catalogue(prometheus: &Prometheus) -> Result<()> {
     for (name, about) in served.as_object().context("no metadata")? {
         let kind = about[0]["type"].as_str().context("no type")?;
         let mut series =
-            CATALOGUE.lines().filter_map(|it| it.strip_prefix(kind)?.split(' ').nth(1));
-        let listed = series.find(|it| words(it).next() == Some(name));
+            CATALOGUE.lines().filter_map(|line| line.strip_prefix(kind)?.split(' ').nth(1));
+        let listed = series.find(|entry| words(entry).next() == Some(name));
         let listed = listed.with_context(|| format!("the catalogue lacks the {kind} {name}"))?;
         let mut labels = prometheus.labels_of(&format!("{{__name__=~\"{name}(_count)?\"}}"))?;
-        labels.retain(|it| !["__name__", "job", "cluster", "instance"].contains(&it.as_str()));
+        labels
+            .retain(|label| !["__name__", "job", "cluster", "instance"].contains(&label.as_str()));
         let expected = BTreeSet::from_iter(words(listed).skip(1).map(str::to_owned));
         ensure!(labels == expected, "{listed} is served with {labels:?}");
     }

@@ -42,7 +42,7 @@ impl Prometheus {
     pub(crate) fn get(&self, path: &str, parameters: &[String]) -> Result<Value> {
         let mut curl = self.host.command("curl");
         curl.args(["-sS", "--fail-with-body", "--retry", "10", "--noproxy", "*", "--get"]);
-        curl.args(parameters.iter().flat_map(|it| ["--data-urlencode", it]));
+        curl.args(parameters.iter().flat_map(|parameter| ["--data-urlencode", parameter]));
         let run = Run::of(curl.arg(format!("http://127.0.0.1:{PORT}/api/v1/{path}")))?.exits(0)?;
         // The replies to earlier attempts come first, while the server starts.
         let reply = &run.stdout[run.stdout.find('{').context("no JSON")?..];
@@ -52,7 +52,7 @@ impl Prometheus {
     /// Returns the labels of each series that an instant query yields.
     pub(crate) fn query(&self, query: &str) -> Result<Vec<Value>> {
         let data = self.get("query", &[format!("query={query}")]).context(query.to_owned())?;
-        Ok(list(&data["result"])?.iter().map(|it| it["metric"].clone()).collect())
+        Ok(list(&data["result"])?.iter().map(|series| series["metric"].clone()).collect())
     }
 
     /// Returns the label names of all series so far that match `selector`.
@@ -83,20 +83,20 @@ impl Prometheus {
                 used.extend(enclosed(rest.trim_start(), '(', ')'));
             }
         }
-        let shown = template.split("{{").skip(1).filter_map(|it| Some(it.split_once("}}")?.0));
-        used.extend(shown.flat_map(words).filter(|it| !["labels", "value"].contains(it)));
-        let unknown = Vec::from_iter(used.into_iter().filter(|it| !known.contains(*it)));
+        let shown = template.split("{{").skip(1).filter_map(|rest| Some(rest.split_once("}}")?.0));
+        used.extend(shown.flat_map(words).filter(|word| !["labels", "value"].contains(word)));
+        let unknown = Vec::from_iter(used.into_iter().filter(|name| !known.contains(*name)));
         ensure!(!known.is_empty() && unknown.is_empty(), "no labels {unknown:?} in {query}");
         Ok(())
     }
 }
 
 pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|it: char| !it.is_ascii_alphanumeric() && !"_:".contains(it))
-        .filter(|it| !it.is_empty())
+    text.split(|character: char| !character.is_ascii_alphanumeric() && !"_:".contains(character))
+        .filter(|word| !word.is_empty())
 }
 
 /// Returns the words in the brackets with which `text` starts, if it does.
 fn enclosed(text: &str, open: char, close: char) -> impl Iterator<Item = &str> {
-    words(text.strip_prefix(open).and_then(|it| it.split(close).next()).unwrap_or_default())
+    words(text.strip_prefix(open).and_then(|rest| rest.split(close).next()).unwrap_or_default())
 }

@@ -74,7 +74,7 @@ impl Customer {
             Ok((self.record().rounds_ms.len() >= enough).then_some(()))
         })
         .with_context(|| {
-            format!("{:?}", Vec::from_iter(self.urls.iter().map(|it| self.get(it))))
+            format!("{:?}", Vec::from_iter(self.urls.iter().map(|url| self.get(url))))
         })?;
         let writes = self.record().writes.clone();
         for url in &self.urls {

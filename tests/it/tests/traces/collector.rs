@@ -71,7 +71,8 @@ impl Collector {
         until(&format!("{count} of {name}"), TIMEOUT, || {
             let spans = spans()?;
             let path = |leaf| {
-                let parent = |span: &&Value| spans.iter().find(|it| it["id"] == span["parent"]);
+                let parent =
+                    |span: &&Value| spans.iter().find(|other| other["id"] == span["parent"]);
                 let path = Vec::from_iter(std::iter::successors(Some(leaf), parent).cloned());
                 (path.last() == Some(root)).then_some(path)
             };

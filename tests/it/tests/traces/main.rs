@@ -121,7 +121,7 @@ fn update_from_a_pipeline(node: &Node, collector: &Collector, stack: &Stack) -> 
     ensure!(log.contains(&format!("info: trace {trace}")) && log.contains("debug: POST "), "{log}");
     ensure!(token.split(['.', '_']).all(|part| part.len() < 16 || !log.contains(part)), "{log}");
     let logged = fs::read_to_string(node.process().log())?;
-    ensure!(logged.lines().any(|it| it.contains("audit event") && it.contains(&trace)));
+    ensure!(logged.lines().any(|line| line.contains("audit event") && line.contains(&trace)));
     let is_root = |span: &Value| span["trace"] == trace && span["span"] == "cli.apply";
     let root = collector.wait_for("cli.apply", is_root)?;
     ensure!(root["parent"] == OUTSIDE && root["resource"]["service.name"] == "jaco", "{root}");
@@ -150,7 +150,7 @@ fn traceparent_through(node: &Node, sent: &str) -> Result<String> {
     curl.args(["--silent", "--fail", "-H", "Host: shop.test", "-H"]);
     curl.args([format!("traceparent: {sent}"), format!("http://127.0.0.1/headers?key={PRIVATE}")]);
     let head = Run::of(&mut curl)?.exits(0)?.stdout.to_ascii_lowercase();
-    let values = Vec::from_iter(head.lines().filter_map(|it| it.strip_prefix("traceparent: ")));
+    let values = Vec::from_iter(head.lines().filter_map(|line| line.strip_prefix("traceparent: ")));
     ensure!(values.len() == 1, "{head}");
     Ok(values[0].to_owned())
 }
@@ -172,7 +172,10 @@ fn requests(c: &Cluster, collector: &Collector) -> Result<()> {
         "jaco.deployment": "shop",
         "jaco.service": "web",
     });
-    ensure!(expected.as_object().into_iter().flatten().all(|(key, it)| root[key] == *it), "{root}");
+    ensure!(
+        expected.as_object().into_iter().flatten().all(|(key, wanted)| root[key] == *wanted),
+        "{root}"
+    );
     let attempt = &collector.paths(&root, "upstream.attempt", 1)?[0][0];
     ensure!(passed == format!("00-{trace}-{}-01", column([attempt], "id")[0]), "{passed}");
     ensure!(attempt["jaco.generation"] == 2, "{attempt}");
@@ -205,7 +208,7 @@ fn hang(c: &mut Cluster, collector: &Collector, node: usize) -> Result<()> {
         ensure!(!text.contains(KEY));
         Ok(text
             .lines()
-            .filter(|it| it.contains("cannot export") && it.contains("traces\""))
+            .filter(|line| line.contains("cannot export") && line.contains("traces\""))
             .count())
     };
     let before = complaints()?;

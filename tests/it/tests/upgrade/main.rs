@@ -168,7 +168,7 @@ impl Trial {
     /// container was replaced or restarted, and that all content is readable.
     fn nothing_changes(&self, c: &Cluster) -> Result<()> {
         for (node, client) in
-            ALL.iter().flat_map(|node| self.clients.iter().map(move |it| (*node, it)))
+            ALL.iter().flat_map(|node| self.clients.iter().map(move |client| (*node, client)))
         {
             let applied = run(c, node, client, &["apply", &self.stack.path()])?;
             ensure!(applied["changed"] == false, "{client:?} on node {node} applied {applied:#}");
@@ -188,7 +188,10 @@ impl Trial {
                 ensure!(logs.contains(&field), "{} reads no {field}: {logs}", node.name());
             }
         }
-        for from in c.nodes().iter().filter(|_| self.has_content) {
+        if !self.has_content {
+            return Ok(());
+        }
+        for from in c.nodes() {
             let name = format!("{}-at-{}", from.name(), from.raft_index()?);
             let file = tempfile::NamedTempFile::new_in(self.stack.dir())?;
             fs::write(&file, &name)?;
@@ -203,7 +206,10 @@ impl Trial {
     }
 
     fn content_is_readable(&self, c: &Cluster) -> Result<()> {
-        for node in c.nodes().iter().filter(|_| self.has_content) {
+        if !self.has_content {
+            return Ok(());
+        }
+        for node in c.nodes() {
             shop::check_content(node)?;
         }
         Ok(())
@@ -220,10 +226,12 @@ impl Trial {
         let applied = c.node(0).ok(&["apply", &self.stack.path()])?;
         ensure!(applied["changed"] == true, "{applied:#}");
         let [before, now] = [self.containers.clone(), c.start_times("shop")?].map(|mut all| {
-            all.retain(|(_, it, _)| it.service != "store");
+            all.retain(|(_, container, _)| container.service != "store");
             all
         });
-        let has_init = now.iter().any(|(_, it, _)| it.service == "init" && it.state == "exited");
+        let has_init = now
+            .iter()
+            .any(|(_, container, _)| container.service == "init" && container.state == "exited");
         ensure!(has_init && now == before, "{before:#?} became {now:#?}");
         Ok(())
     }
@@ -233,12 +241,16 @@ impl Trial {
         if !self.has_content {
             return Ok(());
         }
-        let web =
-            self.containers.iter().find(|(_, it, _)| it.service == "web").context("no web")?;
+        let web = self
+            .containers
+            .iter()
+            .find(|(_, container, _)| container.service == "web")
+            .context("no web")?;
         let image = c.node(web.0).engine().inspect(&web.1.id)?["Image"].take();
         c.node(0).ok(&["scale", "shop/web=0"])?;
         until("no replica", TIMEOUT, || {
-            Ok(c.containers("shop")?.iter().all(|(_, it)| it.service != "web").then_some(()))
+            let containers = c.containers("shop")?;
+            Ok(containers.iter().all(|(_, container)| container.service != "web").then_some(()))
         })?;
         for node in c.nodes() {
             node.host().run_docker(&["rmi", "--force", image.as_str().context("no image")?])?;
@@ -267,9 +279,13 @@ fn json_fields(c: &Cluster, release: Release, client: &Path) -> Result<BTreeSet<
     let mut paths = BTreeSet::new();
     while let Some((path, value)) = open.pop() {
         match value {
-            Value::Array(items) => open.extend(items.into_iter().map(|it| (path.clone(), it))),
+            Value::Array(items) => {
+                open.extend(items.into_iter().map(|element| (path.clone(), element)))
+            }
             Value::Object(fields) => {
-                open.extend(fields.into_iter().map(|(key, it)| (format!("{path}.{key}"), it)));
+                open.extend(
+                    fields.into_iter().map(|(key, field)| (format!("{path}.{key}"), field)),
+                );
             }
             _ => {}
         }

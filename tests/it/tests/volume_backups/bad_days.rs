@@ -84,7 +84,9 @@ impl Shop {
 
 pub(crate) fn has_problem(node: &Node, kind: &str) -> Result<bool> {
     let overview = node.api().get("/v1/overview")?;
-    Ok(list(&overview["problems"])?.iter().any(|it| it["kind"] == kind && it["subject"] == GROUP))
+    Ok(list(&overview["problems"])?
+        .iter()
+        .any(|problem| problem["kind"] == kind && problem["subject"] == GROUP))
 }
 
 /// Returns a daily schedule whose first time is about to come.
@@ -131,7 +133,9 @@ fn a_bad_target_fails_it(c: &Cluster, shop: &Shop) -> Result<()> {
 fn a_smaller_one_stops_the_forgetting(node: &Node, shop: &Shop) -> Result<()> {
     let sizes_after_a_backup = || {
         node.ok(&["volume", "backup", GROUP])?;
-        anyhow::Ok(Value::from_iter(backups(node, GROUP)?.iter().map(|it| it["size"].clone())))
+        anyhow::Ok(Value::from_iter(
+            backups(node, GROUP)?.iter().map(|backup| backup["size"].clone()),
+        ))
     };
     fs::write(shop.data.join("orders"), "few")?;
     sizes_after_a_backup()?;
@@ -180,5 +184,5 @@ fn a_stop_starts_the_service_again(node: &Node, shop: &Shop) -> Result<()> {
     let before = started_at()?;
     let backup = node.ok(&["volume", "backup", GROUP])?["backup"].take();
     ensure!(backup["capture"] == "stop", "{backup:#}");
-    until("the service", TIMEOUT, || Ok(started_at().ok().filter(|it| *it != before))).map(drop)
+    until("the service", TIMEOUT, || Ok(started_at().ok().filter(|time| *time != before))).map(drop)
 }

@@ -46,8 +46,8 @@ fn postgresql_is_restored_in_every_way() -> Result<()> {
 /// Returns the hosts on which the database of a deployment runs, with its containers.
 fn servers(c: &Cluster, deployment: &str) -> Vec<(usize, String)> {
     let running = c.nodes().iter().map(|node| node.container(deployment, "db").ok());
-    let running = running.map(|container| container.filter(|it| it.state == "running"));
-    running.enumerate().filter_map(|(node, it)| Some((node, it?.id))).collect()
+    let running = running.map(|container| container.filter(|db| db.state == "running"));
+    running.enumerate().filter_map(|(node, db)| Some((node, db?.id))).collect()
 }
 
 fn home(c: &Cluster) -> Result<usize> {
@@ -61,7 +61,7 @@ pub(crate) fn sql(c: &Cluster, deployment: &str, statement: &str) -> Result<Stri
         ensure!(servers.len() <= 1, "several servers run: {servers:?}");
         let Some((node, id)) = servers.first() else { return Ok(None) };
         let psql = ["exec", id, "psql", "--username=postgres", "-qtA", "--command", statement];
-        Ok(Run::of(&mut c.node(*node).host().docker(psql))?.exits(0).ok().map(|it| it.stdout))
+        Ok(Run::of(&mut c.node(*node).host().docker(psql))?.exits(0).ok().map(|run| run.stdout))
     })
 }
 
@@ -78,7 +78,7 @@ fn has_orders(c: &Cluster, deployment: &str, expected: &str) -> Result<()> {
 pub(crate) fn copies(c: &Cluster, node: usize, role: &str) -> Result<Vec<Value>> {
     let volumes = c.node(node).ok(&["volume", "ls"])?;
     let rows = list(&volumes)?.iter();
-    Ok(rows.filter(|it| it["name"] == "jaco_shop_data" && it["role"] == role).cloned().collect())
+    Ok(rows.filter(|row| row["name"] == "jaco_shop_data" && row["role"] == role).cloned().collect())
 }
 
 fn in_place(c: &mut Cluster, manual: &Runbook) -> Result<()> {
@@ -137,7 +137,7 @@ fn while_the_leader_is_lost(c: &mut Cluster) -> Result<()> {
     let before = backups(c.node(0), "shop/db")?;
     let id = begin_backup(c.node(leader), "shop/db")?;
     c.node_mut(leader).daemon().kill()?;
-    c.leader(&Vec::from_iter(MEMBERS.into_iter().filter(|it| *it != leader)))?;
+    c.leader(&Vec::from_iter(MEMBERS.into_iter().filter(|node| *node != leader)))?;
     c.node_mut(leader).daemon().start_again()?;
     let operation = ended(c.node(leader), id)?;
     let has_succeeded = operation["phase"] == "succeeded";
@@ -163,7 +163,7 @@ fn on_another_node(c: &mut Cluster) -> Result<()> {
     let old = home(c)?;
     let new = (old + 1) % MEMBERS.len();
     lose(c, old)?;
-    c.leader(&Vec::from_iter(MEMBERS.into_iter().filter(|it| *it != old)))?;
+    c.leader(&Vec::from_iter(MEMBERS.into_iter().filter(|node| *node != old)))?;
     c.node(new).ok(&["--yes", "volume", "restore", "shop/db", "--node", c.node(new).name()])?;
     has_orders(c, "shop", "1 3 4")?;
     add_order(c, 6)?;
@@ -175,7 +175,7 @@ fn on_another_node(c: &mut Cluster) -> Result<()> {
     })?;
     c.healthy(&MEMBERS)?;
     let retired = copies(c, new, "retired")?;
-    ensure!(retired.iter().any(|it| it["host"] == c.node(old).name()), "{retired:#?}");
+    ensure!(retired.iter().any(|copy| copy["host"] == c.node(old).name()), "{retired:#?}");
     has_orders(c, "shop", "1 3 4 6")
 }
 
@@ -187,7 +187,8 @@ fn after_a_total_loss(c: &mut Cluster, manual: &Runbook) -> Result<()> {
 
     let restored = manual.run(c, "recovery.md#Total loss with data", &[RESTORED])?;
     ensure!(restored.contains("--take-over"), "{restored}");
-    c.node(RESTORED).replica_until("shop-db-0", TIMEOUT, |it| it["code"] == "volume_waiting")?;
+    c.node(RESTORED)
+        .replica_until("shop-db-0", TIMEOUT, |replica| replica["code"] == "volume_waiting")?;
     manual.run(c, "recovery.md#Total loss with data#2", &[RESTORED])?;
     has_orders(c, "shop", "1 3 4 6")?;
     add_order(c, 7)?;

@@ -30,7 +30,8 @@ fn begin_backup(node: &Node, group: &str) -> Result<u64> {
 /// Waits until an operation has ended, and returns it.
 fn ended(node: &Node, id: u64) -> Result<Value> {
     until("the end of the operation", TIMEOUT, || {
-        Ok(node.api().get(&format!("/v1/operations/{id}")).ok().filter(|it| it["ended"] == true))
+        let operation = node.api().get(&format!("/v1/operations/{id}")).ok();
+        Ok(operation.filter(|operation| operation["ended"] == true))
     })
 }
 

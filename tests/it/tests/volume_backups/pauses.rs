@@ -115,12 +115,14 @@ impl FrozenBackup {
 /// Returns the process of the agent that has the volume.
 fn agent_pid(node: &Node) -> Result<Option<u64>> {
     let all = node.engine().containers()?;
-    let mut agents = all.iter().filter(|it| it["Labels"]["jaco.volume_agent"].is_string());
-    let Some(agent) = agents.find(|it| it["Mounts"].to_string().contains("jaco_shop_data")) else {
+    let mut agents =
+        all.iter().filter(|container| container["Labels"]["jaco.volume_agent"].is_string());
+    let Some(agent) = agents.find(|agent| agent["Mounts"].to_string().contains("jaco_shop_data"))
+    else {
         return Ok(None);
     };
     let found = node.engine().inspect(agent["Id"].as_str().context("no id")?).ok();
-    Ok(found.and_then(|it| it["State"]["Pid"].as_u64()).filter(|pid| *pid != 0))
+    Ok(found.and_then(|details| details["State"]["Pid"].as_u64()).filter(|pid| *pid != 0))
 }
 
 fn send(node: &Node, signal: &str, pid: u64) -> Result<()> {

@@ -29,8 +29,10 @@ impl Framing {
             (Some(_), None) => Err(bad("unknown Transfer-Encoding")),
             (None, Some(size)) => {
                 let digits = !size.is_empty() && size.bytes().all(|byte| byte.is_ascii_digit());
-                let size = size.parse().ok().filter(|_| digits);
-                Ok(Some(Self::Sized(size.ok_or_else(|| bad("wrong Content-Length"))?)))
+                match size.parse() {
+                    Ok(size) if digits => Ok(Some(Self::Sized(size))),
+                    _ => Err(bad("wrong Content-Length")),
+                }
             }
             (None, None) => Ok(None),
         }
@@ -70,8 +72,10 @@ impl<'a, R: BufRead> Body<'a, R> {
         let line = self.line(&mut left)?;
         let digits = line.split(';').next().unwrap_or_default().trim();
         let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let size = u64::from_str_radix(digits, 16).ok().filter(|_| plain);
-        let size = size.ok_or_else(|| bad("wrong chunk size"))?;
+        let size = match u64::from_str_radix(digits, 16) {
+            Ok(size) if plain => size,
+            _ => return Err(bad("wrong chunk size")),
+        };
         if size > 0 {
             return Ok(State::Chunk(size));
         }

@@ -13,7 +13,10 @@ pub(crate) fn accept(head: &Head) -> Option<String> {
     let asks = head.lists("connection", "upgrade")
         && head.lists("upgrade", "websocket")
         && head.header("sec-websocket-version") == Some("13");
-    let key = head.header("sec-websocket-key").filter(|_| asks)?;
+    if !asks {
+        return None;
+    }
+    let key = head.header("sec-websocket-key")?;
     let mut hash = Sha1::new();
     hash.update(key.as_bytes());
     hash.update(GUID.as_bytes());
