@@ -100,7 +100,7 @@ mod tests {
         let plain = sim(None).args();
         assert!(plain.ends_with(&["--seed".into(), "7".into(), "--trace".into()]), "{plain:?}");
         assert!(
-            sim(Some("lease-reads")).args().windows(2).any(|it| it == ["--bug", "lease-reads"])
+            sim(Some("lease-reads")).args().windows(2).any(|pair| pair == ["--bug", "lease-reads"])
         );
     }
 }

@@ -130,7 +130,7 @@ fn points() -> Result<ExitCode> {
     ensure_tools()?;
     let given = std::env::var_os("JACO_TEST_BIN");
     let jaco =
-        given.map_or_else(|| build_jaco_and_tests(&[]), |it| Ok(std::path::absolute(it)?))?;
+        given.map_or_else(|| build_jaco_and_tests(&[]), |path| Ok(std::path::absolute(path)?))?;
     let mut runner = runner(false, &POINTS, &["--nocapture".to_owned()], &[])?;
     runner.env("JACO_TEST_PROBE", probe_binary()?).env("JACO_TEST_BIN", jaco);
     Ok(exit_code(runner.status().context("cannot start the test runner")?))

@@ -39,7 +39,8 @@ pub(crate) fn source_files(directory: &Path, extensions: &[&str]) -> Result<Vec<
             if !["target", "node_modules", "docs"].contains(&&*name) && !name.starts_with('.') {
                 found.extend(source_files(&path, extensions)?);
             }
-        } else if path.extension().is_some_and(|own| extensions.iter().any(|it| own == *it)) {
+        } else if path.extension().is_some_and(|own| extensions.iter().any(|wanted| own == *wanted))
+        {
             found.push(path);
         }
     }

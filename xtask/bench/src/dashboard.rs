@@ -124,7 +124,7 @@ impl Dashboard {
                 [("daemon", 0, Goal::AtMost(1.0)), ("dockerd", NODES, Goal::None)]
             {
                 let of_node = |node: u8| {
-                    median(&mut Vec::from_iter(rounds.iter().map(|it| it[usize::from(node)])))
+                    median(&mut Vec::from_iter(rounds.iter().map(|round| round[usize::from(node)])))
                 };
                 let largest = (first..first + NODES).map(of_node).fold(f64::MIN, f64::max);
                 let name = format!("{view}, added cpu of a {process}");

@@ -84,7 +84,8 @@ impl Images {
         }
         let variants =
             [(self.containerd, "containerd"), (self.laptop, "laptop"), (self.growth, "growth")];
-        let part: Vec<_> = variants.iter().filter(|it| it.0).map(|it| it.1).collect();
+        let chosen = variants.iter().filter(|(is_chosen, _)| *is_chosen);
+        let part: Vec<_> = chosen.map(|(_, name)| *name).collect();
         reporter
             .finish_variant(&part.join(", "), if self.growth { GROWTH_METHOD } else { METHOD })?;
         Ok(ExitCode::SUCCESS)
@@ -113,7 +114,7 @@ impl Images {
         let mut costs = Vec::new();
         for size in [self.size, self.size * GROWTH] {
             self.on_hosts(2, |jaco, hosts| {
-                self.by_jaco(jaco, hosts, size).map(|it| costs.push(it))
+                self.by_jaco(jaco, hosts, size).map(|cost| costs.push(cost))
             })?;
         }
         for (index, (name, unit, _)) in FIGURES.into_iter().enumerate() {

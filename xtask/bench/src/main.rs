@@ -104,7 +104,7 @@ fn exec_release_build() -> Result<ExitCode> {
 /// Returns the absolute path of `--jaco`, or builds the release.
 fn given_or_release(jaco: Option<PathBuf>) -> Result<PathBuf> {
     let release = Artifact { package: "jaco", is_static: true, is_release: true };
-    jaco.map_or_else(|| build_binary(release), |it| Ok(std::path::absolute(it)?))
+    jaco.map_or_else(|| build_binary(release), |path| Ok(std::path::absolute(path)?))
 }
 
 /// Runs `measure` on a new lab with the probe image. Builds a release binary if `jaco` is `None`.

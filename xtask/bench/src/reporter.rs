@@ -54,7 +54,7 @@ impl Reporter {
 
     /// Like [`Reporter::finish_section`], for a run whose switches make it a `variant` of the suite.
     pub(crate) fn finish_variant(&self, variant: &str, method: &str) -> Result<()> {
-        let variant = Some(variant).filter(|it| !it.is_empty());
+        let variant = Some(variant).filter(|name| !name.is_empty());
         self.write_section(variant, args_for_part(std::env::args().skip(1), None), method)
     }
 

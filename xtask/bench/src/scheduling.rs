@@ -325,7 +325,7 @@ fn spec(name: &str, service: &Value) -> Result<DeploymentSpec> {
     // JSON is YAML.
     let text = json!({"name": name, "services": services}).to_string();
     let file = "compose.yaml";
-    let document = parse_document(&text, file).map_err(|it| anyhow::anyhow!("{it:?}"))?;
+    let document = parse_document(&text, file).map_err(|error| anyhow::anyhow!("{error:?}"))?;
     let outcome = jaco_manifest::compile(&jaco_manifest::Input::new(&document, vec![file.into()]));
     outcome.spec.with_context(|| format!("{:?}", outcome.problems))
 }

@@ -254,8 +254,11 @@ fn wait_until_healthy(site: &Site) -> Result<usize> {
         let wanted = views.len() * views.len();
         let is_healthy = rows.len() == wanted && rows.iter().all(is_healthy);
         let agree = |key: &str| views.iter().all(|view| view[key] == views[0][key]);
-        let leader = views[0]["leader"].as_str().filter(|_| agree("leader") && agree("raft_index"));
-        site.members().iter().position(|member| is_healthy && leader == Some(member.name()))
+        if !(is_healthy && agree("leader") && agree("raft_index")) {
+            return None;
+        }
+        let leader = views[0]["leader"].as_str()?;
+        site.members().iter().position(|member| member.name() == leader)
     };
     until_every("a healthy cluster", LIMIT, PAUSE, || Ok(seen()))
 }

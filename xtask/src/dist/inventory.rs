@@ -51,10 +51,10 @@ impl Inventory {
         let mut tree = cargo(["tree", "--package=jaco", "--edges=normal,no-proc-macro"])?;
         let tree =
             output(tree.args(["--prefix=none", "--target", target])).context("cargo tree")?;
-        let linked: BTreeSet<_> = tree.lines().filter_map(|it| it.split(" (").next()).collect();
+        let linked: BTreeSet<_> = tree.lines().filter_map(|line| line.split(" (").next()).collect();
         let packages = metadata["packages"].as_array().context("metadata without packages")?;
         let members = metadata["workspace_members"].as_array().context("no members")?;
-        for package in packages.iter().filter(|it| !members.contains(&it["id"])) {
+        for package in packages.iter().filter(|package| !members.contains(&package["id"])) {
             let field = |name: &str| package[name].as_str().unwrap_or_default();
             let (name, version) = (field("name"), field("version"));
             if !linked.contains(format!("{name} v{version}").as_str()) {
@@ -123,7 +123,7 @@ impl Inventory {
         for ((name, version), part) in &self.0 {
             let mut numbers = BTreeSet::new();
             for text in &part.texts {
-                let known = texts.iter().position(|it| it == text);
+                let known = texts.iter().position(|earlier| earlier == text);
                 numbers.insert(known.unwrap_or(texts.len()) + 1);
                 texts.extend(known.is_none().then_some(text.as_str()));
             }
@@ -186,7 +186,9 @@ fn license_files(directory: &Path) -> Result<Vec<PathBuf>> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         if path.is_dir() && !UNLINKED.contains(&name.as_str()) {
             files.extend(license_files(&path)?);
-        } else if LICENSE_FILES.iter().any(|it| name.starts_with(it)) && !name.ends_with(".rs") {
+        } else if LICENSE_FILES.iter().any(|prefix| name.starts_with(prefix))
+            && !name.ends_with(".rs")
+        {
             files.push(path);
         }
     }
@@ -198,8 +200,11 @@ fn license_files(directory: &Path) -> Result<Vec<PathBuf>> {
 fn read_text(file: &Path) -> Result<String> {
     let bytes = fs::read(file).with_context(|| file.display().to_string())?;
     let mut text = String::from_utf8_lossy(&bytes).into_owned();
-    if file.extension().is_some_and(|it| it == "html") {
-        text = text.split('<').map(|it| it.split_once('>').map_or(it, |(_, text)| text)).collect();
+    if file.extension().is_some_and(|extension| extension == "html") {
+        text = text
+            .split('<')
+            .map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text))
+            .collect();
         for character in ['"', '\'', '<', '>', '&'] {
             text = text.replace(&format!("&#{};", u32::from(character)), &character.to_string());
         }

@@ -48,10 +48,12 @@ fn ranks(expression: &str) -> Option<Vec<usize>> {
     if let Some((left, right)) = split(expression, " AND ") {
         return Some([ranks(left)?, ranks(right)?].concat());
     }
-    match expression.strip_prefix('(').and_then(|it| it.strip_suffix(')')) {
+    match expression.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
         Some(inner) => ranks(inner),
         // A plus also offers later versions.
-        None => Some(vec![allowed().position(|it| it == expression.trim_end_matches('+'))?]),
+        None => {
+            Some(vec![allowed().position(|license| license == expression.trim_end_matches('+'))?])
+        }
     }
 }
 

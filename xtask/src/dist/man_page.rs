@@ -22,14 +22,14 @@ pub(super) fn jaco(run: Run<'_>, date: &str) -> Result<String> {
     let mut page = title("JACO 1", date);
     page += ".SH NAME\njaco \\- run compose files on a cluster of Docker hosts\n";
     page += &format!(".SH SYNOPSIS\n{}\n.SH DESCRIPTION\n{}", escape(&help.usage), help.text);
-    page += &format!(".SH OPTIONS\n{}.SH COMMANDS\n", help.list(|it| it != COMMANDS));
+    page += &format!(".SH OPTIONS\n{}.SH COMMANDS\n", help.list(|heading| heading != COMMANDS));
     page += &commands(run, &[], &help)?;
     Ok(page + ".SH SEE ALSO\n.BR jacod (8)\n")
 }
 
 /// Returns jacod(8).
 pub(super) fn jacod(run: Run<'_>, date: &str) -> Result<String> {
-    let options = Help::of(run, &["daemon"])?.list(|it| it != GLOBAL_FLAGS);
+    let options = Help::of(run, &["daemon"])?.list(|heading| heading != GLOBAL_FLAGS);
     Ok(title("JACOD 8", date) + &JACOD.replace("@OPTIONS@\n", &options))
 }
 
@@ -40,12 +40,12 @@ fn title(name: &str, date: &str) -> String {
 /// Describes the commands below `path`, each followed by its own.
 fn commands(run: Run<'_>, path: &[&str], parent: &Help) -> Result<String> {
     let mut page = String::new();
-    for entry in parent.entries.iter().filter(|it| it.heading == COMMANDS) {
+    for entry in parent.entries.iter().filter(|entry| entry.heading == COMMANDS) {
         let path = [path, &[&entry.name]].concat();
         let help = Help::of(run, &path)?;
         page += &format!(".SS jaco {}\n{}\n", escape(&path.join(" ")), escape(&help.usage));
         page += &help.text;
-        page += &help.list(|it| it != COMMANDS && it != GLOBAL_FLAGS);
+        page += &help.list(|heading| heading != COMMANDS && heading != GLOBAL_FLAGS);
         page += &commands(run, &path, &help)?;
     }
     Ok(page)
@@ -70,7 +70,7 @@ impl Help {
     fn of(run: Run<'_>, path: &[&str]) -> Result<Self> {
         let printed = run(&[path, &["--help"]].concat())?;
         let mut paragraphs = printed.trim_end().split("\n\n");
-        let usage = paragraphs.next().and_then(|it| it.strip_prefix("Usage: "));
+        let usage = paragraphs.next().and_then(|paragraph| paragraph.strip_prefix("Usage: "));
         let usage = usage.with_context(|| format!("the help of {path:?} has no usage"))?;
         let mut help = Self { usage: usage.to_owned(), text: String::new(), entries: Vec::new() };
         for paragraph in paragraphs {
@@ -102,10 +102,11 @@ impl Help {
 
     /// Formats the entries below the wanted headings, without `--help`, which every command has.
     fn list(&self, is_wanted: impl Fn(&str) -> bool) -> String {
-        let entries = self.entries.iter().filter(|it| is_wanted(&it.heading));
-        let entries = entries.filter(|it| !it.name.starts_with("--help"));
-        let format =
-            |it: &Entry| format!(".TP\n.B {}\n{}\n", escape(&it.name), escape(it.text.trim()));
+        let entries = self.entries.iter().filter(|entry| is_wanted(&entry.heading));
+        let entries = entries.filter(|entry| !entry.name.starts_with("--help"));
+        let format = |entry: &Entry| {
+            format!(".TP\n.B {}\n{}\n", escape(&entry.name), escape(entry.text.trim()))
+        };
         entries.map(format).collect()
     }
 }

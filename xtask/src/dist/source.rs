@@ -52,5 +52,5 @@ impl Source {
 /// Returns git's output, or `None` in an archive of the sources, which has no history.
 fn git(args: &[&str]) -> Result<Option<String>> {
     let printed = output(Command::new("git").current_dir(root()?).args(args));
-    Ok(printed.ok().map(|it| it.trim().to_owned()))
+    Ok(printed.ok().map(|text| text.trim().to_owned()))
 }

@@ -41,7 +41,8 @@ fn make_releases(opt: &Path) -> Result<()> {
 
     let (path, [line, crashing]) = (contents.directory.join("jaco"), CRASH);
     let mut binary = fs::read(&path)?;
-    let at = binary.windows(line.len()).position(|it| it == line).context("no unit to patch")?;
+    let at =
+        binary.windows(line.len()).position(|window| window == line).context("no unit to patch")?;
     binary[at..at + line.len()].copy_from_slice(crashing);
     fs::write(&path, binary)?;
     release("crashing", &[Format::Archive])

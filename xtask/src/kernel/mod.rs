@@ -31,7 +31,7 @@ pub(crate) fn test(filters: &[String]) -> Result<ExitCode> {
     let system = packages::fetch(&cache)?;
     let is_other = |filter: &&String| ![systemd::RUN, deb::RUN].contains(&filter.as_str());
     let others: Vec<String> = filters.iter().filter(is_other).cloned().collect();
-    let is_selected = |run| filters.is_empty() || filters.iter().any(|it| it == run);
+    let is_selected = |run| filters.is_empty() || filters.iter().any(|filter| filter == run);
     let mut is_success = true;
     if filters.is_empty() || !others.is_empty() {
         is_success &= drivers(&cache, &system, &others)?;

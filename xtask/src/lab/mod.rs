@@ -124,7 +124,9 @@ impl Up {
             let socket = host.docker_socket();
             println!("{} {} unix://{}", host.name(), host.address(), socket.display());
         }
-        if let Some((laptop, servers)) = lab.hosts().split_last().filter(|_| self.bare) {
+        if self.bare
+            && let Some((laptop, servers)) = lab.hosts().split_last()
+        {
             ensure_ssh_tools()?;
             servers.iter().try_for_each(Host::make_bare)?;
             Laptop::new(laptop, &servers.iter().collect::<Vec<_>>())?;

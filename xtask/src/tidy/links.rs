@@ -5,7 +5,8 @@ use std::path::Path;
 
 /// Reports the broken links of the page `text`, which is stored at `path`.
 pub(super) fn violations(path: &Path, text: &str) -> Vec<String> {
-    let links = prose(text).flat_map(|(number, line)| targets(line).map(move |it| (number, it)));
+    let links =
+        prose(text).flat_map(|(number, line)| targets(line).map(move |target| (number, target)));
     links
         .filter(|(_, target)| !target.contains("://") && !exists(path, target))
         .map(|(number, target)| format!(":{number}: the link to {target} is broken"))
@@ -38,7 +39,10 @@ fn exists(page: &Path, target: &str) -> bool {
 /// Returns the fragment that GitHub derives from a heading.
 fn anchor(heading: &str) -> String {
     let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-    words.replace(|it: char| !it.is_alphanumeric() && !matches!(it, '-' | '_'), "")
+    words.replace(
+        |character: char| !character.is_alphanumeric() && !matches!(character, '-' | '_'),
+        "",
+    )
 }
 
 #[cfg(test)]
@@ -54,7 +58,7 @@ mod tests {
         let broken = ["gone.md", "docs/style.md#labs"];
         assert_eq!(
             violations(page, text),
-            broken.map(|it| format!(":5: the link to {it} is broken"))
+            broken.map(|target| format!(":5: the link to {target} is broken"))
         );
     }
 

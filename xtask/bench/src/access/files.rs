@@ -192,6 +192,9 @@ fn first_and_unchanged(copy: &dyn Fn() -> Result<Cost>) -> Result<([f64; 2], f64
     // Flush earlier writes so that they do not slow the copy down.
     cost_of(&mut Command::new("sync"))?;
     let costs = [copy()?, copy()?, copy()?, copy()?];
-    let [first, mut unchanged @ ..] = costs.each_ref().map(|it| it.time.as_secs_f64());
-    Ok(([first, median(&mut unchanged)], costs.iter().map(|it| it.memory_mb).fold(0.0, f64::max)))
+    let [first, mut unchanged @ ..] = costs.each_ref().map(|cost| cost.time.as_secs_f64());
+    Ok((
+        [first, median(&mut unchanged)],
+        costs.iter().map(|cost| cost.memory_mb).fold(0.0, f64::max),
+    ))
 }

@@ -77,9 +77,9 @@ fn beside_peers(ours: &[Figure], peers: &[(&'static str, Vec<Figure>)]) -> Vec<F
     let mut rows = Vec::new();
     for figure in ours {
         for (peer, figures) in peers {
-            let theirs = figures.iter().find(|it| it.name == figure.name);
+            let theirs = figures.iter().find(|theirs| theirs.name == figure.name);
             rows.extend(
-                theirs.map(|it| Figure { peer: Some((*peer, it.value)), ..figure.clone() }),
+                theirs.map(|theirs| Figure { peer: Some((*peer, theirs.value)), ..figure.clone() }),
             );
         }
     }

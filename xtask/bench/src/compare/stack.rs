@@ -46,7 +46,9 @@ impl Stack {
     pub(super) fn domains(self) -> Vec<String> {
         match self {
             Stack::Site | Stack::App => vec!["web.test".to_owned()],
-            Stack::Services => (1..=self.containers()).map(|it| format!("s{it}.test")).collect(),
+            Stack::Services => {
+                (1..=self.containers()).map(|number| format!("s{number}.test")).collect()
+            }
         }
     }
 

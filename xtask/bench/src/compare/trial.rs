@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use jaco_lab::{EngineRelease, Host, Lab, LabOptions};
+use serde_json::Value;
 
 use super::client::{Client, Disruption};
 use super::stack::{NEW, OLD, Stack, VERSION_LABEL};
@@ -129,7 +130,10 @@ impl Trial<'_> {
 fn running(hosts: &[Host], versions: &[&str]) -> Result<usize> {
     let on = |host: &Host| {
         let containers = host.engine().get("/containers/json")?;
-        Ok(count(&containers, |one| versions.iter().any(|it| one["Labels"][VERSION_LABEL] == *it)))
+        let is_wanted = |container: &&Value| {
+            versions.iter().any(|version| container["Labels"][VERSION_LABEL] == *version)
+        };
+        Ok(count(&containers, is_wanted))
     };
     hosts.iter().map(on).sum()
 }

@@ -35,9 +35,11 @@ pub(super) fn count_during(cluster: &Jaco, work: impl FnOnce() -> Result<()>) ->
 fn is_alarm(view: &Value, leader: &Value) -> bool {
     let is_doubted = |node: &Value| {
         let conditions = node["conditions"].as_array();
-        node["status"] != "ready" || conditions.is_some_and(|it| it.contains(&json!("suspect")))
+        node["status"] != "ready"
+            || conditions.is_some_and(|conditions| conditions.contains(&json!("suspect")))
     };
-    view["leader"] != *leader || view["nodes"].as_array().is_none_or(|it| it.iter().any(is_doubted))
+    view["leader"] != *leader
+        || view["nodes"].as_array().is_none_or(|nodes| nodes.iter().any(is_doubted))
 }
 
 #[cfg(test)]

@@ -123,9 +123,9 @@ impl Inside {
             },
         ];
         let source_hash = testbed.shell("sha256sum <$DATA/source")?;
-        transfers
-            .iter()
-            .try_for_each(|it| reporter.record(&self.compare(testbed, it, &source_hash)?))
+        transfers.iter().try_for_each(|transfer| {
+            reporter.record(&self.compare(testbed, transfer, &source_hash)?)
+        })
     }
 
     fn compare(

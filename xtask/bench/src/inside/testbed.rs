@@ -63,7 +63,7 @@ impl Testbed {
         let listed = server.engine().get("/containers/json")?;
         let container = listed[0]["Id"].as_str().context("no container")?.to_owned();
         let networks = listed[0]["NetworkSettings"]["Networks"].as_object();
-        let address = networks.and_then(|it| it.values().next()?["IPAddress"].as_str());
+        let address = networks.and_then(|networks| networks.values().next()?["IPAddress"].as_str());
         let address = address.context("the container has no address")?;
         let binary = binary.to_owned();
         let mut testbed = Testbed {

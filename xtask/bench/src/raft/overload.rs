@@ -55,7 +55,8 @@ pub(super) fn measure(bench: &Bench, reporter: &mut Reporter) -> Result<()> {
     let alarms = format!("false alarms in {minutes} minutes at {busy:.0} % processor load");
     let events = jaco.call(0, &["audit", "--type", "node_down"])?;
     let events = events.as_array().context("no audit events")?.len() as f64;
-    let [accepted, refused] = [ACCEPTED, REFUSED].map(|it| replies.remove(it).unwrap_or(0) as f64);
+    let [accepted, refused] =
+        [ACCEPTED, REFUSED].map(|reply| replies.remove(reply).unwrap_or(0) as f64);
     ensure!(accepted > 0.0, "no write was accepted: {replies:?}");
     let failed = replies.values().sum::<u64>() as f64;
     let failures = replies.iter().map(|(code, n)| (format!("writes that failed with {code}"), *n));
@@ -97,7 +98,8 @@ fn overload(bench: &Bench, jaco: &Jaco, sum: &mut Replies, defects: &mut Defects
             scope.spawn(|| while goes_on() {});
         }
         let sockets = sockets.iter().cycle().take(NODES * CLIENTS);
-        let clients: Vec<_> = sockets.map(|it| scope.spawn(|| flood(it, &goes_on))).collect();
+        let clients: Vec<_> =
+            sockets.map(|socket| scope.spawn(|| flood(socket, &goes_on))).collect();
         while goes_on() {
             // An overloaded API may not answer. A defect stays listed for ten seconds.
             defects.extend((0..NODES).flat_map(|node| listed_defects(jaco, node)).flatten());
@@ -162,7 +164,7 @@ fn highest(jaco: &Jaco, field: &str) -> Result<f64> {
     for node in 0..NODES {
         let view = jaco.api(node)?.get("/v1/cluster")?;
         let children = view["children"].as_array().context("the daemon lists no children")?;
-        highest = children.iter().filter_map(|it| it[field].as_f64()).fold(highest, f64::max);
+        highest = children.iter().filter_map(|child| child[field].as_f64()).fold(highest, f64::max);
     }
     Ok(highest)
 }

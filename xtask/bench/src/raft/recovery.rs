@@ -118,7 +118,7 @@ impl Testbed<'_> {
         for side in [0, 1].repeat(3) {
             times[side].push(ms(sides[side].1()?.time));
         }
-        let [value, peer] = times.map(|mut it| median(&mut it));
+        let [value, peer] = times.map(|mut samples| median(&mut samples));
         Ok(Figure { peer: Some((sides[1].0, peer)), ..Figure::new(name, value, "ms", RATIO) })
     }
 
@@ -231,7 +231,7 @@ fn fill(jaco: &Jaco, etcd: &Etcd, numbers: std::ops::Range<usize>) -> Result<()>
         let clients = Vec::from_iter((0..CLIENTS).map(|first| scope.spawn(move || client(first))));
         clients
             .into_iter()
-            .try_for_each(|it| it.join().map_err(|_| anyhow!("a client panicked"))?)
+            .try_for_each(|client| client.join().map_err(|_| anyhow!("a client panicked"))?)
     })?;
     jaco.settle()?;
     let rows = jaco.api(0)?.get("/v1/replicas")?.as_array().map_or(0, Vec::len);

@@ -71,17 +71,17 @@ pub(super) fn measure_schedules(reporter: &mut Reporter) -> Result<()> {
     for _ in 0..HOURS {
         let time = cluster.now().wall.0.next_multiple_of(HOUR_MS);
         between.extend(cluster.run_for(time - 1 - cluster.now().wall.0)?);
-        cluster.run_until(|it| it.state.instances.len() == SCHEDULES)?;
+        cluster.run_until(|cluster| cluster.state.instances.len() == SCHEDULES)?;
         latest_ms = latest_ms.max(cluster.now().wall.0 - time);
         cluster.report_runs(InstanceState::Running)?;
         cluster.report_runs(InstanceState::Completed)?;
         cluster.report_runs(InstanceState::Stopped)?;
-        cluster.run_until(|it| it.state.instances.is_empty())?;
+        cluster.run_until(|cluster| cluster.state.instances.is_empty())?;
     }
     let succeeded =
-        cluster.state.runs.values().filter(|it| it.state == RunState::Succeeded).count();
+        cluster.state.runs.values().filter(|run| run.state == RunState::Succeeded).count();
     ensure!(succeeded == HOURS * SCHEDULES, "{succeeded} runs have succeeded");
-    let releases = between.iter().filter(|it| only_releases_blocks(it)).count();
+    let releases = between.iter().filter(|command| only_releases_blocks(command)).count();
     let figures = [
         ("latest start after its time", latest_ms as f64, "ms", Goal::AtMost(1_000.0)),
         (

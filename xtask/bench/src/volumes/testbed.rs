@@ -81,9 +81,11 @@ impl Testbed {
     pub(super) fn volume(&self) -> Result<PathBuf> {
         let running = self.host.engine().get("/containers/json")?;
         let mut running = running.as_array().into_iter().flatten();
-        let service = running.find(|it| it["Labels"]["jaco.service"] == "db").context("no db")?;
+        let service = running
+            .find(|container| container["Labels"]["jaco.service"] == "db")
+            .context("no db")?;
         let mut mounts = service["Mounts"].as_array().into_iter().flatten();
-        let mount = mounts.find(|it| it["Destination"] == "/data").context("no mount")?;
+        let mount = mounts.find(|mount| mount["Destination"] == "/data").context("no mount")?;
         let name = mount["Name"].as_str().context("no volume")?;
         let path = volumes_of(&self.host).join(name).join("_data");
         // A file system that the host has mounted is visible only through its processes.
