@@ -69,11 +69,7 @@ impl Netns {
 
     /// Pins the worker thread, and everything that it starts later, to one CPU.
     pub(crate) fn pin(&self, processor: usize) -> Result<()> {
-        self.run(move || {
-            let mut only = CpuSet::new();
-            only.set(processor);
-            sched_setaffinity(None, &only).context("cannot set the CPU affinity")
-        })
+        self.run(move || pin_this_thread(processor))
     }
 
     /// Starts a program in the namespace.
@@ -139,4 +135,11 @@ fn run_program(name: &str, args: &str) -> Result<()> {
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{name} {args}: {errors}");
     Ok(())
+}
+
+/// Restricts the calling thread, and the processes that it starts, to one CPU.
+pub(crate) fn pin_this_thread(processor: usize) -> Result<()> {
+    let mut only = CpuSet::new();
+    only.set(processor);
+    sched_setaffinity(None, &only).context("cannot set the CPU affinity")
 }

@@ -99,6 +99,14 @@ pub(super) fn measure_latency(
     Latencies::read(&log)
 }
 
+/// Sends requests to JACO's proxy in turn, on one connection.
+pub(super) fn send_requests(testbed: &Testbed, protocol: HttpProtocol, count: u32) -> Result<()> {
+    let mut command = h2load(testbed, protocol);
+    command.args(["-c", "1", "-n", &count.to_string(), &protocol.url(Proxy::Jaco)]);
+    parse_h2load(&testbed.output(command)?)?;
+    Ok(())
+}
+
 /// Builds the h2load command for a fixed request rate.
 pub(super) fn fixed_rate_command(
     testbed: &Testbed,

@@ -1,10 +1,12 @@
 //! `cargo xtask bench ingress`: the ingress compared with Debian's nginx, HAProxy and Caddy.
 //!
 //! The measured proxy is pinned to the first CPU; the clients and the upstream share the second.
-//! The parts `requests` and `ports` measure a daemon on a lab host. The others need control of the
-//! routing table, so they run JACO's proxy in a child process, in a private network namespace.
+//! The parts `requests`, `instructions` and `ports` measure a daemon on a lab host. The others need
+//! control of the routing table, so they run JACO's proxy in a child process, in a private network
+//! namespace.
 
 mod idle;
+mod instructions;
 pub(crate) mod load;
 mod node;
 mod ports;
@@ -37,8 +39,8 @@ pub(crate) struct Ingress {
     /// also write the figures to this file
     #[argh(option)]
     json: Option<PathBuf>,
-    /// measure only this part: requests, routes, idle, ports, reload or changes; may be given
-    /// several times
+    /// measure only this part: requests, instructions, routes, idle, ports, reload or changes; may
+    /// be given several times
     #[argh(option)]
     part: Vec<Part>,
     /// rounds per comparison (default 5)
@@ -54,7 +56,8 @@ pub(crate) struct Ingress {
     /// run three short rounds and few changes, for a rough estimate
     #[argh(switch)]
     quick: bool,
-    /// a jaco binary to measure in the parts requests and ports, instead of a fresh release
+    /// a jaco binary to measure in the parts requests, instructions and ports, instead of a fresh
+    /// release
     #[argh(option)]
     jaco: Option<PathBuf>,
 }
@@ -63,6 +66,7 @@ pub(crate) struct Ingress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
     Requests,
+    Instructions,
     Routes,
     Idle,
     Ports,
@@ -70,8 +74,9 @@ enum Part {
     Changes,
 }
 
-const PARTS: [PartSpec<Part>; 6] = [
+const PARTS: [PartSpec<Part>; 7] = [
     ("requests", Part::Requests, requests::METHOD),
+    ("instructions", Part::Instructions, instructions::METHOD),
     ("routes", Part::Routes, requests::ROUTES_METHOD),
     ("idle", Part::Idle, idle::METHOD),
     ("ports", Part::Ports, ports::METHOD),
@@ -97,7 +102,8 @@ struct RunOptions {
 
 impl Ingress {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
-        let is_linked = |part: &Part| !matches!(part, Part::Requests | Part::Ports);
+        let is_linked =
+            |part: &Part| !matches!(part, Part::Requests | Part::Instructions | Part::Ports);
         if cfg!(debug_assertions) && (self.part.is_empty() || self.part.iter().any(is_linked)) {
             return exec_release_build();
         }
@@ -118,6 +124,9 @@ impl Ingress {
         reporter.measure(&PARTS, &self.part, |part, reporter| match part {
             Part::Requests => {
                 on_node(jaco.clone(), |testbed| requests::measure(testbed, options, reporter))
+            }
+            Part::Instructions => {
+                on_node(jaco.clone(), |testbed| instructions::measure(testbed, reporter))
             }
             Part::Routes => requests::measure_routes(&Testbed::linked()?, options, reporter),
             Part::Idle => idle::measure(&Testbed::linked()?, reporter),
