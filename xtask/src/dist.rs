@@ -31,8 +31,6 @@ use toolchain::Toolchain;
 
 const METHOD: &str = "The binary is statically linked, optimised at link time and stripped.";
 
-const MEGABYTES_GOAL: f64 = 36.0;
-
 /// The programs that make and check packages, and the Debian packages that have them.
 const PROGRAMS: [(&str, &str); 5] = [
     ("dpkg-deb", "dpkg"),
@@ -115,7 +113,7 @@ fn processor(name: &str) -> Result<Processor, String> {
     found.ok_or_else(|| "expected amd64 or arm64".to_owned())
 }
 
-/// Builds all binaries at once, because optimisation at link time uses only one core.
+/// Builds all binaries at once, because the last steps of a build do not use all cores.
 fn build(toolchains: &[Toolchain], key: &SigningKey) -> Result<Vec<Binary>> {
     let source = &Source::of_commit()?;
     thread::scope(|scope| {
@@ -158,8 +156,8 @@ fn record_sizes(binaries: &[Binary]) -> Result<()> {
             Processor::Amd64 => "binary size",
             Processor::Arm64 => "binary size for arm64",
         };
-        let figure = Figure::new(name, binary.megabytes(), "MB", Goal::AtMost(MEGABYTES_GOAL));
-        section.add(&figure);
+        let limit = Goal::AtMost(binary::MEGABYTES_MAX);
+        section.add(&Figure::new(name, binary.megabytes(), "MB", limit));
     }
     section.write()
 }

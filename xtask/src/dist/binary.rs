@@ -16,8 +16,8 @@ use super::toolchain::Toolchain;
 use crate::elf;
 use crate::workspace::{empty_directory, target_dir};
 
-/// A larger binary is no release. It is above the goal by what backups of volumes take.
-const MEGABYTES_MAX: f64 = 42.0;
+/// The size is no goal. This limit catches accidents, such as an embedded file or debug information.
+pub(super) const MEGABYTES_MAX: f64 = 64.0;
 
 /// The two names under which the binary is called.
 const NAMES: [&str; 2] = ["jaco", "jacod"];
