@@ -63,10 +63,13 @@ impl<'a> AddressAllocator<'a> {
             let mut has_block = vec![false; n_nodes];
             let old = self.state.blocks_of(scope).filter_map(|(node, _)| index_of(node));
             let new = self.new.get(scope).into_iter().flatten().copied();
-            old.chain(new).for_each(|node| has_block[node] = true);
+            for node in old.chain(new) {
+                has_block[node] = true;
+            }
             Network { scope, prefix: self.state.block_prefix(scope), has_block }
         };
-        let networks = scopes.iter().filter(|_| self.has_ipam).map(network).collect();
+        let networks =
+            if self.has_ipam { scopes.iter().map(network).collect() } else { Vec::new() };
         AddressDemand { networks, shortage_cache: BTreeMap::new() }
     }
 

@@ -95,13 +95,13 @@ impl NodeAllocation {
         self.n_instances -= u32::from(is_active);
         for scope in &claims.scopes {
             let Some(attached) = self.attached.get_mut(scope) else { continue };
-            remove_first(attached, |holder| holder == replica);
+            remove_first(attached, |user| user == replica);
             if attached.is_empty() {
                 self.attached.remove(scope);
             }
         }
         for claim in &claims.ports {
-            remove_first(&mut self.ports, |(port, holder)| port == claim && holder == replica);
+            remove_first(&mut self.ports, |(port, user)| port == claim && user == replica);
         }
     }
 }
@@ -151,7 +151,13 @@ impl Allocations {
     }
 
     fn update_replacements(&mut self, replica: &ReplicaId) {
-        if self.state.instances_of(replica).filter(|it| it.desired == Desired::Run).count() > 1 {
+        if self
+            .state
+            .instances_of(replica)
+            .filter(|instance| instance.desired == Desired::Run)
+            .count()
+            > 1
+        {
             self.replacements.insert(replica.clone());
         } else {
             self.replacements.remove(replica);

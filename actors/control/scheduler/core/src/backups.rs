@@ -16,7 +16,7 @@ use crate::proposal_timer::timestamp;
 use jaco_kit_core::{Mono, Now};
 use jaco_model::command::{DataStep, Step};
 use jaco_model::entity::{DataOperation, DataPhase, DataWork};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,20 +93,25 @@ impl Backups {
 }
 
 fn coming_steps(state: &State) -> Vec<(WallMs, DataStep)> {
-    let names: BTreeSet<_> = state.data_groups.keys().map(|it| &it.deployment).collect();
-    let groups = names.into_iter().flat_map(|name| state.groups_of(name));
-    let idle = groups.filter(|it| state.open_operation(&it.key).is_none());
-    let starts = idle.filter_map(|it| state.next_backup_step(&it));
-    let failures = state.open_operations().filter_map(|it| {
-        let (at, fault) = limit_of(state, it)?;
-        Some((at, DataStep::Fail { operation: it.id, fault }))
-    });
-    let expiries = state
-        .volume_copies
-        .values()
-        .filter(|_| !state.is_paused())
-        .filter_map(|it| Some((state.copy_expires_at(it)?, DataStep::Expire(it.key.clone()))));
-    let mut steps: Vec<_> = starts.chain(failures).chain(expiries).collect();
+    let mut steps = Vec::new();
+    let names: BTreeSet<_> = state.data_groups.keys().map(|key| &key.deployment).collect();
+    for group in names.into_iter().flat_map(|name| state.groups_of(name)) {
+        if state.open_operation(&group.key).is_none() {
+            steps.extend(state.next_backup_step(&group));
+        }
+    }
+    for operation in state.open_operations() {
+        if let Some((at, fault)) = limit_of(state, operation) {
+            steps.push((at, DataStep::Fail { operation: operation.id, fault }));
+        }
+    }
+    if !state.is_paused() {
+        for copy in state.volume_copies.values() {
+            if let Some(at) = state.copy_expires_at(copy) {
+                steps.push((at, DataStep::Expire(copy.key.clone())));
+            }
+        }
+    }
     steps.sort_by_key(|(at, _)| *at);
     steps
 }
@@ -117,9 +122,7 @@ fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)>
     let (grace, timeout) = match (&operation.work, operation.phase) {
         (_, DataPhase::Switched) => return None,
         (_, DataPhase::Stopping) => {
-            let message = format!("the services did not stop within {STOP_LIMIT}");
-            let fault = Fault::new(ErrorCode::RestoreFailed, message);
-            (Millis(0), Some((after(operation.changed_at, STOP_LIMIT), fault)))
+            (Millis(0), Some((after(operation.changed_at, STOP_LIMIT), not_stopped())))
         }
         // Its duration depends on the size, and a user who waits for it can cancel it.
         (DataWork::Restore(_) | DataWork::Promote(_), _) => (NODE_GRACE, None),
@@ -131,16 +134,26 @@ fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)>
                 DataPhase::Waiting => state.backup_turn_since(&group, operation),
                 _ => Some(operation.changed_at),
             };
-            let message = format!("it was still {} after {limit}", phase.as_str());
-            let fault = Fault::new(ErrorCode::DeadlineExceeded, message)
-                .with("hint", "`x-jaco.backup.timeout` sets the limit");
-            (NODE_GRACE, since.map(|since| (after(since, limit), fault)))
+            (NODE_GRACE, since.map(|since| (after(since, limit), timed_out(phase, limit))))
         }
     };
-    let loss = state.nodes.get(&operation.node).and_then(|it| it.down_since()).map(|since| {
-        let host = host_of(state, &operation.node);
-        let fault = Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with("host", host);
-        (after(since, grace), fault)
-    });
+    let down_since = state.nodes.get(&operation.node).and_then(|node| node.down_since());
+    let loss = down_since.map(|since| (after(since, grace), node_down(state, &operation.node)));
     loss.into_iter().chain(timeout).min_by_key(|(at, _)| *at)
+}
+
+fn not_stopped() -> Fault {
+    let message = format!("the services did not stop within {STOP_LIMIT}");
+    Fault::new(ErrorCode::RestoreFailed, message)
+}
+
+fn timed_out(phase: DataPhase, limit: Millis) -> Fault {
+    let message = format!("it was still {} after {limit}", phase.as_str());
+    let fault = Fault::new(ErrorCode::DeadlineExceeded, message);
+    fault.with("hint", "`x-jaco.backup.timeout` sets the limit")
+}
+
+fn node_down(state: &State, node: &NodeId) -> Fault {
+    let host = host_of(state, node);
+    Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with("host", host)
 }

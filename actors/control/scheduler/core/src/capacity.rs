@@ -63,8 +63,8 @@ impl<'a> ClusterCapacity<'a> {
                 node,
                 allocated,
                 is_flapping: node.steadiness.damped_until(at).is_some(),
-                rejection: filter::check_pause(state).or_else(|| filter::check_schedulable(node)),
-                engine: filter::check_defects(state, node).or_else(|| filter::check_engine(node)),
+                rejection: filter::check_available(state, node),
+                engine: filter::check_fitness(state, node),
             }
         };
         let nodes: Vec<NodeCapacity<'a>> = state.nodes.values().map(entry).collect();

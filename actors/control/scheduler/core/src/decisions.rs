@@ -113,7 +113,10 @@ pub(crate) struct Rollouts<'a> {
 
 impl Rollouts<'_> {
     pub(crate) fn get(&self, key: &ServiceKey) -> Option<&Rollout> {
-        self.changed.get(key).or_else(|| self.state.rollouts.get(key).map(Arc::as_ref))
+        if let Some(changed) = self.changed.get(key) {
+            return Some(changed);
+        }
+        self.state.rollouts.get(key).map(Arc::as_ref)
     }
 
     pub(crate) fn of(

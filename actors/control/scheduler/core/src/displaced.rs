@@ -37,7 +37,7 @@ pub(crate) fn instance<'a>(
         // A lost replica serves nothing, so it takes the new revision as soon as that can start.
         has_failed(state, &last.node) && has_unmet_dependency(state, service)
     };
-    is_displaced.then_some(last)
+    if is_displaced { Some(last) } else { None }
 }
 
 /// Returns true if the slot's two outdated instances are a move that is in progress.

@@ -18,13 +18,13 @@
 use crate::capacity::{NodeCapacity, NodeIndex};
 use crate::requirements::{PortClaim, Resources};
 use jaco_model::ReplicaId;
-use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::entity::{Node, NodeFacts, NodeStatus};
 use jaco_model::image::canonical_platform;
 use jaco_model::spec::{Constraint, ConstraintKey, PlacementPolicy, ServiceSpec};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
-/// The code of [`check_pause`].
+/// Reason code: the restored cluster is paused.
 pub(crate) const PAUSED: &str = "paused";
 
 /// The reason for rejecting a node: a code from a fixed set and an optional detail.
@@ -56,25 +56,40 @@ impl Reason {
 
 /// Filters 1 to 5, which depend only on the node and the spec.
 pub(crate) fn check_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
-    check_schedulable(node).or_else(|| check_constraints(node, spec))
+    if let Some(reason) = check_schedulable(node) {
+        return Some(reason);
+    }
+    check_constraints(node, spec)
 }
 
 /// Returns the reason why `node` takes no replica of a service, whatever its load and its data.
 pub fn rejection(state: &State, node: &Node, spec: &ServiceSpec) -> Option<String> {
-    let reason = check_node(node, spec).or_else(|| check_defects(state, node));
-    reason.or_else(|| check_engine(node)).map(|reason| reason.text())
+    if let Some(reason) = check_node(node, spec) {
+        return Some(reason.text());
+    }
+    check_fitness(state, node).map(|reason| reason.text())
 }
 
-/// Rejects every node of a paused cluster.
-pub(crate) fn check_pause(state: &State) -> Option<Reason> {
-    state.is_paused().then(|| Reason::new(PAUSED))
+/// Filters 1 and 2, which are the same for all services.
+pub(crate) fn check_available(state: &State, node: &Node) -> Option<Reason> {
+    if state.is_paused() {
+        return Some(Reason::new(PAUSED));
+    }
+    check_schedulable(node)
 }
 
-/// Filters 1 and 2: the node's health, drain and cordon.
-pub(crate) fn check_schedulable(node: &Node) -> Option<Reason> {
-    check_status(node)
-        .or_else(|| node.drain.map(|_| Reason::new("draining")))
-        .or_else(|| (!node.schedulable).then(|| Reason::new("cordoned")))
+/// Checks the node's health, drain and cordon.
+fn check_schedulable(node: &Node) -> Option<Reason> {
+    if let Some(reason) = check_status(node) {
+        return Some(reason);
+    }
+    if node.drain.is_some() {
+        return Some(Reason::new("draining"));
+    }
+    if !node.schedulable {
+        return Some(Reason::new("cordoned"));
+    }
+    None
 }
 
 /// Returns true if filters 3 to 5 and the volume driver check pass on every node.
@@ -97,15 +112,19 @@ pub(crate) fn check_constraints(node: &Node, spec: &ServiceSpec) -> Option<Reaso
     {
         return Some(Reason::with("platform", format!("wants {wanted}")));
     }
-    let violated = placement.constraints.iter().find(|c| !node.satisfies(c))?;
-    let data = Vec::from_iter(violated.data.iter().map(String::as_str)).join(", ");
-    Some(match (data.is_empty(), violated.equal) {
-        (true, _) => Reason::with("constraint", constraint_text(violated)),
-        (false, true) => {
-            Reason::with("volume_elsewhere", format!("{data} is on {}", violated.value))
-        }
-        (false, false) => Reason::with("volume_elsewhere", format!("{} lacks {data}", node.name)),
-    })
+    let violated = placement.constraints.iter().find(|constraint| !node.satisfies(constraint))?;
+    Some(violation(node, violated))
+}
+
+fn violation(node: &Node, constraint: &Constraint) -> Reason {
+    let data = Vec::from_iter(constraint.data.iter().map(String::as_str)).join(", ");
+    if data.is_empty() {
+        Reason::with("constraint", constraint_text(constraint))
+    } else if constraint.equal {
+        Reason::with("volume_elsewhere", format!("{data} is on {}", constraint.value))
+    } else {
+        Reason::with("volume_elsewhere", format!("{} lacks {data}", node.name))
+    }
 }
 
 /// Filter 6, first part: the node must have the required volume drivers.
@@ -115,13 +134,11 @@ pub(crate) fn check_volume_drivers(node: &Node, drivers: &BTreeSet<&str>) -> Opt
     missing.map(|driver| Reason::with("volume_driver", *driver))
 }
 
-/// Filter 11, first part: the things that the host cannot do.
-pub(crate) fn check_defects(state: &State, node: &Node) -> Option<Reason> {
-    state.barring_defect(node).map(|defect| Reason::new(defect.as_str()))
-}
-
-/// Filter 11, second part: the state of the engine.
-pub(crate) fn check_engine(node: &Node) -> Option<Reason> {
+/// Filter 11: the things that the host cannot do, then the state of its engine.
+pub(crate) fn check_fitness(state: &State, node: &Node) -> Option<Reason> {
+    if let Some(defect) = state.barring_defect(node) {
+        return Some(Reason::new(defect.as_str()));
+    }
     check_conditions(node, &[Node::ENGINE_UNAVAILABLE, Node::RUNTIME_FAILING, "disk_pressure"])
 }
 
@@ -135,11 +152,12 @@ fn check_status(node: &Node) -> Option<Reason> {
 
 /// Returns the first of `conditions` that the node reports.
 fn check_conditions(node: &Node, conditions: &[&'static str]) -> Option<Reason> {
-    conditions.iter().copied().find(|it| node.has_condition(it)).map(Reason::new)
+    conditions.iter().copied().find(|condition| node.has_condition(condition)).map(Reason::new)
 }
 
 fn runs_platform(node: &Node, wanted: &str) -> bool {
-    let (wanted, platform) = (canonical_platform(wanted), &node.facts.platform);
+    let wanted = canonical_platform(wanted);
+    let platform = &node.facts.platform;
     let mut parts = wanted.split('/');
     parts.next() == Some(&platform.os) && parts.next().is_none_or(|arch| arch == platform.arch)
 }
@@ -171,7 +189,7 @@ pub(crate) fn check_resources(
     wanted: &Resources,
     freed: &Resources,
 ) -> Option<Reason> {
-    let (capacity, reserved) = (&candidate.node.facts.capacity, &candidate.node.facts.reserved);
+    let NodeFacts { capacity, reserved, .. } = &candidate.node.facts;
     let left = |total: u64, kept: u64, used: u64, freed: u64| {
         total.saturating_sub(kept).saturating_sub(used.saturating_sub(freed))
     };

@@ -113,7 +113,7 @@ fn keep_best_outdated(state: &State, slot: &mut SlotView<'_>, decisions: &mut De
         let generation = old.id.generation;
         let must_leave = is_drained(state, &old.node);
         // If all have to leave, retiring the newest would look like a failed replacement.
-        let newest_first = must_leave.then_some(generation);
+        let newest_first = if must_leave { Some(generation) } else { None };
         (old.status.state.is_ready(), !must_leave, newest_first, Reverse(generation))
     };
     let Some(best) = slot.outdated.iter().copied().max_by_key(rank) else { return };

@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn a_state_that_replaces_a_queued_one_keeps_its_dirty_deployments() {
-        let names = |all: &[&str]| Dirty::Deployments(all.iter().map(|it| (*it).into()).collect());
+        let names =
+            |all: &[&str]| Dirty::Deployments(all.iter().map(|name| (*name).into()).collect());
         let changed = |dirty| Input::StateChanged { state: Arc::default(), dirty };
         for (older, both) in [(names(&["a"]), names(&["a", "b"])), (Dirty::All, Dirty::All)] {
             let mut newer = changed(names(&["b"]));

@@ -149,8 +149,10 @@ impl Pressure {
     pub(crate) fn footprint(&self, state: &State, instance: &Instance) -> Option<Footprint> {
         let key = (instance.deployment.clone(), instance.service.clone());
         let on = |node| self.gauges.get(node)?.services.get(&key).copied();
-        let mut siblings = state.instances_of_service(&key);
-        on(&instance.node).or_else(|| siblings.find_map(|sibling| on(&sibling.node)))
+        if let Some(own) = on(&instance.node) {
+            return Some(own);
+        }
+        state.instances_of_service(&key).find_map(|other| on(&other.node))
     }
 
     /// Returns the available memory of a node in bytes, minus its reserve and the expected use of
@@ -166,7 +168,8 @@ impl Pressure {
         // A replacement is expected to grow to the size of the lost instance.
         let incoming = incoming.filter_map(|new| {
             let slot = state.instances_of(&new.id.replica);
-            slot.filter_map(|instance| self.footprint(state, instance)).max_by_key(|of| of.memory)
+            slot.filter_map(|instance| self.footprint(state, instance))
+                .max_by_key(|footprint| footprint.memory)
         });
         let free = gauge.memory_available.saturating_sub(node.facts.reserved.memory);
         Some(incoming.fold(free, |free, footprint| free.saturating_sub(footprint.memory)))

@@ -100,7 +100,8 @@ impl DryRun {
     }
 
     fn run(&mut self) {
-        let (mut allocations, mut local) = (Allocations::default(), LocalState::default());
+        let mut allocations = Allocations::default();
+        let mut local = LocalState::default();
         let names = [self.name.clone()];
         for _ in 0..PASSES_MAX {
             let now = Now { mono: Mono(self.now), wall: Wall(self.now) };
@@ -121,8 +122,10 @@ impl DryRun {
             }
             let reported = self.simulate_nodes();
             // Advance the virtual clock only when nothing else makes progress.
+            if decided || reported {
+                continue;
+            }
             match wake {
-                _ if decided || reported => {}
                 Some(at) if at.0 > self.now => self.now = at.0,
                 Some(_) | None => return,
             }
@@ -131,15 +134,20 @@ impl DryRun {
 
     /// Returns the services with a ready replica that is not about to stop.
     fn serving(&self) -> BTreeSet<ServiceName> {
-        let own = self.state.instances.values().filter(|it| it.deployment == self.name);
-        let own = own.filter(|it| self.state.job_of(it).is_none());
-        let ready = own.filter(|it| it.desired == Desired::Run && it.status.state.is_ready());
+        let own = self.state.instances.values().filter(|instance| instance.deployment == self.name);
+        let own = own.filter(|instance| self.state.job_of(instance).is_none());
+        let ready = own.filter(|instance| {
+            instance.desired == Desired::Run && instance.status.state.is_ready()
+        });
         let stays = |old: &&Arc<Instance>| {
-            let is_stop_first =
-                self.state.current(&self.name).is_some_and(|it| it.is_stop_first(&old.service));
-            !is_stop_first || self.state.instances_of(&old.id.replica).all(|it| it.id <= old.id)
+            let is_stop_first = self
+                .state
+                .current(&self.name)
+                .is_some_and(|record| record.is_stop_first(&old.service));
+            !is_stop_first
+                || self.state.instances_of(&old.id.replica).all(|other| other.id <= old.id)
         };
-        ready.filter(stays).map(|it| it.service.clone()).collect()
+        ready.filter(stays).map(|instance| instance.service.clone()).collect()
     }
 
     /// Reports every instance in its desired state. Returns true if any instance changed.
@@ -177,8 +185,8 @@ impl DryRun {
         let state = &self.state;
         let mut specs =
             state.specs_of(instance).into_iter().chain(state.current_specs_of(instance));
-        specs.any(|(spec, it)| {
-            spec.job(it).is_some() && it.restart.condition != RestartCondition::Any
+        specs.any(|(spec, service)| {
+            spec.job(service).is_some() && service.restart.condition != RestartCondition::Any
         })
     }
 
@@ -203,13 +211,19 @@ impl DryRun {
 
     fn report(&self, before: &State, from: Revision) -> PlanView {
         let mut changes = self.changes(before);
-        changes.sort_by(|a, b| {
-            (a.step, &a.service, &a.replica).cmp(&(b.step, &b.service, &b.replica))
+        changes.sort_by(|left, right| {
+            (left.step, &left.service, &left.replica).cmp(&(
+                right.step,
+                &right.service,
+                &right.replica,
+            ))
         });
-        let to = self.state.deployments.get(&self.name).map_or(from, |d| d.revision);
-        let unknown = changes.iter().any(|change| change.expected_downtime_seconds.is_none());
-        let services = self.state.current(&self.name).map(|it| &it.spec.services);
-        let is_kept = |name: &String| services.is_some_and(|it| it.contains_key(name.as_str()));
+        let to =
+            self.state.deployments.get(&self.name).map_or(from, |deployment| deployment.revision);
+        let is_known = changes.iter().all(|change| change.expected_downtime_seconds.is_some());
+        let services = self.state.current(&self.name).map(|record| &record.spec.services);
+        let is_kept =
+            |name: &String| services.is_some_and(|services| services.contains_key(name.as_str()));
         PlanView {
             started: before.stopped_services(&self.name).into_iter().filter(is_kept).collect(),
             overrides: self.state.overrides(&self.name),
@@ -224,17 +238,19 @@ impl DryRun {
             volumes: self.new_volumes(before),
             unplaced: self.unplaced(),
             warnings: Vec::new(),
-            expected_downtime_seconds: (!unknown).then_some(0.0),
+            expected_downtime_seconds: if is_known { Some(0.0) } else { None },
         }
     }
 
     /// Returns one entry for each existing or new replica.
     fn changes(&self, before: &State) -> Vec<ChangeView> {
         let mut changes: BTreeMap<ReplicaId, ReplicaChange> = BTreeMap::new();
-        for replica in before.replicas.values().filter(|it| it.deployment == self.name) {
+        for replica in before.replicas.values().filter(|replica| replica.deployment == self.name) {
             let change = changes.entry(replica.id.clone()).or_default();
             change.service = replica.service.to_string();
-            let active = before.instances_of(&replica.id).filter(|it| it.desired == Desired::Run);
+            let active = before
+                .instances_of(&replica.id)
+                .filter(|instance| instance.desired == Desired::Run);
             change.old_instance = active.last().cloned();
         }
         for (step, decided) in &self.decided {
@@ -278,7 +294,7 @@ impl DryRun {
         let host = host.map(|node| node.name.to_string());
         let replaced = change.old_instance.is_some() && change.to.is_some();
         // The dry run ended before this replica's turn, because it or another one has no place.
-        let is_held_up = !replaced && !change.removed && self.is_outdated(&change);
+        let is_blocked = !replaced && !change.removed && self.is_outdated(&change);
         let is_lost = change.to.is_none()
             && !change.removed
             && change
@@ -288,7 +304,7 @@ impl DryRun {
         let action = match (&change.old_instance, &change.to) {
             _ if change.removed => ReplicaAction::Remove,
             (None, _) => ReplicaAction::Create,
-            (Some(_), None) if is_held_up => ReplicaAction::Recreate,
+            (Some(_), None) if is_blocked => ReplicaAction::Recreate,
             (Some(_), None) => ReplicaAction::Keep,
             (Some(_), Some(_)) if change.to == host => ReplicaAction::Recreate,
             (Some(_), Some(_)) => ReplicaAction::Move,
@@ -300,29 +316,33 @@ impl DryRun {
         let order =
             if is_stop_first { ReplacementOrder::StopFirst } else { ReplacementOrder::StartFirst };
         // Downtime is zero unless the service had an outage, whose length cannot be predicted.
-        let known = !(replaced && is_stop_first && self.had_outage.contains(&key.1)
+        let has_outage = (replaced && is_stop_first && self.had_outage.contains(&key.1))
             || self.is_renamed(before, &key.1)
-            || is_lost && !self.serves_on_a_live_node(&key));
+            || (is_lost && !self.serves_on_a_live_node(&key));
         ChangeView {
             service: change.service.clone(),
             replica: replica.to_string(),
             host: if change.old_instance.is_some() { host } else { change.to.clone() },
             to_host: if action == ReplicaAction::Move { change.to.clone() } else { None },
             action,
-            order: replaced.then_some(order),
-            step: if is_held_up { self.n_passes + 1 } else { change.step },
-            reasons: if replaced || is_held_up {
+            order: if replaced { Some(order) } else { None },
+            step: if is_blocked { self.n_passes + 1 } else { change.step },
+            reasons: if replaced || is_blocked {
                 self.reasons(before, &change)
+            } else if is_lost {
+                vec!["lost with its node".to_owned()]
             } else {
-                Vec::from_iter(is_lost.then(|| "lost with its node".to_owned()))
+                Vec::new()
             },
-            expected_downtime_seconds: known.then_some(0.0),
+            expected_downtime_seconds: if has_outage { None } else { Some(0.0) },
         }
     }
 
     fn serves_on_a_live_node(&self, service: &(DeploymentName, ServiceName)) -> bool {
         let mut instances = self.state.instances_of_service(service);
-        instances.any(|it| it.status.state.is_ready() && !is_down(&self.state, &it.node))
+        instances.any(|instance| {
+            instance.status.state.is_ready() && !is_down(&self.state, &instance.node)
+        })
     }
 
     fn is_outdated(&self, change: &ReplicaChange) -> bool {
@@ -335,23 +355,19 @@ impl DryRun {
 
     /// Returns true if the service is new and has the image of one that served and is removed.
     fn is_renamed(&self, before: &State, name: &ServiceName) -> bool {
-        let records = before.current(&self.name).zip(self.state.current(&self.name));
-        let Some((old, new)) = records.map(|(old, new)| (&old.spec.services, &new.spec.services))
-        else {
-            return false;
-        };
-        let removed = self.had_outage.iter().filter(|it| !new.contains_key(*it));
-        let mut images = removed.filter_map(|it| old.get(it)).map(|it| &it.container.image);
-        !old.contains_key(name)
-            && new.get(name).is_some_and(|it| images.any(|image| *image == it.container.image))
+        let Some(old) = before.current(&self.name) else { return false };
+        let Some(new) = self.state.current(&self.name) else { return false };
+        let Some(added) = new.spec.services.get(name) else { return false };
+        let removed =
+            self.had_outage.iter().filter(|other| !new.spec.services.contains_key(*other));
+        let mut removed = removed.filter_map(|other| old.spec.services.get(other));
+        !old.spec.services.contains_key(name)
+            && removed.any(|other| other.container.image == added.container.image)
     }
 
     fn reasons(&self, before: &State, change: &ReplicaChange) -> Vec<String> {
-        let (Some(old_instance), Some(record)) =
-            (&change.old_instance, self.state.current(&self.name))
-        else {
-            return Vec::new();
-        };
+        let Some(old_instance) = &change.old_instance else { return Vec::new() };
+        let Some(record) = self.state.current(&self.name) else { return Vec::new() };
         let ran = before.revision(&self.name, old_instance.revision).map(|record| &**record);
         spec_diff::replacement_reasons(ran, record, &old_instance.service, old_instance.revision)
     }
@@ -376,7 +392,7 @@ impl DryRun {
                 .details
                 .iter()
                 .filter(by_node)
-                .map(|(k, v)| (k.clone(), v.clone()))
+                .map(|(node, reason)| (node.clone(), reason.clone()))
                 .collect(),
         };
         waiting
@@ -408,7 +424,7 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         container_id: None,
         addresses: BTreeMap::new(),
         restarts: 0,
-        exit_code: (state == InstanceState::Completed).then_some(0),
+        exit_code: if state == InstanceState::Completed { Some(0) } else { None },
         in_place_done: instance.in_place,
         at: instance.created_at,
         started_at: None,

@@ -38,7 +38,9 @@ impl ProposalTimer {
         now: Now,
         build: impl FnOnce(WallMs) -> Option<T>,
     ) -> Option<T> {
-        self.deadline.filter(|deadline| *deadline <= now.mono)?;
+        if self.deadline? > now.mono {
+            return None;
+        }
         let proposal = build(timestamp(state, now));
         if proposal.is_some() {
             self.not_before = now.mono.plus(self.retry_interval);

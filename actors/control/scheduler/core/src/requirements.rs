@@ -59,7 +59,9 @@ impl PortClaim {
     /// Returns true if the two ports cannot be bound on one node. A missing address is a wildcard.
     pub(crate) fn conflicts_with(&self, other: &PortClaim) -> bool {
         let same_address = match (self.address, other.address) {
-            (Some(a), Some(b)) => a == b || a.is_unspecified() || b.is_unspecified(),
+            (Some(own), Some(other)) => {
+                own == other || own.is_unspecified() || other.is_unspecified()
+            }
             _ => true,
         };
         self.port == other.port && self.protocol == other.protocol && same_address
@@ -110,8 +112,11 @@ impl<'a> ReplicaDemand<'a> {
         let by_docker = spec.ports.iter().filter(|port| port.mode == PortMode::Host);
         by_docker
             .filter_map(|port| {
-                let (protocol, address) = (port.protocol, port.host_ip);
-                Some(PortClaim { protocol, port: port.published?, address })
+                Some(PortClaim {
+                    protocol: port.protocol,
+                    port: port.published?,
+                    address: port.host_ip,
+                })
             })
             .collect()
     }

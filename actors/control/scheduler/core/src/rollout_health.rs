@@ -102,8 +102,7 @@ pub(crate) fn evaluate(
         return ReplicaHealth::Healthy;
     }
     let recovered = allow_recovery && status.state.is_ready();
-    if let Some(fault) = immediate_failure(status, phase_timer.ignored_exits).filter(|_| !recovered)
-    {
+    if !recovered && let Some(fault) = immediate_failure(status, phase_timer.ignored_exits) {
         return ReplicaHealth::Failed(fault);
     }
     let (limit, on_limit) = match Phase::of(status) {
@@ -135,15 +134,19 @@ pub(crate) fn evaluate_job(
     let n_exits = exits(status);
     let has_begun = status.state.has_process() || status.started_at.is_some() || n_exits > 0;
     if status.state.has_ended() || !has_begun {
-        let (monitor, start_limit) = (Millis(u64::MAX), spec.start_limit);
-        let limits = Limits { monitor, start_limit, takes_over: true, allow_recovery: false };
+        let limits = Limits {
+            monitor: Millis(u64::MAX),
+            start_limit: spec.start_limit,
+            takes_over: true,
+            allow_recovery: false,
+        };
         return evaluate(instance, phase_timer, limits, now);
     }
     let is_unlimited =
         spec.restart.condition != RestartCondition::None && spec.restart.max_attempts.is_none();
     if is_unlimited && n_exits.saturating_sub(phase_timer.ignored_exits) >= START_EXITS_MAX {
-        let exited = || Fault::new(ErrorCode::ContainerExited, "the job keeps failing");
-        return ReplicaHealth::Failed(status.fault.clone().unwrap_or_else(exited));
+        let fault = reported_or(status, ErrorCode::ContainerExited, "the job keeps failing");
+        return ReplicaHealth::Failed(fault);
     }
     ReplicaHealth::Waiting { until: None }
 }
@@ -177,7 +180,8 @@ fn has_started(status: &InstanceStatus) -> bool {
 
 /// Returns the number of times the process has exited.
 pub(crate) fn exits(status: &InstanceStatus) -> u32 {
-    let has_exited = status.fault.as_ref().is_some_and(|it| it.code == ErrorCode::ContainerExited);
+    let has_exited =
+        status.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::ContainerExited);
     status.restarts.saturating_add(u32::from(has_exited && status.state == InstanceState::Pending))
 }
 
@@ -187,39 +191,47 @@ pub(crate) fn other_services_starting(state: &State, instance: &Instance) -> boo
     let others = state.services_with_replicas(&instance.deployment).into_iter();
     others.filter(|other| *other != instance.service).any(|other| {
         let key = (instance.deployment.clone(), other);
-        state.instances_of_service(&key).any(|it| {
-            let is_starting = matches!(Phase::of(&it.status), Phase::Preparing | Phase::Starting);
-            // A check that fails before the start limit may still pass.
-            let may_start = it.status.fault.as_ref().is_none_or(|fault| {
-                fault.code == ErrorCode::Unhealthy && it.status.restarts == 0
-                    || fault.code == ErrorCode::InUse
-            });
-            is_starting && may_start && is_alive(state, &it.node)
-        })
+        state.instances_of_service(&key).any(|instance| is_starting(state, instance))
     })
 }
 
+fn is_starting(state: &State, instance: &Instance) -> bool {
+    let status = &instance.status;
+    // A check that fails before the start limit may still pass.
+    let may_start = status.fault.as_ref().is_none_or(|fault| {
+        fault.code == ErrorCode::Unhealthy && status.restarts == 0 || fault.code == ErrorCode::InUse
+    });
+    matches!(Phase::of(status), Phase::Preparing | Phase::Starting)
+        && may_start
+        && is_alive(state, &instance.node)
+}
+
 fn immediate_failure(status: &InstanceStatus, ignored_exits: u32) -> Option<Fault> {
+    if let Some(fault) = &status.fault
+        && fault.code == ErrorCode::ImagePullFailed
+    {
+        let is_final = FINAL_PULL_REASONS.contains(&fault.detail("reason").unwrap_or_default());
+        return if is_final { Some(fault.clone()) } else { None };
+    }
+    if status.state == InstanceState::Failed {
+        let message = "the container exited and will not be restarted";
+        return Some(reported_or(status, ErrorCode::ContainerExited, message));
+    }
+    if status.state == InstanceState::Degraded {
+        return Some(reported_or(status, ErrorCode::Unhealthy, "its health check fails"));
+    }
+    if let Some(fault) = &status.fault
+        && fault.code == ErrorCode::StartTimeout
+    {
+        return Some(fault.clone());
+    }
     let has_served = status.history.iter().any(|step| step.from.is_ready());
     let exits_max = if has_served { 1 } else { START_EXITS_MAX };
-    let fault = status.fault.as_ref();
-    let code = fault.map(|fault| fault.code);
-    let or = |code, text: &str| fault.cloned().unwrap_or_else(|| Fault::new(code, text));
-    if code == Some(ErrorCode::ImagePullFailed) {
-        let reason = fault.and_then(|fault| fault.detail("reason")).unwrap_or_default();
-        return FINAL_PULL_REASONS.contains(&reason).then(|| fault.cloned()).flatten();
+    if exits(status).saturating_sub(ignored_exits) >= exits_max {
+        let message = "the container exited during the rollout";
+        return Some(reported_or(status, ErrorCode::ContainerExited, message));
     }
-    match status.state {
-        InstanceState::Failed => {
-            Some(or(ErrorCode::ContainerExited, "the container exited and will not be restarted"))
-        }
-        InstanceState::Degraded => Some(or(ErrorCode::Unhealthy, "its health check fails")),
-        _ if code == Some(ErrorCode::StartTimeout) => fault.cloned(),
-        _ if exits(status).saturating_sub(ignored_exits) >= exits_max => {
-            Some(or(ErrorCode::ContainerExited, "the container exited during the rollout"))
-        }
-        _ => None,
-    }
+    None
 }
 
 fn pull_timeout(instance: &Instance) -> Fault {
@@ -231,11 +243,11 @@ fn pull_timeout(instance: &Instance) -> Fault {
 }
 
 fn start_timeout(status: &InstanceStatus, start_limit: Millis) -> Fault {
-    let known = status.fault.clone();
-    known.unwrap_or_else(|| {
-        Fault::new(
-            ErrorCode::StartTimeout,
-            format!("the container was not ready within {start_limit}"),
-        )
-    })
+    let message = format!("the container was not ready within {start_limit}");
+    reported_or(status, ErrorCode::StartTimeout, &message)
+}
+
+/// Returns the error that the node has reported, or else a new one.
+fn reported_or(status: &InstanceStatus, code: ErrorCode, message: &str) -> Fault {
+    status.fault.clone().unwrap_or_else(|| Fault::new(code, message))
 }

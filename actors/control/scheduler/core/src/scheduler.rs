@@ -119,7 +119,7 @@ impl Scheduler {
             schedules: Schedules::default(),
             backups: Backups::default(),
             block_timer: block_timer(),
-            level_timer: settings.raises_level.then(level_timer),
+            level_timer: level_timer(&settings),
             last_pass_at: Mono(0),
             last_resync_at: Mono(0),
             in_flight: BTreeMap::new(),
@@ -215,7 +215,8 @@ impl Scheduler {
         }
         if !effects.is_empty() {
             // The wait for the state counts from here, also if no pass was due.
-            (self.seen_index, self.last_pass_at) = (Some(self.state.applied_index), now.mono);
+            self.seen_index = Some(self.state.applied_index);
+            self.last_pass_at = now.mono;
         }
         effects
     }
@@ -230,15 +231,25 @@ impl Scheduler {
         if self.awaits_state() {
             return Some(tick);
         }
-        let tick = (!self.unsettled.is_empty()).then_some(tick);
-        let timers = self.unsettled.values().flatten().copied();
-        let level = self.level_timer.as_ref().and_then(ProposalTimer::deadline);
-        let timers = timers.chain(tick).chain(self.block_timer.deadline()).chain(level);
-        let timers = timers.chain(self.local.rebalancer.deadline());
-        timers.chain(self.trigger.map(|trigger| trigger.due)).min()
+        let resync = if self.unsettled.is_empty() { None } else { Some(tick) };
+        let timers = [
+            resync,
+            self.block_timer.deadline(),
+            self.level_timer.as_ref().and_then(ProposalTimer::deadline),
+            self.local.rebalancer.deadline(),
+            self.trigger.map(|trigger| trigger.due),
+        ];
+        self.unsettled.values().chain(&timers).flatten().min().copied()
     }
 
     fn pass(&mut self, now: Now) -> Vec<Effect> {
+        let plan = self.plan(now);
+        self.propose_plan(now, plan)
+    }
+
+    /// Visits the deployments that are due. Returns the plan with as many steps as fit into one
+    /// command.
+    fn plan(&mut self, now: Now) -> Plan {
         let state = Arc::clone(&self.state);
         let reported = self.allocations.update(&state);
         self.dirty.add(Dirty::Deployments(reported));
@@ -249,22 +260,28 @@ impl Scheduler {
         self.dirty = Dirty::Deployments(BTreeSet::new());
 
         let Scheduler { settings, allocations, local, .. } = self;
-        let plan = plan(&state, settings, allocations, local, now, &names, STEPS_MAX);
-        let Plan { mut steps, rollbacks, audit_events, unsettled, contending, n_visited } = plan;
-        let (visited, deferred) = names.split_at(n_visited);
+        let mut plan = plan(&state, settings, allocations, local, now, &names, STEPS_MAX);
+        let (visited, deferred) = names.split_at(plan.n_visited);
         for name in visited {
             self.unsettled.remove(name);
             self.contending.remove(name);
         }
-        self.contending.extend(contending);
-        self.unsettled.extend(unsettled);
+        self.contending.extend(plan.contending.drain(..));
+        self.unsettled.extend(std::mem::take(&mut plan.unsettled));
         self.deferred = deferred.iter().cloned().collect();
-        let n_first = first_batch_len(&steps);
-        if steps.len() > n_first {
+        let n_first = first_batch_len(&plan.steps);
+        if plan.steps.len() > n_first {
             // The next pass recomputes the steps that are cut off here.
-            steps.truncate(n_first);
+            plan.steps.truncate(n_first);
             self.dirty = Dirty::Deployments(visited.iter().cloned().collect());
         }
+        plan
+    }
+
+    /// Proposes the plan, together with the changes to the cluster that are due.
+    fn propose_plan(&mut self, now: Now, plan: Plan) -> Vec<Effect> {
+        let state = Arc::clone(&self.state);
+        let Plan { mut steps, rollbacks, audit_events, .. } = plan;
         let limit = STEPS_MAX.saturating_sub(steps.len());
         let releases = self.block_timer.fire(&state, now, |at| releases(&state, at, limit));
         steps.extend(releases.into_iter().flatten());
@@ -287,8 +304,10 @@ impl Scheduler {
             effects.push(self.propose(Proposal::Audit, event));
         }
         for rollback in rollbacks {
-            let (deployment, from) = (rollback.deployment.clone(), rollback.expected_revision);
-            let proposal = Proposal::Rollback { deployment, from };
+            let proposal = Proposal::Rollback {
+                deployment: rollback.deployment.clone(),
+                from: rollback.expected_revision,
+            };
             effects.push(self.propose(proposal, Command::Rollback(rollback)));
         }
         effects
@@ -350,17 +369,21 @@ fn releases(state: &State, at: WallMs, limit: usize) -> Option<Vec<Step>> {
     let due = state.idle_blocks().take_while(|(due, ..)| *due <= at).take(limit);
     let steps =
         due.map(|(_, scope, node)| Step::ReleaseBlock { scope: scope.clone(), node: node.clone() });
-    Some(Vec::from_iter(steps)).filter(|steps| !steps.is_empty())
+    let steps = Vec::from_iter(steps);
+    if steps.is_empty() { None } else { Some(steps) }
 }
 
 /// Returns the timer that raises the cluster's feature level one day after the last node was
 /// upgraded. It repeats a proposal that had no effect.
-fn level_timer() -> ProposalTimer {
-    ProposalTimer::new(State::level_rises_at, Duration::from_secs(60))
+fn level_timer(settings: &Settings) -> Option<ProposalTimer> {
+    if !settings.raises_level {
+        return None;
+    }
+    Some(ProposalTimer::new(State::level_rises_at, Duration::from_secs(60)))
 }
 
 fn due_level(state: &State, at: WallMs) -> Option<u32> {
-    (state.level_rises_at()? <= at).then(|| state.supported_level())
+    if state.level_rises_at()? <= at { Some(state.supported_level()) } else { None }
 }
 
 impl Core for Scheduler {
@@ -382,7 +405,7 @@ impl Core for Scheduler {
             }
             Input::Leadership(leader) => self.set_leader(now, leader),
             Input::Settings(settings) => {
-                self.level_timer = settings.raises_level.then(level_timer);
+                self.level_timer = level_timer(&settings);
                 self.settings = settings;
                 self.local.rebalancer = Rebalancer::default();
                 self.update_timers(now);
@@ -410,8 +433,13 @@ impl Core for Scheduler {
         if !self.leader || !self.in_flight.is_empty() {
             return None;
         }
-        let timers = self.schedules.deadline().into_iter().chain(self.backups.deadline());
-        timers.filter(|_| !self.awaits_state()).chain(self.next_pass()).min()
+        if self.awaits_state() {
+            return self.next_pass();
+        }
+        [self.schedules.deadline(), self.backups.deadline(), self.next_pass()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn check_invariants(&self) {

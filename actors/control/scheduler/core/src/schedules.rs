@@ -129,7 +129,7 @@ impl Entry {
             None => (schedule.clone(), schedule.timetable()?),
         };
         let next =
-            successors(timetable.next_after(record.done_until), |it| timetable.next_after(*it))
+            successors(timetable.next_after(record.done_until), |time| timetable.next_after(*time))
                 .find(|time| !record.started.contains(time));
         let record = Arc::clone(record);
         Some(Entry { schedule, timetable, record, history: 1, next, not_before: Mono(0) })

@@ -4,14 +4,14 @@ use crate::address_filter::AddressDemand;
 use crate::allocations::Claims;
 use crate::capacity::{ClusterCapacity, NodeCapacity, NodeIndex};
 use crate::filter::{self, Freed, Reason};
-use crate::requirements::{ReplicaDemand, Resources};
+use crate::requirements::ReplicaDemand;
 use crate::volume_affinity::{VolumeAffinity, volume_affinity};
-use jaco_model::entity::{Instance, Slot};
+use jaco_model::entity::{Instance, NodeFacts, Slot};
 use jaco_model::spec::{PlacementPolicy, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeName, WallMs};
 use jaco_state::ownership::FolderHolder;
 use sha2::{Digest, Sha256};
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node is avoided once the slot has failed there this many times within the window.
@@ -22,7 +22,7 @@ const FAILURE_WINDOW_MS: u64 = 600_000;
 /// cluster; the other nodes are considered as these fill up.
 const TIES_MAX: usize = 8;
 
-/// Selects nodes for the replicas of one service, and holds the requirements that they share.
+/// Selects nodes for the replicas of one service, with the requirements that they share.
 #[derive(Debug)]
 pub(crate) struct NodeSelector<'a> {
     deployment: &'a DeploymentName,
@@ -80,11 +80,16 @@ impl<'a> NodeSelector<'a> {
     ) -> NodeSelector<'a> {
         let drivers = demand.volume_drivers();
         let reject = |candidate: &NodeCapacity<'_>| {
-            filter::check_constraints(candidate.node, demand.spec)
-                .or_else(|| filter::check_volume_drivers(candidate.node, &drivers))
+            if let Some(reason) = filter::check_constraints(candidate.node, demand.spec) {
+                return Some(reason);
+            }
+            filter::check_volume_drivers(candidate.node, &drivers)
         };
-        let accepts_any_node = filter::accepts_any_node(demand.spec, &drivers);
-        let checked = cluster.nodes().iter().filter(|_| !accepts_any_node);
+        let rejected = if filter::accepts_any_node(demand.spec, &drivers) {
+            Vec::new()
+        } else {
+            cluster.nodes().iter().map(reject).collect()
+        };
         NodeSelector {
             deployment: &demand.deployment.name,
             spec: demand.spec,
@@ -96,7 +101,7 @@ impl<'a> NodeSelector<'a> {
             folders: Vec::new(),
             linked: None,
             written_files: Vec::new(),
-            rejected: checked.map(reject).collect(),
+            rejected,
             load: vec![0; cluster.nodes().len()],
             slot_nodes: BTreeMap::new(),
         }
@@ -114,9 +119,6 @@ impl<'a> NodeSelector<'a> {
     }
 
     /// Returns the best node, or the reason for which each node was rejected.
-    ///
-    /// The filters run only on nodes that score at least as well as the best one so far, which
-    /// skips most nodes of a uniform cluster.
     pub(crate) fn choose(
         &self,
         cluster: &ClusterCapacity<'a>,
@@ -130,41 +132,61 @@ impl<'a> NodeSelector<'a> {
         let affinity = crate::written_files::narrow(affinity, self, cluster, request.slot);
         let mut demand = cluster.demand(&self.claims.scopes);
         let mut rejection = |node| self.rejection(cluster, request, &affinity, &mut demand, node);
-        let last = request.prefer.filter(|node| nodes.contains(node));
-        if let Some(last) = last.filter(|node| !self.failed_here(cluster, request, *node))
+        if let Some(last) = request.prefer
+            && nodes.contains(&last)
+            && !self.failed_here(cluster, request, last)
             && rejection(last).is_none()
         {
             return Ok(last);
         }
+        let ties = self.best_nodes(cluster, request, |node| rejection(node).is_none());
+        let tie_break = |node: &NodeIndex| self.tie_break(request.slot, &cluster.nodes()[*node]);
+        if let Some(best) = ties.into_iter().min_by_key(tie_break) {
+            return Ok(best);
+        }
+        let rejected = |node: NodeIndex| Some((&cluster.nodes()[node].node.name, rejection(node)?));
+        Err(nodes.filter_map(rejected).collect())
+    }
+
+    /// Returns at most [`TIES_MAX`] nodes that fit and share the best score.
+    ///
+    /// The filters run only on nodes that score at least as well as the best one so far, which
+    /// skips most nodes of a uniform cluster.
+    fn best_nodes(
+        &self,
+        cluster: &ClusterCapacity<'a>,
+        request: &PlacementRequest<'_>,
+        mut fits: impl FnMut(NodeIndex) -> bool,
+    ) -> Vec<NodeIndex> {
+        let mut ties = Vec::new();
+        if let Some(only) = request.only {
+            if fits(only) {
+                ties.push(only);
+            }
+            return ties;
+        }
         let zones = self.zones(cluster, request);
-        let (mut best, mut ties) = (None, Vec::new());
-        let spreads = zones.is_empty() && self.spec.placement.policy != PlacementPolicy::Pack;
-        let any = cluster.emptiest_first().take_while(|_| request.only.is_none());
-        for node in any.chain(request.only) {
+        let mut best: Option<Score<'a>> = None;
+        for node in cluster.emptiest_first() {
             // Once a node without a replica of the service fits, no fuller one can beat it.
-            if let Some((false, _, ModeScore(0, fewest, _))) = best
-                && spreads
-                && (ties.len() == TIES_MAX
-                    || i64::from(cluster.nodes()[node].allocated.n_instances) > fewest)
+            if zones.is_empty()
+                && let Some(Score { is_avoided: false, mode, .. }) = &best
+                && let ModeScore::Spread { n_replicas: 0, n_instances: fewest } = *mode
+                && (ties.len() == TIES_MAX || cluster.nodes()[node].allocated.n_instances > fewest)
             {
                 break;
             }
             let score = self.score(cluster, request, &zones, node);
             match best.as_ref().map_or(Ordering::Less, |best| score.cmp(best)) {
-                Ordering::Less if rejection(node).is_none() => {
-                    (best, ties) = (Some(score), vec![node])
+                Ordering::Less if fits(node) => {
+                    best = Some(score);
+                    ties = vec![node];
                 }
-                Ordering::Equal if ties.len() < TIES_MAX && rejection(node).is_none() => {
-                    ties.push(node)
-                }
+                Ordering::Equal if ties.len() < TIES_MAX && fits(node) => ties.push(node),
                 _ => {}
             }
         }
-        let best = ties
-            .into_iter()
-            .min_by_key(|node| self.tie_break(request.slot, &cluster.nodes()[*node]));
-        let rejected = |node: NodeIndex| Some((&cluster.nodes()[node].node.name, rejection(node)?));
-        best.ok_or_else(|| nodes.filter_map(rejected).collect())
+        ties
     }
 
     /// Runs the filters in order and returns the first rejection.
@@ -177,36 +199,45 @@ impl<'a> NodeSelector<'a> {
         node: NodeIndex,
     ) -> Option<Reason> {
         let candidate = &cluster.nodes()[node];
-        if let Some(reason) =
-            candidate.rejection.as_ref().or_else(|| self.rejected.get(node)?.as_ref())
-        {
+        if let Some(reason) = &candidate.rejection {
             return Some(reason.clone());
         }
-        if let Some(affinity) = affinity.as_ref().filter(|affinity| !affinity.nodes.contains(&node))
+        if let Some(Some(reason)) = self.rejected.get(node) {
+            return Some(reason.clone());
+        }
+        if let Some(affinity) = affinity
+            && !affinity.nodes.contains(&node)
         {
             return Some(affinity.reason.clone());
         }
-        let freed = if request.freed.node == Some(node) { Some(&request.freed) } else { None };
-        let nothing = Resources::default();
-        let resources = freed.map_or(&nothing, |freed| &freed.resources);
-        let own = freed.and_then(|freed| freed.replica);
-        filter::check_resources(candidate, &self.claims.resources, resources)
-            .or_else(|| {
-                cluster
-                    .lacks_memory(node, request.footprint)
-                    .then(|| filter::insufficient_measured_memory(request.footprint))
-            })
-            .or_else(|| filter::check_ports(candidate, &self.claims.ports, own))
-            .or_else(|| self.check_max_per_node(request, node))
-            .or_else(|| cluster.addresses.rejection(demand, node, &candidate.allocated, own))
-            .or_else(|| {
-                // A nearly full disk must not block the update that would free it.
-                let has_no_choice = request.prefer == Some(node) || cluster.nodes().len() == 1;
-                candidate
-                    .engine
-                    .clone()
-                    .filter(|reason| !(reason.code == "disk_pressure" && has_no_choice))
-            })
+        let nothing = Freed::default();
+        let freed = if request.freed.node == Some(node) { &request.freed } else { &nothing };
+        if let Some(reason) =
+            filter::check_resources(candidate, &self.claims.resources, &freed.resources)
+        {
+            return Some(reason);
+        }
+        if cluster.lacks_memory(node, request.footprint) {
+            return Some(filter::insufficient_measured_memory(request.footprint));
+        }
+        if let Some(reason) = filter::check_ports(candidate, &self.claims.ports, freed.replica) {
+            return Some(reason);
+        }
+        if let Some(reason) = self.check_max_per_node(request, node) {
+            return Some(reason);
+        }
+        if let Some(reason) =
+            cluster.addresses.rejection(demand, node, &candidate.allocated, freed.replica)
+        {
+            return Some(reason);
+        }
+        let reason = candidate.engine.as_ref()?;
+        // A nearly full disk must not block the update that would free it.
+        let has_no_choice = request.prefer == Some(node) || cluster.nodes().len() == 1;
+        if reason.code == "disk_pressure" && has_no_choice {
+            return None;
+        }
+        Some(reason.clone())
     }
 
     /// Filter 9: `max_replicas_per_node`. The slot's own instances do not count.
@@ -216,8 +247,10 @@ impl<'a> NodeSelector<'a> {
         node: NodeIndex,
     ) -> Option<Reason> {
         let limit = self.spec.placement.max_per_node.filter(|limit| *limit > 0)?;
-        let full = self.others_on(request, node) >= limit;
-        full.then(|| Reason::with("max_replicas_per_node", limit.to_string()))
+        if self.others_on(request, node) < limit {
+            return None;
+        }
+        Some(Reason::with("max_replicas_per_node", limit.to_string()))
     }
 
     fn others_on(&self, request: &PlacementRequest<'_>, node: NodeIndex) -> u32 {
@@ -225,22 +258,22 @@ impl<'a> NodeSelector<'a> {
         self.load[node].saturating_sub(u32::try_from(own).unwrap_or(u32::MAX))
     }
 
-    /// Scores a node; lower is better. Compares recent failures first, then the spread preferences,
-    /// then the placement policy.
     fn score(
         &self,
         cluster: &ClusterCapacity<'a>,
         request: &PlacementRequest<'_>,
         zones: &[BTreeMap<&'a str, u32>],
         node: NodeIndex,
-    ) -> (bool, Vec<u32>, ModeScore<'a>) {
+    ) -> Score<'a> {
         let candidate = &cluster.nodes()[node];
         let preferences = self.spec.placement.preferences.iter().zip(zones);
         let zone =
             preferences.map(|(by, counts)| counts.get(candidate.node.label(&by.label)).copied());
-        let avoided = candidate.is_flapping || self.failed_here(cluster, request, node);
-        let zone = zone.map(Option::unwrap_or_default).collect();
-        (avoided, zone, self.mode_score(cluster, request, node))
+        Score {
+            is_avoided: candidate.is_flapping || self.failed_here(cluster, request, node),
+            n_in_zones: zone.map(Option::unwrap_or_default).collect(),
+            mode: self.mode_score(cluster, request, node),
+        }
     }
 
     /// Counts the service's replicas per value of each spread label, excluding the slot's own.
@@ -267,14 +300,16 @@ impl<'a> NodeSelector<'a> {
         node: NodeIndex,
     ) -> ModeScore<'a> {
         let candidate = &cluster.nodes()[node];
-        let all = i64::from(candidate.allocated.n_instances);
+        let n_instances = candidate.allocated.n_instances;
         match self.spec.placement.policy {
             PlacementPolicy::Spread | PlacementPolicy::Hosts | PlacementPolicy::Global => {
-                ModeScore(i64::from(self.others_on(request, node)), all, "")
+                ModeScore::Spread { n_replicas: self.others_on(request, node), n_instances }
             }
-            PlacementPolicy::Pack => {
-                ModeScore(-reserved_share(candidate), -all, candidate.node.name.as_str())
-            }
+            PlacementPolicy::Pack => ModeScore::Pack {
+                reserved_share: Reverse(reserved_share(candidate)),
+                n_instances: Reverse(n_instances),
+                name: candidate.node.name.as_str(),
+            },
         }
     }
 
@@ -310,13 +345,28 @@ impl<'a> NodeSelector<'a> {
     }
 }
 
+/// The rank of a node. The fields are compared in order, and lower is better.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Score<'a> {
+    /// The node flaps, or the slot has recently failed there.
+    is_avoided: bool,
+    /// For each spread preference, the service's replicas in the node's zone.
+    n_in_zones: Vec<u32>,
+    mode: ModeScore<'a>,
+}
+
 /// The part of the score that depends on the placement mode.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct ModeScore<'a>(i64, i64, &'a str);
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ModeScore<'a> {
+    /// Fewest replicas of the service, then fewest instances of any.
+    Spread { n_replicas: u32, n_instances: u32 },
+    /// Most reserved, then most instances, then the first name.
+    Pack { reserved_share: Reverse<i64>, n_instances: Reverse<u32>, name: &'a str },
+}
 
 /// Returns the larger of the reserved CPU and memory shares, in parts per million.
 fn reserved_share(candidate: &NodeCapacity<'_>) -> i64 {
-    let (capacity, kept) = (&candidate.node.facts.capacity, &candidate.node.facts.reserved);
+    let NodeFacts { capacity, reserved: kept, .. } = &candidate.node.facts;
     let share = |used: u64, total: u64, kept: u64| {
         let usable = u128::from(total.saturating_sub(kept).max(1));
         i64::try_from(u128::from(used) * 1_000_000 / usable).unwrap_or(i64::MAX)

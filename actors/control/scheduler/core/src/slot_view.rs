@@ -6,6 +6,7 @@ use crate::rollout_health::ReplicaHealth;
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Slot};
 use jaco_model::{ErrorCode, Fault, Generation, ReplicaId, WallMs, level};
 use jaco_state::State;
+use std::sync::Arc;
 
 /// Criteria for an up-to-date instance.
 #[derive(Clone, Debug, Default)]
@@ -71,20 +72,20 @@ impl<'a> SlotView<'a> {
             view.health = ReplicaHealth::Failed(cause);
         }
         let mut up_to_date = Vec::new();
-        for instance in state.instances_of(&replica.id).map(|instance| &**instance) {
-            let alive = is_alive(state, &instance.node);
+        for instance in state.instances_of(&replica.id).map(Arc::as_ref) {
+            let is_reported = is_alive(state, &instance.node);
             if state.is_running_job(instance) {
                 view.running_job = Some(instance);
             }
             match instance.desired {
-                Desired::Stop if alive => view.leaving.push(instance),
+                Desired::Stop if is_reported => view.leaving.push(instance),
                 Desired::Stop => view.abandoned.push(instance),
                 Desired::Run
                     if state.is_finished(instance) && is_up_to_date(instance, replica, wanted) =>
                 {
                     up_to_date.push(instance);
                 }
-                Desired::Run if !alive || instance.status.state == InstanceState::Lost => {
+                Desired::Run if !is_reported || instance.status.state == InstanceState::Lost => {
                     view.lost.push(instance);
                 }
                 Desired::Run
@@ -95,13 +96,13 @@ impl<'a> SlotView<'a> {
                 Desired::Run => view.outdated.push(instance),
             }
         }
-        let all = state.instances_of(&replica.id).map(|it| &**it).chain(replica.past.last());
+        let all = state.instances_of(&replica.id).map(Arc::as_ref).chain(replica.past.last());
         let evicted = all.filter(|old| was_evicted(state, old));
-        view.evicted = evicted.map(|it| it.id.generation).max();
+        view.evicted = evicted.map(|old| old.id.generation).max();
         view.choose_current(state, up_to_date);
-        let has_failed = |it: &&Instance| {
-            let is_removed = state.nodes.get(&it.node).is_some_and(|node| node.leaving.is_some());
-            it.status.state == InstanceState::Failed && (is_removed || must_move(state, it))
+        let has_failed = |old: &&Instance| {
+            let is_removed = state.nodes.get(&old.node).is_some_and(|node| node.leaving.is_some());
+            old.status.state == InstanceState::Failed && (is_removed || must_move(state, old))
         };
         view.has_failed_in_drain = view.outdated.iter().all(has_failed);
         view
@@ -145,9 +146,10 @@ impl<'a> SlotView<'a> {
             old.status.state.is_ready() && is_steady && is_back
         };
         let is_serving = newest.status.state.is_ready();
-        let recovered = up_to_date.iter().rposition(has_recovered).filter(|_| !is_serving);
-        let completed =
-            up_to_date.iter().rposition(|it| it.status.state == InstanceState::Completed);
+        let recovered = if is_serving { None } else { up_to_date.iter().rposition(has_recovered) };
+        let completed = up_to_date
+            .iter()
+            .rposition(|instance| instance.status.state == InstanceState::Completed);
         let best = completed.or(recovered);
         self.current = Some(up_to_date.remove(best.unwrap_or(up_to_date.len() - 1)));
         self.outdated.extend(up_to_date);
@@ -246,7 +248,7 @@ impl<'a> SlotView<'a> {
     /// Returns the newest terminated or stopping instance.
     pub(crate) fn last_ended(&self) -> Option<&'a Instance> {
         let past = self.replica.and_then(|replica| replica.past.last());
-        past.into_iter().chain(self.leaving.last().copied()).max_by_key(|i| i.id.generation)
+        past.into_iter().chain(self.leaving.last().copied()).max_by_key(|ended| ended.id.generation)
     }
 
     /// Returns the nonce of the latest start or restart that a user requested.
@@ -303,8 +305,9 @@ fn must_move(state: &State, instance: &Instance) -> bool {
         || (node.leaving.is_some() && state.job_of(instance).is_some())
         || state.is_held_up_by_node(instance);
     // Awaited services also finish below the feature level of jobs.
-    let is_awaited =
-        || state.current_specs_of(instance).is_some_and(|(spec, it)| spec.job(it).is_some());
+    let is_awaited = || {
+        state.current_specs_of(instance).is_some_and(|(spec, service)| spec.job(service).is_some())
+    };
     let may_finish = || {
         state.is_running_job(instance)
             || (node.drain == Some(Drain::Move)

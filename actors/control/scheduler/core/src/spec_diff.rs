@@ -21,8 +21,8 @@ pub(crate) fn reasons(
     service: &ServiceName,
 ) -> Vec<String> {
     let mut found = BTreeSet::new();
-    let (old, new) = (before.spec.services.get(service), after.spec.services.get(service));
-    let (Some(old), Some(new)) = (old, new) else { return Vec::new() };
+    let Some(old) = before.spec.services.get(service) else { return Vec::new() };
+    let Some(new) = after.spec.services.get(service) else { return Vec::new() };
     compare_services(old, new, &mut found);
     if digests(before, service) != digests(after, service) {
         found.insert("image".to_owned());
@@ -73,7 +73,8 @@ fn compare(old: &Value, new: &Value, path: &str, found: &mut BTreeSet<String>) {
     };
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     for key in keys {
-        let name = KEYED.iter().find(|(field, _)| field == key).map_or(key.as_str(), |k| k.1);
+        let name =
+            KEYED.iter().find(|(field, _)| field == key).map_or(key.as_str(), |(_, prefix)| prefix);
         let below = if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
         compare(
             old.get(key).unwrap_or(&Value::Null),
@@ -92,6 +93,9 @@ pub(crate) fn replacement_reasons(
     service: &ServiceName,
     ran: Revision,
 ) -> Vec<String> {
-    let reasons = before.filter(|_| ran != after.number).map(|b| reasons(b, after, service));
-    reasons.filter(|reasons| !reasons.is_empty()).unwrap_or_else(|| vec!["restart".to_owned()])
+    let changed = match before {
+        Some(before) if ran != after.number => reasons(before, after, service),
+        Some(_) | None => Vec::new(),
+    };
+    if changed.is_empty() { vec!["restart".to_owned()] } else { changed }
 }

@@ -3,12 +3,13 @@
 use crate::address_filter::POOL_EXHAUSTED;
 use crate::capacity::ClusterCapacity;
 use crate::decisions::Decisions;
-use crate::filter::Reason;
+use crate::filter::{PAUSED, Reason};
 use crate::revisit::Revisit;
 use crate::select_node::Rejections;
 use crate::service::Service;
+use jaco_model::entity::NodeStatus;
 use jaco_model::spec::{PlacementPolicy, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_model::{ErrorCode, Fault, NodeName, ServiceName};
 use std::collections::BTreeMap;
 
 /// Maximum number of nodes listed by name. The rest are counted per reason.
@@ -35,23 +36,38 @@ pub(crate) fn unplaced(
     cluster: &ClusterCapacity<'_>,
     rejections: &Rejections<'_>,
 ) -> Fault {
-    if rejections.iter().any(|(_, reason)| reason.code == crate::filter::PAUSED) {
-        let message = "the restored cluster is paused until `jaco cluster resume`";
-        return Fault::new(ErrorCode::Unschedulable, message).with("reason", crate::filter::PAUSED);
+    if rejections.iter().any(|(_, reason)| reason.code == PAUSED) {
+        return cluster_paused();
     }
     let mut fault = match code(spec, rejections) {
         ErrorCode::SubnetPoolExhausted => cluster.addresses.exhausted(rejections),
-        code => {
-            let data = rejections.iter().find(|(_, reason)| reason.code.starts_with("volume_"));
-            let data = data.filter(|_| code == ErrorCode::VolumeWaiting);
-            let none = || format!("0 of {} nodes fit", rejections.len());
-            Fault::new(code, data.map_or_else(none, |(_, reason)| reason.detail.clone()))
-        }
+        ErrorCode::VolumeWaiting => awaits_data(rejections),
+        code => no_node_fits(code, rejections),
     };
-    let missing = missing_hosts(spec, cluster);
     if fault.code == ErrorCode::CannotSatisfyHostPlacement {
-        fault = fault.with("missing", missing.join(", "));
+        fault = fault.with("missing", missing_hosts(spec, cluster).join(", "));
     }
+    with_rejections(fault, rejections)
+}
+
+fn cluster_paused() -> Fault {
+    let message = "the restored cluster is paused until `jaco cluster resume`";
+    Fault::new(ErrorCode::Unschedulable, message).with("reason", PAUSED)
+}
+
+fn awaits_data(rejections: &Rejections<'_>) -> Fault {
+    match rejections.iter().find(|(_, reason)| reason.code.starts_with("volume_")) {
+        Some((_, reason)) => Fault::new(ErrorCode::VolumeWaiting, reason.detail.clone()),
+        None => no_node_fits(ErrorCode::VolumeWaiting, rejections),
+    }
+}
+
+fn no_node_fits(code: ErrorCode, rejections: &Rejections<'_>) -> Fault {
+    Fault::new(code, format!("0 of {} nodes fit", rejections.len()))
+}
+
+/// Adds the reason of each node as a detail.
+fn with_rejections(mut fault: Fault, rejections: &Rejections<'_>) -> Fault {
     let mut grouped: BTreeMap<&str, usize> = BTreeMap::new();
     for (index, (name, reason)) in rejections.iter().enumerate() {
         if index < NODES_NAMED {
@@ -61,7 +77,8 @@ pub(crate) fn unplaced(
         }
     }
     if !grouped.is_empty() {
-        let groups: Vec<_> = grouped.iter().map(|(code, n)| format!("{code}: {n}")).collect();
+        let groups: Vec<_> =
+            grouped.iter().map(|(code, count)| format!("{code}: {count}")).collect();
         fault = fault.with("others", groups.join(", "));
     }
     fault
@@ -116,8 +133,7 @@ fn code(spec: &ServiceSpec, rejections: &Rejections<'_>) -> ErrorCode {
 
 /// Returns the hosts in `placement.hosts` that cannot accept replicas.
 fn missing_hosts<'a>(spec: &'a ServiceSpec, cluster: &ClusterCapacity<'_>) -> Vec<&'a str> {
-    use jaco_model::entity::NodeStatus;
-    let is_schedulable = |name: &jaco_model::NodeName| {
+    let is_schedulable = |name: &NodeName| {
         cluster.nodes().iter().any(|candidate| {
             candidate.node.name == *name
                 && candidate.node.schedulable

@@ -76,10 +76,14 @@ fn wanted_copies<'a>(
     let home = selector.slot_nodes.get(slot).copied();
     let is_unused =
         |copy: &Volume| !selector.slot_nodes.values().any(|used| node(copy) == Some(*used));
-    let own = newest(&|copy| home.is_some() && node(copy) == home)
-        .or_else(|| newest(&|copy| copy.slot.as_ref() == Some(slot)));
-    if own.is_some() || home.is_some() && !selector.is_alone {
-        return own.into_iter().collect();
+    if let Some(at_home) = newest(&|copy| home.is_some() && node(copy) == home) {
+        return vec![at_home];
+    }
+    if let Some(own) = newest(&|copy| copy.slot.as_ref() == Some(slot)) {
+        return vec![own];
+    }
+    if home.is_some() && !selector.is_alone {
+        return Vec::new();
     }
     if let Some(unused) = newest(&|copy| selector.is_alone || is_unused(copy)) {
         return vec![unused];

@@ -40,7 +40,8 @@ enum Action {
     /// The position of a set among the retired ones.
     Promote(usize),
     Fail,
-    Stop(bool),
+    Stop,
+    Start,
     Down(usize, bool),
     Remove(usize),
     SimulateNodes,
@@ -58,7 +59,7 @@ fn any_action() -> impl Strategy<Value = Action> {
         1 => (0..3_usize).prop_map(Action::Overwrite),
         5 => (0..3_usize).prop_map(Action::Promote),
         1 => Just(Action::Fail),
-        1 => any::<bool>().prop_map(Action::Stop),
+        1 => prop_oneof![Just(Action::Stop), Just(Action::Start)],
         3 => (0..3_usize, any::<bool>()).prop_map(|(node, down)| Action::Down(node, down)),
         1 => (1..3_usize).prop_map(Action::Remove),
         8 => Just(Action::SimulateNodes),
@@ -69,15 +70,18 @@ fn any_action() -> impl Strategy<Value = Action> {
 
 fn revision(index: usize) -> DeploymentSpec {
     let mut spec = specs::deployment("shop");
-    REVISIONS[index].split("; ").for_each(|it| specs::add(&mut spec, it));
+    for service in REVISIONS[index].split("; ") {
+        specs::add(&mut spec, service);
+    }
     spec
 }
 
 /// Performs an action. Many are refused, which must change nothing either.
 fn perform(world: &mut World, action: &Action) {
     let is_member =
-        |node: usize| world.state.nodes.values().any(|it| it.name.as_str() == HOSTS[node]);
-    let is_open = world.state.open_operations().any(|it| it.group.to_string() == "shop/db");
+        |node: usize| world.state.nodes.values().any(|member| member.name.as_str() == HOSTS[node]);
+    let is_open =
+        world.state.open_operations().any(|operation| operation.group.to_string() == "shop/db");
     let run = |world: &mut World, text: &str| drop(data::run(world, &revision(0), text));
     match *action {
         Action::Apply(index) => drop(world.apply(revision(index))),
@@ -97,10 +101,8 @@ fn perform(world: &mut World, action: &Action) {
             }
         }
         Action::Fail if is_open => run(world, "fail db"),
-        Action::Stop(true) => {
-            drop(world.send(Command::Stop { deployment: shop(), services: [].into() }))
-        }
-        Action::Stop(false) => {
+        Action::Stop => drop(world.send(Command::Stop { deployment: shop(), services: [].into() })),
+        Action::Start => {
             drop(world.send(Command::Start { deployment: shop(), services: [].into() }))
         }
         Action::Down(node, down) if is_member(node) => world.set_alive(HOSTS[node], !down),
@@ -110,7 +112,10 @@ fn perform(world: &mut World, action: &Action) {
         Action::Wait(seconds) => world.advance(Duration::from_secs(seconds)),
         _ => {}
     }
-    assert_eq!(world.state.check().err().filter(|it| !BYPASSED.contains(&it.number)), None);
+    assert_eq!(
+        world.state.check().err().filter(|violation| !BYPASSED.contains(&violation.number)),
+        None
+    );
 }
 
 /// Returns the number and the host of a set of retired copies on a member.
@@ -127,7 +132,7 @@ fn checked_pass(world: &mut World) {
         for step in steps {
             match step {
                 Step::Place { replica, node, .. } => {
-                    assert_eq!(before.restore_holding(&replica), None, "{replica} is held");
+                    assert_eq!(before.restore_holding(&replica), None, "{replica} is locked");
                     check_not_on_retired_data(&before, &replica, &node);
                 }
                 Step::Data { change: DataStep::Switch { operation } } => {
@@ -143,9 +148,11 @@ fn checked_pass(world: &mut World) {
 fn check_not_on_retired_data(state: &State, id: &ReplicaId, node: &NodeId) {
     let Some(replica) = state.replicas.get(id) else { return };
     let name = state.current(&shop()).unwrap().spec.volumes["data"].name_for(&replica.slot);
-    let restored =
-        replica.restored_on.as_ref().filter(|it| state.primary_copy(&name, it).is_some());
-    assert!(restored.is_none_or(|it| it == node), "{id} has left its restored data");
+    let restored = replica
+        .restored_on
+        .as_ref()
+        .filter(|restored| state.primary_copy(&name, restored).is_some());
+    assert!(restored.is_none_or(|restored| restored == node), "{id} has left its restored data");
 }
 
 fn check_stopped(state: &State, id: u64) {
@@ -153,7 +160,7 @@ fn check_stopped(state: &State, id: u64) {
     assert_eq!(operation.phase, DataPhase::Stopping);
     for instance in state.group_instances(&state.group(&operation.group).unwrap()) {
         let is_lost =
-            state.nodes.get(&instance.node).is_none_or(|it| it.status == NodeStatus::Down);
+            state.nodes.get(&instance.node).is_none_or(|node| node.status == NodeStatus::Down);
         assert!(is_lost || state.is_finished(instance), "{} may still write", instance.id);
     }
 }
@@ -161,16 +168,18 @@ fn check_stopped(state: &State, id: u64) {
 /// Checks a cluster that has come to rest.
 fn check_settled(state: &State) {
     assert_eq!(state.open_operations().next(), None);
-    for copy in state.volume_copies.values().filter(|it| state.nodes.contains_key(&it.key.node)) {
+    for copy in state.volume_copies.values().filter(|copy| state.nodes.contains_key(&copy.key.node))
+    {
         assert!(copy.is_marked && matches!(copy.role, Role::Primary | Role::Retired), "{copy:?}");
         let key = (copy.key.name.clone(), copy.key.node.clone());
         if copy.role == Role::Primary {
             assert!(state.volumes.contains_key(&key), "{copy:?} belongs to no volume");
         }
     }
-    let services = state.current(&shop()).into_iter().flat_map(|it| it.spec.services.keys());
-    for replica in services.flat_map(|it| state.replicas_of(&(shop(), it.clone()))) {
-        let runs = state.instances_of(&replica.id).any(|it| it.desired == Desired::Run);
+    let services =
+        state.current(&shop()).into_iter().flat_map(|record| record.spec.services.keys());
+    for replica in services.flat_map(|name| state.replicas_of(&(shop(), name.clone()))) {
+        let runs = state.instances_of(&replica.id).any(|instance| instance.desired == Desired::Run);
         let is_stopped = state.is_stopped(&replica.deployment, &replica.service);
         let has_reason = replica.waiting.is_some() || state.interruption(replica).is_some();
         assert!(runs || is_stopped || has_reason, "{} stays off", replica.id);
@@ -196,8 +205,12 @@ proptest! {
                 world.converge();
             }
         }
-        history.iter().for_each(|it| perform(&mut world, it));
-        (0..3).for_each(|node| perform(&mut world, &Action::Down(node, false)));
+        for action in &history {
+            perform(&mut world, action);
+        }
+        for node in 0..3 {
+            perform(&mut world, &Action::Down(node, false));
+        }
         world.converge();
         while data::work(&mut world, false) {
             world.converge();

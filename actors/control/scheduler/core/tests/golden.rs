@@ -15,7 +15,7 @@ use jaco_model::command::{
 use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving, ObjectKey};
 use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
-use jaco_model::view::WaitFor;
+use jaco_model::view::{ChangeView, WaitFor};
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
 use jaco_scheduler::{Dirty, Input, Preview};
 use jaco_state::Goal;
@@ -95,8 +95,8 @@ impl Script {
                 Command::Restart { target, in_place: false }
             }),
             "volume" if words[0] == "adopt" => {
-                let (from, to) =
-                    (self.world.removed_node_id(words[2]), self.world.node_id(words[3]));
+                let from = self.world.removed_node_id(words[2]);
+                let to = self.world.node_id(words[3]);
                 self.send(|_| Command::AdoptVolume { name: words[1].to_owned(), from, to })
             }
             "volume" => {
@@ -147,7 +147,8 @@ impl Script {
 
     /// Runs the commands of the scripts on jobs.
     fn run_jobs(&mut self, word: &str, rest: &str) -> String {
-        let (state, deployment) = (&self.world.state, self.spec.name.clone());
+        let state = &self.world.state;
+        let deployment = self.spec.name.clone();
         match word {
             // Starts with two nodes at this feature level.
             "level" => {
@@ -163,13 +164,12 @@ impl Script {
                 String::new()
             }
             "rollback" => self.send(|_| {
-                let (to, cause, expected_revision) = (rest.parse().ok().map(Revision), None, None);
                 Command::Rollback(Rollback {
                     deployment,
-                    to,
-                    cause,
+                    to: rest.parse().ok().map(Revision),
+                    cause: None,
                     discard_writes: false,
-                    expected_revision,
+                    expected_revision: None,
                 })
             }),
             "cancel" => {
@@ -198,13 +198,13 @@ impl Script {
             "warnings" => {
                 let all =
                     [state.rollback_warnings(&deployment), state.unawaited_notices(&deployment)];
-                all.concat().iter().map(|it| it.message.clone() + "\n").collect()
+                all.concat().iter().map(|warning| warning.message.clone() + "\n").collect()
             }
             "failure" => {
                 let goal =
                     Goal { deployment: &deployment, service: None, condition: WaitFor::Active };
                 goal.failure(state)
-                    .map_or("none\n".to_owned(), |it| format!("{it} {:?}\n", it.details))
+                    .map_or("none\n".to_owned(), |fault| format!("{fault} {:?}\n", fault.details))
             }
             other => panic!("no such command: {other}"),
         }
@@ -348,7 +348,7 @@ impl Script {
             let order = change.order.as_ref().map_or("-", |order| order.as_str());
             let why = change.reasons.join(", ");
             let downtime = change.expected_downtime_seconds.map_or("unknown", |_| "0s");
-            let (step, action, replica) = (change.step, &change.action, &change.replica);
+            let ChangeView { step, action, replica, .. } = change;
             let line =
                 format!("{step} {action} {replica} on {host}{to} {order} [{why}] {downtime}");
             writeln!(text, "{line}").unwrap();
@@ -364,16 +364,20 @@ impl Script {
 
     /// Shows the deployment's state, and the result of a wait for `active` or `stopped`.
     fn status(&self, goal: &str) -> String {
-        let (state, deployment) = (&self.world.state, &self.spec.name);
+        let state = &self.world.state;
+        let deployment = &self.spec.name;
         let summary = jaco_state::deployment_status(state, &state.deployments[deployment]);
         let condition = if goal == "stopped" { WaitFor::Stopped } else { WaitFor::Active };
         let goal = Goal { deployment, service: None, condition };
-        let result = match goal.failure(state).or(goal.obstacle(state)) {
-            _ if goal.is_reached(state) => "reached".to_owned(),
-            fault => fault.map_or("waits".to_owned(), |it| it.message),
+        let result = if goal.is_reached(state) {
+            "reached".to_owned()
+        } else {
+            let fault = goal.failure(state).or(goal.obstacle(state));
+            fault.map_or("waits".to_owned(), |fault| fault.message)
         };
-        let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
-        format!("{status} {running}/{wanted}; wait for {condition:?}: {result}\n")
+        let status = summary.status.as_str();
+        let replicas = format!("{}/{}", summary.running, summary.wanted);
+        format!("{status} {replicas}; wait for {condition:?}: {result}\n")
     }
 
     /// Shows the last events.
@@ -384,7 +388,8 @@ impl Script {
             let replica = event.replica.as_ref().map(ToString::to_string);
             let service = event.service.as_ref().map(ToString::to_string);
             let subject = replica.or(service).or(event.host.as_ref().map(ToString::to_string));
-            let (kind, subject) = (event.kind.as_str(), subject.unwrap_or("-".to_owned()));
+            let subject = subject.unwrap_or("-".to_owned());
+            let kind = event.kind.as_str();
             writeln!(text, "{kind} {subject}: {}", event.message).unwrap();
         }
         text
@@ -392,11 +397,10 @@ impl Script {
 
     fn show(&self) -> String {
         let mut text = String::new();
-        let revision = |r: Revision| r.0;
         for instance in self.world.state.instances.values() {
             let node = self.world.node_name(&instance.node);
             let state = instance.status.state.as_str();
-            let number = revision(instance.revision);
+            let number = instance.revision.0;
             writeln!(text, "{} on {node}, revision {number}, {state}", instance.id).unwrap();
         }
         text

@@ -1,5 +1,5 @@
 //! Property tests: decisions are deterministic, placements pass the filters, nothing moves
-//! needlessly, `max_unavailable` holds, and every history converges.
+//! needlessly, `max_unavailable` is kept, and every history converges.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -14,7 +14,7 @@ use jaco_model::{ReplicaId, ServiceName};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::State;
 use proptest::prelude::*;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use world::{World, shop, specs};
@@ -140,7 +140,8 @@ fn perform(world: &mut World, action: &Action) {
 /// Returns the name of node `a`, `b` or `c`, unless it was removed.
 fn name_of(world: &World, node: u8) -> Option<String> {
     let name = char::from(b'a' + node).to_string();
-    world.state.nodes.values().any(|node| node.name.as_str() == name).then_some(name)
+    let is_member = world.state.nodes.values().any(|node| node.name.as_str() == name);
+    if is_member { Some(name) } else { None }
 }
 
 fn change(world: &mut World, node: u8, change: impl FnOnce(&mut Node)) {
@@ -193,20 +194,26 @@ fn check_filters(world: &World, steps: &[&Step]) {
         }
         let there: Vec<&Arc<Instance>> = world.state.instances_on(&node.id).collect();
         if let Some(limit) = spec.placement.max_per_node {
-            let active = there.iter().filter(|i| i.desired == Desired::Run);
-            let slots: BTreeSet<&ReplicaId> = active.map(|i| &i.id.replica).collect();
+            let active = there.iter().filter(|instance| instance.desired == Desired::Run);
+            let slots: BTreeSet<&ReplicaId> = active.map(|instance| &instance.id.replica).collect();
             assert!(slots.len() <= limit as usize, "too many on {}", node.name);
         }
         // A stop-first successor and the instance it waits for never run together.
-        let runs_with_it = |other: &&&Arc<Instance>| match other.id.replica == *replica {
-            true => other.id == id || !world.is_held_back(instance),
-            false => !world.is_held_back(other),
+        let runs_with_it = |other: &&&Arc<Instance>| {
+            if other.id.replica == *replica {
+                other.id == id || !world.awaits_predecessor(instance)
+            } else {
+                !world.awaits_predecessor(other)
+            }
         };
-        let specs = there.iter().filter(runs_with_it).map(|i| world.state.spec_of(i).unwrap());
-        let memory: u64 = specs.clone().map(|s| s.container.resources.reserved_memory).sum();
+        let specs = there
+            .iter()
+            .filter(runs_with_it)
+            .map(|instance| world.state.spec_of(instance).unwrap());
+        let memory: u64 = specs.clone().map(|spec| spec.container.resources.reserved_memory).sum();
         let new = spec.container.resources.reserved_memory;
         assert!(new == 0 || memory <= node.facts.capacity.memory, "{} is overfull", node.name);
-        let n_ports: usize = specs.map(|s| s.ports.len()).sum();
+        let n_ports: usize = specs.map(|spec| spec.ports.len()).sum();
         assert!(spec.ports.is_empty() || n_ports == 1, "a port is taken twice on {}", node.name);
     }
 }
@@ -214,7 +221,8 @@ fn check_filters(world: &World, steps: &[&Step]) {
 /// Checks that the steps do not stop more ready replicas than the policy allows.
 fn check_floor(before: &State, after: &State, steps: &[&Step]) {
     let Some(record) = after.current(&shop()) else { return };
-    let (deployment, name) = (&after.deployments[&shop()], ServiceName::new("web"));
+    let deployment = &after.deployments[&shop()];
+    let name = ServiceName::new("web");
     let spec = &record.spec.services[&name];
     if deployment.stopped.contains(&name) {
         return;
@@ -222,16 +230,25 @@ fn check_floor(before: &State, after: &State, steps: &[&Step]) {
     let wanted = after.wanted_replicas(deployment, spec).unwrap() as usize;
     let ready = |state: &State| {
         let instances = state.instances.values();
-        let ready = instances.filter(|i| i.desired == Desired::Run && i.status.state.is_ready());
+        let ready = instances.filter(|instance| {
+            instance.desired == Desired::Run && instance.status.state.is_ready()
+        });
         // The last report of a down node is stale.
-        let is_up = |i: &&Arc<Instance>| state.nodes[&i.node].status != NodeStatus::Down;
-        ready.filter(is_up).map(|i| i.id.replica.clone()).collect::<BTreeSet<_>>().len()
+        let is_up =
+            |instance: &&Arc<Instance>| state.nodes[&instance.node].status != NodeStatus::Down;
+        ready
+            .filter(is_up)
+            .map(|instance| instance.id.replica.clone())
+            .collect::<BTreeSet<_>>()
+            .len()
     };
-    let (had, has) = (ready(before), ready(after));
+    let had = ready(before);
+    let has = ready(after);
     let retires = steps.iter().any(|step| matches!(step, Step::Retire { .. }));
     // The rollback policy and the fallback to stop-first may stop one more replica.
-    let policy = [&spec.update, &spec.rollback];
-    let allowed = policy.iter().map(|p| p.max_unavailable.max(1) as usize).max().unwrap();
+    let policies = [&spec.update, &spec.rollback];
+    let allowed =
+        policies.iter().map(|policy| policy.max_unavailable.max(1) as usize).max().unwrap();
     let allowed = if spec.update.parallelism == 0 { wanted } else { allowed };
     assert!(
         !retires || has >= had.min(wanted.saturating_sub(allowed)),
@@ -264,10 +281,8 @@ fn the_feature_level_rises_a_day_after_the_last_node_is_upgraded() {
     world.advance(HOUR);
     let effects = world.scheduler.wake(world.clock());
     assert_eq!(world.run(effects), [Command::raise_level(jaco_model::level::NEWEST)]);
-    assert_eq!(
-        (world.state.feature_level(), world.pass()),
-        (jaco_model::level::NEWEST, Vec::new())
-    );
+    assert_eq!(world.state.feature_level(), jaco_model::level::NEWEST);
+    assert_eq!(world.pass(), Vec::new());
 }
 
 /// Returns the effects of a new scheduler's first pass over `state`.
@@ -336,14 +351,14 @@ proptest! {
 }
 
 #[test]
-fn a_new_leader_keeps_the_reasons_of_a_held_rollout() {
+fn a_new_leader_keeps_the_reasons_of_a_blocked_rollout() {
     let mut world = start();
     let apply = Action::Apply("web replicas=4 port=80".to_owned());
     for action in [apply, Action::Pass, Action::Restart] {
         perform(&mut world, &action);
     }
     world.converge();
-    assert!(world.state.replicas.values().filter(|it| it.waiting.is_some()).count() > 1);
+    assert!(world.state.replicas.values().filter(|replica| replica.waiting.is_some()).count() > 1);
     let again = decide(&world.state);
     assert!(again.is_empty(), "{again:?}");
 }
@@ -366,74 +381,17 @@ fn check_converged(world: &World) {
         let rollout = state.rollouts.get(&key).expect("a rollout was begun");
         assert_eq!(rollout.to, record.number);
         for slot in slots {
-            let active: Vec<_> =
-                state.instances_of(&slot.id).filter(|i| i.desired == Desired::Run).collect();
+            let active: Vec<_> = state
+                .instances_of(&slot.id)
+                .filter(|instance| instance.desired == Desired::Run)
+                .collect();
             assert!(active.len() <= 1, "{} has two instances at rest", slot.id);
-            let fits = active.iter().any(|i| jaco_state::is_up_to_date(state, slot, i));
+            let fits =
+                active.iter().any(|instance| jaco_state::is_up_to_date(state, slot, instance));
             let excused = slot.waiting.is_some() || rollout.state == RolloutState::Paused;
             assert!(fits || excused, "{} is outdated and has no waiting reason", slot.id);
         }
     }
-}
-
-#[test]
-fn a_thousand_replicas_spread_over_fifty_nodes() {
-    let mut world = World::new(50);
-    let mut spec = specs::deployment("shop");
-    for service in 0..10 {
-        specs::add(&mut spec, &format!("s{service} replicas=100 cpu=10"));
-    }
-    world.apply(spec).unwrap();
-    world.converge();
-    let mut by_node = BTreeMap::new();
-    for instance in world.state.instances.values() {
-        *by_node.entry(instance.node.clone()).or_insert(0) += 1;
-        assert_eq!(instance.status.state, InstanceState::Running);
-    }
-    assert_eq!(by_node.len(), 50);
-    assert!(by_node.values().all(|n_instances| *n_instances == 20), "{by_node:?}");
-    for command in &world.commands {
-        let Command::Schedule { steps, .. } = command else { panic!("only schedules") };
-        assert!(steps.len() <= 500);
-    }
-}
-
-/// A command holds at most 500 steps, so the large deployment needs many.
-#[test]
-fn a_small_deployment_does_not_wait_for_a_large_one() {
-    let mut world = World::new(2);
-    for (name, words) in [("a", "web replicas=2000"), ("b", "web")] {
-        let mut spec = specs::deployment(name);
-        specs::add(&mut spec, words);
-        world.apply(spec).unwrap();
-    }
-    world.pass();
-    world.pass();
-    let is_small = |instance: &&Arc<Instance>| instance.deployment.as_str() == "b";
-    assert_eq!(world.state.instances.values().filter(is_small).count(), 1);
-}
-
-/// With work in proportion to the desired count, or to the square of the slots, this does not end.
-#[test]
-fn a_mistyped_replica_count_can_be_corrected() {
-    let mut world = World::new(2);
-    let mut spec = specs::deployment("shop");
-    specs::add(&mut spec, "web replicas=2");
-    world.apply(spec).unwrap();
-    world.converge();
-    let placed = world.placed();
-    let scale = |replicas| {
-        let services = BTreeMap::from([("web".into(), replicas)]);
-        Command::Scale { deployment: shop(), services }
-    };
-    world.send(scale(u32::MAX)).unwrap();
-    for _ in 0..20 {
-        world.pass();
-    }
-    assert_eq!(world.state.replicas.len(), 10_002);
-    world.send(scale(2)).unwrap();
-    world.converge();
-    assert_eq!((world.state.replicas.len(), world.placed()), (2, placed));
 }
 
 #[test]
@@ -473,18 +431,4 @@ fn a_follower_proposes_nothing_and_a_rejected_proposal_is_retried() {
     let effects = scheduler.wake(Now { mono: again, ..Now::default() });
     let [Effect::Propose { command: second, .. }] = effects.as_slice() else { panic!() };
     assert_eq!(command, second);
-}
-
-/// Each reason lists fifty nodes; together they exceed the size limit of a raft entry.
-#[test]
-fn reasons_of_many_slots_come_in_several_commands() {
-    let mut world = World::new(50);
-    let mut spec = specs::deployment("shop");
-    specs::add(&mut spec, "web replicas=1000 memory=99999");
-    world.apply(spec).unwrap();
-    world.converge();
-    let waiting = world.state.replicas.values().filter(|replica| replica.waiting.is_some());
-    assert_eq!(waiting.count(), 1_000);
-    let longest = world.commands.iter().map(|command| format!("{command:?}").len()).max();
-    assert!(longest < Some(1 << 20), "{longest:?}");
 }

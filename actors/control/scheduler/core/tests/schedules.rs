@@ -71,7 +71,8 @@ fn sleep_until_proposal(world: &mut World) -> Vec<Effect> {
 
 /// Runs passes until there is nothing to propose, and returns the recorded times.
 fn record(world: &mut World) -> Vec<u64> {
-    let passes = std::iter::repeat_with(|| world.pass()).take_while(|it| !it.is_empty());
+    let passes =
+        std::iter::repeat_with(|| world.pass()).take_while(|commands| !commands.is_empty());
     passes.flat_map(|commands| times(&commands)).collect()
 }
 
@@ -150,7 +151,8 @@ fn more_times_than_fit_into_a_command_are_all_recorded() {
 #[test]
 fn a_time_that_was_started_early_is_left_out() {
     let mut world = cluster(1);
-    let (before, minute) = (world.clock(), next_minute(&world));
+    let before = world.clock();
+    let minute = next_minute(&world);
     world.now += 20 * MINUTE;
     assert_eq!(record(&mut world).last(), Some(&(minute + 19 * MINUTE)));
     world.send(Command::SetClockBack { to: WallMs(before.wall.0) }).unwrap();
@@ -172,7 +174,8 @@ proptest! {
             let n_started = |world: &World| {
                 world.state.runs.values().filter(|run| run.state != RunState::Missed).count()
             };
-            let (first, before) = (next_minute(&world), n_started(&world));
+            let first = next_minute(&world);
+            let before = n_started(&world);
             world.now += minutes * MINUTE;
             let recorded = minutes.saturating_sub(HISTORY.into())..minutes;
             let expected = Vec::from_iter(recorded.map(|minute| first + minute * MINUTE));

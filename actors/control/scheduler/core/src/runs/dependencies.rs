@@ -20,14 +20,13 @@ pub(super) fn check_new_container(state: &State, run: &Run) -> Result<(), Fault>
     let current =
         state.current(&run.deployment).and_then(|current| current.hashes.get(&run.service));
     if !awaited.is_empty() && current != record.hashes.get(&run.service) {
-        let message = format!("revision {} was replaced while the run waited", run.revision);
-        return Err(Fault::new(ErrorCode::DependsOnUnmet, message));
+        return Err(revision_replaced(run));
     }
     check(state, run, awaited)
 }
 
 /// Fails while a command must wait that would run in `replica`. If the replica's own revision has
-/// the same command, the run is part of what serves, and no job of a later revision holds it back.
+/// the same command, the run is part of what serves, and no job of a later revision blocks it.
 pub(super) fn check_in_replica(
     state: &State,
     run: &Run,
@@ -54,6 +53,11 @@ fn awaited<'a>(spec: &'a DeploymentSpec, run: &Run) -> Vec<&'a Dependency> {
     let earlier = earlier.filter_map(|name| spec.services.get(name));
     let jobs = earlier.flat_map(|other| &other.depends_on).filter(|dependency| is_job(dependency));
     service.depends_on.iter().chain(jobs).collect()
+}
+
+fn revision_replaced(run: &Run) -> Fault {
+    let message = format!("revision {} was replaced while the run waited", run.revision);
+    Fault::new(ErrorCode::DependsOnUnmet, message)
 }
 
 fn is_job(dependency: &Dependency) -> bool {

@@ -7,11 +7,11 @@ use jaco_model::command::{
 };
 use jaco_model::entity::{
     CopyKey, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PartKind,
-    RestoreOptions, Role,
+    RestoreOptions, Role, Volume, VolumeCopy,
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeId, WallMs};
-use jaco_state::host_of;
+use jaco_state::{DataGroup, State, host_of};
 
 /// Runs what follows `data` in a script. A group is `db` or `db@1`.
 ///
@@ -64,7 +64,7 @@ pub(crate) fn run(world: &mut World, spec: &DeploymentSpec, text: &str) -> Strin
         ["phase", group, name] => {
             let DataOperation { id, node, .. } = world.state.open_operation(&key(group)).unwrap();
             let phases = [DataPhase::Capturing, DataPhase::Uploading];
-            let phase = phases.into_iter().find(|it| it.as_str() == name).unwrap();
+            let phase = phases.into_iter().find(|phase| phase.as_str() == name).unwrap();
             fixtures::report(node, DataReport::Phase { operation: *id, phase })
         }
         ["turns"] => return turns(world),
@@ -101,7 +101,7 @@ fn repeated_jobs(world: &World, key: &GroupKey) -> String {
 }
 
 fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> NewRestore {
-    let other = words.iter().find_map(|it| it.strip_prefix("from="));
+    let other = words.iter().find_map(|word| word.strip_prefix("from="));
     let deployment = other.map_or(group.deployment.clone(), Into::into);
     let from = GroupKey { deployment, ..group.clone() };
     let volume = |key: &&str| Part {
@@ -109,9 +109,12 @@ fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> Ne
         service: from.service.clone(),
         target: format!("/{key}"),
     };
-    let parts: Vec<Part> = words.iter().filter(|it| !it.contains('=')).map(volume).collect();
-    let last = world.state.data_groups.get(&from).and_then(|it| it.last_backup.clone());
-    let backup = last.filter(|_| parts.is_empty()).unwrap_or(fixtures::backup(WallMs(0), parts));
+    let parts: Vec<Part> = words.iter().filter(|word| !word.contains('=')).map(volume).collect();
+    let last = world.state.data_groups.get(&from).and_then(|record| record.last_backup.clone());
+    let backup = match last {
+        Some(last) if parts.is_empty() => last,
+        Some(_) | None => fixtures::backup(WallMs(0), parts),
+    };
     let options = RestoreOptions {
         skips_jobs: words.contains(&"jobs=skip"),
         overwrites: words.contains(&"data=overwrite"),
@@ -129,45 +132,21 @@ fn new_restore(world: &World, group: GroupKey, host: &str, words: &[&str]) -> Ne
 /// Sends the next report of each operation and copy on a node that is up. Returns false if there is
 /// none.
 pub(crate) fn work(world: &mut World, has_shrunk: bool) -> bool {
-    let (state, now) = (world.state.clone(), WallMs(world.clock().wall.0));
+    let state = world.state.clone();
+    let now = WallMs(world.clock().wall.0);
     let mut reports = Vec::new();
-    for open in state.open_operations() {
-        let DataOperation { id, node, group, work, phase, .. } = open;
-        let (operation, parts) = (*id, state.group(group).map(|it| it.parts).unwrap_or_default());
-        reports.push((
-            node,
-            match (work, phase) {
-                (DataWork::Backup(_), _) => DataReport::BackedUp {
-                    operation,
-                    backup: fixtures::backup(now, parts.into_iter().map(|it| it.0).collect()),
-                    maintenance: Maintenance {
-                        shrank_from: has_shrunk.then_some(5_000),
-                        ..Maintenance::default()
-                    },
-                },
-                (DataWork::Restore(restore), DataPhase::Waiting) => {
-                    let has_run = |it: &&(Part, CopyKey)| {
-                        it.0.kind == PartKind::Anonymous
-                            && state.instances_on(node).next().is_some()
-                    };
-                    let present = restore.copies.iter().filter(has_run);
-                    let anonymous = present.map(|(part, key)| (part.clone(), key.name.clone()));
-                    DataReport::Filled { operation, anonymous: anonymous.collect() }
-                }
-                (DataWork::Promote(_), DataPhase::Waiting) => {
-                    DataReport::Filled { operation, anonymous: Vec::new() }
-                }
-                _ if open.is_overwriting() => DataReport::Overwritten { operation },
-                _ => continue,
-            },
-        ));
+    for operation in state.open_operations() {
+        if let Some(report) = next_report(&state, operation, now, has_shrunk) {
+            reports.push((&operation.node, report));
+        }
     }
-    let unmarked = state.volume_copies.values().filter(|it| !it.is_marked);
-    for copy in unmarked.filter(|it| it.role != Role::Filling) {
+    let unmarked = state.volume_copies.values().filter(|copy| !copy.is_marked);
+    for copy in unmarked.filter(|copy| copy.role != Role::Filling) {
         let report = DataReport::Marked { copy: copy.key.clone(), role: copy.role };
         reports.push((&copy.key.node, report));
     }
-    let is_up = |id: &NodeId| state.nodes.get(id).is_some_and(|it| it.status == NodeStatus::Ready);
+    let is_up =
+        |id: &NodeId| state.nodes.get(id).is_some_and(|node| node.status == NodeStatus::Ready);
     reports.retain(|(node, _)| is_up(node));
     for (node, report) in &reports {
         world.send(fixtures::report(node, report.clone())).unwrap();
@@ -175,49 +154,95 @@ pub(crate) fn work(world: &mut World, has_shrunk: bool) -> bool {
     !reports.is_empty()
 }
 
+fn next_report(
+    state: &State,
+    open: &DataOperation,
+    now: WallMs,
+    has_shrunk: bool,
+) -> Option<DataReport> {
+    let operation = open.id;
+    match (&open.work, open.phase) {
+        (DataWork::Backup(_), _) => {
+            let parts = state.group(&open.group).map(|group| group.parts).unwrap_or_default();
+            let backup = fixtures::backup(now, parts.into_iter().map(|(part, _)| part).collect());
+            let shrank_from = if has_shrunk { Some(5_000) } else { None };
+            let maintenance = Maintenance { shrank_from, ..Maintenance::default() };
+            Some(DataReport::BackedUp { operation, backup, maintenance })
+        }
+        (DataWork::Restore(restore), DataPhase::Waiting) => {
+            let has_run = state.instances_on(&open.node).next().is_some();
+            let mut anonymous = Vec::new();
+            for (part, key) in &restore.copies {
+                if has_run && part.kind == PartKind::Anonymous {
+                    anonymous.push((part.clone(), key.name.clone()));
+                }
+            }
+            Some(DataReport::Filled { operation, anonymous })
+        }
+        (DataWork::Promote(_), DataPhase::Waiting) => {
+            Some(DataReport::Filled { operation, anonymous: Vec::new() })
+        }
+        _ if open.is_overwriting() => Some(DataReport::Overwritten { operation }),
+        _ => None,
+    }
+}
+
 fn turns(world: &World) -> String {
-    let is_ready = |it: &&DataOperation| {
-        (it.phase, &it.work) == (DataPhase::Waiting, &DataWork::Backup(None))
-            && world.state.may_begin_backup(it)
+    let is_ready = |operation: &&DataOperation| {
+        operation.phase == DataPhase::Waiting
+            && operation.work == DataWork::Backup(None)
+            && world.state.may_begin_backup(operation)
     };
-    let groups = world.state.open_operations().filter(is_ready).map(|it| it.group.to_string());
+    let groups =
+        world.state.open_operations().filter(is_ready).map(|operation| operation.group.to_string());
     format!("may begin: [{}]\n", Vec::from_iter(groups).join(", "))
 }
 
 /// Lists the groups with their newest operations, the volumes and the copies.
 fn list(world: &World) -> String {
     let state = &world.state;
-    let minute =
-        |time: Option<WallMs>| time.map_or("-".to_owned(), |it| it.to_string()[5..16].to_owned());
-    let mut lines = Vec::new();
-    for group in state.deployments.keys().flat_map(|name| state.groups_of(name)) {
-        let record = state.data_groups.get(&group.key);
-        lines.push(format!(
-            "{} on {}: epoch {}, last {}, {} failed, next {}, overdue {}",
-            group.key,
-            group.node.as_ref().map_or("-".to_owned(), |it| host_of(state, it)),
-            record.map_or(0, |it| it.epoch),
-            minute(record.and_then(|it| Some(it.last_backup.as_ref()?.time))),
-            record.and_then(|it| it.failures.as_ref()).map_or(0, |it| it.count),
-            minute(state.next_backup(&group)),
-            minute(state.backup_overdue_at(&group)),
-        ));
-    }
-    lines.extend(state.data_operations.values().next_back().map(|it| {
-        let fault = it.fault.as_ref().map(|it| format!(": {it}")).unwrap_or_default();
-        format!("operation {} of {} {}{fault}", it.id, it.group, it.phase.as_str())
-    }));
-    lines.extend(state.volumes.values().map(|it| {
-        let removing = if it.removing { ", removing" } else { "" };
-        format!("volume {} on {}{removing}", it.name, host_of(state, &it.node))
-    }));
-    lines.extend(state.volume_copies.values().map(|it| {
-        let (host, unmarked) = (host_of(state, &it.key.node), if it.is_marked { "" } else { "?" });
-        let unsaved = state.unsaved_files_of(it).map(|files| format!(", {} files", files.as_str()));
-        let unsaved = unsaved.unwrap_or_default();
-        format!("copy {} on {host}: {}{unmarked}{unsaved}", it.location(), it.role.as_str())
-    }));
-    lines.into_iter().map(|it| it + "\n").collect()
+    let groups = state.deployments.keys().flat_map(|name| state.groups_of(name));
+    let mut lines: Vec<_> = groups.map(|group| describe_group(state, &group)).collect();
+    lines.extend(state.data_operations.values().next_back().map(|last| describe_operation(last)));
+    lines.extend(state.volumes.values().map(|volume| describe_volume(state, volume)));
+    lines.extend(state.volume_copies.values().map(|copy| describe_copy(state, copy)));
+    lines.into_iter().map(|line| line + "\n").collect()
+}
+
+fn describe_group(state: &State, group: &DataGroup) -> String {
+    let minute = |time: Option<WallMs>| {
+        time.map_or("-".to_owned(), |time| time.to_string()[5..16].to_owned())
+    };
+    let record = state.data_groups.get(&group.key);
+    format!(
+        "{} on {}: epoch {}, last {}, {} failed, next {}, overdue {}",
+        group.key,
+        group.node.as_ref().map_or("-".to_owned(), |node| host_of(state, node)),
+        record.map_or(0, |record| record.epoch),
+        minute(record.and_then(|record| Some(record.last_backup.as_ref()?.time))),
+        record.and_then(|record| record.failures.as_ref()).map_or(0, |failures| failures.count),
+        minute(state.next_backup(group)),
+        minute(state.backup_overdue_at(group)),
+    )
+}
+
+fn describe_operation(operation: &DataOperation) -> String {
+    let DataOperation { id, group, phase, fault, .. } = operation;
+    let fault = fault.as_ref().map(|fault| format!(": {fault}")).unwrap_or_default();
+    format!("operation {id} of {group} {}{fault}", phase.as_str())
+}
+
+fn describe_volume(state: &State, volume: &Volume) -> String {
+    let removing = if volume.removing { ", removing" } else { "" };
+    format!("volume {} on {}{removing}", volume.name, host_of(state, &volume.node))
+}
+
+fn describe_copy(state: &State, copy: &VolumeCopy) -> String {
+    let host = host_of(state, &copy.key.node);
+    let unmarked = if copy.is_marked { "" } else { "?" };
+    let unsaved = state.unsaved_files_of(copy).map(|files| format!(", {} files", files.as_str()));
+    let unsaved = unsaved.unwrap_or_default();
+    format!("copy {} on {host}: {}{unmarked}{unsaved}", copy.location(), copy.role.as_str())
 }
 
 pub(crate) fn describe_step(world: &World, step: &DataStep) -> String {

@@ -192,7 +192,7 @@ impl World {
                 .is_some_and(|node| node.status == NodeStatus::Ready && !node.lacks_engine());
             let next = match instance.desired {
                 Desired::Stop => InstanceState::Stopped,
-                Desired::Run if self.is_held_back(&instance) => InstanceState::Pending,
+                Desired::Run if self.awaits_predecessor(&instance) => InstanceState::Pending,
                 Desired::Run => InstanceState::Running,
             };
             let stays = matches!(state, InstanceState::Completed | InstanceState::Failed)
@@ -207,7 +207,7 @@ impl World {
     }
 
     /// Returns true if the instance is a stop-first successor whose predecessor still exists.
-    pub(crate) fn is_held_back(&self, instance: &Instance) -> bool {
+    pub(crate) fn awaits_predecessor(&self, instance: &Instance) -> bool {
         let record = self.state.revision(&instance.deployment, instance.revision);
         let mut slot = self.state.instances_of(&instance.id.replica);
         record.is_some_and(|record| record.is_stop_first(&instance.service))
@@ -228,7 +228,7 @@ impl World {
             && fault.as_ref().is_none_or(|fault| fault.code != ErrorCode::ImagePullFailed);
         let report = InstanceReport {
             fault,
-            container_id: is_made.then(|| id.to_string()),
+            container_id: if is_made { Some(id.to_string()) } else { None },
             restarts: instance.status.restarts + more_restarts,
             exit_code: match state {
                 InstanceState::Completed => Some(0),
@@ -280,8 +280,11 @@ impl World {
 
     /// Returns the active instances as `replica.gN@node`.
     pub(crate) fn placed(&self) -> Vec<String> {
-        let active = self.state.instances.values().filter(|i| i.desired == Desired::Run);
-        active.map(|i| format!("{}@{}", i.id, self.node_name(&i.node))).collect()
+        let active =
+            self.state.instances.values().filter(|instance| instance.desired == Desired::Run);
+        active
+            .map(|instance| format!("{}@{}", instance.id, self.node_name(&instance.node)))
+            .collect()
     }
 }
 
@@ -335,13 +338,15 @@ fn describe_step(world: &World, step: &Step) -> String {
         Step::Retire { instance } => format!("retire {instance}"),
         Step::RemoveReplica { replica } => format!("remove {replica}"),
         Step::Explain { replica, waiting: Some(fault) } => {
-            let details: Vec<_> = fault.details.iter().map(|(k, v)| format!("{k}={v}")).collect();
+            let details: Vec<_> =
+                fault.details.iter().map(|(key, value)| format!("{key}={value}")).collect();
             format!("explain {replica}: {fault} [{}]", details.join("; "))
         }
         Step::Explain { replica, waiting: None } => format!("explain {replica}: waits no more"),
         Step::SetRollout { rollout } => {
             let from = rollout.from.map_or("none".to_owned(), |from| from.to_string());
-            let reason = rollout.reason.as_ref().map(|r| format!(", {r}")).unwrap_or_default();
+            let reason =
+                rollout.reason.as_ref().map(|reason| format!(", {reason}")).unwrap_or_default();
             let back = if rollout.is_rollback { ", a rollback" } else { "" };
             format!(
                 "rollout {} {from} -> {}: {} {}/{}{back}, {} failed{reason}",

@@ -22,8 +22,9 @@ pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> S
         }
         ["now", service] => {
             let name = spec.services[service].schedules[0].name.clone();
-            let (deployment, service) = (spec.name.clone(), service.into());
-            RunChange::RunSchedule { schedule: ScheduleKey { deployment, service, name } }
+            let schedule =
+                ScheduleKey { deployment: spec.name.clone(), service: service.into(), name };
+            RunChange::RunSchedule { schedule }
         }
         ["pause"] => {
             let schedules = world.state.schedules.keys().cloned().collect();
@@ -52,20 +53,21 @@ pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> S
 }
 
 fn new_run(world: &World, spec: &DeploymentSpec, service: &str, words: &[&str]) -> NewRun {
-    let option = |key| words.iter().find_map(|it| it.strip_prefix(key));
-    let command = (!words.contains(&"plain")).then(|| vec!["sh".to_owned()]);
+    let option = |key| words.iter().find_map(|word| word.strip_prefix(key));
+    let command = if words.contains(&"plain") { None } else { Some(vec!["sh".to_owned()]) };
+    let is_disabled = spec.disabled.contains_key(service);
     NewRun {
         deployment: spec.name.clone(),
         service: service.into(),
-        revision: world.state.current(&spec.name).map_or(Revision(0), |it| it.number),
-        image: spec.disabled.contains_key(service).then(|| ImagePin::registry("tool", "sha256:t")),
+        revision: world.state.current(&spec.name).map_or(Revision(0), |record| record.number),
+        image: if is_disabled { Some(ImagePin::registry("tool", "sha256:t")) } else { None },
         options: RunOptions {
             command,
             attached: words.contains(&"attached"),
             ..RunOptions::default()
         },
         node: option("node=").map(|host| world.node_id(host)),
-        active_deadline: option("deadline=").map(|it| Millis::secs(it.parse().unwrap())),
+        active_deadline: option("deadline=").map(|seconds| Millis::secs(seconds.parse().unwrap())),
     }
 }
 
@@ -86,7 +88,7 @@ fn yearly(in_replica: bool) -> Schedule {
 fn list(world: &World) -> String {
     let lines = world.state.runs.values().map(|run| {
         let (state, fault) = world.state.shown_run(run);
-        let reason = fault.map(|it| format!(": {it}")).unwrap_or_default();
+        let reason = fault.map(|fault| format!(": {fault}")).unwrap_or_default();
         format!("{} {}{reason}\n", run.id, state.as_str())
     });
     lines.collect()

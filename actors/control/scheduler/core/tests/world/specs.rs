@@ -86,8 +86,12 @@ fn set_data(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &st
         "exclude" => service.backup.as_mut().expect("a backup").exclude.push(value.to_owned()),
         "live" => service.capture = Some(Capture::Live),
         "anonymous" => {
-            let (kind, target) = (MountKind::Anonymous, value.to_owned());
-            service.container.mounts.push(Mount { kind, target, read_only: false });
+            let target = value.to_owned();
+            service.container.mounts.push(Mount {
+                kind: MountKind::Anonymous,
+                target,
+                read_only: false,
+            });
         }
         _ => deployment.volumes.values_mut().for_each(|volume| volume.per_replica = true),
     }
@@ -96,8 +100,8 @@ fn set_data(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &st
 /// `job`, or with settings `job=always,concurrent:2`.
 fn set_job(service: &mut ServiceSpec, settings: &str) {
     let job = service.job.get_or_insert_default();
-    (service.restart.condition, service.restart.max_attempts) =
-        (RestartCondition::OnFailure, Some(2));
+    service.restart.condition = RestartCondition::OnFailure;
+    service.restart.max_attempts = Some(2);
     for setting in settings.split_terminator(',') {
         match setting.split_once(':').unwrap_or((setting, "")) {
             ("always", _) => job.always = true,
@@ -187,8 +191,14 @@ fn mount(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str) 
 }
 
 fn secret(name: &str) -> FileMount {
-    let (kind, name) = (ObjectKind::Secret, name.to_owned());
-    let object = ObjectRef { kind, name, external: true, uid: 0, gid: 0, mode: 0o400 };
+    let object = ObjectRef {
+        kind: ObjectKind::Secret,
+        name: name.to_owned(),
+        external: true,
+        uid: 0,
+        gid: 0,
+        mode: 0o400,
+    };
     FileMount { source: FileSource::Object(object), ..fixtures::project_file("secret", "1") }
 }
 
