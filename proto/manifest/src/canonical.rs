@@ -41,7 +41,9 @@ pub fn to_json(node: &Node) -> Json {
         Value::Scalar { text, plain: true } => parse_scalar(text),
         Value::Scalar { text, plain: false } => text.as_str().into(),
         Value::List(items) => items.iter().map(to_json).collect(),
-        Value::Map(entries) => entries.iter().map(|it| (&it.key, to_json(&it.value))).collect(),
+        Value::Map(entries) => {
+            entries.iter().map(|entry| (&entry.key, to_json(&entry.value))).collect()
+        }
     }
 }
 
@@ -103,7 +105,8 @@ fn expand_short_forms(value: &mut Json, path: &mut Vec<String>) {
 
 fn long_form(value: &Json, path: &[&str]) -> Option<Json> {
     let each = |long: &dyn Fn(&Json) -> Option<Json>| {
-        Some(value.as_array()?.iter().map(|it| long(it).unwrap_or_else(|| it.clone())).collect())
+        let elements = value.as_array()?.iter();
+        Some(elements.map(|element| long(element).unwrap_or_else(|| element.clone())).collect())
     };
     match path {
         [.., "annotations" | "args" | "driver_opts" | "environment" | "labels" | "options"]
@@ -153,7 +156,9 @@ fn long_form(value: &Json, path: &[&str]) -> Option<Json> {
 /// Converts a map, or a list of `key=value`, to a map of strings.
 fn pairs(value: &Json) -> Option<Json> {
     if let Json::Object(map) = value {
-        return Some(map.iter().map(|(key, it)| (key, text(it).unwrap_or_default())).collect());
+        return Some(
+            map.iter().map(|(key, setting)| (key, text(setting).unwrap_or_default())).collect(),
+        );
     }
     let pair = |line: String| {
         let (key, value) = line.split_once('=').unwrap_or((&line, ""));
@@ -165,7 +170,9 @@ fn pairs(value: &Json) -> Option<Json> {
 /// Converts a list of names, or a map by name, to a map with `defaults` filled in.
 fn names(value: &Json, defaults: &Json) -> Option<Json> {
     if let Json::Object(map) = value {
-        return Some(map.iter().map(|(key, it)| (key, with_defaults(it, defaults))).collect());
+        return Some(
+            map.iter().map(|(key, options)| (key, with_defaults(options, defaults))).collect(),
+        );
     }
     value.as_array()?.iter().map(|item| Some((text(item)?, defaults.clone()))).collect()
 }
@@ -216,7 +223,8 @@ fn port_range(short: &str) -> Option<Vec<Json>> {
     };
     let [address, published, targets, protocol] = units::split_port(short);
     let targets = range(targets)?;
-    let mut hosts = range(published).filter(|it| it.len() == targets.len()).into_iter().flatten();
+    let mut hosts =
+        range(published).filter(|hosts| hosts.len() == targets.len()).into_iter().flatten();
     let port = |target: u16| {
         let mut port = json!({ "target": target, "protocol": protocol.to_lowercase() });
         if !published.is_empty() {

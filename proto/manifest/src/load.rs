@@ -116,7 +116,7 @@ impl Loaded {
     pub fn clear_unstored(&mut self, spec: &jaco_model::spec::DeploymentSpec) -> bool {
         let Some(listed) = self.compose.get_mut(DISABLED_KEY) else { return false };
         let entries = listed.entries_mut().iter_mut();
-        let unstored = entries.filter(|it| !spec.disabled.contains_key(it.key.as_str()));
+        let unstored = entries.filter(|entry| !spec.disabled.contains_key(entry.key.as_str()));
         unstored.fold(false, |_, entry| {
             entry.value.value = Value::Map(Vec::new());
             true
@@ -171,7 +171,8 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     let mut disabled = drop_disabled(session, &mut compose, &enabled);
     let disabled_services = disabled.iter().map(|service| service.key.clone()).collect();
     env_files::inline_files(session, &mut compose, &compose_dir, &variables);
-    disabled.retain_mut(|it| env_files::try_inline(session, it, &compose_dir, &variables));
+    disabled
+        .retain_mut(|service| env_files::try_inline(session, service, &compose_dir, &variables));
     if options.routes_from_labels {
         let labels = Value::Scalar { text: "labels".to_owned(), plain: true };
         compose.set(&["x-jaco", "routes_from"], labels);
@@ -190,7 +191,7 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
     note_unpublished(session, &compose);
     let name = name::choose(session, options, overlay_root, &mut compose, &compose_dir)?;
     if let Some(requested) =
-        project_name.filter(|it| options.name.is_none() && it != name.name.as_str())
+        project_name.filter(|requested| options.name.is_none() && requested != name.name.as_str())
     {
         let notice = format!(
             "COMPOSE_PROJECT_NAME does not set the deployment name; use --name {requested}"
@@ -224,7 +225,9 @@ fn profiles(
     compose: &Node,
 ) -> BTreeSet<String> {
     let mut enabled: BTreeSet<String> = options.profiles.iter().cloned().collect();
-    if let Some(listed) = variables.get(PROFILES).filter(|_| enabled.is_empty()) {
+    if let Some(listed) = variables.get(PROFILES)
+        && enabled.is_empty()
+    {
         enabled.extend(listed.split(',').map(|name| name.trim().to_owned()));
     }
     let extension = compose.get("x-jaco");

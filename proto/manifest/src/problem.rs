@@ -178,8 +178,9 @@ impl Problems {
             list.dedup();
             let is_truncated = list.len() > Problems::MAX_REPORTED;
             list.truncate(Problems::MAX_REPORTED);
-            if let Some(last) =
-                list.last_mut().filter(|it| is_truncated && !it.message.ends_with(TRUNCATED))
+            if is_truncated
+                && let Some(last) = list.last_mut()
+                && !last.message.ends_with(TRUNCATED)
             {
                 last.message.push_str(TRUNCATED);
             }

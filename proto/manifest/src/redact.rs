@@ -50,7 +50,8 @@ fn collect_contents(node: &Node, contents: &mut BTreeSet<String>) {
     for Entry { key, value, .. } in node.entries() {
         match (key.as_str(), &value.value) {
             ("secrets" | "configs", Value::Map(objects)) => {
-                let inline = objects.iter().filter_map(|it| it.value.get("content")?.text());
+                let inline =
+                    objects.iter().filter_map(|object| object.value.get("content")?.text());
                 contents.extend(inline.map(str::to_owned));
             }
             _ => collect_contents(value, contents),

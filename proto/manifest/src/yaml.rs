@@ -86,8 +86,10 @@ pub(crate) fn parse(bytes: &[u8], file: FileId) -> Result<Parsed, Problem> {
     for round in 1..=MAX_REPAIRS {
         let Err(problem) = &result else { break };
         // Each round parses the whole text again, so bound the total work.
-        let repaired = repair::repair(&text, problem).filter(|_| round * text.len() <= MAX_BYTES);
-        let Some((repaired, last_line)) = repaired else { break };
+        if round * text.len() > MAX_BYTES {
+            break;
+        }
+        let Some((repaired, last_line)) = repair::repair(&text, problem) else { break };
         let next = parse_strictly(&repaired, file);
         // If the repair did not help, keep the original error, which points at the unclosed quote
         // or bracket.
@@ -212,7 +214,10 @@ fn utf8(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem> {
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, file: FileId) -> Result<String, Problem> {
     let (pairs, rest) = bytes.as_chunks();
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    text.ok().filter(|_| rest.is_empty()).ok_or_else(|| syntax(position(file, 1, 0), NOT_UTF8))
+    match text {
+        Ok(text) if rest.is_empty() => Ok(text),
+        _ => Err(syntax(position(file, 1, 0), NOT_UTF8)),
+    }
 }
 
 /// The position just after `text`, which starts at the beginning of a file.

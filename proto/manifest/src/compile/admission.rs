@@ -40,8 +40,12 @@ pub fn gated_fields(
         (hooks(&container.pre_stop), "pre_stop.privileged"),
     ];
     let mut fields = container.security.privileged_fields();
-    fields.extend(others.iter().filter(|(is_gated, _)| *is_gated).map(|it| it.1.to_owned()));
-    fields.extend(container.mounts.iter().filter_map(|it| gated_mount(it, volumes, allowed_paths)));
+    fields.extend(
+        others.iter().filter(|(is_gated, _)| *is_gated).map(|&(_, field)| field.to_owned()),
+    );
+    fields.extend(
+        container.mounts.iter().filter_map(|mount| gated_mount(mount, volumes, allowed_paths)),
+    );
     Vec::from_iter(fields)
 }
 

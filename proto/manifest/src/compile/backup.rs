@@ -61,8 +61,8 @@ pub(super) struct Backup {
 impl Backup {
     /// Returns the places of the commands that run in a replica.
     pub(super) fn commands(&self) -> impl Iterator<Item = &Location> {
-        let hooks = self.before.iter().chain(&self.after).map(|it| &it.location);
-        hooks.chain(self.dump.iter().map(|it| &it.location))
+        let hooks = self.before.iter().chain(&self.after).map(|hook| &hook.location);
+        hooks.chain(self.dump.iter().map(|dump| &dump.location))
     }
 
     pub(super) fn resolve(&self, deployment: &DeploymentName, service: &ServiceName) -> BackupSpec {
@@ -73,11 +73,11 @@ impl Backup {
             timezone: prefix.or(self.timezone.as_deref()).unwrap_or(UTC).to_owned(),
             schedule,
             keep: self.keep.unwrap_or_default(),
-            dump: self.dump.clone().map(|it| it.value),
-            files: self.files.as_ref().is_none_or(|it| it.value),
-            before: self.before.clone().map(|it| it.value),
-            after: self.after.clone().map(|it| it.value),
-            exclude: self.exclude.iter().map(|it| it.value.clone()).collect(),
+            dump: self.dump.clone().map(|dump| dump.value),
+            files: self.files.as_ref().is_none_or(|files| files.value),
+            before: self.before.clone().map(|hook| hook.value),
+            after: self.after.clone().map(|hook| hook.value),
+            exclude: self.exclude.iter().map(|pattern| pattern.value.clone()).collect(),
             timeout: self.timeout.unwrap_or(TIMEOUT),
         }
     }
@@ -98,24 +98,31 @@ pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<B
         return cx.reject(&item.location, Reason::Type, message);
     }
     let fields = item.map(cx, &BACKUP);
-    let files = fields.get("files").and_then(|it| Some(it.spanned(it.boolean(cx)?)));
-    if let Some(files) = files.as_ref().filter(|it| !it.value && !fields.has("dump")) {
+    let files = fields.get("files").and_then(|files| Some(files.spanned(files.boolean(cx)?)));
+    if let Some(files) = files.as_ref().filter(|files| !files.value && !fields.has("dump")) {
         let message = "the backups would be empty; add dump, or remove files: false";
         cx.fail(&files.location, Reason::Required, message);
     }
     let exclude = fields.one_or_many("exclude");
-    Some(item.spanned(Backup {
-        to: fields.require(cx, "to").and_then(|it| target_name(cx, &it)).unwrap_or_default(),
-        schedule: fields.get("schedule").map(|it| schedule::expression(cx, &it)),
-        timezone: fields.get("timezone").and_then(|it| Some(schedule::timezone(cx, &it)?.value)),
-        keep: fields.get("keep").map(|it| retention(cx, &it)),
-        dump: fields.get("dump").map(|it| it.spanned(dump(cx, &it))),
-        files,
-        before: fields.get("before").and_then(|it| it.non_empty_command(cx)),
-        after: fields.get("after").and_then(|it| it.non_empty_command(cx)),
-        exclude: exclude.iter().filter_map(|it| pattern(cx, it)).collect(),
-        timeout: fields.get("timeout").and_then(|it| it.duration_in(cx, TIMEOUTS)),
-    }))
+    Some(
+        item.spanned(Backup {
+            to: fields
+                .require(cx, "to")
+                .and_then(|target| target_name(cx, &target))
+                .unwrap_or_default(),
+            schedule: fields.get("schedule").map(|schedule| schedule::expression(cx, &schedule)),
+            timezone: fields
+                .get("timezone")
+                .and_then(|zone| Some(schedule::timezone(cx, &zone)?.value)),
+            keep: fields.get("keep").map(|keep| retention(cx, &keep)),
+            dump: fields.get("dump").map(|section| section.spanned(dump(cx, &section))),
+            files,
+            before: fields.get("before").and_then(|hook| hook.non_empty_command(cx)),
+            after: fields.get("after").and_then(|hook| hook.non_empty_command(cx)),
+            exclude: exclude.iter().filter_map(|entry| pattern(cx, entry)).collect(),
+            timeout: fields.get("timeout").and_then(|timeout| timeout.duration_in(cx, TIMEOUTS)),
+        }),
+    )
 }
 
 fn target_name(cx: &mut Context, item: &Item<'_>) -> Option<String> {
@@ -145,10 +152,10 @@ fn retention(cx: &mut Context, item: &Item<'_>) -> Retention {
 
 fn dump(cx: &mut Context, item: &Item<'_>) -> Dump {
     let fields = item.map(cx, &DUMP);
-    let command = fields.require(cx, "command").and_then(|it| it.non_empty_command(cx));
-    let name = fields.get("name").and_then(|it| file_name(cx, &it));
+    let command = fields.require(cx, "command").and_then(|command| command.non_empty_command(cx));
+    let name = fields.get("name").and_then(|name| file_name(cx, &name));
     Dump {
-        command: command.map(|it| it.value).unwrap_or_default(),
+        command: command.map(|command| command.value).unwrap_or_default(),
         name: name.unwrap_or_else(|| DUMP_NAME.to_owned()),
         user: fields.string_unless_empty(cx, "user"),
     }
@@ -164,18 +171,18 @@ fn file_name(cx: &mut Context, item: &Item<'_>) -> Option<String> {
 
 fn pattern(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {
     let text = item.non_blank(cx)?;
-    let names = || text.split('/').filter(|it| !it.is_empty());
+    let names = || text.split('/').filter(|name| !name.is_empty());
     let message = if text.starts_with('!') {
         "a pattern cannot be negated; list only what to omit"
     } else if text.contains(['{', '\\']) {
         "a pattern has only the wildcards *, **, ? and […]; write ? for a brace or backslash"
     } else if has_open_bracket(&text) {
         "a [ is never closed; write [[] for the character"
-    } else if names().any(|it| it.contains("**") && it != "**") {
+    } else if names().any(|name| name.contains("**") && name != "**") {
         "** must be a whole name, as in a/**/b"
-    } else if names().any(|it| matches!(it, "." | "..")) {
+    } else if names().any(|name| matches!(name, "." | "..")) {
         "a pattern cannot have . or .. as a name; write a name, or a path in the container"
-    } else if names().all(|it| it.chars().all(|c| c == '*')) {
+    } else if names().all(|name| name.chars().all(|c| c == '*')) {
         "omits every file; for a backup of only a dump, set files: false"
     } else {
         return Some(item.spanned(text));

@@ -83,7 +83,7 @@ pub struct Build {
 impl Build {
     /// Returns the values of a flag, such as `--tag=`.
     pub fn values<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a str> {
-        self.flags.iter().filter_map(move |it| it.strip_prefix(flag))
+        self.flags.iter().filter_map(move |argument| argument.strip_prefix(flag))
     }
 }
 
@@ -97,11 +97,14 @@ pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Build> {
     for (key, flag) in FLAGS {
         let values = fields.get(key).map(|item| values(cx, &item)).unwrap_or_default();
         flags.extend(
-            values.iter().filter(|it| !it.is_empty()).map(|value| format!("--{flag}={value}")),
+            values
+                .iter()
+                .filter(|value| !value.is_empty())
+                .map(|value| format!("--{flag}={value}")),
         );
     }
-    let secrets = fields.list(cx, "secrets").iter().filter_map(|it| secret(cx, it)).collect();
-    let mut text = |key| fields.string(cx, key).filter(|it| !it.is_empty());
+    let secrets = fields.list(cx, "secrets").iter().filter_map(|entry| secret(cx, entry)).collect();
+    let mut text = |key| fields.string(cx, key).filter(|text| !text.is_empty());
     Some(Build {
         context: text("context").unwrap_or_default(),
         dockerfile: text("dockerfile"),

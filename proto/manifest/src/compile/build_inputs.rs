@@ -15,13 +15,15 @@ struct Stage {
 /// Returns the inputs of the stage `target` (by default the last) and of the stages that it needs.
 pub(super) fn inputs(dockerfile: &str, arguments: &Variables, target: Option<&str>) -> Vec<String> {
     let stages = stages(dockerfile, arguments);
-    let position = |name: &str| stages.iter().position(|it| it.name.eq_ignore_ascii_case(name));
+    let position =
+        |name: &str| stages.iter().position(|stage| stage.name.eq_ignore_ascii_case(name));
     let mut needed = Vec::from_iter(target.map_or(stages.len().checked_sub(1), position));
-    let (mut found, mut next) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut next = 0;
     while let Some(&index) = needed.get(next) {
-        for input in stages.get(index).into_iter().flat_map(|it| &it.inputs) {
+        for input in stages.get(index).into_iter().flat_map(|stage| &stage.inputs) {
             // In `FROM base AS base`, the operand is an image.
-            match position(input).filter(|it| *it != index).or(input.parse().ok()) {
+            match position(input).filter(|stage| *stage != index).or(input.parse().ok()) {
                 Some(stage) if !needed.contains(&stage) => needed.push(stage),
                 None if !found.contains(input) => found.push(input.clone()),
                 Some(_) | None => {}
@@ -33,7 +35,8 @@ pub(super) fn inputs(dockerfile: &str, arguments: &Variables, target: Option<&st
 }
 
 fn stages(dockerfile: &str, arguments: &Variables) -> Vec<Stage> {
-    let (mut stages, mut globals) = (Vec::<Stage>::new(), Variables::new());
+    let mut stages = Vec::<Stage>::new();
+    let mut globals = Variables::new();
     for line in instructions(dockerfile) {
         let mut words = line.split_whitespace();
         let keyword = words.next().unwrap_or_default().to_ascii_uppercase();
@@ -47,16 +50,16 @@ fn stages(dockerfile: &str, arguments: &Variables) -> Vec<Stage> {
                 }
             }
             ("FROM", _) => {
-                let mut operands = words.skip_while(|it| it.starts_with("--"));
-                let inputs = Vec::from_iter(operands.next().map(|it| expand(it, &globals)));
+                let mut operands = words.skip_while(|word| word.starts_with("--"));
+                let inputs = Vec::from_iter(operands.next().map(|image| expand(image, &globals)));
                 let name = operands.nth(1).unwrap_or_default().to_ascii_lowercase();
                 stages.push(Stage { name, inputs });
             }
             ("COPY" | "RUN", Some(stage)) => {
-                let flags = words.map_while(|it| it.strip_prefix("--"));
-                let fields = flags.flat_map(|it| it.trim_start_matches("mount=").split(','));
-                let sources = fields.filter_map(|it| it.strip_prefix("from="));
-                stage.inputs.extend(sources.map(|it| expand(it, &globals)));
+                let flags = words.map_while(|word| word.strip_prefix("--"));
+                let fields = flags.flat_map(|flag| flag.trim_start_matches("mount=").split(','));
+                let sources = fields.filter_map(|field| field.strip_prefix("from="));
+                stage.inputs.extend(sources.map(|source| expand(source, &globals)));
             }
             _ => {}
         }
@@ -67,15 +70,17 @@ fn stages(dockerfile: &str, arguments: &Variables) -> Vec<Stage> {
 /// Joins continued lines, and drops comments and the bodies of here-documents.
 fn instructions(dockerfile: &str) -> Vec<String> {
     let mut lines = dockerfile.trim_start_matches('\u{feff}').lines().map(str::trim);
-    let (mut instructions, mut current) = (Vec::new(), String::new());
-    while let Some(line) = lines.find(|it| !it.is_empty() && !it.starts_with('#')) {
+    let mut instructions = Vec::new();
+    let mut current = String::new();
+    while let Some(line) = lines.find(|line| !line.is_empty() && !line.starts_with('#')) {
         current.push_str(line.trim_end_matches('\\'));
         if line.ends_with('\\') {
             continue;
         }
-        for word in current.split_whitespace().filter_map(|it| it.strip_prefix("<<")) {
-            let (end, mut rest) = (word.trim_matches(['-', '"', '\'']), lines.clone());
-            if !end.is_empty() && rest.any(|it| it == end) {
+        for word in current.split_whitespace().filter_map(|word| word.strip_prefix("<<")) {
+            let end = word.trim_matches(['-', '"', '\'']);
+            let mut rest = lines.clone();
+            if !end.is_empty() && rest.any(|line| line == end) {
                 lines = rest;
             }
         }
@@ -92,7 +97,7 @@ fn expand(word: &str, variables: &Variables) -> String {
     while let Some(start) = text[..limit].rfind('$') {
         let rest = &text[start + 1..];
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let (term, tail) = match rest.strip_prefix('{').and_then(|it| it.split_once('}')) {
+        let (term, tail) = match rest.strip_prefix('{').and_then(|braced| braced.split_once('}')) {
             Some(parts) => parts,
             None => rest.split_at(rest.find(|c| !is_name(c)).unwrap_or(rest.len())),
         };

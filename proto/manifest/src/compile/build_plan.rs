@@ -46,11 +46,11 @@ impl BuildStep {
     pub fn makes(&self, reference: &str) -> bool {
         let wanted = canonical_reference(reference);
         let mut names = self.build.values("--tag=").chain([self.image.as_str()]);
-        names.any(|it| canonical_reference(it) == wanted)
+        names.any(|name| canonical_reference(name) == wanted)
     }
 
     fn contexts(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.build.values(CONTEXT_FLAG).filter_map(|it| it.split_once('='))
+        self.build.values(CONTEXT_FLAG).filter_map(|context| context.split_once('='))
     }
 
     fn invalid(&self, field: &str, problem: &str) -> Fault {
@@ -86,9 +86,10 @@ pub fn plan_builds(
         let bases = image_bases(loaded, files, &steps, &steps[index]);
         let step = &mut steps[index];
         step.bases.extend(bases);
-        let is_base =
-            |context: &str| step.bases.iter().any(|it| context.starts_with(&format!("{}=", it.0)));
-        step.build.flags.retain(|it| !it.strip_prefix(CONTEXT_FLAG).is_some_and(is_base));
+        let is_base = |context: &str| {
+            step.bases.iter().any(|(name, _)| context.starts_with(&format!("{name}=")))
+        };
+        step.build.flags.retain(|flag| !flag.strip_prefix(CONTEXT_FLAG).is_some_and(is_base));
         for (id, key) in &step.build.secrets {
             let problem = format!("declare the secret \"{key}\" with `file` or `environment`");
             let source = declared.source_of(Kind::Secret, key);
@@ -110,10 +111,10 @@ fn add_contexts(
         Some((name.to_owned(), ServiceName::new(value.strip_prefix("service:")?)))
     });
     for (name, service) in Vec::from_iter(contexts) {
-        if !steps.iter().any(|it| it.service == service) {
+        if !steps.iter().any(|step| step.service == service) {
             steps.extend(disabled_step(loaded, spec, service.as_str()));
         }
-        let Some(base) = steps.iter().find(|it| it.service == service) else {
+        let Some(base) = steps.iter().find(|step| step.service == service) else {
             let problem = format!("{name} needs a service \"{service}\" that has `build`");
             return Err(steps[index].invalid(".additional_contexts", &problem));
         };
@@ -131,20 +132,22 @@ fn add_disabled_bases(
     steps: &mut Vec<BuildStep>,
     index: usize,
 ) {
-    let disabled = loaded.disabled.iter().filter_map(|it| disabled_step(loaded, spec, &it.key));
+    let disabled =
+        loaded.disabled.iter().filter_map(|entry| disabled_step(loaded, spec, &entry.key));
     let disabled = Vec::from_iter(disabled);
     let bases = image_bases(loaded, files, &disabled, &steps[index]);
-    for step in disabled.into_iter().filter(|it| bases.iter().any(|(_, image)| *image == it.image))
+    for step in
+        disabled.into_iter().filter(|step| bases.iter().any(|(_, image)| *image == step.image))
     {
         // Profiles often hold variants of one image, of which the enabled one counts.
-        if !steps.iter().any(|it| it.makes(&step.image)) {
+        if !steps.iter().any(|enabled| enabled.makes(&step.image)) {
             steps.push(step);
         }
     }
 }
 
 fn disabled_step(loaded: &Loaded, spec: &DeploymentSpec, name: &str) -> Option<BuildStep> {
-    let item = Item::root(&loaded.disabled.iter().find(|it| it.key == name)?.value);
+    let item = Item::root(&loaded.disabled.iter().find(|entry| entry.key == name)?.value);
     let mut draft = service::decode(&mut Context::default(), name, &item.location, &item);
     if draft.container.image.is_empty() {
         draft.container.image = format!("{}-{name}", spec.name).to_ascii_lowercase();
@@ -174,14 +177,15 @@ fn image_bases(
         arguments.extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
     let names = inputs(&text, &arguments, build.values("--target=").next());
-    let images = names.iter().filter(|name| step.contexts().all(|(it, _)| it != *name));
+    let images = names.iter().filter(|name| step.contexts().all(|(context, _)| context != *name));
     let images = images.map(|name| (name.as_str(), name.as_str()));
-    let contexts =
-        step.contexts().filter_map(|(name, it)| Some((name, it.strip_prefix("docker-image://")?)));
+    let contexts = step
+        .contexts()
+        .filter_map(|(name, source)| Some((name, source.strip_prefix("docker-image://")?)));
     // A build from its own name extends the image that was there before.
     let others = images.chain(contexts).filter(|(_, image)| !step.makes(image));
     let base = |(name, image): (&str, &str)| {
-        Some((name.to_owned(), steps.iter().find(|it| it.makes(image))?.image.clone()))
+        Some((name.to_owned(), steps.iter().find(|step| step.makes(image))?.image.clone()))
     };
     others.filter_map(base).collect()
 }
@@ -194,7 +198,7 @@ fn sorted(spec: &DeploymentSpec, mut left: Vec<BuildStep>) -> Result<Vec<BuildSt
         let is_ready = |step: &BuildStep| awaited_base(&left, step).is_none();
         let is_first = |step: &BuildStep| {
             let needed = dependencies(spec, &step.service);
-            is_ready(step) && !left.iter().any(|it| needed.contains(&&it.service))
+            is_ready(step) && !left.iter().any(|other| needed.contains(&&other.service))
         };
         let next = left.iter().position(is_first).or_else(|| left.iter().position(is_ready));
         let next = next.ok_or_else(|| cycle(&left))?;
@@ -209,9 +213,12 @@ fn awaited_base<'a>(left: &'a [BuildStep], step: &BuildStep) -> Option<&'a Build
 
 /// Returns the services that a service depends on, directly or not.
 fn dependencies<'a>(spec: &'a DeploymentSpec, service: &'a ServiceName) -> Vec<&'a ServiceName> {
-    let (mut found, mut open) = (Vec::new(), vec![service]);
+    let mut found = Vec::new();
+    let mut open = vec![service];
     while let Some(name) = open.pop() {
-        for dependency in spec.services.get(name).into_iter().flat_map(|it| &it.depends_on) {
+        for dependency in
+            spec.services.get(name).into_iter().flat_map(|service| &service.depends_on)
+        {
             if !found.contains(&&dependency.service) {
                 found.push(&dependency.service);
                 open.push(&dependency.service);
@@ -223,13 +230,14 @@ fn dependencies<'a>(spec: &'a DeploymentSpec, service: &'a ServiceName) -> Vec<&
 
 /// Reports a cycle. Each of the steps waits for another, so any walk runs into one.
 fn cycle(left: &[BuildStep]) -> Fault {
-    let (mut step, mut names) = (&left[0], Vec::new());
+    let mut step = &left[0];
+    let mut names = Vec::new();
     while !names.contains(&step.service.as_str()) {
         names.push(step.service.as_str());
         step = awaited_base(left, step).unwrap_or(step);
     }
     let first = step.service.as_str();
-    let names = Vec::from_iter(names.into_iter().skip_while(|it| *it != first).chain([first]));
+    let names = Vec::from_iter(names.into_iter().skip_while(|name| *name != first).chain([first]));
     let path = names.join(" -> ");
     let fault = step.invalid("", &format!("images are built from each other: {path}"));
     fault.with("cycle", path).with("hint", "remove one `FROM` or `service:` context of the cycle")

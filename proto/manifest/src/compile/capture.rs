@@ -43,8 +43,8 @@ impl CaptureKeys {
 
     /// Returns the place of `capture`, or else that of `max_pause`.
     pub(super) fn location(&self) -> Option<&Location> {
-        let method = self.method.as_ref().map(|it| &it.location);
-        method.or(self.max_pause.as_ref().map(|it| &it.location))
+        let method = self.method.as_ref().map(|method| &method.location);
+        method.or(self.max_pause.as_ref().map(|limit| &limit.location))
     }
 
     pub(super) fn tar(&self) -> Option<&Tar> {
@@ -55,8 +55,8 @@ impl CaptureKeys {
     /// Combines the merged keys. Returns `None` if neither is set.
     pub(super) fn resolve(&self, cx: &mut Context) -> Option<Capture> {
         self.location()?;
-        let limit = |default| self.max_pause.as_ref().map_or(default, |it| it.value);
-        let capture = match self.method.as_ref().map(|it| &it.value) {
+        let limit = |default| self.max_pause.as_ref().map_or(default, |limit| limit.value);
+        let capture = match self.method.as_ref().map(|method| &method.value) {
             None | Some(Method::Pause) => Capture::Pause { max_pause: limit(Capture::MAX_PAUSE) },
             Some(Method::Stop) => Capture::Stop { max_pause: limit(Capture::MAX_STOP) },
             Some(Method::Live) => Capture::Live,
@@ -74,10 +74,11 @@ impl CaptureKeys {
 }
 
 pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> CaptureKeys {
-    let (capture, limit) = (service.get("capture"), service.get("max_pause"));
+    let capture = service.get("capture");
+    let limit = service.get("max_pause");
     CaptureKeys {
-        method: capture.and_then(|it| Some(it.spanned(method(cx, &it)?))),
-        max_pause: limit.and_then(|it| Some(it.spanned(it.duration_in(cx, PAUSES)?))),
+        method: capture.and_then(|capture| Some(capture.spanned(method(cx, &capture)?))),
+        max_pause: limit.and_then(|limit| Some(limit.spanned(limit.duration_in(cx, PAUSES)?))),
     }
 }
 
@@ -102,7 +103,7 @@ fn method(cx: &mut Context, item: &Item<'_>) -> Option<Method> {
 
 fn tar(cx: &mut Context, item: &Item<'_>) -> Option<Tar> {
     let fields = item.map(cx, &TAR);
-    let command = fields.require(cx, "tar").and_then(|it| it.non_empty_command(cx));
+    let command = fields.require(cx, "tar").and_then(|command| command.non_empty_command(cx));
     let into = fields.require(cx, "into")?;
     // The targets of mounts have no slash at their end either.
     let into = into.spanned(into.non_blank(cx)?.trim_end_matches('/').to_owned());

@@ -76,13 +76,16 @@ impl ClusterContext<'_> {
     /// Returns the place of the paths that earlier revisions have bound. It is kept, so that an
     /// apply from another checkout does not point a database at an empty directory.
     pub(super) fn kept_home(&self) -> Option<&BoundPath> {
-        self.bound.values().next().copied().filter(|_| !self.rebinds)
+        if self.rebinds {
+            return None;
+        }
+        self.bound.values().next().copied()
     }
 
     /// Returns the directory on a node in which project paths are bound.
     pub(super) fn bind_directory(&self) -> Option<&str> {
-        let kept = self.kept_home().map(|it| it.directory.as_str());
-        kept.or(self.directory.filter(|_| self.has_compose_level()))
+        let kept = self.kept_home().map(|home| home.directory.as_str());
+        if kept.is_none() && self.has_compose_level() { self.directory } else { kept }
     }
 
     /// Returns true if the feature level allows `feature`; otherwise reports an error.
@@ -129,25 +132,28 @@ impl ClusterContext<'_> {
         // Keep the policy of a deployed service: a worker that exits after some jobs may rely on
         // being restarted.
         let restarts_always =
-            running.is_some_and(|it| it.restart.condition == RestartCondition::Any);
+            running.is_some_and(|service| service.restart.condition == RestartCondition::Any);
         if self.has_compose_level() && draft.may_complete && !restarts_always {
             draft.restart.get_or_insert_with(|| default_restart(RestartCondition::UnlessCompleted));
         }
         for spanned in &mut draft.mounts {
             let target = &spanned.value.mount.target;
-            let before =
-                running.and_then(|it| it.container.mounts.iter().find(|it| it.target == *target));
+            let before = running.and_then(|service| {
+                service.container.mounts.iter().find(|mount| mount.target == *target)
+            });
             match &mut spanned.value.mount.kind {
                 MountKind::Bind { source, create_host_path, .. }
                     if spanned.value.creates_by_default =>
                 {
                     let path = spanned.value.project_path.as_ref();
-                    *create_host_path = match before.map(|it| &it.kind) {
+                    *create_host_path = match before.map(|mount| &mount.kind) {
                         _ if !self.has_compose_level() => false,
                         // Keep the deployed value, because changing it would replace the container.
                         Some(MountKind::Bind { source: old, create_host_path, .. })
                             if !self.rebinds
-                                && path.map_or(old == source, |it| self.bound.contains_key(it)) =>
+                                && path.map_or(old == source, |path| {
+                                    self.bound.contains_key(path)
+                                }) =>
                         {
                             *create_host_path
                         }

@@ -32,8 +32,8 @@ fn constraint(cx: &mut Context, item: &Item<'_>) -> Option<Constraint> {
             return cx.reject(&item.location, Reason::Format, message);
         }
     };
-    let (key, value) = (key.trim(), value.trim());
-    let key = constraint_key(cx, item, key)?;
+    let key = constraint_key(cx, item, key.trim())?;
+    let value = value.trim();
     let lower = value.to_ascii_lowercase();
     // Swarm compares case-insensitively and uses the architecture names of `uname`.
     let value = match (&key, lower.as_str()) {
@@ -50,12 +50,13 @@ fn constraint(cx: &mut Context, item: &Item<'_>) -> Option<Constraint> {
 
 /// Makes a service's constraints ignore the letter case of values, as Swarm does.
 pub(super) fn ignore_case(draft: &mut Draft) {
-    for it in
-        draft.deploy.constraints.iter_mut().chain(draft.options.constraints.iter_mut().flatten())
-    {
+    let own = draft.options.constraints.iter_mut().flatten();
+    for constraint in draft.deploy.constraints.iter_mut().chain(own) {
         // The values of the other keys are in lower case on both sides.
-        it.ignores_case =
-            matches!(it.key, ConstraintKey::Hostname | ConstraintKey::Id | ConstraintKey::Label(_));
+        constraint.ignores_case = matches!(
+            constraint.key,
+            ConstraintKey::Hostname | ConstraintKey::Id | ConstraintKey::Label(_)
+        );
     }
 }
 

@@ -174,8 +174,12 @@ impl Context {
 
     fn check_unknown(&mut self, location: &Location, key: &str, schema: &Schema) {
         if schema.extensions && key.starts_with("x-") {
-            let (path, treatment, note) = (location.path.clone(), Treatment::Silent, "extension");
-            return self.fields.push(Field { path, treatment, note, at: location.at });
+            return self.fields.push(Field {
+                path: location.path.clone(),
+                treatment: Treatment::Silent,
+                note: "extension",
+                at: location.at,
+            });
         }
         let mut problem = location.invalid(Reason::Unknown, "unknown field");
         if self.will_be_reported() {

@@ -75,8 +75,9 @@ fn check(
 pub(super) fn default_awaited_restart(drafts: &mut [Draft]) {
     let dependencies =
         drafts.iter().flat_map(|draft| &draft.depends_on).map(|spanned| &spanned.value);
-    let awaited = dependencies.filter(|it| it.condition == Condition::ServiceCompletedSuccessfully);
-    let awaited: BTreeSet<_> = awaited.map(|it| it.service.clone()).collect();
+    let awaited = dependencies
+        .filter(|dependency| dependency.condition == Condition::ServiceCompletedSuccessfully);
+    let awaited: BTreeSet<_> = awaited.map(|dependency| dependency.service.clone()).collect();
     for draft in drafts.iter_mut().filter(|draft| awaited.contains(&draft.name)) {
         draft
             .restart

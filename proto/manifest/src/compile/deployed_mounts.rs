@@ -20,11 +20,14 @@ pub(super) struct Deployed<'a> {
 impl<'a> Deployed<'a> {
     pub(super) fn new(cluster: &'a ClusterContext<'a>) -> Deployed<'a> {
         let services = cluster.current.iter().flat_map(|spec| spec.services.values());
-        let mounts = services.flat_map(|it| &it.container.mounts);
+        let mounts = services.flat_map(|service| &service.container.mounts);
         Deployed {
             cluster,
             sources: mounts.clone().filter_map(Mount::bind_source).collect(),
-            written: mounts.filter(|it| !it.read_only).filter_map(Mount::bind_source).collect(),
+            written: mounts
+                .filter(|mount| !mount.read_only)
+                .filter_map(Mount::bind_source)
+                .collect(),
         }
     }
 
@@ -34,7 +37,7 @@ impl<'a> Deployed<'a> {
 
     /// Returns true if a written source could be the project's `path` in another checkout.
     pub(super) fn writes_like(&self, path: &str) -> bool {
-        !path.is_empty() && self.written.iter().any(|it| Path::new(it).ends_with(path))
+        !path.is_empty() && self.written.iter().any(|source| Path::new(source).ends_with(path))
     }
 
     /// Returns true if the service has the volume `key` in the place of `mount`.
@@ -76,9 +79,15 @@ impl<'a> Deployed<'a> {
     }
 
     fn in_place_of(&self, service: &ServiceName, mount: &Mount) -> Option<&'a MountKind> {
-        let current = self.cluster.current.filter(|_| !self.cluster.rebinds)?;
+        if self.cluster.rebinds {
+            return None;
+        }
+        let current = self.cluster.current?;
         let mounts = &current.services.get(service)?.container.mounts;
-        mounts.iter().find(|it| it.target == mount.target).map(|it| &it.kind)
+        mounts
+            .iter()
+            .find(|deployed| deployed.target == mount.target)
+            .map(|deployed| &deployed.kind)
     }
 }
 

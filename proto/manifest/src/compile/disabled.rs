@@ -17,10 +17,14 @@ const SERVICES_MAX: usize = 32;
 
 /// Adds the disabled services that can run to `spec`.
 pub(super) fn add(input: &Input<'_>, spec: &mut DeploymentSpec) {
-    let listed = input.compose.get(DISABLED_KEY).filter(|_| input.cluster.level >= level::JOBS);
-    for entry in listed.iter().flat_map(|it| it.entries()).take(SERVICES_MAX) {
+    if input.cluster.level < level::JOBS {
+        return;
+    }
+    let Some(listed) = input.compose.get(DISABLED_KEY) else { return };
+    for entry in listed.entries().iter().take(SERVICES_MAX) {
         let Some(service) = compile(input, spec, entry) else { continue };
-        if service.container.networks.iter().any(|it| it.network == networks::DEFAULT) {
+        let attachments = &service.container.networks;
+        if attachments.iter().any(|attachment| attachment.network == networks::DEFAULT) {
             spec.networks.entry(networks::DEFAULT.to_owned()).or_default();
         }
         spec.disabled.insert(service.name.clone(), service);
@@ -29,10 +33,12 @@ pub(super) fn add(input: &Input<'_>, spec: &mut DeploymentSpec) {
 
 fn compile(input: &Input<'_>, spec: &DeploymentSpec, entry: &Entry) -> Option<ServiceSpec> {
     let name = entry.key.as_str();
-    if spec.services.keys().any(|it| it.as_str().eq_ignore_ascii_case(name)) {
+    if spec.services.keys().any(|enabled| enabled.as_str().eq_ignore_ascii_case(name)) {
         return None;
     }
-    let (mut cx, item, mut input) = (Context::default(), Item::root(&entry.value), input.clone());
+    let mut cx = Context::default();
+    let item = Item::root(&entry.value);
+    let mut input = input.clone();
     input.disabled.remove(name);
     cx.containers = super::security::containers(input.compose.get("services")?);
     let mut draft = service::decode(&mut cx, name, &item.location, &item);
@@ -40,11 +46,11 @@ fn compile(input: &Input<'_>, spec: &DeploymentSpec, entry: &Entry) -> Option<Se
     let outcome = pipeline::compile_documents(&mut cx, &input, Some(draft));
     let mut trial = outcome.spec?;
     let mut service = trial.services.remove(name)?;
-    let build = outcome.builds.get(name).filter(|_| spec.with_image_of(&service).is_none());
-    if build.is_some() {
-        let twin = spec.services.values().find(|it| {
-            outcome.builds.get(&it.name) == build
-                && it.container.platform == service.container.platform
+    let build = outcome.builds.get(name);
+    if build.is_some() && spec.with_image_of(&service).is_none() {
+        let twin = spec.services.values().find(|enabled| {
+            outcome.builds.get(&enabled.name) == build
+                && enabled.container.platform == service.container.platform
         })?;
         service.container.image.clone_from(&twin.container.image);
     }
@@ -61,8 +67,8 @@ fn reduce_to_run(draft: &mut Draft, spec: &DeploymentSpec) {
     draft.routes.clear();
     draft.options.schedules = Default::default();
     (draft.options.capture, draft.options.backup) = Default::default();
-    draft.depends_on.retain(|it| spec.services.contains_key(&it.value.service));
-    draft.links.retain(|it| spec.services.contains_key(&it.value.service));
+    draft.depends_on.retain(|dependency| spec.services.contains_key(&dependency.value.service));
+    draft.links.retain(|link| spec.services.contains_key(&link.value.service));
 }
 
 /// Returns true if the service has no privilege, and no file, host path or foreign volume that
@@ -70,18 +76,19 @@ fn reduce_to_run(draft: &mut Draft, spec: &DeploymentSpec) {
 fn stays_within(service: &ServiceSpec, spec: &DeploymentSpec) -> bool {
     let is_known = |mount: &Mount| {
         let source = mount.bind_source();
-        let mounts = spec.services.values().flat_map(|it| &it.container.mounts);
-        let mut mounts = mounts.filter(|it| it.read_only <= mount.read_only);
+        let mounts = spec.services.values().flat_map(|enabled| &enabled.container.mounts);
+        let mut mounts = mounts.filter(|other| other.read_only <= mount.read_only);
         let MountKind::Volume { volume: key, .. } = &mount.kind else {
-            return source.is_some_and(|it| is_free_bind(it, mount.read_only, &[]))
-                || mounts.any(|it| it.bind_source() == source);
+            return source.is_some_and(|source| is_free_bind(source, mount.read_only, &[]))
+                || mounts.any(|other| other.bind_source() == source);
         };
         let own_name = volumes::plain(&spec.name, key).name;
-        spec.volumes.get(key).is_some_and(|it| !it.external && it.name == own_name)
-            || mounts
-                .any(|it| matches!(&it.kind, MountKind::Volume { volume, .. } if volume == key))
+        spec.volumes.get(key).is_some_and(|volume| !volume.external && volume.name == own_name)
+            || mounts.any(
+                |other| matches!(&other.kind, MountKind::Volume { volume, .. } if volume == key),
+            )
     };
     let container = &service.container;
     container.privileged_fields(&spec.volumes, &is_known).is_empty()
-        && container.files.iter().all(|file| spec.files().any(|it| it.source == file.source))
+        && container.files.iter().all(|file| spec.files().any(|known| known.source == file.source))
 }

@@ -135,9 +135,10 @@ fn list_key(owner: &str, key: &Key, lines: &mut BTreeSet<String>) {
     };
     lines.insert(format!("{owner}: {name}{limit}"));
     let words = kind.split('`').skip(1).step_by(2).map(|word| format!("`{word}`"));
-    let words: Vec<String> = match kind.contains('`') {
-        true => words.collect(),
-        false => kind.split(" or ").filter(|kind| !kind.is_empty()).map(str::to_owned).collect(),
+    let words: Vec<String> = if kind.contains('`') {
+        words.collect()
+    } else {
+        kind.split(" or ").filter(|kind| !kind.is_empty()).map(str::to_owned).collect()
     };
     lines.extend(words.iter().map(|word| format!("{owner}: {name} takes {word}")));
     if default.starts_with('`') && default.matches('`').count() == 2 {

@@ -44,7 +44,9 @@ pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<J
         runs_on_rollback: flag("on_rollback", "skip", "run"),
         retries_on_node_loss: flag("on_node_loss", "wait", "retry") == Some(true),
         max_concurrent: fields.count(cx, "max_concurrent", 1),
-        active_deadline: fields.get("active_deadline").and_then(|it| it.duration_in(cx, DEADLINES)),
+        active_deadline: fields
+            .get("active_deadline")
+            .and_then(|deadline| deadline.duration_in(cx, DEADLINES)),
         history: fields.count(cx, "history", 1).unwrap_or(JobSpec::default().history),
     };
     let apply_keys = ["max_concurrent", "on_rollback", "run"].into_iter();
@@ -55,10 +57,10 @@ pub(super) fn decode(cx: &mut Context, service: &Fields<'_>) -> Option<Spanned<J
 impl Draft {
     /// Returns the place of the job mode, `schedule` or `job` that declares the service as a job.
     pub(super) fn job_at(&self) -> Option<&Location> {
-        let mode = self.deploy.mode.as_ref().filter(|_| self.deploy.is_job());
-        let schedule = self.options.schedules.own.as_ref().map(|it| &it.location);
-        let job = self.options.job.as_ref().map(|it| &it.location);
-        schedule.or(mode.map(|it| &it.location)).or(job)
+        let mode = if self.deploy.is_job() { self.deploy.mode.as_ref() } else { None };
+        let schedule = self.options.schedules.own.as_ref().map(|schedule| &schedule.location);
+        let job = self.options.job.as_ref().map(|job| &job.location);
+        schedule.or(mode.map(|mode| &mode.location)).or(job)
     }
 
     pub(super) fn is_scheduled(&self) -> bool {
@@ -75,7 +77,7 @@ pub(super) fn spec(draft: &Draft) -> Option<JobSpec> {
 /// Returns the restart policy of a job, which never repeats a run that has succeeded.
 pub(super) fn restart(draft: &Draft, written: Option<RestartPolicy>) -> RestartPolicy {
     // `UnlessCompleted` is only ever a default.
-    let written = written.filter(|it| it.condition != RestartCondition::UnlessCompleted);
+    let written = written.filter(|policy| policy.condition != RestartCondition::UnlessCompleted);
     let default = if draft.deploy.is_job() && !draft.is_scheduled() { MODE_ATTEMPTS } else { 1 };
     let has_limit = draft.deploy.is_job() || draft.is_scheduled();
     let attempts = draft.options.job.as_ref().and_then(|job| job.value.max_attempts);
@@ -89,7 +91,7 @@ pub(super) fn restart(draft: &Draft, written: Option<RestartPolicy>) -> RestartP
     let condition =
         if restarts == Some(0) { RestartCondition::None } else { RestartCondition::OnFailure };
     let policy = written.unwrap_or_else(|| default_restart(condition));
-    RestartPolicy { condition, max_attempts: restarts.filter(|it| *it > 0), ..policy }
+    RestartPolicy { condition, max_attempts: restarts.filter(|restarts| *restarts > 0), ..policy }
 }
 
 /// Reports the settings that contradict a declared job.
@@ -105,10 +107,10 @@ pub(super) fn check(cx: &mut Context, input: &Input<'_>, draft: &Draft) {
     if draft.options.probe.is_some() {
         cx.warn(location, "the probe is ignored: a job is judged by its exit code");
     }
-    if draft.restart.as_ref().is_some_and(|it| it.condition == RestartCondition::Any) {
+    if draft.restart.as_ref().is_some_and(|policy| policy.condition == RestartCondition::Any) {
         cx.warn(location, "restart counts as on-failure: a job that has succeeded stays ended");
     }
-    let job = draft.options.job.as_ref().filter(|_| draft.is_scheduled());
+    let job = if draft.is_scheduled() { draft.options.job.as_ref() } else { None };
     for location in job.iter().flat_map(|job| &job.value.apply_keys) {
         let message = "cannot be combined with schedule, because no apply runs a scheduled job";
         cx.fail(location, Reason::Conflict, message);

@@ -265,7 +265,9 @@ fn tmpfs_line(cx: &mut Context, item: &Item<'_>) -> Option<Mount> {
     let text = item.non_blank(cx)?;
     let (path, options) = text.split_once(':').unwrap_or((&text, ""));
     let target = target(cx, &item.location, path)?;
-    let (mut size, mut mode, mut others) = (None, None, Vec::new());
+    let mut size = None;
+    let mut mode = None;
+    let mut others = Vec::new();
     for option in options.split(',').filter(|option| !option.is_empty()) {
         let (key, value) = option.split_once('=').unwrap_or((option, ""));
         let read = match key {

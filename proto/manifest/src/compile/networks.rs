@@ -62,9 +62,14 @@ pub(super) fn decode_mode(
 ) -> NetworkMode {
     let Some(item) = fields.unless_empty(cx, "network_mode") else { return NetworkMode::Networks };
     let Some(text) = item.text(cx) else { return NetworkMode::Networks };
-    let has_any = |it: &Item<'_>| !it.node.items().is_empty() || !it.node.entries().is_empty();
+    let has_any = |networks: &Item<'_>| {
+        !networks.node.items().is_empty() || !networks.node.entries().is_empty()
+    };
     let is_default = matches!(text, "default" | "bridge");
-    if let Some(networks) = fields.get("networks").filter(|it| has_any(it) && !is_default) {
+    if let Some(networks) = fields.get("networks")
+        && has_any(&networks)
+        && !is_default
+    {
         let message = "networks and network_mode are mutually exclusive";
         cx.fail(&networks.location, Reason::Conflict, message);
     }
@@ -99,10 +104,12 @@ pub(super) fn resolve_named_modes(
     let written = compose.get("networks").map_or(&[][..], Node::entries);
     for draft in drafts {
         let Some(Spanned { value: name, location }) = draft.mode_network.take() else { continue };
-        let by_name =
-            written.iter().find(|it| it.value.get("name").and_then(Node::text) == Some(&name));
+        let by_name = written
+            .iter()
+            .find(|network| network.value.get("name").and_then(Node::text) == Some(&name));
         let own = name.strip_prefix(&format!("{deployment}_"));
-        let mut keys = [by_name.map(|it| it.key.as_str()), Some(&name), own].into_iter().flatten();
+        let mut keys =
+            [by_name.map(|network| network.key.as_str()), Some(&name), own].into_iter().flatten();
         let key = keys.find(|key| *key == "default" || declared.contains_key(*key));
         if key.is_none() {
             // A network of the cluster is made at its first use, so a typo would go unnoticed.
@@ -193,7 +200,9 @@ fn declared(cx: &mut Context, key: &str, location: &Location, item: &Item<'_>) -
         };
     }
     check_driver(cx, &fields);
-    if let Some(item) = fields.get("name").filter(|_| name.is_some()) {
+    if let Some(item) = fields.get("name")
+        && name.is_some()
+    {
         let message = "ignored: this network is private to the deployment; set `external: true` to \
                        share it by name";
         cx.warn(&item.location, message);
@@ -247,7 +256,9 @@ pub(super) fn resolve_builtin(
     drafts: &mut [Draft],
 ) {
     let mode_of = |network: &Spanned<NetworkSpec>| builtin(network.value.external.as_deref()?);
-    for draft in drafts.iter_mut().filter(|it| it.container.network_mode == NetworkMode::Networks) {
+    for draft in
+        drafts.iter_mut().filter(|draft| draft.container.network_mode == NetworkMode::Networks)
+    {
         // The implicit network may itself be declared as one of the built-in networks.
         if draft.networks.is_empty() {
             draft.networks.push(Spanned::new(named(DEFAULT), &draft.location));

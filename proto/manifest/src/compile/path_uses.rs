@@ -54,21 +54,24 @@ impl<'a> PathUses<'a> {
     ) -> PathUses<'a> {
         let mut all = PathUses { input, directory, uses: Vec::new(), by_name: BTreeMap::new() };
         let project = all.real("");
-        let by_service: BTreeMap<_, _> = drafts.iter().map(|it| (&it.name, it)).collect();
+        let by_service: BTreeMap<_, _> = drafts.iter().map(|draft| (&draft.name, draft)).collect();
         for draft in drafts {
             let sources: BTreeMap<_, _> = draft
                 .volumes_from
                 .iter()
-                .map(|it| (&it.value.service, it.value.read_only))
+                .map(|from| (&from.value.service, from.value.read_only))
                 .collect();
             let mounts = sources
                 .into_iter()
                 .filter_map(|(name, read_only)| Some((*by_service.get(name)?, read_only)))
                 .chain([(draft, false)])
-                .flat_map(|(from, read_only)| from.mounts.iter().map(move |it| (it, read_only)));
+                .flat_map(|(from, read_only)| {
+                    from.mounts.iter().map(move |mount| (mount, read_only))
+                });
             for (Spanned { value, .. }, read_only) in mounts {
                 let Some((source, path)) = source_of(value, volumes) else { continue };
-                let (real, writes) = (all.real(path), !(read_only || value.mount.read_only));
+                let real = all.real(path);
+                let writes = !(read_only || value.mount.read_only);
                 // Agents mount the host's root, or a directory above the project on every node.
                 let is_above = real != project && Path::new(&project).starts_with(&real);
                 let is_agent = !writes || real == "/" || draft.deploy.is_global();
@@ -79,11 +82,10 @@ impl<'a> PathUses<'a> {
             }
         }
         for (path, service) in &input.cluster.written_by_others {
-            let (service, real) = (ServiceName::new(service), normalise_path(path));
-            if all
-                .directory
-                .is_some_and(|it| [it, &project].iter().any(|it| Path::new(&real).starts_with(it)))
-            {
+            let service = ServiceName::new(service);
+            let real = normalise_path(path);
+            let is_inside = |directory: &str| Path::new(&real).starts_with(directory);
+            if all.directory.is_some_and(|directory| is_inside(directory) || is_inside(&project)) {
                 all.add(PathUse { service, source: Source::Foreign, writes: true, real });
             }
         }
@@ -106,8 +108,9 @@ impl<'a> PathUses<'a> {
     pub(super) fn overlapping(&self, path: &str) -> Vec<&PathUse> {
         let mut found = BTreeSet::new();
         for name in self.names(path) {
-            let above =
-                Path::new(&name).ancestors().filter_map(|it| self.by_name.get(it.to_str()?));
+            let above = Path::new(&name)
+                .ancestors()
+                .filter_map(|ancestor| self.by_name.get(ancestor.to_str()?));
             let prefix = format!("{}/", name.trim_end_matches('/'));
             let after = self.by_name.range(prefix.clone()..);
             let inside = after.take_while(|(other, _)| other.starts_with(&prefix));
@@ -160,8 +163,9 @@ impl PathUse {
         let Some(service) = spec.services.get(&self.service) else {
             return self.source == Source::Foreign;
         };
-        let has_mount = |is_it: &dyn Fn(&Mount) -> bool| {
-            service.container.mounts.iter().any(|it| it.read_only != self.writes && is_it(it))
+        let has_mount = |has_source: &dyn Fn(&Mount) -> bool| {
+            let mut mounts = service.container.mounts.iter();
+            mounts.any(|mount| mount.read_only != self.writes && has_source(mount))
         };
         match &self.source {
             Source::Project(path) => {
@@ -188,8 +192,9 @@ fn source_of<'m>(
         (Some(path), _) => Some((Source::Project(path.clone()), path)),
         (None, MountKind::Bind { source, .. }) => Some((Source::Host(source.clone()), source)),
         (None, MountKind::Volume { volume: key, .. }) => {
-            let volume = Some(&volumes.get(key)?.value).filter(|it| it.is_node_local())?;
-            let device = volume.driver_opts.get("device").filter(|it| it.starts_with('/'))?;
+            let volume = Some(&volumes.get(key)?.value).filter(|volume| volume.is_node_local())?;
+            let device =
+                volume.driver_opts.get("device").filter(|device| device.starts_with('/'))?;
             Some((Source::Volume(key.clone()), device))
         }
         (None, _) => None,

@@ -10,7 +10,7 @@ use super::service_index::Services;
 use super::service_options::Options;
 use super::top_level::{self, TopLevel};
 use super::{
-    Input, Outcome, backup_checks, dependency_graph, disabled, job, networks, port_checks,
+    Build, Input, Outcome, backup_checks, dependency_graph, disabled, job, networks, port_checks,
     project_paths, resolve_mounts, route_checks, schedule, secrets_configs, templates, volumes,
 };
 use crate::{Problems, Reason};
@@ -26,7 +26,9 @@ pub fn compile(input: &Input<'_>) -> Outcome {
         return finish(cx, input, Outcome::default());
     }
     let mut outcome = compile_documents(&mut cx, input, None);
-    if let Some(spec) = outcome.spec.as_mut().filter(|_| cx.errors.is_empty()) {
+    if let Some(spec) = &mut outcome.spec
+        && cx.errors.is_empty()
+    {
         disabled::add(input, spec);
     }
     finish(cx, input, outcome)
@@ -104,10 +106,14 @@ pub(super) fn compile_documents(
     };
     backup_checks::check(cx, input, &mut spec, &services);
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
-    let builds = services.iter().filter_map(|it| Some((it.name.clone(), it.build.clone()?)));
+    let builds = builds_of(&services);
     let privileged = check_admission(cx, input, &spec, &services);
-    let (spec, builds) = (Some(spec), builds.collect());
+    let spec = Some(spec);
     Outcome { spec, needed_secrets, needed_configs, privileged, builds, ..Outcome::default() }
+}
+
+fn builds_of(services: &Services<'_>) -> BTreeMap<ServiceName, Build> {
+    services.iter().filter_map(|draft| Some((draft.name.clone(), draft.build.clone()?))).collect()
 }
 
 /// Fills in the parts of a service that come from outside its own map: the name of a built image,
@@ -325,7 +331,8 @@ fn check_admission(
             continue;
         }
         if input.requires_label && !has_label(&service.container) {
-            let location = services.enabled(name).map(|it| it.location.clone()).unwrap_or_default();
+            let location =
+                services.enabled(name).map(|draft| draft.location.clone()).unwrap_or_default();
             let list = fields.join(", ");
             let message = format!("needs the label {ALLOW_LABEL}: \"true\" for {list}");
             cx.push(
@@ -351,7 +358,7 @@ fn finish(cx: Context, input: &Input<'_>, outcome: Outcome) -> Outcome {
     fields.sort_by(|a, b| (a.at, &a.path).cmp(&(b.at, &b.path)));
     fields.dedup();
     Outcome {
-        spec: outcome.spec.filter(|_| problems.errors.is_empty()),
+        spec: if problems.errors.is_empty() { outcome.spec } else { None },
         problems,
         uploads,
         notices: cx.notices,

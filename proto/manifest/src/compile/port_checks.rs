@@ -74,8 +74,8 @@ fn share_in_host_network(cx: &mut Context, port: &mut PortSpec, location: &Locat
 /// Checks the host ports of all enabled services. `freed` are reserved ports that no node uses.
 pub(super) fn check(cx: &mut Context, services: &Services<'_>, freed: &[u16]) {
     let claims: Vec<Claim<'_>> = services.iter().flat_map(claims_of).collect();
-    for claim in claims.iter().filter(|it| RESERVED.contains(&it.port) && !freed.contains(&it.port))
-    {
+    let is_reserved = |port: u16| RESERVED.contains(&port) && !freed.contains(&port);
+    for claim in claims.iter().filter(|claim| is_reserved(claim.port)) {
         cx.push(reserved(claim));
     }
     let mut by_port: Vec<&Claim<'_>> = claims.iter().collect();
@@ -125,7 +125,8 @@ fn protocol_name(protocol: Protocol) -> &'static str {
 }
 
 fn reserved(claim: &Claim<'_>) -> Problem {
-    let (port, location) = (claim.port, &claim.spanned.location);
+    let port = claim.port;
+    let location = &claim.spanned.location;
     let (use_of, key) = match port {
         7000 => ("the join API", "listen_addr"),
         7001 => ("traffic between nodes", "cluster_addr"),
@@ -144,7 +145,8 @@ fn reserved(claim: &Claim<'_>) -> Problem {
 
 fn conflict(claim: &Claim<'_>, owner: &Claim<'_>) -> Problem {
     let protocol = protocol_name(claim.spanned.value.protocol);
-    let (owner, location) = (&owner.draft.name, &claim.spanned.location);
+    let owner = &owner.draft.name;
+    let location = &claim.spanned.location;
     let message = format!("host port {}/{protocol} is already taken by {owner}", claim.port);
     location
         .problem(ErrorCode::PortConflict, message)

@@ -78,7 +78,9 @@ fn decode_short(cx: &mut Context, item: &Item<'_>) -> Option<Vec<PortSpec>> {
 fn decode_long(cx: &mut Context, item: &Item<'_>) -> Option<Vec<PortSpec>> {
     let fields = item.map(cx, &PORT);
     let target = fields.require(cx, "target")?.port(cx)?;
-    let (mut protocol, mut host_ip, mut published) = (Protocol::Tcp, None, None);
+    let mut protocol = Protocol::Tcp;
+    let mut host_ip = None;
+    let mut published = None;
     if let Some(item) = fields.unless_empty(cx, "protocol") {
         let text = item.text(cx)?;
         protocol = protocol_of(cx, &item, text)?;
@@ -88,7 +90,7 @@ fn decode_long(cx: &mut Context, item: &Item<'_>) -> Option<Vec<PortSpec>> {
         host_ip = Some(address(cx, &item, text)?);
     }
     if let Some(item) =
-        fields.get("published").filter(|it| !matches!(it.node.text(), Some("" | "0")))
+        fields.get("published").filter(|published| !matches!(published.node.text(), Some("" | "0")))
     {
         let text = item.text(cx)?;
         published = Some(range(cx, &item, text)?);

@@ -90,30 +90,34 @@ pub(super) fn resolve<'a>(
     devices: &[String],
 ) -> Pins {
     let cluster = &input.cluster;
-    let (kept, directory) = (cluster.kept_home(), cluster.bind_directory());
+    let kept = cluster.kept_home();
+    let directory = cluster.bind_directory();
     let files = cluster.current.iter().flat_map(|spec| spec.files());
     let uploaded = files.filter_map(|file| file.source.project_path()).collect();
     let uses = PathUses::new(input, directory, drafts, volumes);
-    let unprivileged = drafts.iter().filter(|it| input.requires_label && !has_label(&it.container));
-    let (unprivileged, data) = (unprivileged.map(|it| it.name.clone()).collect(), [].into());
+    let unprivileged =
+        drafts.iter().filter(|draft| input.requires_label && !has_label(&draft.container));
+    let unprivileged = unprivileged.map(|draft| draft.name.clone()).collect();
+    let data = BTreeSet::new();
     let mut paths = ProjectPaths { input, volumes, directory, uses, uploaded, data, unprivileged };
     if paths.make_relative(cx, drafts) {
         paths.uses = PathUses::new(input, directory, drafts, volumes);
     }
-    let mounts = || drafts.iter().flat_map(|draft| &draft.mounts).map(|it| &it.value);
-    let written =
-        mounts().filter(|it| !it.mount.read_only).filter_map(|it| it.project_path.clone());
+    let mounts = || drafts.iter().flat_map(|draft| &draft.mounts).map(|mount| &mount.value);
+    let written = mounts()
+        .filter(|draft| !draft.mount.read_only)
+        .filter_map(|draft| draft.project_path.clone());
     let written: BTreeSet<String> = written.collect();
     paths.data = written.into_iter().filter(|path| paths.holds_data(path)).collect();
 
-    let node = kept.map(|it| &it.node).or(cluster.node.as_ref());
+    let node = kept.map(|home| &home.node).or(cluster.node.as_ref());
     let mut pins = Pins::new(node.zip(directory).map(|(node, directory)| BoundPath {
         node: node.clone(),
         directory: directory.to_owned(),
     }));
     devices.iter().for_each(|path| pins.bind(path, &paths.uses.overlapping(path), cluster));
     let mut treatments = BTreeMap::new();
-    for path in mounts().filter_map(|it| it.project_path.as_ref()) {
+    for path in mounts().filter_map(|mount| mount.project_path.as_ref()) {
         treatments.entry(path.clone()).or_insert_with(|| paths.treat(path, &mut pins));
     }
     for Draft { mounts, container, .. } in drafts {
@@ -130,14 +134,17 @@ impl ProjectPaths<'_> {
     /// Turns absolute sources inside the project directory, such as `${PWD}/up`, into relative ones
     /// where the node's path of that name is not meant. Returns true if a mount changed.
     fn make_relative(&self, cx: &mut Context, drafts: &mut [Draft]) -> bool {
-        let (cluster, mut has_changed) = (&self.input.cluster, false);
+        let cluster = &self.input.cluster;
+        let mut has_changed = false;
         let is_elsewhere = self.directory.is_none() || self.directory != cluster.directory;
         let deployed = Deployed::new(cluster);
         for Draft { name, mounts, .. } in drafts {
             for Spanned { value, location } in mounts {
-                let source = value.mount.bind_source().filter(|_| value.project_path.is_none());
-                let path = source.and_then(|it| self.uses.within_project(it));
-                let Some((source, path)) = source.zip(path) else { continue };
+                if value.project_path.is_some() {
+                    continue;
+                }
+                let Some(source) = value.mount.bind_source() else { continue };
+                let Some(path) = self.uses.within_project(source) else { continue };
                 // The client sends the kinds that its own compilation has looked up.
                 let kind = self.kind(&path);
                 if deployed.binds(source) {
@@ -150,8 +157,8 @@ impl ProjectPaths<'_> {
                 // `${PWD}/up` and `./up` would otherwise be two directories.
                 let uses = self.uses.overlapping(&path);
                 let is_shared = is_elsewhere
-                    && uses.iter().any(|it| it.project_path().is_some())
-                    && uses.iter().any(|it| it.writes);
+                    && uses.iter().any(|path_use| path_use.project_path().is_some())
+                    && uses.iter().any(|path_use| path_use.writes);
                 let is_volume = self.is_volume(&path)
                     && deployed.has_volume(name, &value.mount, &volume_key(&path));
                 if is_away && deployed.keep_bind(cx, location, name, value, &path) {
@@ -180,11 +187,13 @@ impl ProjectPaths<'_> {
     /// Returns true if writes to the path are known to be data before a container has run.
     fn holds_data(&self, path: &str) -> bool {
         let uses = self.uses.overlapping(path);
-        let (real, first) = (self.uses.real(path), uses.first().map(|it| &it.service));
-        let is_alias = |it: &PathUse| it.real == real && it.project_path() != Some(path);
+        let real = self.uses.real(path);
+        let first = uses.first().map(|path_use| &path_use.service);
+        let is_alias =
+            |path_use: &PathUse| path_use.real == real && path_use.project_path() != Some(path);
         self.is_evident_data(path)
             || self.input.cluster.bound_files.contains(&self.uses.absolute(path))
-            || uses.iter().any(|it| Some(&it.service) != first || is_alias(it))
+            || uses.iter().any(|path_use| Some(&path_use.service) != first || is_alias(path_use))
     }
 
     /// Returns true if the path alone shows that writes to it are data.
@@ -200,11 +209,11 @@ impl ProjectPaths<'_> {
             return Treatment::Volume(path.to_owned());
         }
         let uses = self.uses.overlapping(path);
-        let is_live = |it: &&PathUse| match it.project_path() {
+        let is_live = |path_use: &&PathUse| match path_use.project_path() {
             Some(other) => {
-                it.writes && self.data.contains(other) || self.kind(other) == PathKind::Other
+                path_use.writes && self.data.contains(other) || self.kind(other) == PathKind::Other
             }
-            None => it.writes,
+            None => path_use.writes,
         };
         let writers: Vec<&PathUse> = uses.iter().copied().filter(is_live).collect();
         let treatment = if writers.is_empty() && !path.contains("{{") {
@@ -235,7 +244,7 @@ impl ProjectPaths<'_> {
                 || cluster.bound_files.contains(&self.uses.absolute(path))
         };
         let is_empty = |path| matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
-        let paths = || uses.iter().map(|it| it.project_path());
+        let paths = || uses.iter().map(|path_use| path_use.project_path());
         self.directory.is_some()
             && (cluster.directory.is_some()
                 || paths().any(|path| path.is_none_or(is_there))
@@ -244,7 +253,8 @@ impl ProjectPaths<'_> {
 
     /// Returns true if an earlier apply turned the path into a volume.
     fn is_volume(&self, path: &str) -> bool {
-        let (cluster, key) = (&self.input.cluster, volume_key(path));
+        let cluster = &self.input.cluster;
+        let key = volume_key(path);
         let is_migrated = cluster.rebinds
             || cluster.bound.contains_key(&path.to_owned())
             || self.uploaded.contains(path);
@@ -262,38 +272,50 @@ impl ProjectPaths<'_> {
         writers: &[&PathUse],
     ) -> Option<Treatment> {
         let cluster = &self.input.cluster;
-        let current = cluster.current.filter(|_| !cluster.rebinds)?;
-        if !self.uploaded.contains(path) || !uses.iter().all(|it| it.is_in(current)) {
+        if cluster.rebinds {
+            return None;
+        }
+        let current = cluster.current?;
+        if !self.uploaded.contains(path) || !uses.iter().all(|path_use| path_use.is_in(current)) {
             return None;
         }
         let writer = &writers.first()?.service;
-        let is_one_file = uses.iter().all(|it| it.project_path() == Some(path));
-        let is_alone = uses.iter().all(|it| it.service == *writer);
-        Some(match is_one_file {
-            true if is_alone && !self.is_evident_data(path) => Treatment::Upload,
-            true if super::project_pins::common_node(current, uses).is_some() => {
-                Treatment::SharedUpload
+        let is_one_file = uses.iter().all(|path_use| path_use.project_path() == Some(path));
+        let is_alone = uses.iter().all(|path_use| path_use.service == *writer);
+        if is_one_file {
+            if is_alone && !self.is_evident_data(path) {
+                return Some(Treatment::Upload);
             }
-            true if is_alone => return None,
-            _ => Treatment::StaleUpload(writer.to_string()),
-        })
+            if super::project_pins::common_node(current, uses).is_some() {
+                return Some(Treatment::SharedUpload);
+            }
+            if is_alone {
+                return None;
+            }
+        }
+        Some(Treatment::StaleUpload(writer.to_string()))
     }
 
     /// Returns true if a path is data only because it is shared, and binding it would need a label
     /// that one of its services lacks.
     fn lacks_label(&self, uses: &[&PathUse], writers: &[&PathUse]) -> bool {
-        let is_denied = |it: &&PathUse| {
-            let is_free =
-                |path| is_free_bind(&self.uses.absolute(path), !it.writes, &self.input.bind_paths);
-            self.unprivileged.contains(&it.service)
-                && it.project_path().is_some_and(|path| !is_free(path))
+        let is_denied = |path_use: &&PathUse| {
+            let is_free = |path| {
+                is_free_bind(&self.uses.absolute(path), !path_use.writes, &self.input.bind_paths)
+            };
+            self.unprivileged.contains(&path_use.service)
+                && path_use.project_path().is_some_and(|path| !is_free(path))
         };
-        let is_bound = |it: &&PathUse| {
-            it.project_path()
+        let is_bound = |path_use: &&PathUse| {
+            path_use
+                .project_path()
                 .is_some_and(|path| self.input.cluster.bound.contains_key(&path.to_owned()))
         };
         !writers.is_empty()
-            && !writers.iter().filter_map(|it| it.project_path()).any(|it| self.is_evident_data(it))
+            && !writers
+                .iter()
+                .filter_map(|writer| writer.project_path())
+                .any(|path| self.is_evident_data(path))
             && !uses.iter().any(is_bound)
             && uses.iter().any(is_denied)
     }
@@ -311,20 +333,20 @@ impl ProjectPaths<'_> {
                 "./{path} cannot be uploaded: it is a pipe, socket or device, or unreadable; use an absolute path, or run the apply on a node"
             ));
         }
-        let Some(writer) = writers.first().filter(|_| !path.contains("{{")) else {
+        if writers.is_empty() || path.contains("{{") {
             let message = format!(
                 "./{path} differs between replicas, so it cannot be uploaded; use an absolute path, or run the apply on a node"
             );
             return Treatment::Rejected(message);
-        };
-        if writers.iter().all(|it| it.project_path().is_some_and(is_file)) {
+        }
+        if writers.iter().all(|writer| writer.project_path().is_some_and(is_file)) {
             return shared_or_stale(path, writers);
         }
         let real = self.uses.real(path);
-        let are_all_relative = writers.iter().all(|it| it.project_path().is_some());
+        let are_all_relative = writers.iter().all(|writer| writer.project_path().is_some());
         let is_written = self.kind(path) == PathKind::NonEmptyDir
             && are_all_relative
-            && writers.iter().any(|it| it.real == real);
+            && writers.iter().any(|writer| writer.real == real);
         let is_empty = matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
         if is_written && !self.input.cluster.has_new_volumes {
             return Treatment::Rejected(format!(
@@ -332,15 +354,16 @@ impl ProjectPaths<'_> {
             ));
         }
         if !(is_empty || is_written) || !are_all_relative {
+            let writer = writers[0];
             let is_own = writer.project_path() == Some(path);
             let other = format!("overlaps a path that {} writes", writer.service);
             return rejected(if is_own { "is writable".to_owned() } else { other });
         }
         // One volume serves all names of a directory, but no directory inside or above it.
         let (same, nested): (Vec<&PathUse>, Vec<&PathUse>) =
-            uses.iter().partition(|it| it.real == real);
-        let is_apart = |it: &&&PathUse| same.iter().any(|own| own.service != it.service);
-        let names = same.iter().filter_map(|it| it.project_path());
+            uses.iter().partition(|path_use| path_use.real == real);
+        let is_apart = |other: &&&PathUse| same.iter().any(|own| own.service != other.service);
+        let names = same.iter().filter_map(|path_use| path_use.project_path());
         let name = names.min_by_key(|name| (!self.is_volume(name), *name)).unwrap_or(path);
         match nested.iter().find(is_apart) {
             Some(other) => Treatment::SeparateVolume(name.to_owned(), other.service.clone()),
@@ -357,7 +380,8 @@ impl ProjectPaths<'_> {
         path: &str,
         treatment: &Treatment,
     ) -> Option<FileMount> {
-        let (cluster, kind) = (&self.input.cluster, self.kind(path));
+        let cluster = &self.input.cluster;
+        let kind = self.kind(path);
         let has_file_info = self.input.path_kind.is_some();
         // A checkout lacks the files that are written on a node, such as `acme.json`.
         let is_bound_elsewhere = matches!(treatment, Treatment::InPlace)
@@ -411,9 +435,10 @@ impl ProjectPaths<'_> {
 
 /// Returns the upload of a written file, which is shared if all writers mount it by this path.
 fn shared_or_stale(path: &str, writers: &[&PathUse]) -> Treatment {
-    match writers.iter().all(|it| it.project_path() == Some(path)) {
-        true => Treatment::SharedUpload,
-        false => Treatment::StaleUpload(writers[0].service.to_string()),
+    if writers.iter().all(|writer| writer.project_path() == Some(path)) {
+        Treatment::SharedUpload
+    } else {
+        Treatment::StaleUpload(writers[0].service.to_string())
     }
 }
 
@@ -437,8 +462,8 @@ fn upload(
     let source = FileSource::Project(path.to_owned());
     let upload = Upload::new(UploadSource::Path(path.to_owned()), location);
     cx.uploads.insert(source.to_string(), upload);
-    let (target, read_only) = (draft.mount.target.clone(), draft.mount.read_only);
-    FileMount { source, content: ContentId::new(""), target, read_only }
+    let target = draft.mount.target.clone();
+    FileMount { source, content: ContentId::new(""), target, read_only: draft.mount.read_only }
 }
 
 fn has_suffix(path: &str, suffixes: &[&str]) -> bool {

@@ -28,28 +28,27 @@ impl Pins {
 
     /// Records that a project path is bound in place. `uses` are the mounts that overlap it.
     pub(super) fn bind(&mut self, path: &str, uses: &[&PathUse], cluster: &ClusterContext<'_>) {
-        let current = cluster.current.filter(|_| !cluster.rebinds);
+        let current = if cluster.rebinds { None } else { cluster.current };
         // A deployed service may have its own data under the same absolute path on another node.
-        let is_free = |it: &PathUse| {
-            current.filter(|spec| it.is_in(spec)).is_some_and(|spec| {
-                cluster.bound.contains_key(&path.to_owned())
-                    && spec
-                        .services
-                        .get(&it.service)
-                        .is_some_and(|it| it.placement.bound_paths.is_empty())
-            })
+        let is_free = |path_use: &PathUse| {
+            let Some(spec) = current else { return false };
+            let deployed = spec.services.get(&path_use.service);
+            path_use.is_in(spec)
+                && cluster.bound.contains_key(&path.to_owned())
+                && deployed.is_some_and(|service| service.placement.bound_paths.is_empty())
         };
-        for it in uses {
-            if it.project_path().map_or_else(|| !is_free(it), |own| own == path) {
-                self.bound.entry(it.service.clone()).or_default().insert(path.to_owned());
+        for path_use in uses {
+            if path_use.project_path().map_or_else(|| !is_free(path_use), |own| own == path) {
+                self.bound.entry(path_use.service.clone()).or_default().insert(path.to_owned());
             }
         }
     }
 
     /// Records that these mounts share the copy of an uploaded file.
     pub(super) fn share(&mut self, uses: &[&PathUse]) {
-        let mut group: BTreeSet<_> = uses.iter().map(|it| it.service.clone()).collect();
-        let joined: Vec<_> = self.groups.extract_if(.., |it| !it.is_disjoint(&group)).collect();
+        let mut group: BTreeSet<_> = uses.iter().map(|path_use| path_use.service.clone()).collect();
+        let joined: Vec<_> =
+            self.groups.extract_if(.., |other| !other.is_disjoint(&group)).collect();
         group.extend(joined.into_iter().flatten());
         self.groups.push(group);
     }
@@ -67,7 +66,7 @@ impl Pins {
         for group in &self.groups {
             if let Some(node) = choose_node(group, cluster, specs) {
                 let is_free = |name: &&ServiceName| {
-                    specs.get(*name).is_some_and(|it| pinned_to(&it.placement).is_none())
+                    specs.get(*name).is_some_and(|service| pinned_to(&service.placement).is_none())
                 };
                 let free = group.iter().filter(is_free).cloned().collect();
                 pin(&free, node, cluster, drafts, specs);
@@ -78,14 +77,16 @@ impl Pins {
 
 /// Returns the node to which a revision pins all of these mounts' services.
 pub(super) fn common_node<'a>(spec: &'a DeploymentSpec, uses: &[&PathUse]) -> Option<&'a str> {
-    let mut nodes = uses.iter().map(|it| pinned_to(&spec.services.get(&it.service)?.placement));
+    let mut nodes =
+        uses.iter().map(|path_use| pinned_to(&spec.services.get(&path_use.service)?.placement));
     let first = nodes.next()??;
     nodes.all(|node| node == Some(first)).then_some(first)
 }
 
 fn pinned_to(placement: &Placement) -> Option<&str> {
-    let is_pin = |it: &&Constraint| it.equal && it.key == ConstraintKey::Hostname;
-    placement.constraints.iter().find(is_pin).map(|it| it.value.as_str())
+    let is_pin =
+        |constraint: &&Constraint| constraint.equal && constraint.key == ConstraintKey::Hostname;
+    placement.constraints.iter().find(is_pin).map(|constraint| constraint.value.as_str())
 }
 
 /// Returns the node of the current revision if it admits all services, else the first one that does.
@@ -98,7 +99,7 @@ fn choose_node<'a>(
     let before = deployed.filter_map(|service| pinned_to(&service.placement)).next();
     let services = || group.iter().filter_map(|name| specs.get(name));
     let nodes = cluster.nodes.iter().copied();
-    let admitted = nodes.filter(|node| services().all(|it| it.placement.admits(node)));
+    let admitted = nodes.filter(|node| services().all(|service| service.placement.admits(node)));
     admitted.map(|node| &node.name).min_by_key(|name| Some(name.as_str()) != before)
 }
 
@@ -109,22 +110,25 @@ fn pin(
     drafts: &[Draft],
     specs: &mut Specs,
 ) {
-    let own =
-        drafts.iter().filter(|it| services.contains(&it.name) && specs.contains_key(&it.name));
+    let own = drafts
+        .iter()
+        .filter(|draft| services.contains(&draft.name) && specs.contains_key(&draft.name));
     let pinned: BTreeSet<_> = own
-        .flat_map(|it| it.joins.iter().map(|join| &join.value.service).chain([&it.name]))
+        .flat_map(|draft| draft.joins.iter().map(|join| &join.value.service).chain([&draft.name]))
         .collect();
-    let paths = pinned.iter().filter_map(|name| specs.get(*name)).flat_map(|it| {
-        let files = it.container.files.iter().filter(|file| !file.read_only);
-        let bound = it.placement.bound_paths.keys().map(String::as_str);
+    let paths = pinned.iter().filter_map(|name| specs.get(*name)).flat_map(|service| {
+        let files = service.container.files.iter().filter(|file| !file.read_only);
+        let bound = service.placement.bound_paths.keys().map(String::as_str);
         bound.chain(files.filter_map(|file| file.source.project_path()))
     });
     let data: BTreeSet<_> = paths.map(|path| format!("./{path}")).collect();
-    let member = cluster.nodes.iter().find(|it| it.name == *node);
-    for ServiceSpec { placement, .. } in specs.values_mut().filter(|it| pinned.contains(&it.name)) {
+    let member = cluster.nodes.iter().find(|member| member.name == *node);
+    for ServiceSpec { placement, .. } in
+        specs.values_mut().filter(|service| pinned.contains(&service.name))
+    {
         // A service that the manifest places elsewhere binds the same path there, as in Swarm.
         if placement.policy != PlacementPolicy::Global
-            && member.is_none_or(|it| placement.admits(it))
+            && member.is_none_or(|member| placement.admits(member))
         {
             placement.constraints.push(Constraint::for_data(node, true, data.clone()));
         }

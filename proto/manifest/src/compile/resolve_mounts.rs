@@ -91,8 +91,8 @@ pub(super) fn inherited_files(
     for from in &draft.volumes_from {
         let source = services
             .enabled(&from.value.service)
-            .filter(|it| cx.charge_expansion(&from.location, it.container.files.len()));
-        for file in source.into_iter().flat_map(|it| &it.container.files) {
+            .filter(|source| cx.charge_expansion(&from.location, source.container.files.len()));
+        for file in source.into_iter().flat_map(|source| &source.container.files) {
             if matches!(file.source, FileSource::Project(_)) && targets.insert(&file.target) {
                 files.push(FileMount {
                     read_only: file.read_only || from.value.read_only,

@@ -38,7 +38,8 @@ fn users(cx: &mut Context, item: &Item<'_>) -> BTreeMap<String, String> {
     let mut users = BTreeMap::new();
     if item.is_map() && !is_single_user(item) {
         for (name, location, value) in item.entries(cx) {
-            let (name, hash) = (user_name(cx, &location, name), hash(cx, &value));
+            let name = user_name(cx, &location, name);
+            let hash = hash(cx, &value);
             users.extend(name.zip(hash));
         }
         return users;

@@ -44,7 +44,9 @@ pub(super) fn check(
     for route in &kept {
         check_services(cx, route, services);
         let mut spec = route.spec(acme);
-        if let Some(target) = spec.target.as_mut().filter(|_| route.protocol.is_none()) {
+        if let Some(target) = &mut spec.target
+            && route.protocol.is_none()
+        {
             target.protocol = declared_protocol(services, target);
         }
         if let Some(secret) = route.certificate()
@@ -136,7 +138,9 @@ fn check_tls(cx: &mut Context, routes: &[Route], acme: bool) {
         if mode(known) == mode(route) {
             continue;
         }
-        let (name, one, other) = (display(domain), mode(known), mode(route));
+        let name = display(domain);
+        let one = mode(known);
+        let other = mode(route);
         let message = format!("{name} has two TLS modes: {one} and {other}");
         let location = route.tls.as_ref().map_or(&route.domain.location, |tls| &tls.location);
         cx.push(
@@ -165,7 +169,8 @@ fn check_services(cx: &mut Context, route: &Route, services: &Services<'_>) {
     if let Some(Spanned { value: name, location }) = &route.service {
         check_service(cx, name, location, services);
     }
-    if let Some(auth) = route.options.forward_auth.as_ref().filter(|it| it.deployment.is_none()) {
+    if let Some(auth) = route.options.forward_auth.as_ref().filter(|auth| auth.deployment.is_none())
+    {
         let location = route.written.get("forward_auth").unwrap_or(&route.domain.location);
         check_service(cx, &auth.service, location, services);
     }

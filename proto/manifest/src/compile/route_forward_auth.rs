@@ -131,7 +131,9 @@ pub(super) fn reserve_headers(routes: &mut [RouteSpec]) {
         }
     }
     for route in routes {
-        if let Some(vouched) = route.target.as_ref().and_then(|it| by_service.get(&it.service)) {
+        if let Some(vouched) =
+            route.target.as_ref().and_then(|target| by_service.get(&target.service))
+        {
             route.options.vouched_headers = vouched.iter().cloned().collect();
         }
     }

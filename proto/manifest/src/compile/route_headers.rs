@@ -28,7 +28,8 @@ pub(super) fn decode(cx: &mut Context, route: &Fields<'_>) -> (HeaderRules, Head
 }
 
 fn rules(cx: &mut Context, headers: &Fields<'_>, side: &str) -> HeaderRules {
-    let (fields, is_response) = (headers.section(cx, side, &RULES), side == "response");
+    let fields = headers.section(cx, side, &RULES);
+    let is_response = side == "response";
     let mut rules = HeaderRules::default();
     for (action, values) in [("set", &mut rules.set), ("add", &mut rules.add)] {
         for (name, location, value) in fields.entries(cx, action) {

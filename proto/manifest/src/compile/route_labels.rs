@@ -90,8 +90,13 @@ fn require_level(candidate: &mut Candidate<'_>, level: u32) {
 fn merge_exact_paths<'d>(candidates: &[Candidate<'d>]) -> Vec<Candidate<'d>> {
     let merged = |candidate: &Candidate<'d>| {
         let mut merged = candidate.clone();
-        let mut prefixes = candidates.iter().filter(|it| candidate.is_exact && !it.is_exact);
-        match prefixes.find(|it| (&it.host, &it.path) == (&candidate.host, &candidate.path)) {
+        if !candidate.is_exact {
+            return Some(merged);
+        }
+        let mut prefixes = candidates.iter().filter(|other| !other.is_exact);
+        match prefixes
+            .find(|other| (&other.host, &other.path) == (&candidate.host, &candidate.path))
+        {
             Some(prefix) if prefix.is_same(candidate) => return None,
             Some(prefix) => merged.reject(format!("{} has its path as a prefix", prefix.label)),
             None => {}
@@ -103,12 +108,12 @@ fn merge_exact_paths<'d>(candidates: &[Candidate<'d>]) -> Vec<Candidate<'d>> {
 
 fn suggest_translation(cx: &mut Context, all: &[LabelledService<'_>], explicit: &[&Route]) {
     let routed: BTreeSet<_> =
-        explicit.iter().flat_map(|it| &it.service).map(|it| &it.value).collect();
-    let has_proxy_labels = |it: &&LabelledService<'_>| {
-        traefik::is_used(it) || caddy::is_used(it) || nginx::is_used(it)
+        explicit.iter().flat_map(|route| &route.service).map(|service| &service.value).collect();
+    let has_proxy_labels = |service: &&LabelledService<'_>| {
+        traefik::is_used(service) || caddy::is_used(service) || nginx::is_used(service)
     };
-    for service in all.iter().filter(has_proxy_labels).filter(|it| !routed.contains(&it.draft.name))
-    {
+    let is_unrouted = |service: &&LabelledService<'_>| !routed.contains(&service.draft.name);
+    for service in all.iter().filter(has_proxy_labels).filter(is_unrouted) {
         let message = "has routes for another proxy; to serve them, add `x-jaco: {routes_from: \
                        labels}` at the top level";
         cx.notice(&service.draft.location, message);
@@ -117,12 +122,12 @@ fn suggest_translation(cx: &mut Context, all: &[LabelledService<'_>], explicit: 
 
 /// Adds a copy of each host-less candidate for every host that another candidate names.
 fn expand_hostless<'d>(found: &[Candidate<'d>]) -> Vec<Candidate<'d>> {
-    let hosts: BTreeSet<&String> = found.iter().flat_map(|it| &it.host).collect();
-    let repeated = found.iter().filter(|it| it.host.is_none()).flat_map(|it| {
+    let hosts: BTreeSet<&String> = found.iter().flat_map(|candidate| &candidate.host).collect();
+    let repeated = found.iter().filter(|candidate| candidate.host.is_none()).flat_map(|hostless| {
         hosts.iter().map(|host| Candidate {
             host: Some((*host).clone()),
             is_implied: true,
-            ..it.clone()
+            ..hostless.clone()
         })
     });
     found.iter().cloned().chain(repeated).take(CANDIDATES_MAX + 1).collect()
@@ -135,8 +140,9 @@ fn select_routes(
     acme: bool,
 ) -> Vec<Route> {
     let competitors: Vec<&Candidate<'_>> =
-        candidates.iter().filter(|it| !https::is_replaced(it, candidates)).collect();
-    let (mut accepted, mut rejected) = (Vec::<Route>::new(), Vec::new());
+        candidates.iter().filter(|candidate| !https::is_replaced(candidate, candidates)).collect();
+    let mut accepted = Vec::<Route>::new();
+    let mut rejected = Vec::new();
     for candidate in &competitors {
         if let Some(route) = explicit.iter().find(|route| candidate.has_address_of(route)) {
             candidate.report_overridden(cx, route);
@@ -195,8 +201,10 @@ enum Decision {
 /// Decides whether a candidate becomes a route. JACO selects the longest path and Traefik the
 /// highest priority, so a candidate is accepted only if both rules agree.
 fn decide(candidate: &Candidate<'_>, competitors: &[&Candidate<'_>]) -> Decision {
-    let stronger =
-        competitors.iter().filter(|it| it.outranks(candidate)).max_by_key(|it| it.priority);
+    let stronger = competitors
+        .iter()
+        .filter(|other| other.outranks(candidate))
+        .max_by_key(|other| other.priority);
     let route = candidate.route();
     let Some(other) = stronger else {
         return route.map_or_else(Decision::Rejected, |route| Decision::Accepted(Box::new(route)));

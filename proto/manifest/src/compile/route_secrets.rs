@@ -73,9 +73,8 @@ impl<'a> RouteSecrets<'a> {
         domain: &str,
     ) {
         let Some(text) = self.content(cx, objects, name) else { return };
-        let read = PemBundle::read(text.reveal()).and_then(|bundle| match bundle.covers(domain) {
-            true => Ok(bundle),
-            false => Err(bundle.mismatch_message(domain)),
+        let read = PemBundle::read(text.reveal()).and_then(|bundle| {
+            if bundle.covers(domain) { Ok(bundle) } else { Err(bundle.mismatch_message(domain)) }
         });
         let secret = &name.value;
         let bundle = match read {

@@ -21,7 +21,7 @@ const TARGET_MAX: usize = 1024;
 /// Adds the warnings for `route`, which was compiled to `spec`.
 pub(super) fn check(cx: &mut Context, route: &Route, spec: &RouteSpec) {
     for (key, is_ineffective, why) in ineffective_options(spec) {
-        if let Some(location) = route.written.get(key).filter(|_| is_ineffective) {
+        if is_ineffective && let Some(location) = route.written.get(key) {
             cx.warn(location, why);
         }
     }
@@ -154,7 +154,7 @@ pub(super) fn check_cookies(cx: &mut Context, routes: &[Route], specs: &[RouteSp
             continue;
         };
         let known = *first.entry((spec.domain.as_str(), sticky.cookie.as_str())).or_insert(spec);
-        if let Some(other) = known.target.as_ref().filter(|it| it.service != target.service)
+        if let Some(other) = known.target.as_ref().filter(|other| other.service != target.service)
             && let Some(location) = route.written.get("sticky")
         {
             let message = format!(
@@ -203,7 +203,8 @@ fn is_redirect_loop(spec: &RouteSpec, all: &BTreeMap<(&str, &str), &RouteSpec>) 
     let path = if path.is_empty() { "/" } else { path };
     let mut prefixes = (0..=path.len()).rev().filter_map(|end| path.get(..end));
     let longest = prefixes.find(|prefix| {
-        all.get(&(spec.domain.as_str(), *prefix)).is_some_and(|it| it.options.covers(prefix, path))
+        all.get(&(spec.domain.as_str(), *prefix))
+            .is_some_and(|other| other.options.covers(prefix, path))
     });
     longest == Some(&spec.path)
 }

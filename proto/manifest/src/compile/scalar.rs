@@ -89,7 +89,8 @@ impl<'n> Item<'n> {
     ) -> Option<Millis> {
         let duration = self.duration(cx)?;
         if !range.contains(&duration) {
-            let (min, max) = (range.start(), range.end());
+            let min = range.start();
+            let max = range.end();
             let message = format!("must be between {min} and {max}, got {duration}");
             return cx.reject(&self.location, Reason::Range, message);
         }
@@ -220,7 +221,8 @@ impl<'n> Item<'n> {
 }
 
 fn range_message(range: &RangeInclusive<i64>, number: i64) -> String {
-    let (min, max) = (*range.start(), *range.end());
+    let min = *range.start();
+    let max = *range.end();
     if max == i64::MAX {
         return format!("must be at least {min}, got {number}");
     }

@@ -51,11 +51,15 @@ impl Schedules {
     pub(super) fn resolve(&self) -> Vec<Schedule> {
         let complete = |schedule: &Schedule| {
             let (prefix, _) = Timetable::split_zone(&schedule.expression);
-            let written = self.timezone.as_ref().map(|it| it.value.as_str());
+            let written = self.timezone.as_ref().map(|zone| zone.value.as_str());
             Schedule {
                 timezone: prefix.or(written).unwrap_or(UTC).to_owned(),
-                concurrency: self.concurrency.as_ref().map(|it| it.value).unwrap_or_default(),
-                starting_deadline: self.starting_deadline.as_ref().map(|it| it.value),
+                concurrency: self
+                    .concurrency
+                    .as_ref()
+                    .map(|concurrency| concurrency.value)
+                    .unwrap_or_default(),
+                starting_deadline: self.starting_deadline.as_ref().map(|deadline| deadline.value),
                 ..schedule.clone()
             }
         };
@@ -63,19 +67,23 @@ impl Schedules {
     }
 
     fn all(&self) -> impl Iterator<Item = &Schedule> {
-        self.own.iter().map(|it| &it.value).chain(self.cron.iter().flat_map(|it| &it.value))
+        self.own.iter().map(|own| &own.value).chain(self.cron.iter().flat_map(|cron| &cron.value))
     }
 }
 
 /// Decodes the keys. [`check`] relates them to each other once all sources are merged.
 pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Schedules {
-    let (concurrency, deadline) = (fields.get("concurrency"), fields.get("starting_deadline"));
+    let concurrency = fields.get("concurrency");
+    let deadline = fields.get("starting_deadline");
     Schedules {
         own: fields.get("schedule").map(|item| item.spanned(schedule(cx, &item))),
         cron: fields.get("cron").map(|item| item.spanned(entries(cx, &item))),
         timezone: fields.get("schedule_timezone").and_then(|item| timezone(cx, &item)),
-        concurrency: concurrency.and_then(|it| Some(it.spanned(it.choice(cx, &CONCURRENCIES)?))),
-        starting_deadline: deadline.and_then(|it| Some(it.spanned(it.duration_in(cx, DEADLINES)?))),
+        concurrency: concurrency.and_then(|concurrency| {
+            Some(concurrency.spanned(concurrency.choice(cx, &CONCURRENCIES)?))
+        }),
+        starting_deadline: deadline
+            .and_then(|deadline| Some(deadline.spanned(deadline.duration_in(cx, DEADLINES)?))),
     }
 }
 
@@ -123,7 +131,7 @@ fn entries(cx: &mut Context, list: &Item<'_>) -> Vec<Schedule> {
         let user = fields.string_unless_empty(cx, "user");
         let in_replica = fields.choice(cx, "in", &[("new", false), ("replica", true)]);
         let active_deadline =
-            fields.get("active_deadline").and_then(|it| it.duration_in(cx, DEADLINES));
+            fields.get("active_deadline").and_then(|deadline| deadline.duration_in(cx, DEADLINES));
         let Some((name, times)) = name.zip(times) else { continue };
         let in_replica = in_replica == Some(true);
         entries.push(Schedule { name, active_deadline, command, user, in_replica, ..times });
@@ -137,7 +145,7 @@ fn entry_name(cx: &mut Context, item: &Item<'_>, earlier: &[Schedule]) -> Option
     if name.len() > 63 || !name.chars().all(legal) {
         let message = "a name has at most 63 letters, digits, dashes and underscores";
         cx.fail(&item.location, Reason::Format, message);
-    } else if earlier.iter().any(|it| it.name == name) {
+    } else if earlier.iter().any(|schedule| schedule.name == name) {
         cx.fail(&item.location, Reason::Conflict, format!("{name} is listed twice"));
     }
     Some(name)
@@ -148,9 +156,9 @@ pub(super) fn check(cx: &mut Context, input: &Input<'_>, draft: &Draft) {
     let schedules = &draft.options.schedules;
     if schedules.own.is_none() && schedules.cron.is_none() {
         let modifiers = [
-            schedules.timezone.as_ref().map(|it| &it.location),
-            schedules.concurrency.as_ref().map(|it| &it.location),
-            schedules.starting_deadline.as_ref().map(|it| &it.location),
+            schedules.timezone.as_ref().map(|zone| &zone.location),
+            schedules.concurrency.as_ref().map(|concurrency| &concurrency.location),
+            schedules.starting_deadline.as_ref().map(|deadline| &deadline.location),
         ];
         for location in modifiers.into_iter().flatten() {
             cx.fail(location, Reason::Required, "needs schedule or cron");
@@ -164,12 +172,12 @@ pub(super) fn check(cx: &mut Context, input: &Input<'_>, draft: &Draft) {
             cx.fail(&cron.location, Reason::Conflict, message);
         }
     }
-    let is_in_utc = |it: &Schedule| {
-        let (prefix, times) = Timetable::split_zone(&it.expression);
+    let is_in_utc = |schedule: &Schedule| {
+        let (prefix, times) = Timetable::split_zone(&schedule.expression);
         schedules.timezone.is_none() && prefix.is_none() && !times.starts_with("@every")
     };
     let zone = draft.container.environment.get("TZ").map(String::as_str);
-    if let Some(zone) = zone.filter(|it| !matches!(*it, "" | UTC | "Etc/UTC"))
+    if let Some(zone) = zone.filter(|zone| !matches!(*zone, "" | UTC | "Etc/UTC"))
         && schedules.all().any(is_in_utc)
     {
         let zone = if Timetable::check_zone(zone).is_ok() { zone } else { "<zone>" };

@@ -6,7 +6,8 @@ use super::service::Draft;
 
 /// Warns about each job that the labels define, with the keys that replace it.
 pub(super) fn warn(cx: &mut Context, draft: &Draft) {
-    let (own, of_service) = (&draft.container.labels, &draft.deploy.labels);
+    let own = &draft.container.labels;
+    let of_service = &draft.deploy.labels;
     for (key, schedule) in own.iter().chain(of_service) {
         let Some(job) = key.strip_suffix(".schedule") else { continue };
         let setting = |name: &str| {
@@ -23,7 +24,9 @@ pub(super) fn warn(cx: &mut Context, draft: &Draft) {
         };
         let as_job = format!("x-jaco: {{schedule: {schedule:?}}}");
         let keys = match job.splitn(3, '.').collect::<Vec<_>>().as_slice() {
-            ["swarm", "cronjob"] if setting("enable").is_none_or(|it| it != "false") => as_job,
+            ["swarm", "cronjob"] if setting("enable").is_none_or(|enable| enable != "false") => {
+                as_job
+            }
             ["ofelia", "job-exec", name] => entry(name, "replica"),
             ["ofelia", _, _] => format!("the job as a service with {as_job}"),
             _ => continue,

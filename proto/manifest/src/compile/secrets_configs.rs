@@ -97,7 +97,7 @@ fn declared(
         ["file", "environment", "content"].into_iter().filter(|key| fields.has(key)).collect();
     let name = fields
         .string(cx, "name")
-        .filter(|it| !it.is_empty())
+        .filter(|name| !name.is_empty())
         .or(old_name.flatten())
         .unwrap_or_else(|| key.to_owned());
     let file = fields.non_blank(cx, "file").map(ObjectSource::File);
@@ -123,7 +123,7 @@ fn declared(
         cx.warn(location, "the secret is in plain text in the compose file");
     }
     Object {
-        source: file.or(variable).or(content).filter(|_| !external),
+        source: if external { None } else { file.or(variable).or(content) },
         name,
         location: location.clone(),
     }
@@ -246,12 +246,13 @@ fn inherit_execute_bits(
 ) {
     let name = file.source.to_string();
     let Some(content) = input.executable.and_then(|executable| executable(&name)) else { return };
-    let current =
-        input.cluster.current.filter(|_| input.cluster.failed_service != Some(service.as_str()));
-    let deployed = current.and_then(|spec| spec.services.get(service));
-    if deployed
-        .is_some_and(|it| it.container.files.contains(&FileMount { content, ..file.clone() }))
-    {
+    if input.cluster.failed_service == Some(service.as_str()) {
+        return;
+    }
+    let deployed = input.cluster.current.and_then(|spec| spec.services.get(service));
+    if deployed.is_some_and(|service| {
+        service.container.files.contains(&FileMount { content, ..file.clone() })
+    }) {
         let message = format!(
             "{name} stays at mode 0444 until its content changes, although its file is executable; set `mode: 0555` or `mode: 0444`"
         );

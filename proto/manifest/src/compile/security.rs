@@ -85,7 +85,9 @@ fn isolation(
 
 /// Maps each `container_name` to its service.
 pub(super) fn containers(services: &Node) -> BTreeMap<String, String> {
-    let named = |it: &Entry| Some((it.value.get("container_name")?.text()?.into(), it.key.clone()));
+    let named = |service: &Entry| {
+        Some((service.value.get("container_name")?.text()?.into(), service.key.clone()))
+    };
     services.entries().iter().filter_map(named).collect()
 }
 

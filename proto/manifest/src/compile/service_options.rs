@@ -118,8 +118,11 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
     let drain = Millis(0)..=Millis::secs(3_600);
     Options {
         partition_grace: fields.get("partition").map(|item| partition_grace(cx, &item)),
-        replicas: fields.get("replicas").and_then(|it| Some(it.spanned(it.count(cx, 0)?))),
-        placement: placement.and_then(|it| Some(it.spanned(it.choice(cx, &placements)?))),
+        replicas: fields
+            .get("replicas")
+            .and_then(|replicas| Some(replicas.spanned(replicas.count(cx, 0)?))),
+        placement: placement
+            .and_then(|placement| Some(placement.spanned(placement.choice(cx, &placements)?))),
         hosts: fields.get("hosts").map(|item| item.spanned(hosts(cx, &item))),
         networks: fields.get("networks").map(|item| networks(cx, &item)),
         constraints: fields.has("constraints").then(|| constraints::decode(cx, fields)),

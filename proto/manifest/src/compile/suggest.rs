@@ -28,7 +28,8 @@ impl Schema {
             let names = inner.accepted().filter(|key| self::normalised(key) == normalised);
             names.map(move |key| format!("{name}.{key}"))
         });
-        paths.next().filter(|_| paths.next().is_none())
+        let first = paths.next()?;
+        paths.next().is_none().then_some(first)
     }
 
     /// Formats the known keys. A long list is truncated to the keys most similar to `word`.

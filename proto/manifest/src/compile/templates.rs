@@ -19,7 +19,7 @@ type Volumes = BTreeMap<String, Spanned<VolumeSpec>>;
 /// Replaces each placeholder with a sample value for validation. Reports any other action and
 /// returns `None`.
 pub(super) fn sample(cx: &mut Context, location: &Location, text: &str) -> Option<String> {
-    let is_other = |it: &Action<'_>| !matches!(it.expression, Expression::Placeholder(_));
+    let is_other = |action: &Action<'_>| !matches!(action.expression, Expression::Placeholder(_));
     let Some(other) = actions(text).into_iter().find(is_other) else {
         return Some(expand(text, |_| Some("x".to_owned())));
     };
@@ -33,10 +33,10 @@ pub(super) fn sample(cx: &mut Context, location: &Location, text: &str) -> Optio
 /// Rejects a variable that computes with a placeholder, which Swarm would expand. Other actions may
 /// be templates of the program in the container.
 pub(super) fn check_variable(cx: &mut Context, location: &Location, name: &str, value: &str) {
-    let is_swarms = |it: &Action<'_>| {
-        let mut words = it.text.split(|c: char| !(c.is_alphanumeric() || c == '.'));
-        it.expression == Expression::Other
-            && it.text.ends_with("}}")
+    let is_swarms = |action: &Action<'_>| {
+        let mut words = action.text.split(|c: char| !(c.is_alphanumeric() || c == '.'));
+        action.expression == Expression::Other
+            && action.text.ends_with("}}")
             && words.any(|word| PLACEHOLDERS.contains(&word) || word.starts_with(".Service.Labels"))
     };
     if actions(value).iter().any(is_swarms) {
@@ -67,14 +67,17 @@ pub(super) fn expand_mounts(
     for Draft { name, deploy, mounts, .. } in drafts {
         let value =
             |placeholder: &str| service_value(deployment, name, &deploy.labels, placeholder);
-        let texts: Vec<_> = mounts.iter_mut().flat_map(|it| templated_texts(it, volumes)).collect();
+        let texts: Vec<_> =
+            mounts.iter_mut().flat_map(|mount| templated_texts(mount, volumes)).collect();
         // A relative source is stored with the project directory before it.
         let is_literal = |text: &String| {
             literal.contains(text)
                 || text.starts_with('.')
-                    && literal.iter().any(|it| it.ends_with(text.trim_start_matches('.')))
+                    && literal
+                        .iter()
+                        .any(|deployed| deployed.ends_with(text.trim_start_matches('.')))
         };
-        let keeps_literal = texts.iter().any(|it| is_literal(&it.value));
+        let keeps_literal = texts.iter().any(|text| is_literal(&text.value));
         for Spanned { value: text, location } in &texts {
             if keeps_literal {
                 let message = format!(
@@ -85,7 +88,10 @@ pub(super) fn expand_mounts(
                 check_labels(cx, location, text, value);
             }
         }
-        for Spanned { value: draft, location } in mounts.iter_mut().filter(|_| !keeps_literal) {
+        if keeps_literal {
+            continue;
+        }
+        for Spanned { value: draft, location } in mounts.iter_mut() {
             check_options(cx, draft, volumes);
             if draft.mount.paths_mut().any(|path| path.contains("{{")) {
                 draft.mount.paths_mut().for_each(|path| *path = expand(path, value));
@@ -113,7 +119,7 @@ fn templated_texts(mount: &mut Spanned<MountDraft>, volumes: &Volumes) -> Vec<Sp
         let options = value.driver_opts.values().chain(value.labels.values());
         texts.extend(options.map(|text| Spanned::new(text.clone(), location)));
     }
-    texts.retain(|it| it.value.contains("{{"));
+    texts.retain(|text| text.value.contains("{{"));
     texts
 }
 
@@ -164,8 +170,11 @@ fn placeholders(text: &str) -> impl Iterator<Item = String> {
 /// Returns the texts that the current revision mounts with their braces. Expanding them would move
 /// a service off its data.
 fn literal_texts(cluster: &ClusterContext<'_>) -> BTreeSet<String> {
-    let Some(current) = cluster.current.filter(|_| !cluster.rebinds) else { return [].into() };
-    let services = current.services.values().filter(|it| !it.container.expands_mounts);
+    if cluster.rebinds {
+        return BTreeSet::new();
+    }
+    let Some(current) = cluster.current else { return BTreeSet::new() };
+    let services = current.services.values().filter(|service| !service.container.expands_mounts);
     services.flat_map(|service| storage_texts(service, &current.volumes)).collect()
 }
 
@@ -212,7 +221,7 @@ pub(super) fn expand_volume_names(
     volumes: &mut Volumes,
 ) {
     let templated: BTreeMap<_, _> =
-        volumes.extract_if(.., |_, it| it.value.name.contains("{{")).collect();
+        volumes.extract_if(.., |_, volume| volume.value.name.contains("{{")).collect();
     for draft in drafts {
         if let Some(hostname) = &draft.container.hostname {
             require_level(cx, cluster, &draft.location, hostname);
@@ -224,7 +233,9 @@ pub(super) fn expand_volume_names(
             let Some(Spanned { value, location }) = templated.get(key) else { continue };
             require_level(cx, cluster, location, &value.name);
             let labels = &draft.deploy.labels;
-            let name = expand(&value.name, |it| service_value(deployment, &draft.name, labels, it));
+            let name = expand(&value.name, |placeholder| {
+                service_value(deployment, &draft.name, labels, placeholder)
+            });
             let is_per_slot =
                 |name: &str| name == SLOT || name == HOSTNAME && draft.deploy.is_global();
             if expand(&name, |name| is_per_slot(name).then(String::new)).contains('{') {

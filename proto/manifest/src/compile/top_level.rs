@@ -167,9 +167,12 @@ pub(super) fn written_name(
 
 /// Reports a v1 compose file, which has its services at the top level. Returns true if it is one.
 pub(super) fn check_v1(cx: &mut Context, root: &Item<'_>) -> bool {
+    if root.node.get("services").is_some() {
+        return false;
+    }
     let is_service = |node: &Node| node.get("image").is_some() || node.get("build").is_some();
-    let entries = root.node.entries().iter().filter(|entry| is_service(&entry.value));
-    let misplaced: Vec<_> = entries.filter(|_| root.node.get("services").is_none()).collect();
+    let misplaced: Vec<_> =
+        root.node.entries().iter().filter(|entry| is_service(&entry.value)).collect();
     for entry in &misplaced {
         let message = "a service at the top level (v1 file); put it under services:";
         let problem =

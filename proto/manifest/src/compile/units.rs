@@ -134,7 +134,8 @@ const KEEPS_BACKSLASH: &str = "a backslash in double quotes is kept, whereas doc
 /// nothing. A standalone operator ends the command, as in docker compose.
 pub fn split_command(line: &str) -> Result<Split, &'static str> {
     const OPERATORS: [&str; 10] = ["&&", "||", "&", "|", ";", "<", ">", ">>", "2>", "2>&1"];
-    let (mut words, mut warning) = (Vec::new(), None);
+    let mut words = Vec::new();
+    let mut warning = None;
     let mut word: Option<String> = None;
     let mut chars = line.chars();
     loop {

@@ -18,15 +18,19 @@ pub(super) fn resolve(
     drafts: &[Draft],
     volumes: &mut BTreeMap<String, Spanned<VolumeSpec>>,
 ) -> Vec<String> {
-    let (cluster, mut paths) = (&input.cluster, Vec::new());
+    let cluster = &input.cluster;
+    let mut paths = Vec::new();
     for (key, Spanned { value: volume, location }) in volumes {
-        let path = relative_device(volume).filter(|_| is_mounted(input, drafts, key));
-        let Some(path) = path else { continue };
+        let Some(path) = relative_device(volume) else { continue };
+        if !is_mounted(input, drafts, key) {
+            continue;
+        }
         let is_missing = input.path_kind.is_some_and(|kind| kind(&path) == PathKind::Missing)
             && !path.contains("{{");
         // A path such as `srv/data` has worked where the engine runs in `/`.
         let deployed = cluster.current.and_then(|spec| spec.volumes.get(key));
-        if is_missing && deployed.is_some_and(|it| it.driver_opts == volume.driver_opts) {
+        if is_missing && deployed.is_some_and(|deployed| deployed.driver_opts == volume.driver_opts)
+        {
             continue;
         }
         let Some(directory) = cluster.bind_directory() else {
@@ -54,11 +58,15 @@ pub(super) fn resolve(
 fn relative_device(volume: &VolumeSpec) -> Option<String> {
     let option = |key| volume.driver_opts.get(key).map(String::as_str);
     let binds = volume.driver == "local" && bound_device(option("o"), Some("/")).is_some();
-    project_path(option("device").filter(|it| binds && !it.is_empty() && !it.starts_with("{{"))?)
+    let device = option("device")?;
+    if !binds || device.is_empty() || device.starts_with("{{") {
+        return None;
+    }
+    project_path(device)
 }
 
 fn is_mounted(input: &Input<'_>, drafts: &[Draft], key: &str) -> bool {
-    let enabled = drafts.iter().filter(|it| !input.disabled.contains(it.name.as_str()));
-    let mut kinds = enabled.flat_map(|it| &it.mounts).map(|it| &it.value.mount.kind);
-    kinds.any(|it| matches!(it, MountKind::Volume { volume, .. } if volume == key))
+    let enabled = drafts.iter().filter(|draft| !input.disabled.contains(draft.name.as_str()));
+    let mut kinds = enabled.flat_map(|draft| &draft.mounts).map(|mount| &mount.value.mount.kind);
+    kinds.any(|kind| matches!(kind, MountKind::Volume { volume, .. } if volume == key))
 }

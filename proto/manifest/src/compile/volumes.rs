@@ -92,7 +92,10 @@ fn decode_extension(cx: &mut Context, fields: &Fields<'_>, volume: &mut VolumeSp
     let fields = fields.section(cx, "x-jaco", &EXTENSION);
     volume.per_replica = fields.boolean(cx, "per_replica").unwrap_or_default();
     volume.shared = fields.boolean(cx, "shared").unwrap_or_default();
-    if let Some(item) = fields.get("shared").filter(|_| volume.shared && volume.per_replica) {
+    if let Some(item) = fields.get("shared")
+        && volume.shared
+        && volume.per_replica
+    {
         cx.fail(&item.location, Reason::Conflict, "shared and per_replica are mutually exclusive");
     }
     let recreate = fields.choice(cx, "on_node_loss", &[("wait", false), ("recreate", true)]);

@@ -46,7 +46,10 @@ pub(crate) fn load_compose(
             None => root,
         });
     }
-    let mut result = result.filter(|_| is_complete)?;
+    if !is_complete {
+        return None;
+    }
+    let mut result = result?;
     drop_resets(&mut result, &session.merge_tags);
     Some(result)
 }
@@ -85,8 +88,8 @@ fn normalise_scalars(session: &mut Session<'_>, service: &mut Entry) {
             let Value::Scalar { text, plain: true } = &mut entry.value.value else { return };
             let is_number = text.starts_with(|c: char| c.is_ascii_digit())
                 && (text.replace('_', "").parse::<f64>().is_ok() || text.starts_with("0x"));
-            let is_shortest = text.parse::<f64>().is_ok_and(|it| it.to_string() == *text)
-                || text.parse::<u64>().is_ok_and(|it| it.to_string() == *text);
+            let is_shortest = text.parse::<f64>().is_ok_and(|number| number.to_string() == *text)
+                || text.parse::<u64>().is_ok_and(|number| number.to_string() == *text);
             if matches!(text.as_str(), "True" | "TRUE" | "False" | "FALSE") {
                 text.make_ascii_lowercase();
             } else if is_number && !is_shortest {

@@ -85,10 +85,10 @@ impl Inliner<'_, '_> {
     /// Replaces the path of a seccomp profile with its content, which the engine API expects.
     fn inline_profile(&mut self, option: &mut Node, field: &str) {
         let path =
-            option.text().and_then(|it| it.strip_prefix("seccomp")?.strip_prefix([':', '=']));
+            option.text().and_then(|text| text.strip_prefix("seccomp")?.strip_prefix([':', '=']));
         let Some(path) = path
             .map(str::trim)
-            .filter(|it| !matches!(*it, "unconfined" | "builtin") && !it.starts_with('{'))
+            .filter(|path| !matches!(*path, "unconfined" | "builtin") && !path.starts_with('{'))
         else {
             return;
         };
@@ -135,7 +135,9 @@ impl Inliner<'_, '_> {
             self.session.error(Problem::invalid(node.at, field, Reason::Type, message));
             return None;
         };
-        let (mut path, mut required, mut format) = (None, true, format);
+        let mut path = None;
+        let mut required = true;
+        let mut format = format;
         for entry in entries {
             let text = entry.value.text().unwrap_or_default();
             let error = match (entry.key.as_str(), text.to_ascii_lowercase().as_str()) {

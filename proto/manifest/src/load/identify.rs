@@ -41,15 +41,15 @@ fn identify_in(session: &mut Session<'_>, options: &LoadOptions) -> Option<Ident
     for (path, at) in &located.compose {
         roots.push(session.document(path, *at, "")?);
     }
-    let mut compose = roots.into_iter().reduce(|base, root| match root.is_null() {
-        true => base,
-        false => merge(base, root, &mut Vec::new(), &session.merge_tags),
+    let mut compose = roots.into_iter().reduce(|base, root| {
+        if root.is_null() { base } else { merge(base, root, &mut Vec::new(), &session.merge_tags) }
     })?;
     drop_resets(&mut compose, &session.merge_tags);
     let project = variables::read(session, options, &located, &directory);
     let mut overlay = located.overlay.map(|overlay| overlay.root);
     let mut expand = |node: Option<&mut Node>| {
-        let Some(node) = node.filter(|it| it.text().is_some_and(|text| text.contains('$'))) else {
+        let Some(node) = node.filter(|node| node.text().is_some_and(|text| text.contains('$')))
+        else {
             return Some(());
         };
         let errors = session.problems.errors.len();
@@ -61,7 +61,11 @@ fn identify_in(session: &mut Session<'_>, options: &LoadOptions) -> Option<Ident
     expand(compose.get_mut("name"))?;
     let name = name::choose(session, options, overlay.as_ref(), &mut compose, &directory)?;
     let services = compose.get("services").into_iter().flat_map(Node::entries);
-    Some(Identity { name, directory, services: services.map(|it| it.key.clone()).collect() })
+    Some(Identity {
+        name,
+        directory,
+        services: services.map(|service| service.key.clone()).collect(),
+    })
 }
 
 /// Reads a YAML file that has a syntax error without the sections that do not affect the name.
@@ -70,7 +74,8 @@ struct Salvaged<'a>(&'a dyn Files);
 impl Files for Salvaged<'_> {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let bytes = self.0.read(path)?;
-        let is_yaml = path.extension().is_some_and(|it| it == "yaml" || it == "yml");
+        let is_yaml =
+            path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml");
         if !is_yaml || yaml::parse(&bytes, FileId(0)).is_ok() {
             return Ok(bytes);
         }
@@ -118,7 +123,7 @@ mod tests {
 
     fn name(texts: &[(&str, &str)]) -> Option<String> {
         let (options, files) = project(texts);
-        identify(&options, &files).ok().map(|it| it.name.name.to_string())
+        identify(&options, &files).ok().map(|identity| identity.name.name.to_string())
     }
 
     #[test]

@@ -130,8 +130,9 @@ fn find_parent_project(
     if path != options.current_dir || !options.compose.is_empty() || options.overlay.is_some() {
         return None;
     }
-    let is_project =
-        |it: &&Path| has_any(session, it, &COMPOSE_NAMES) || has_any(session, it, &OVERLAY_NAMES);
+    let is_project = |directory: &&Path| {
+        has_any(session, directory, &COMPOSE_NAMES) || has_any(session, directory, &OVERLAY_NAMES)
+    };
     let found = path.ancestors().find(is_project)?;
     if found == path || !variables::compose_files(session, options, path).is_empty() {
         return None;
@@ -151,7 +152,9 @@ fn files_from_variable(
     overlay: Option<&Overlay>,
     directory: &Path,
 ) -> Vec<PathBuf> {
-    if overlay.is_some_and(|it| it.root.get("compose").or(it.root.get("environment")).is_some()) {
+    if overlay.is_some_and(|overlay| {
+        overlay.root.get("compose").or(overlay.root.get("environment")).is_some()
+    }) {
         return Vec::new();
     }
     let paths = variables::compose_files(session, options, directory);

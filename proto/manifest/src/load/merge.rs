@@ -231,7 +231,8 @@ fn names(node: Node, path: &[String]) -> Node {
         return node;
     };
     let is_dependency = path.last().is_some_and(|key| key == "depends_on");
-    let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut entries = Vec::new();
+    let mut seen = BTreeSet::new();
     for item in items {
         let Value::Scalar { text, .. } = &item.value else {
             return node;

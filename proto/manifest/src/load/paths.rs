@@ -46,7 +46,9 @@ impl Rewriter<'_, '_> {
                 None => {}
             }
         }
-        if let Some(build) = service.value.get_mut("build").filter(|_| self.from != self.to) {
+        if self.from != self.to
+            && let Some(build) = service.value.get_mut("build")
+        {
             self.build(build, &format!("{path}.build"));
         }
         if let Some(Node { value: Value::List(items), .. }) = service.value.get_mut("volumes") {
@@ -59,10 +61,13 @@ impl Rewriter<'_, '_> {
     /// Rebases the `device` of a volume that binds a directory.
     fn volume(&mut self, volume: &mut Entry) {
         let is_local =
-            volume.value.get("driver").and_then(Node::text).is_none_or(|it| it == "local");
+            volume.value.get("driver").and_then(Node::text).is_none_or(|driver| driver == "local");
         let Some(options) = volume.value.get_mut("driver_opts") else { return };
         let binds = bound_device(options.get("o").and_then(Node::text), Some("/")).is_some();
-        if let Some(device) = options.get_mut("device").filter(|_| is_local && binds) {
+        if is_local
+            && binds
+            && let Some(device) = options.get_mut("device")
+        {
             self.file(device, &format!("volumes.{}.driver_opts.device", volume.key));
         }
     }
@@ -77,7 +82,7 @@ impl Rewriter<'_, '_> {
         named.for_each(|context| self.build(&mut context.value, path));
         if let Some(context) = node.get_mut("context") {
             self.build(context, path);
-        } else if node.text().is_some_and(|it| !it.contains(':')) {
+        } else if node.text().is_some_and(|context| !context.contains(':')) {
             // A context with a colon is a repository URL.
             self.file(node, path);
         }
@@ -105,7 +110,7 @@ impl Rewriter<'_, '_> {
             return;
         }
         let is_bind = node.get("type").and_then(Node::text) == Some("bind");
-        if let Some(source) = node.get_mut("source").filter(|_| is_bind) {
+        if is_bind && let Some(source) = node.get_mut("source") {
             self.file(source, &format!("{path}.source"));
         }
     }

@@ -214,7 +214,8 @@ impl<'a> Session<'a> {
             return None;
         }
         let file = self.file_position(path).file;
-        let text: Rc<str> = yaml::decode(bytes, file).map_err(|it| self.error(it)).ok()?.into();
+        let text: Rc<str> =
+            yaml::decode(bytes, file).map_err(|problem| self.error(problem)).ok()?.into();
         if let Some(source) = self.sources.get_mut(usize::from(file.0)) {
             source.text = Some(Rc::clone(&text));
         }
@@ -229,7 +230,8 @@ impl<'a> Session<'a> {
             return self.charge(&node).then_some(node);
         }
         let (file, text) = self.text(path, at, field)?;
-        let parsed = yaml::parse(text.as_bytes(), file).map_err(|it| self.error(it)).ok()?;
+        let parsed =
+            yaml::parse(text.as_bytes(), file).map_err(|problem| self.error(problem)).ok()?;
         self.merge_tags.extend(parsed.merge_tags);
         self.parsed.insert(file, parsed.root.clone());
         Some(parsed.root)

@@ -83,10 +83,10 @@ fn run(case: &str) -> String {
 
 #[test]
 fn golden_scripts() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/load");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/load");
     let mut failed = Vec::new();
     let mut scripts: Vec<_> =
-        std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+        std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     scripts.sort();
     assert!(!scripts.is_empty());
     for path in scripts {

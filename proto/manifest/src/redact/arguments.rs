@@ -47,15 +47,15 @@ pub(super) struct Arguments {
 impl Arguments {
     /// Redacts one item of a list, which is a whole argument.
     pub(super) fn redact_item(&mut self, item: &str) -> String {
-        match item.contains(char::is_whitespace) && !self.expects_password {
-            true => item.to_owned(),
-            false => self.redact_word(item),
+        if item.contains(char::is_whitespace) && !self.expects_password {
+            return item.to_owned();
         }
+        self.redact_word(item)
     }
 
     pub(super) fn redact(&mut self, mut text: &str) -> String {
         let mut shown = String::new();
-        while let Some(start) = text.find(|it: char| !it.is_whitespace()) {
+        while let Some(start) = text.find(|character: char| !character.is_whitespace()) {
             let end = start + self.word_length(&text[start..]);
             shown += &text[..start];
             shown += &self.redact_word(&text[start..end]);
@@ -66,16 +66,17 @@ impl Arguments {
 
     /// A word ends at white space, unless that is in a quoted value.
     fn word_length(&self, text: &str) -> usize {
-        let end =
-            |from: usize| text[from..].find(char::is_whitespace).map_or(text.len(), |it| from + it);
+        let end = |from: usize| {
+            text[from..].find(char::is_whitespace).map_or(text.len(), |offset| from + offset)
+        };
         let value = match text[..end(0)].split_once('=') {
             Some((name, _)) if !self.expects_password && names_credential(name) => name.len() + 1,
             _ if self.expects_password => 0,
             _ => return end(0),
         };
-        let quote = text[value..].chars().next().filter(|it| matches!(it, '"' | '\''));
+        let quote = text[value..].chars().next().filter(|first| matches!(first, '"' | '\''));
         let closed = quote.and_then(|quote| text[value + 1..].find(quote));
-        end(closed.map_or(0, |it| value + 1 + it))
+        end(closed.map_or(0, |offset| value + 1 + offset))
     }
 
     fn redact_word(&mut self, word: &str) -> String {

@@ -142,7 +142,8 @@ impl Builder {
         let Some(sized) = self.anchors.get(&anchor) else {
             return Err(syntax(at, "the alias is inside the value it refers to"));
         };
-        let (size, height) = (sized.size, sized.height);
+        let size = sized.size;
+        let height = sized.height;
         self.charge(size, at)?;
         self.check_depth(height, at)?;
         let Some(sized) = self.anchors.get(&anchor).cloned() else {

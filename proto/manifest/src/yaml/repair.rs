@@ -10,7 +10,8 @@ const PAD: &str = "        ";
 /// Rewrites the text at the error. Returns the new document and the last line changed, or `None` if
 /// the error cannot be repaired.
 pub(super) fn repair(text: &str, problem: &Problem) -> Option<(String, u32)> {
-    let (line, column) = (problem.at.line as usize, problem.at.column as usize);
+    let line = problem.at.line as usize;
+    let column = problem.at.column as usize;
     let start: usize = text.split_inclusive('\n').take(line - 1).map(str::len).sum();
     let (offset, _) = text.get(start..)?.char_indices().nth(column - 1)?;
     let (before, rest) = text.split_at(start + offset);
@@ -38,7 +39,10 @@ pub(super) fn repair(text: &str, problem: &Problem) -> Option<(String, u32)> {
         }
         _ => return None,
     };
-    let after = rest.strip_prefix(old).filter(|_| old != new)?;
+    if old == new {
+        return None;
+    }
+    let after = rest.strip_prefix(old)?;
     let last_line = u32::try_from(line + old.matches('\n').count()).ok()?;
     Some((format!("{before}{new}{after}"), last_line))
 }

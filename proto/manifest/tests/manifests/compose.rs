@@ -86,11 +86,14 @@ fn resolve(mut files: MemFiles, printed: Option<&str>) -> Result<(Loaded, Lines)
 
 /// Flattens a document without its zero values, which docker compose does not print.
 fn lines(value: &Value) -> Lines {
-    let below = |key: String, inner| lines(inner).into_iter().map(move |it| format!(".{key}{it}"));
+    let below =
+        |key: String, inner| lines(inner).into_iter().map(move |line| format!(".{key}{line}"));
     match value {
-        Value::Object(map) => map.iter().flat_map(|(key, it)| below(key.clone(), it)).collect(),
+        Value::Object(map) => {
+            map.iter().flat_map(|(key, inner)| below(key.clone(), inner)).collect()
+        }
         Value::Array(items) => {
-            items.iter().enumerate().flat_map(|(at, it)| below(at.to_string(), it)).collect()
+            items.iter().enumerate().flat_map(|(at, inner)| below(at.to_string(), inner)).collect()
         }
         Value::Null | Value::Bool(false) => Lines::new(),
         _ if value == "" || value == "0" || value == 0 => Lines::new(),

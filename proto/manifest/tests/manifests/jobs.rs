@@ -44,7 +44,7 @@ fn jobs_and_schedules_need_their_feature_level() {
     ] {
         let compose = format!("services: {{a: {{image: x, {keys}}}}}");
         let errors = compile_text(&compose, at(level::JOBS - 1)).problems.errors;
-        let codes: Vec<_> = errors.iter().map(|it| it.code).collect();
+        let codes: Vec<_> = errors.iter().map(|error| error.code).collect();
         assert_eq!(codes, [ErrorCode::VersionSkew], "{keys}");
     }
 }
@@ -123,9 +123,15 @@ fn a_disabled_service_is_stored_if_it_can_run_and_changes_nothing_else() {
         let spec = outcome.spec.as_mut().unwrap();
         let tool = spec.disabled.get("tool");
         assert_eq!(tool.is_some(), is_stored, "{keys}");
-        let networks = tool.iter().flat_map(|it| &it.container.networks);
-        assert!(networks.into_iter().all(|it| spec.networks.contains_key(&it.network)), "{keys}");
-        assert!(tool.is_none_or(|it| it.schedules.is_empty() && it.ports.is_empty()), "{keys}");
+        let networks = tool.iter().flat_map(|tool| &tool.container.networks);
+        assert!(
+            networks.into_iter().all(|attachment| spec.networks.contains_key(&attachment.network)),
+            "{keys}"
+        );
+        assert!(
+            tool.is_none_or(|tool| tool.schedules.is_empty() && tool.ports.is_empty()),
+            "{keys}"
+        );
         spec.remove_disabled("tool");
         let without = with_disabled(keys, false, level::JOBS);
         assert_eq!(outcome, Outcome { fields: outcome.fields.clone(), ..without }, "{keys}");
@@ -149,6 +155,9 @@ fn a_disabled_service_with_the_build_of_an_enabled_one_gets_its_image() {
     let mut loaded = load_project(&files).expect("the document loads");
     loaded.keep_disabled(level::JOBS);
     let spec = compile_for(&loaded, &files, at(level::JOBS)).spec.unwrap();
-    let images = spec.disabled.values().map(|it| (it.name.as_str(), it.container.image.as_str()));
+    let images = spec
+        .disabled
+        .values()
+        .map(|service| (service.name.as_str(), service.container.image.as_str()));
     assert_eq!(Vec::from_iter(images), [("same", "app")]);
 }

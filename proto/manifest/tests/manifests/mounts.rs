@@ -23,7 +23,11 @@ fn with_device(device: &str, cluster: ClusterContext<'_>) -> Outcome {
 /// Returns the device and the node of the service, or the error.
 fn summary(outcome: Outcome) -> String {
     let Some(spec) = outcome.spec else { return outcome.problems.errors[0].message.clone() };
-    let nodes = spec.services["app"].placement.constraints.iter().map(|it| it.value.as_str());
+    let nodes = spec.services["app"]
+        .placement
+        .constraints
+        .iter()
+        .map(|constraint| constraint.value.as_str());
     format!("{} on {}", spec.volumes["store"].driver_opts["device"], String::from_iter(nodes))
 }
 
@@ -62,8 +66,9 @@ fn with_script(content: &str, cluster: ClusterContext<'_>) -> Outcome {
 }
 
 fn modes(spec: &DeploymentSpec) -> Vec<u32> {
-    let mode = |source: &FileSource| if let FileSource::Object(it) = source { it.mode } else { 0 };
-    spec.files().map(|it| mode(&it.source)).collect()
+    let mode =
+        |source: &FileSource| if let FileSource::Object(object) = source { object.mode } else { 0 };
+    spec.files().map(|file| mode(&file.source)).collect()
 }
 
 #[test]

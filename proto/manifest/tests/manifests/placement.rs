@@ -42,7 +42,7 @@ fn network_mode_names_a_network_of_the_file_or_of_the_cluster() {
     }
     let shared = spec("network_mode: proxy").unwrap();
     assert_eq!(shared.services["app"].container.networks[0].network, "proxy");
-    assert!(shared.cluster_networks().any(|it| it.network == "proxy"));
+    assert!(shared.cluster_networks().any(|attachment| attachment.network == "proxy"));
     for refused in ["hots", "'ns:/run/a'", "'a b'", "back, networks: [front]"] {
         assert_eq!(spec(&format!("network_mode: {refused}")), None, "{refused}");
     }

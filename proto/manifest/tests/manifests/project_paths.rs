@@ -21,12 +21,13 @@ fn summary(outcome: Outcome) -> String {
         return outcome.problems.errors.last().unwrap().code.to_string();
     };
     let service = spec.services.values().next().unwrap();
-    let mount = |it: &Mount| match &it.kind {
+    let mount = |mount: &Mount| match &mount.kind {
         MountKind::Volume { volume, .. } => format!("volume {volume}"),
-        _ => it.bind_source().unwrap().to_owned(),
+        _ => mount.bind_source().unwrap().to_owned(),
     };
-    let files = spec.files().map(|it| format!("uploads {}", it.source));
-    let nodes = service.placement.constraints.iter().map(|it| format!("on {}", it.value));
+    let files = spec.files().map(|file| format!("uploads {}", file.source));
+    let nodes =
+        service.placement.constraints.iter().map(|constraint| format!("on {}", constraint.value));
     service
         .container
         .mounts

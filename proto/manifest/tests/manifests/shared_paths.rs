@@ -20,14 +20,19 @@ fn compile([one, two]: [&str; 2], cluster: ClusterContext<'_>) -> Outcome {
 /// The mounts and node of each service, or the first error.
 fn summary(outcome: &Outcome) -> String {
     let Some(spec) = &outcome.spec else { return outcome.problems.errors[0].message.clone() };
-    let mount = |it: &Mount| match &it.kind {
+    let mount = |mount: &Mount| match &mount.kind {
         MountKind::Volume { volume, .. } => format!("volume {volume}"),
-        _ => it.bind_source().unwrap_or_default().replace("/project/app", "$PWD"),
+        _ => mount.bind_source().unwrap_or_default().replace("/project/app", "$PWD"),
     };
-    let service = |it: &ServiceSpec| {
-        let files = it.container.files.iter().map(|it| format!("copy of {}", it.source));
-        let nodes = it.placement.constraints.iter().map(|it| format!("on {}", it.value));
-        it.container
+    let service = |service: &ServiceSpec| {
+        let files = service.container.files.iter().map(|file| format!("copy of {}", file.source));
+        let nodes = service
+            .placement
+            .constraints
+            .iter()
+            .map(|constraint| format!("on {}", constraint.value));
+        service
+            .container
             .mounts
             .iter()
             .map(mount)
@@ -88,7 +93,7 @@ fn away_from_a_node_nested_empty_directories_become_two_volumes_with_a_warning()
     let outcome = compile(["./new:/u", "./new/in:/u"], away);
     assert_eq!(summary(&outcome), "volume new; volume new-in");
     let mut warnings = outcome.problems.warnings.iter();
-    assert!(warnings.any(|it| it.message.starts_with("./new overlaps a path of two")));
+    assert!(warnings.any(|warning| warning.message.starts_with("./new overlaps a path of two")));
 }
 
 #[test]

@@ -23,11 +23,11 @@ fn expanded(service: &str, volume: &str) -> String {
     let task =
         Task { deployment: &spec.name, service, slot, node: Some(&nodes[0]), instance: None };
     let mut container = task.with_mounts().into_owned();
-    let paths = container.mounts.iter_mut().flat_map(|it| it.paths_mut());
-    let mut texts: Vec<String> = paths.map(|it| it.clone()).collect();
-    texts.extend(container.files.iter().map(|it| it.target.clone()));
+    let paths = container.mounts.iter_mut().flat_map(|mount| mount.paths_mut());
+    let mut texts: Vec<String> = paths.map(|path| path.clone()).collect();
+    texts.extend(container.files.iter().map(|file| file.target.clone()));
     texts.extend(
-        container.hostname.iter().chain(container.environment.values()).map(|it| task.text(it)),
+        container.hostname.iter().chain(container.environment.values()).map(|text| task.text(text)),
     );
     for volume in service.mounted_volumes().map(|key| task.volume(&spec.volumes[key])) {
         texts.push(volume.name_for(slot));
@@ -95,7 +95,7 @@ fn a_deployed_literal_path_stays_and_a_new_one_needs_the_level() {
     assert_eq!(compile(service, "", at(5)).problems.errors[0].code, ErrorCode::VersionSkew);
     let new = compile(service, "", at(6)).spec.unwrap();
     let mut old = new.clone();
-    old.services.values_mut().for_each(|it| it.container.expands_mounts = false);
+    old.services.values_mut().for_each(|service| service.container.expands_mounts = false);
     for level in [5, 6] {
         let outcome = compile(service, "", ClusterContext { current: Some(&old), ..at(level) });
         assert!(outcome.problems.warnings[0].message.contains("stays literal"));

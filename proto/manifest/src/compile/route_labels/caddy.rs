@@ -39,13 +39,16 @@ pub(super) fn read<'d>(all: &[LabelledService<'d>]) -> Vec<Candidate<'d>> {
         } else {
             shared(site, all)
         };
-        let proxies = site.iter().filter(|it| it.words() == ["reverse_proxy"]);
+        let proxies = site.iter().filter(|directive| directive.words() == ["reverse_proxy"]);
         match keys {
-            Ok(keys) => found.extend(proxies.map(|it| it.proxy(keys.clone()))),
-            Err(reason) => found.extend(site.first().map(|it| it.candidate("", Err(reason)))),
+            Ok(keys) => found.extend(proxies.map(|directive| directive.proxy(keys.clone()))),
+            Err(reason) => {
+                found.extend(site.first().map(|directive| directive.candidate("", Err(reason))))
+            }
         }
     }
-    let (doubt, mut options) = (doubt(all), all.iter().flat_map(global_options));
+    let doubt = doubt(all);
+    let mut options = all.iter().flat_map(global_options);
     let setting = options.find(|label| label.contains(".acme_dns")).map(str::to_owned);
     for candidate in &mut found {
         candidate.doubt.clone_from(&doubt);
@@ -56,8 +59,9 @@ pub(super) fn read<'d>(all: &[LabelledService<'d>]) -> Vec<Candidate<'d>> {
 
 /// Returns the value for [`Candidate::doubt`]. Caddy merges the labels into its base Caddyfile.
 fn doubt(all: &[LabelledService<'_>]) -> Option<String> {
-    let is_proxy =
-        |it: &&LabelledService<'_>| it.draft.container.image.contains("caddy-docker-proxy");
+    let is_proxy = |service: &&LabelledService<'_>| {
+        service.draft.container.image.contains("caddy-docker-proxy")
+    };
     let [proxy] = all.iter().filter(is_proxy).collect::<Vec<_>>()[..] else {
         return Some("Caddy's configuration is not in this compose file".to_owned());
     };
@@ -80,8 +84,10 @@ fn doubt(all: &[LabelledService<'_>]) -> Option<String> {
 /// Returns the labels of the blocks that have neither a site nor the name of a snippet.
 fn global_options<'d>(service: &LabelledService<'d>) -> Vec<&'d str> {
     let blocks: BTreeMap<_, _> = service.labels().collect();
-    let is_global =
-        |block| unnumbered(block) == "caddy" && blocks.get(block).is_none_or(|it| it.is_empty());
+    let is_global = |block| {
+        unnumbered(block) == "caddy"
+            && blocks.get(block).is_none_or(|addresses| addresses.is_empty())
+    };
     let labels = service.labels().map(|(label, _)| label);
     labels
         .filter(|label| label.split_once('.').is_some_and(|(block, _)| is_global(block)))
@@ -96,8 +102,14 @@ fn is_site(key: &str, value: &str) -> bool {
 /// Strips the ordering prefix (`1_`) and the disambiguating suffix (`_1`).
 fn unnumbered(word: &str) -> &str {
     let is_number = |text: &str| text.parse::<u32>().is_ok();
-    let word = word.split_once('_').filter(|it| is_number(it.0)).map_or(word, |it| it.1);
-    word.rsplit_once('_').filter(|it| is_number(it.1)).map_or(word, |it| it.0)
+    let word = match word.split_once('_') {
+        Some((prefix, rest)) if is_number(prefix) => rest,
+        _ => word,
+    };
+    match word.rsplit_once('_') {
+        Some((rest, suffix)) if is_number(suffix) => rest,
+        _ => word,
+    }
 }
 
 fn directives<'d>(service: &LabelledService<'d>) -> impl Iterator<Item = Directive<'d>> {
@@ -105,7 +117,8 @@ fn directives<'d>(service: &LabelledService<'d>) -> impl Iterator<Item = Directi
         service.labels().filter(|(key, value)| is_site(key, value)).collect();
     service.labels().flat_map(move |(label, value)| {
         let site = label.split_once('.').and_then(|(block, _)| sites.get(block).copied());
-        let addresses = site.unwrap_or_default().split([',', ' ']).filter(|it| !it.is_empty());
+        let addresses =
+            site.unwrap_or_default().split([',', ' ']).filter(|address| !address.is_empty());
         addresses.map(move |address| Directive { service: service.draft, address, label, value })
     })
 }

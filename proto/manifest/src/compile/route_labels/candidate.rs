@@ -139,8 +139,9 @@ impl<'d> Candidate<'d> {
         });
         // A pattern cannot be translated. Its literal prefix is kept, so that its requests can be
         // blocked.
-        let literal = path.split(['{', '*', '?', '#', '%']).next().filter(|it| it.starts_with('/'));
-        let literal = literal.and_then(|it| it.split("..").next()).unwrap_or_default();
+        let literal =
+            path.split(['{', '*', '?', '#', '%']).next().filter(|prefix| prefix.starts_with('/'));
+        let literal = literal.and_then(|prefix| prefix.split("..").next()).unwrap_or_default();
         let keys = if literal == path { keys } else { unknown(&format!("the path {path}")) };
         let path = route_path::encoded(if literal == "/" { "" } else { literal });
         Candidate {
@@ -239,7 +240,10 @@ impl<'d> Candidate<'d> {
         let mut cx = Context::default();
         let route = routes::route(&mut cx, &Item { node: &node, location }, None);
         let errors: Vec<String> = cx.errors.into_iter().map(|error| error.message).collect();
-        route.filter(|_| errors.is_empty()).ok_or_else(|| errors.join(", "))
+        match route {
+            Some(route) if errors.is_empty() => Ok(route),
+            _ => Err(errors.join(", ")),
+        }
     }
 
     fn path_match(&self) -> &'static str {
@@ -253,7 +257,8 @@ impl<'d> Candidate<'d> {
 
     /// Adds a notice that describes the resulting route, and records what remains to be settled.
     pub(super) fn report_translated(&self, cx: &mut Context, route: &Route, doubt: Option<&str>) {
-        let (domain, path) = (&route.domain.value, &self.path);
+        let domain = &route.domain.value;
+        let path = &self.path;
         let default = self.keys.as_ref().ok().and_then(|keys| keys.default_port.clone());
         let port = match default {
             Some(default) => {
@@ -268,8 +273,8 @@ impl<'d> Candidate<'d> {
         };
         let mut message = format!("route {} from {}: {port}", self.address(), self.label);
         let others = ["strip_path", "headers", "sticky"].into_iter();
-        let others = others.filter(|it| route.written.contains_key(it));
-        message.extend(guards(&route.options).chain(others).flat_map(|it| [", ", it]));
+        let others = others.filter(|option| route.written.contains_key(option));
+        message.extend(guards(&route.options).chain(others).flat_map(|option| [", ", option]));
         if route.options.tls_pending_refuse {
             message.push_str(", HTTPS only");
         }
@@ -289,8 +294,8 @@ impl<'d> Candidate<'d> {
             }
             return;
         };
-        let has = |guard: &&str| guards(&explicit.options).any(|it| it == *guard);
-        let lost: Vec<_> = guards(&own.options).filter(|it| !has(it)).collect();
+        let has = |guard: &&str| guards(&explicit.options).any(|kept| kept == *guard);
+        let lost: Vec<_> = guards(&own.options).filter(|guard| !has(guard)).collect();
         if !lost.is_empty() && explicit.port.is_some() {
             let message = format!(
                 "this route replaces {} and lacks its {}; add that here, or remove the label",
@@ -306,7 +311,8 @@ impl<'d> Candidate<'d> {
         if self.is_implied {
             return;
         }
-        let (label, host) = (&self.label, self.host.as_deref().unwrap_or("DOMAIN"));
+        let label = &self.label;
+        let host = self.host.as_deref().unwrap_or("DOMAIN");
         let path = match self.path.as_str() {
             "" => String::new(),
             path => format!(", path: {path}, path_match: {}", self.path_match()),

@@ -20,7 +20,7 @@ pub(super) fn set_service(
         Some((service, deployment)) => Some(format!("{deployment}/{service}")),
         None => own_service(host, all),
     };
-    let Some(service) = service.filter(|_| port.parse::<u16>().is_ok()) else {
+    let (Some(service), Ok(_)) = (service, port.parse::<u16>()) else {
         return Err(format!(
             "the address of its auth service is neither http://SERVICE:PORT of this deployment \
              nor http://SERVICE.DEPLOYMENT{ZONE}:PORT"
@@ -40,13 +40,16 @@ pub(super) fn set_url(keys: &mut Keys, url: &str, all: &[LabelledService<'_>]) -
 
 /// Returns the only service that has the DNS name `host`, if a route can reach it.
 fn own_service(host: &str, all: &[LabelledService<'_>]) -> Option<String> {
-    let mut named = all.iter().map(|it| it.draft).filter(|draft| {
-        let aliases = draft.networks.iter().flat_map(|it| &it.value.aliases);
+    let mut named = all.iter().map(|service| service.draft).filter(|draft| {
+        let aliases = draft.networks.iter().flat_map(|network| &network.value.aliases);
         let mut names = aliases.chain(&draft.container_name).map(String::as_str);
         draft.name.as_str().eq_ignore_ascii_case(host)
-            || names.any(|it| it.eq_ignore_ascii_case(host))
+            || names.any(|name| name.eq_ignore_ascii_case(host))
     });
-    let draft = named.next().filter(|_| named.next().is_none())?;
+    let draft = named.next()?;
+    if named.next().is_some() {
+        return None;
+    }
     let is_reachable =
         draft.container.network_mode == NetworkMode::Networks && draft.job_at().is_none();
     is_reachable.then(|| draft.name.to_string())

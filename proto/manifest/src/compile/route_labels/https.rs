@@ -13,35 +13,38 @@ const PRIVATE_SUFFIXES: [&str; 7] =
 /// redirects plain HTTP. A guarded candidate for both schemes is kept, because its guard may have
 /// applied to HTTPS too.
 pub(super) fn is_replaced(candidate: &Candidate<'_>, candidates: &[Candidate<'_>]) -> bool {
-    let mut secure = candidates.iter().filter(|it| it.scheme == Scheme::Https && !it.is_implied);
+    let mut secure =
+        candidates.iter().filter(|other| other.scheme == Scheme::Https && !other.is_implied);
     let is_replaceable = match candidate.scheme {
         Scheme::Http => true,
         Scheme::Any => candidate.is_unguarded(),
         Scheme::Https => false,
     };
-    is_replaceable && secure.any(|it| it.host == candidate.host && it.path == candidate.path)
+    is_replaceable
+        && secure.any(|other| other.host == candidate.host && other.path == candidate.path)
 }
 
 /// Sets the TLS mode, which must be uniform per domain: the mode of the domain's explicit routes,
 /// or `off` if all its candidates are HTTP-only.
 pub(super) fn resolve(route: &mut Route, competitors: &[&Candidate<'_>], explicit: &[&Route]) {
     let domain = &route.domain;
-    let mut own =
-        competitors.iter().filter(|it| !it.is_implied && it.host.as_ref() == Some(&domain.value));
-    if let Some(other) = explicit.iter().find(|it| it.domain.value == domain.value) {
+    let mut own = competitors.iter().filter(|candidate| {
+        !candidate.is_implied && candidate.host.as_ref() == Some(&domain.value)
+    });
+    if let Some(other) = explicit.iter().find(|other| other.domain.value == domain.value) {
         route.tls.clone_from(&other.tls);
         route.challenge.clone_from(&other.challenge);
-    } else if own.all(|it| it.scheme == Scheme::Http) {
+    } else if own.all(|candidate| candidate.scheme == Scheme::Http) {
         route.tls = Some(Spanned::new("off".to_owned(), &domain.location));
     }
 }
 
 /// Returns true if the original proxy never served the candidate's requests over plain HTTP.
 pub(super) fn is_required(candidate: &Candidate<'_>, candidates: &[Candidate<'_>]) -> bool {
-    let serves_plain = |it: &Candidate<'_>| {
-        (&it.host, &it.path) == (&candidate.host, &candidate.path)
-            && !it.is_never_plain
-            && (it.keys == candidate.keys || it.is_unguarded())
+    let serves_plain = |other: &Candidate<'_>| {
+        (&other.host, &other.path) == (&candidate.host, &candidate.path)
+            && !other.is_never_plain
+            && (other.keys == candidate.keys || other.is_unguarded())
     };
     !candidates.iter().any(serves_plain)
 }
@@ -56,11 +59,11 @@ pub(super) fn check_certificate(
 ) {
     let domain = &route.domain.value;
     let covers = |other: &String| other == domain || is_under_wildcard(domain, other);
-    if explicit.iter().any(|it| covers(&it.domain.value)) {
+    if explicit.iter().any(|other| covers(&other.domain.value)) {
         return;
     }
     let is_private =
-        !domain.contains('.') || PRIVATE_SUFFIXES.iter().any(|it| domain.ends_with(it));
+        !domain.contains('.') || PRIVATE_SUFFIXES.iter().any(|suffix| domain.ends_with(suffix));
     let problem = match &candidate.certificate_setting {
         Some(setting) => format!(
             "{setting} is not translated: {domain} gets a certificate of its own, which needs port \

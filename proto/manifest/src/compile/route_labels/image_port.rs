@@ -25,16 +25,18 @@ impl DefaultPort {
         let (DefaultPort::Lowest(declared) | DefaultPort::Only(declared)) = self;
         let all = declared.iter().chain(exposed).copied().filter(|port| *port != 0);
         let lowest = all.clone().min();
+        let highest = all.max();
         match self {
             DefaultPort::Lowest(_) => lowest,
-            DefaultPort::Only(_) => lowest.filter(|_| lowest == all.max()).or(Some(80)),
+            DefaultPort::Only(_) if lowest.is_some() && lowest == highest => lowest,
+            DefaultPort::Only(_) => Some(80),
         }
     }
 
     /// Returns true if the compose file declares `port` and no other.
     pub fn declares_only(&self, port: u16) -> bool {
         let (DefaultPort::Lowest(declared) | DefaultPort::Only(declared)) = self;
-        !declared.is_empty() && declared.iter().all(|it| *it == port)
+        !declared.is_empty() && declared.iter().all(|declared| *declared == port)
     }
 
     /// Returns the setting that names the port.

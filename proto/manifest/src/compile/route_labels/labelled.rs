@@ -15,7 +15,8 @@ pub(super) struct LabelledService<'d> {
 impl<'d> LabelledService<'d> {
     pub(super) fn all(services: &Services<'d>, compose: &'d Node) -> Vec<LabelledService<'d>> {
         let entries = compose.get("services").into_iter().flat_map(Node::entries);
-        let nodes: BTreeMap<_, _> = entries.map(|it| (it.key.as_str(), &it.value)).collect();
+        let nodes: BTreeMap<_, _> =
+            entries.map(|entry| (entry.key.as_str(), &entry.value)).collect();
         let labelled = |draft: &'d Draft| {
             Some(LabelledService { draft, node: nodes.get(draft.name.as_str())? })
         };
@@ -30,21 +31,26 @@ impl<'d> LabelledService<'d> {
 
     /// The TCP entries of `ports`.
     pub(super) fn ports(&self) -> impl Iterator<Item = &'d PortSpec> {
-        self.draft.ports.iter().map(|it| &it.value).filter(|it| it.protocol == Protocol::Tcp)
+        self.draft
+            .ports
+            .iter()
+            .map(|port| &port.value)
+            .filter(|port| port.protocol == Protocol::Tcp)
     }
 
     /// The TCP ports that `ports` and `expose` name. Of a range in `expose`, only the ends.
     pub(super) fn declared_ports(&self) -> Vec<u16> {
         let exposed = self.node.get("expose").into_iter().flat_map(scalars);
-        let exposed = exposed.filter(|it| !it.ends_with("/udp"));
-        let ends = exposed.flat_map(|it| it.split(['-', '/'])).filter_map(|it| it.parse().ok());
+        let exposed = exposed.filter(|entry| !entry.ends_with("/udp"));
+        let ends =
+            exposed.flat_map(|entry| entry.split(['-', '/'])).filter_map(|end| end.parse().ok());
         ends.chain(self.ports().map(|port| port.target)).collect()
     }
 
     /// Returns true if an entry of the service's `volumes`, `configs` or `secrets` contains `part`.
     pub(super) fn mounts(&self, part: &str) -> bool {
         let lists =
-            ["volumes", "configs", "secrets"].into_iter().filter_map(|it| self.node.get(it));
+            ["volumes", "configs", "secrets"].into_iter().filter_map(|key| self.node.get(key));
         lists.flat_map(scalars).any(|text| text.contains(part))
     }
 
@@ -55,12 +61,15 @@ impl<'d> LabelledService<'d> {
             return None;
         }
         let name = &self.draft.name;
-        let is_web = |it: &PortSpec| port.map_or(it.is_fallback(), |port| it.target == port);
-        let ports: Vec<_> = self.ports().filter(|it| is_web(it)).collect();
-        let is_open = |it: &PortSpec| it.host_ip.is_none_or(|address| address.is_unspecified());
-        let limited =
-            ports.iter().find(|one| !ports.iter().any(|it| it.target == one.target && is_open(it)));
-        match limited.and_then(|it| it.host_ip) {
+        let is_web =
+            |entry: &PortSpec| port.map_or(entry.is_fallback(), |port| entry.target == port);
+        let ports: Vec<_> = self.ports().filter(|entry| is_web(entry)).collect();
+        let is_open =
+            |entry: &PortSpec| entry.host_ip.is_none_or(|address| address.is_unspecified());
+        let has_open_entry =
+            |target: u16| ports.iter().any(|entry| entry.target == target && is_open(entry));
+        let limited = ports.iter().find(|entry| !has_open_entry(entry.target));
+        match limited.and_then(|entry| entry.host_ip) {
             Some(address) => Some(format!("{name} was published only on {address}")),
             None => ports.is_empty().then(|| format!("{name} was not reached by a published port")),
         }

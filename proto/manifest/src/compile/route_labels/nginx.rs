@@ -25,7 +25,7 @@ pub(super) fn is_used(service: &LabelledService<'_>) -> bool {
 /// Returns the candidates of all services.
 pub(super) fn read<'d>(all: &[LabelledService<'d>]) -> impl Iterator<Item = Candidate<'d>> {
     let password_holder =
-        all.iter().find(|service| service.mounts(PASSWORDS)).map(|it| &it.draft.name);
+        all.iter().find(|service| service.mounts(PASSWORDS)).map(|service| &service.draft.name);
     all.iter().flat_map(candidates).map(move |mut candidate| {
         if let Some(name) = password_holder {
             candidate.reject(format!("{PASSWORDS} of {name} may hold a password for it"));
@@ -41,7 +41,8 @@ fn candidates<'d>(service: &LabelledService<'d>) -> Vec<Candidate<'d>> {
         let hosts = split(variable(service, HOST).unwrap_or_default());
         return hosts.map(|host| candidate(service, HOST, host, path, keys.clone())).collect();
     };
-    let Some(hosts) = crate::parse_document(text, "").ok().filter(|it| !it.entries().is_empty())
+    let Some(hosts) =
+        crate::parse_document(text, "").ok().filter(|hosts| !hosts.entries().is_empty())
     else {
         let keys = Err("it is not a map of hosts in YAML or JSON".to_owned());
         return vec![Candidate::new(service.draft, MULTIPORTS, None, "", keys)];
@@ -103,7 +104,7 @@ fn keys(service: &LabelledService<'_>, [port, dest, proto]: [Option<&str>; 3]) -
     let variables = variables.filter(|name| variable(service, name).is_some() && !is_read(name));
     let prefixes = ["com.github.nginx-proxy.", "NETWORK_ACCESS", "VIRTUAL_"];
     let mut names = service.labels().map(|(label, _)| label).chain(variables);
-    if let Some(name) = names.find(|name| prefixes.iter().any(|it| name.starts_with(it))) {
+    if let Some(name) = names.find(|name| prefixes.iter().any(|prefix| name.starts_with(prefix))) {
         return unknown(name);
     }
     let mut keys = Keys::default();
@@ -125,5 +126,6 @@ fn keys(service: &LabelledService<'_>, [port, dest, proto]: [Option<&str>; 3]) -
 }
 
 fn variable<'d>(service: &LabelledService<'d>, name: &str) -> Option<&'d str> {
-    service.draft.container.environment.get(name).map(|it| it.trim()).filter(|it| !it.is_empty())
+    let text = service.draft.container.environment.get(name)?.trim();
+    if text.is_empty() { None } else { Some(text) }
 }

@@ -10,16 +10,22 @@ use jaco_model::{ErrorCode, Fault};
 pub fn check_removed_proxy(deployed: &DeploymentSpec, spec: &DeploymentSpec) -> Result<(), Fault> {
     let adds_middlewares =
         |flag: &String| flag.starts_with("entrypoints.") && flag.contains(".http.middlewares");
-    let mut removed = deployed.services.values().filter(|it| !spec.services.contains_key(&it.name));
-    let Some(proxy) = removed.find(|it| flags_of(&it.container).keys().any(adds_middlewares))
+    let mut removed =
+        deployed.services.values().filter(|service| !spec.services.contains_key(&service.name));
+    let Some(proxy) =
+        removed.find(|service| flags_of(&service.container).keys().any(adds_middlewares))
     else {
         return Ok(());
     };
-    for route in spec.routes.iter().filter(|it| it.target.is_some()) {
-        let is_it = |it: &&RouteSpec| (&it.domain, &it.path) == (&route.domain, &route.path);
-        let mut before = deployed.routes.iter().filter(is_it).flat_map(|it| guards(&it.options));
+    for route in spec.routes.iter().filter(|route| route.target.is_some()) {
+        let has_same_address =
+            |old: &&RouteSpec| (&old.domain, &old.path) == (&route.domain, &route.path);
+        let mut before =
+            deployed.routes.iter().filter(has_same_address).flat_map(|old| guards(&old.options));
         if let Some(lost) = before.find(|old| guards(&route.options).all(|new| new != *old)) {
-            let (domain, path, proxy) = (&route.domain, &route.path, &proxy.name);
+            let domain = &route.domain;
+            let path = &route.path;
+            let proxy = &proxy.name;
             let message = format!(
                 "the route {domain}{path} would lose its {lost} with the service {proxy}, whose \
                  flags add middlewares to entry points; name these in the labels of each router, \

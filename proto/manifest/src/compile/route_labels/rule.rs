@@ -21,8 +21,13 @@ pub(super) struct Term<'r> {
 /// Returns the alternatives of a rule. An invalid rule yields one term that matches everything.
 pub(super) fn parse(rule: &str) -> Vec<Term<'_>> {
     let mut parser = Parser(rule);
-    let terms = (rule.len() <= LENGTH_MAX).then(|| parser.or_expression(0)).flatten();
-    terms.filter(|_| parser.0.trim().is_empty()).unwrap_or_else(|| everything("the syntax"))
+    if rule.len() <= LENGTH_MAX
+        && let Some(terms) = parser.or_expression(0)
+        && parser.0.trim().is_empty()
+    {
+        return terms;
+    }
+    everything("the syntax")
 }
 
 fn everything(unknown: &str) -> Vec<Term<'_>> {
@@ -78,7 +83,8 @@ impl<'r> Parser<'r> {
             return self.operand(depth + 1).map(|_| everything("!"));
         }
         if self.eat("(") {
-            return self.or_expression(depth + 1).filter(|_| self.eat(")"));
+            let terms = self.or_expression(depth + 1)?;
+            return self.eat(")").then_some(terms);
         }
         let name = self.until("(")?.trim();
         let mut terms = Vec::new();

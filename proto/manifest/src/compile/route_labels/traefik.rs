@@ -58,15 +58,17 @@ impl<'a, 'd> Traefik<'a, 'd> {
             cx.warn(location, message);
         }
         let mut http = labels.keys().filter(|key| key.starts_with("http"));
-        let unknown_label = http.find(|key| !SECTIONS.iter().any(|it| key.starts_with(it)));
+        let unknown_label =
+            http.find(|key| !SECTIONS.iter().any(|section| key.starts_with(section)));
         let backends = named(&labels, "http.services.");
         let mut found = Vec::new();
         for (name, router) in named(&labels, "http.routers.") {
             let label = format!("traefik.http.routers.{name}");
             if !router.contains_key("rule") {
-                let fix = match router.contains_key("middlewares") {
-                    true => "its middlewares guard nothing: correct its name, or add a rule",
-                    false => "add a rule",
+                let fix = if router.contains_key("middlewares") {
+                    "its middlewares guard nothing: correct its name, or add a rule"
+                } else {
+                    "add a rule"
                 };
                 cx.warn(location, format!("no route from {label}; {fix}"));
             } else if found.len() <= CANDIDATES_MAX {
@@ -81,7 +83,7 @@ impl<'a, 'd> Traefik<'a, 'd> {
         let mut old = labels.keys().filter(|key| key.contains("frontend."));
         if let Some(key) = old.find(|key| key.contains(".auth.") || key.contains(".whitelist")) {
             let doubt = format!("traefik.{key} is not translated");
-            found.iter_mut().for_each(|it| it.doubt = Some(doubt.clone()));
+            found.iter_mut().for_each(|candidate| candidate.doubt = Some(doubt.clone()));
         }
         found
     }
@@ -95,7 +97,8 @@ impl<'a, 'd> Traefik<'a, 'd> {
     ) -> Vec<Candidate<'d>> {
         let get = |key: &str| router.get(key).copied();
         let rule = get("rule").unwrap_or_default();
-        let priority = get("priority").and_then(|it| it.parse().ok()).filter(|it| *it != 0);
+        let priority =
+            get("priority").and_then(|text| text.parse().ok()).filter(|priority| *priority != 0);
         // Traefik's default priority is the length of the rule.
         let priority = priority.unwrap_or(i64::try_from(rule.len()).unwrap_or(i64::MAX));
         let entries = self.config.entry_points(get("entrypoints"), priority);
@@ -136,12 +139,12 @@ impl<'a, 'd> Traefik<'a, 'd> {
 
     /// Returns the value for [`Candidate::certificate_setting`].
     fn certificate_setting(&self, tls: &Settings<'_>) -> Option<String> {
-        match tls.get("tls.certresolver").filter(|it| self.config.uses_dns_challenge(it)) {
-            Some(resolver) => Some(format!("the DNS challenge of tls.certresolver {resolver}")),
-            None => {
-                tls.keys().any(|it| it.starts_with("tls.domains")).then(|| "tls.domains".into())
-            }
+        if let Some(resolver) = tls.get("tls.certresolver")
+            && self.config.uses_dns_challenge(resolver)
+        {
+            return Some(format!("the DNS challenge of tls.certresolver {resolver}"));
         }
+        tls.keys().any(|key| key.starts_with("tls.domains")).then(|| "tls.domains".into())
     }
 }
 
@@ -171,7 +174,8 @@ fn backend(
         }
         None => backends.first_key_value(),
     };
-    let (mut keys, mut port) = (Keys::default(), None);
+    let mut keys = Keys::default();
+    let mut port = None;
     if let Some((name, settings)) = chosen {
         for (key, value) in settings {
             match key.as_str() {

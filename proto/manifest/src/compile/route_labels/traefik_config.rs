@@ -43,11 +43,15 @@ pub(super) struct EntryPoints<'d> {
 
 impl<'a, 'd> Config<'a, 'd> {
     pub(super) fn new(all: &'a [LabelledService<'d>]) -> Config<'a, 'd> {
-        let (mut flags, mut proxies) = (Settings::new(), Vec::new());
+        let mut flags = Settings::new();
+        let mut proxies = Vec::new();
         for service in all {
             let own = flags_of(&service.draft.container);
             // Traefik's own service is recognised by its flags.
-            if own.keys().any(|it| it.starts_with("providers.") || it.starts_with("entrypoints.")) {
+            if own
+                .keys()
+                .any(|flag| flag.starts_with("providers.") || flag.starts_with("entrypoints."))
+            {
                 flags.extend(own);
                 proxies.push(service);
             }
@@ -72,9 +76,11 @@ impl<'a, 'd> Config<'a, 'd> {
         let mut names: Vec<String> =
             list.into_iter().flat_map(split).map(str::to_lowercase).collect();
         if names.is_empty() {
-            let is_default = |it: &Settings<'_>| it.get("asdefault").is_some_and(|it| is_true(it));
-            let defaults = self.entry_points.iter().filter(|it| is_default(it.1));
-            names.extend(defaults.map(|it| it.0.clone()));
+            let is_default = |settings: &Settings<'_>| {
+                settings.get("asdefault").is_some_and(|flag| is_true(flag))
+            };
+            let defaults = self.entry_points.iter().filter(|(_, settings)| is_default(settings));
+            names.extend(defaults.map(|(name, _)| name.clone()));
         }
         let is_listed = !names.is_empty();
         if !is_listed {
@@ -88,11 +94,12 @@ impl<'a, 'd> Config<'a, 'd> {
             checked: Ok(()),
             doubt: self.unread_part(),
         };
-        let (undefined, mut schemes) = (Settings::new(), Vec::new());
+        let undefined = Settings::new();
+        let mut schemes = Vec::new();
         for name in &names {
             let settings = self.entry_points.get(name).unwrap_or(&undefined);
             all.add(name, settings);
-            let port = settings.get("address").and_then(|it| port_of(it));
+            let port = settings.get("address").and_then(|address| port_of(address));
             let Some(scheme) = self.scheme(name, settings, port) else {
                 // A port such as 8080 is often closed to the public.
                 if is_listed {
@@ -105,7 +112,9 @@ impl<'a, 'd> Config<'a, 'd> {
             all.doubt = all.doubt.or_else(|| self.proxies.first()?.limited_reach(port));
         }
         match schemes[..] {
-            [first, ..] if is_listed && schemes.iter().all(|it| *it == first) => all.scheme = first,
+            [first, ..] if is_listed && schemes.iter().all(|scheme| *scheme == first) => {
+                all.scheme = first
+            }
             [] if !names.is_empty() => {
                 all.is_never_plain = false;
                 all.doubt.get_or_insert_with(|| "Traefik used neither port 80 nor 443".to_owned());
@@ -120,9 +129,11 @@ impl<'a, 'd> Config<'a, 'd> {
 
     /// Returns the scheme of an entry point that has a customary name or is on port 80 or 443.
     fn scheme(&self, name: &str, settings: &Settings<'_>, port: Option<u16>) -> Option<Scheme> {
-        let ports = self.proxies.iter().flat_map(|it| it.ports());
-        let published = ports.filter(|it| Some(it.target) == port).find_map(|it| it.published);
-        let by_name = USUAL_NAMES.iter().find(|it| it.0 == name).map(|it| it.1);
+        let ports = self.proxies.iter().flat_map(|proxy| proxy.ports());
+        let published =
+            ports.filter(|entry| Some(entry.target) == port).find_map(|entry| entry.published);
+        let by_name =
+            USUAL_NAMES.iter().find(|(usual, _)| *usual == name).map(|(_, scheme)| *scheme);
         let scheme = by_name.or(match published.or(port) {
             Some(80) => Some(Scheme::Http),
             Some(443) => Some(Scheme::Https),
@@ -137,7 +148,7 @@ impl<'a, 'd> Config<'a, 'd> {
         let [proxy] = self.proxies[..] else {
             return Some("Traefik's configuration is not in this compose file".to_owned());
         };
-        if proxy.draft.build.is_some() || FILES.iter().any(|it| proxy.mounts(it)) {
+        if proxy.draft.build.is_some() || FILES.iter().any(|file| proxy.mounts(file)) {
             return Some(format!("{} may read a configuration file", proxy.draft.name));
         }
         // Other providers can define routers, and the TLS option `default`, which applies to all.
@@ -157,13 +168,14 @@ impl<'d> EntryPoints<'d> {
     fn add(&mut self, name: &str, settings: &Settings<'d>) {
         for (key, value) in settings {
             let is_everywhere =
-                || [":", "0.0.0.0:", "[::]:"].iter().any(|it| value.starts_with(it));
+                || [":", "0.0.0.0:", "[::]:"].iter().any(|host| value.starts_with(host));
             if key.starts_with("http.middlewares") {
                 self.middlewares.push(value);
             } else if key == "http.tls.options" || (key == "address" && !is_everywhere()) {
                 // TLS options or a specific listen address may restrict access.
                 self.checked = unknown(&format!("--entrypoints.{name}.{key}"));
-            } else if let Some(key) = key.strip_prefix("http.").filter(|it| it.starts_with("tls."))
+            } else if let Some(key) =
+                key.strip_prefix("http.").filter(|key| key.starts_with("tls."))
             {
                 self.tls.insert(key.to_owned(), value);
             }
@@ -173,7 +185,8 @@ impl<'d> EntryPoints<'d> {
 
 /// Returns true if an entry point redirects the requests of a router with the given priority.
 fn redirects(settings: &Settings<'_>, priority: i64) -> bool {
-    let own = settings.get("http.redirections.entrypoint.priority").and_then(|it| it.parse().ok());
+    let own =
+        settings.get("http.redirections.entrypoint.priority").and_then(|text| text.parse().ok());
     settings.contains_key("http.redirections.entrypoint.to") && own.unwrap_or(i64::MAX) >= priority
 }
 
