@@ -143,7 +143,7 @@ pub(crate) fn is_name(text: &str) -> bool {
 
 fn hook(node: &Node, format: HookFormat) -> Result<Channel, Invalid> {
     let url = match (text(node, "url")?, file(node, "url_file")?) {
-        (Some(url), None) if authority(url).is_some_and(|it| it.contains('@')) => {
+        (Some(url), None) if authority(url).is_some_and(|authority| authority.contains('@')) => {
             let message = "has a user name; put an Authorization header in headers_file instead";
             return Err(invalid(node, "url", message));
         }
@@ -152,7 +152,8 @@ fn hook(node: &Node, format: HookFormat) -> Result<Channel, Invalid> {
         (None, Some(path)) => HookUrl::File(path),
         _ => return Err((node.at, "either url or url_file is required".to_owned())),
     };
-    let (headers_file, ca_file) = (file(node, "headers_file")?, file(node, "ca_file")?);
+    let headers_file = file(node, "headers_file")?;
+    let ca_file = file(node, "ca_file")?;
     Ok(Channel::Hook(Hook { format, url, headers_file, ca_file }))
 }
 
@@ -190,15 +191,18 @@ fn email(node: &Node) -> Result<Email, Invalid> {
         }
         one => vec![address(one, node.at, "to")?],
     };
-    let (host, port) = (host.to_owned(), port.unwrap_or(usual_port));
+    let host = host.to_owned();
+    let port = port.unwrap_or(usual_port);
     Ok(Email { host, port, tls, login, ca_file: file(node, "ca_file")?, from, to })
 }
 
 /// Splits `host`, `host:port` or `[IPv6]:port`.
 fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
-    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
-        Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port > 0)?)),
-        None => (text, None),
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !text.ends_with(']') => {
+            (host, Some(port.parse().ok().filter(|port| *port > 0)?))
+        }
+        _ => (text, None),
     };
     match host.strip_prefix('[') {
         Some(inner) => {

@@ -242,7 +242,8 @@ mod tests {
     #[test]
     fn the_manual_lists_exactly_the_ignored_keys() {
         let manual = include_str!("../../../docs/manual/configuration.md");
-        let section = manual.split("\n## ").find(|it| it.starts_with("Ignored keys")).unwrap();
+        let section =
+            manual.split("\n## ").find(|section| section.starts_with("Ignored keys")).unwrap();
         let cells = section.lines().filter_map(|line| line.split('|').nth(1));
         let listed: Vec<_> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
         assert_eq!(listed, RESERVED.iter().map(|key| key.path).collect::<Vec<_>>());

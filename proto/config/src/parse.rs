@@ -100,7 +100,8 @@ fn duration(text: &str, low: u64, high: u64) -> Result<Value, String> {
     if (low..=high).contains(&found.0) {
         return Ok(Value::from(found.0));
     }
-    let (low, high) = (jaco_model::Millis(low), jaco_model::Millis(high));
+    let low = jaco_model::Millis(low);
+    let high = jaco_model::Millis(high);
     Err(format!("expected a duration from {low} to {high}"))
 }
 

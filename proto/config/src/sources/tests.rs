@@ -138,7 +138,7 @@ fn booleans_have_the_spellings_of_yaml() {
         load_text(text, &[("JACO_INGRESS_ENABLED", "False")]).unwrap();
     assert!(config.acme_skip_staging && config.admission.require_label);
     assert!(!config.acme_enabled && !config.ingress.enabled);
-    let shown = |key| effective.iter().find(|it| it.key == key).unwrap().value.as_str();
+    let shown = |key| effective.iter().find(|setting| setting.key == key).unwrap().value.as_str();
     assert_eq!([shown("acme_skip_staging"), shown("node_labels")], ["true", "db=True"]);
     assert!(load_text("acme_enabled: tRue\n", &[]).is_err());
 }
