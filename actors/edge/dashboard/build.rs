@@ -28,7 +28,11 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Returns `None` for a file that is no part of the page, such as an editor's backup.
 fn media_type(name: &str) -> Option<&'static str> {
-    match name.rsplit_once('.').filter(|_| !name.starts_with('.'))?.1 {
+    if name.starts_with('.') {
+        return None;
+    }
+    let (_, extension) = name.rsplit_once('.')?;
+    match extension {
         "html" => Some("text/html; charset=utf-8"),
         "css" => Some("text/css; charset=utf-8"),
         "js" => Some("text/javascript; charset=utf-8"),

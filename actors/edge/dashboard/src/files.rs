@@ -56,7 +56,8 @@ mod tests {
         for script in html.split("<script").skip(1) {
             assert!(script.split_once('>').unwrap().1.starts_with("</script>"), "{script}");
         }
-        let links = [" src=\"", " href=\""].into_iter().flat_map(|it| html.split(it).skip(1));
+        let links =
+            [" src=\"", " href=\""].into_iter().flat_map(|attribute| html.split(attribute).skip(1));
         for link in links.map(|rest| rest.split(['"', '#']).next().unwrap()) {
             let path = format!("/{}", link.trim_start_matches("./").trim_start_matches('/'));
             assert!(file(&path).is_some(), "{link}");
@@ -67,6 +68,6 @@ mod tests {
     fn a_browser_keeps_a_file_only_with_its_tag() {
         let file = File { bytes: b"", media_type: "", etag: "\"a\"" };
         let tags = [Some("\"a\""), Some("\"b\", W/\"a\""), Some("\"b\""), Some("a"), None];
-        assert_eq!(tags.map(|it| file.is_cached(it)), [true, true, false, false, false]);
+        assert_eq!(tags.map(|tag| file.is_cached(tag)), [true, true, false, false, false]);
     }
 }

@@ -21,8 +21,8 @@ impl Provenance<'_> {
     /// Refuses a call that the page at `own_origin`, such as `https://example.com`, has not made.
     pub fn check(&self, own_origin: &str) -> Result<(), Fault> {
         // `same-site` is not enough: it includes other ports and sibling domains.
-        let reason = if self.origin.is_some_and(|it| !it.eq_ignore_ascii_case(own_origin))
-            || self.fetch_site.is_some_and(|it| it != "same-origin")
+        let reason = if self.origin.is_some_and(|origin| !origin.eq_ignore_ascii_case(own_origin))
+            || self.fetch_site.is_some_and(|site| site != "same-origin")
         {
             "the request does not come from the dashboard's page"
         } else if self.marker.is_none() {
@@ -38,7 +38,7 @@ impl Provenance<'_> {
 /// Refuses a `Host` that is none of the server's `own`. This defeats DNS rebinding, in which another
 /// site points its name at the server's address.
 pub fn check_host(host: Option<&str>, own: &[&str]) -> Result<(), Fault> {
-    if host.is_some_and(|host| own.iter().any(|it| it.eq_ignore_ascii_case(host))) {
+    if host.is_some_and(|host| own.iter().any(|own_host| own_host.eq_ignore_ascii_case(host))) {
         return Ok(());
     }
     let message = format!("the dashboard is served only as {}", own.join(" or "));

@@ -50,9 +50,11 @@ impl FactSources {
         );
         let names = dns_facts(look, self.dns.as_ref());
         let door = look.host.as_deref().map(|host| ingress_facts(host, &self));
-        let (index, suspects) = (self.state.applied_index, self.suspects);
+        let index = self.state.applied_index;
+        let suspects = self.suspects;
         let stopped = self.children.into_iter().filter(|child| !child.is_running);
-        let failing = stopped.filter_map(|it| Some((it.name.to_owned(), it.failure?))).collect();
+        let failing =
+            stopped.filter_map(|child| Some((child.name.to_owned(), child.failure?))).collect();
         Facts { index, suspects, filter, mesh, bridges, names, container, door, failing }
     }
 }
@@ -157,7 +159,8 @@ fn ingress_facts(host: &str, sources: &FactSources) -> IngressFacts {
         let all = driver.open().into_iter().filter(move |key| key.kind == kind);
         all.map(|key| key.address.to_string()).collect()
     };
-    let (table, closed) = (driver.table(), sources.closed.iter());
+    let table = driver.table();
+    let closed = sources.closed.iter();
     let site = driver.virtual_host(host);
     let targets = site.iter().flat_map(|site| &site.routes);
     let upstreams = targets.filter_map(|route| {

@@ -121,14 +121,16 @@ impl TakeInventory {
         }
         if !request.compose_keys.is_empty() {
             let mut listed = engine()?.foreign_volumes().await.map_err(docker_error)?;
-            listed.retain(|it| names.in_engine(&it.name).is_some());
-            found
-                .compose_volumes
-                .extend(listed.iter().filter_map(|it| of_compose(it, &request.compose_keys)));
+            listed.retain(|volume| names.in_engine(&volume.name).is_some());
+            found.compose_volumes.extend(
+                listed.iter().filter_map(|volume| of_compose(volume, &request.compose_keys)),
+            );
         }
         let lookups = request.paths.iter().map(|path| path_content(connected.as_ref(), path));
         for (path, content) in request.paths.iter().zip(join_all(lookups).await) {
-            found.paths.extend(content.map(|it| (path.clone(), it != PathContent::Missing)));
+            found
+                .paths
+                .extend(content.map(|content| (path.clone(), content != PathContent::Missing)));
             if content == Some(PathContent::EmptyDirectory) {
                 found.empty_paths.insert(path.clone());
             }
@@ -153,7 +155,7 @@ async fn list_writers(
     let sources: Vec<_> = sources.into_iter().map(locate).collect();
     let real = engine.real_paths(sources.iter().map(|(location, _)| location.clone()).collect());
     let (mut writers, real) = try_join(engine.writers(cluster_id, None), real).await?;
-    for mount in writers.iter_mut().flat_map(|it| &mut it.mounts) {
+    for mount in writers.iter_mut().flat_map(|writer| &mut writer.mounts) {
         mount.source = names.in_specs(&mount.source);
     }
     let real = sources.into_iter().filter_map(|(at, name)| Some((name, real.get(&at)?.clone())));

@@ -95,10 +95,11 @@ impl ReadLogs {
         let LogQuery { follow, since, until, tail } = selection.query;
         let ended_run = selection.is_ended_run.then_some(EndedRun { until });
         let status = &instance.status;
-        let restart =
-            status.started_at.filter(|_| ended_run.is_some() && status.state.has_process());
+        let has_restarted = ended_run.is_some() && status.state.has_process();
+        let restart = if has_restarted { status.started_at } else { None };
         let until = until.into_iter().chain(restart).min();
-        let (instance, host) = (instance.clone(), host.to_owned());
+        let instance = instance.clone();
+        let host = host.to_owned();
         ReadLogs { instance, host, follow, since, until, tail, ended_run }
     }
 
@@ -115,8 +116,10 @@ impl ReadLogs {
             })?;
             if let Some(EndedRun { until }) = ended_run {
                 let narrowed = driver.ended_run(&engine, &container, LogQuery { until, ..query });
-                query =
-                    engine.unless_stalled(&container, narrowed).await.map_err(|it| fault(&it))?;
+                query = engine
+                    .unless_stalled(&container, narrowed)
+                    .await
+                    .map_err(|error| fault(&error))?;
             }
             let is_whole = since.is_none() && tail.is_none();
             let (lines, mut is_cut) = match engine.logs(&container, query.clone()).await {

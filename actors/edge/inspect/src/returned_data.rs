@@ -14,7 +14,8 @@ const INTERVAL: Duration = Duration::from_secs(3);
 pub async fn take_back_data(cluster: impl Cluster) {
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let (state, Some(me)) = (cluster.states().borrow().clone(), cluster.me()) else { continue };
+        let state = cluster.states().borrow().clone();
+        let Some(me) = cluster.me() else { continue };
         if let Err(fault) = take_back(&cluster, &state, &me).await {
             tracing::debug!(%fault, "cannot take back this host's data yet");
         }
@@ -23,27 +24,28 @@ pub async fn take_back_data(cluster: impl Cluster) {
 
 async fn take_back(cluster: &impl Cluster, state: &State, me: &NodeId) -> Result<(), Fault> {
     let is_mine = |old: &NodeId| state.returned_node(old).is_some_and(|node| node.id == *me);
-    if !state.tombstones.values().any(|it| is_mine(&it.node)) {
+    if !state.tombstones.values().any(|tombstone| is_mine(&tombstone.node)) {
         return Ok(());
     }
     // The removal has moved the written copies of project files to `changed-files`.
-    let is_file = |lost: &LostData| state.volumes_named(&lost.name).any(|it| it.is_written_file());
+    let is_file =
+        |lost: &LostData| state.volumes_named(&lost.name).any(|volume| volume.is_written_file());
     let mut lost = state.lost_data();
-    lost.retain(|it| is_mine(&it.node) && !is_file(it));
+    lost.retain(|data| is_mine(&data.node) && !is_file(data));
     let mut request = InventoryRequest::default();
-    for it in &lost {
-        if it.is_path() { &mut request.paths } else { &mut request.volumes }
-            .insert(it.name.clone());
+    for data in &lost {
+        let names = if data.is_path() { &mut request.paths } else { &mut request.volumes };
+        names.insert(data.name.clone());
     }
     let mut found = cluster.rpc().call(me, TakeInventory(request)).await?;
     // Setting up a new host may leave empty directories in the same places.
     if found.volumes.is_empty() && !found.paths.keys().any(|path| found.has_content(path)) {
         found.paths.clear();
     }
-    let is_here = |it: &&LostData| {
-        found.volumes.contains_key(&it.name) || found.paths.get(&it.name) == Some(&true)
+    let is_here = |data: &&LostData| {
+        found.volumes.contains_key(&data.name) || found.paths.get(&data.name) == Some(&true)
     };
-    for command in lost.iter().filter(is_here).filter_map(|it| claim(state, me, it)) {
+    for command in lost.iter().filter(is_here).filter_map(|data| claim(state, me, data)) {
         cluster.propose(command).await?;
     }
     Ok(())
@@ -51,14 +53,23 @@ async fn take_back(cluster: &impl Cluster, state: &State, me: &NodeId) -> Result
 
 /// Returns the command that records the data as this node's, unless that is done.
 fn claim(state: &State, me: &NodeId, lost: &LostData) -> Option<Command> {
-    let (name, from) = (lost.name.clone(), lost.node.clone());
+    let name = lost.name.clone();
+    let from = lost.node.clone();
     let own = state.volumes.get(&(name.clone(), me.clone()));
     if state.feature_level() >= level::LOST_DATA {
         let is_wanted = own.is_none_or(|own| !own.removing);
         return is_wanted.then(|| Command::AdoptVolume { name, from, to: me.clone() });
     }
-    let old = state.volumes.get(&(name.clone(), from)).filter(|_| own.is_none())?;
-    let (deployment, key, driver) = (old.deployment.clone(), old.key.clone(), old.driver.clone());
-    let volumes = vec![VolumeReport { name, deployment, key, driver, present: true }];
+    if own.is_some() {
+        return None;
+    }
+    let old = state.volumes.get(&(name.clone(), from))?;
+    let volumes = vec![VolumeReport {
+        name,
+        deployment: old.deployment.clone(),
+        key: old.key.clone(),
+        driver: old.driver.clone(),
+        present: true,
+    }];
     Some(Command::Report { node: me.clone(), instances: Vec::new(), volumes })
 }

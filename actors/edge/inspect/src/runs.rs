@@ -25,7 +25,8 @@ pub async fn serve_runs(cluster: impl Cluster, driver: Arc<OnceLock<DriverHandle
 }
 
 async fn run_commands(cluster: &impl Cluster, driver: &OnceLock<DriverHandle>) {
-    let (mut states, mut taken) = (cluster.states(), BTreeSet::new());
+    let mut states = cluster.states();
+    let mut taken = BTreeSet::new();
     let mut commands = FuturesUnordered::new();
     loop {
         let state = states.borrow_and_update().clone();
@@ -106,9 +107,14 @@ fn waiting_reason(
     if run.state.has_ended() {
         let unknown = || Fault::new(ErrorCode::RunCanceled, format!("{id} has ended"));
         let fault = run.fault.clone().unwrap_or_else(unknown);
-        return Err(run.exit_code.into_iter().fold(fault, |it, code| it.with("exit_status", code)));
+        return Err(match run.exit_code {
+            Some(code) => fault.with("exit_status", code),
+            None => fault,
+        });
     }
-    let Some(status) = state.instances.get(instance).map(|it| &it.status) else { return Ok(None) };
+    let Some(status) = state.instances.get(instance).map(|instance| &instance.status) else {
+        return Ok(None);
+    };
     Ok(match &status.fault {
         Some(fault) => Some(format!("Waiting: {}", fault.message)),
         None if status.state == InstanceState::Pulling => {

@@ -34,7 +34,7 @@ impl MeasureUsage {
         let before = blocking(move || {
             let hidden = || unreadable("/proc hides the processes of containers (hidepid)");
             let found = Cgroup::find(&self.containers).ok_or_else(hidden)?;
-            let read = |(id, it): (String, Cgroup)| Some((id, reading(&it)?, it));
+            let read = |(id, cgroup): (String, Cgroup)| Some((id, reading(&cgroup)?, cgroup));
             let has_processes = !found.is_empty();
             let before: Vec<_> = found.into_iter().filter_map(read).collect();
             if has_processes && before.is_empty() {
@@ -44,7 +44,7 @@ impl MeasureUsage {
         });
         let before = before.await?;
         tokio::time::sleep(INTERVAL).await;
-        let measure = |(id, before, it)| Some((id, usage(before, reading(&it)?)));
+        let measure = |(id, before, cgroup)| Some((id, usage(before, reading(&cgroup)?)));
         blocking(move || Ok(before.into_iter().filter_map(measure).collect())).await
     }
 }

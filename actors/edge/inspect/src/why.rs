@@ -37,10 +37,11 @@ pub async fn why(
     question: WhyQuestion,
 ) -> Result<WhyView, Fault> {
     let case = Diagnosis::new(state.clone(), &question)?;
-    let facts = join_all(case.requests().into_iter().map(|(node, it)| facts_of(&rpc, node, it)));
+    let facts =
+        join_all(case.requests().into_iter().map(|(node, request)| facts_of(&rpc, node, request)));
     let (facts, resolved) = tokio::join!(facts, resolve(&resolvers, case.host()));
     let facts = facts.into_iter().collect();
-    let own_certificate = case.host().and_then(|it| custom_certificate_expiry(&state, it));
+    let own_certificate = case.host().and_then(|host| custom_certificate_expiry(&state, host));
     Ok(case.explain(&Observations { facts, suspects, resolved, own_certificate, now }))
 }
 

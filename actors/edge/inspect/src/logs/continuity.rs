@@ -54,7 +54,8 @@ impl Continuity {
     /// requests, so a pause that follows little output must be longer.
     fn is_jump(&self, ts: &str) -> Option<bool> {
         let ms = |ts: &str| WallMs::parse_rfc3339(ts).map(|at| at.0);
-        let (last, next) = (ms(&self.recent.back()?.1)?, ms(ts)?);
+        let last = ms(&self.recent.back()?.1)?;
+        let next = ms(ts)?;
         let shortest = match (self.bytes, self.recent.len()) {
             (BUFFERED_BYTES.., _) => JUMP_MS,
             (_, REMEMBERED) => last.saturating_sub(ms(&self.recent.front()?.1)?).max(4 * JUMP_MS),

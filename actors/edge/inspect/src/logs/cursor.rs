@@ -92,7 +92,8 @@ mod tests {
         let groups = prop::collection::vec(prop::collection::vec("[ab]", 1..4), 1..12);
         (times, groups).prop_map(|(times, groups)| {
             let line = |ts: u8, line| LogLine { ts: ts.to_string(), line, ..LogLine::default() };
-            let group = |(ts, texts): (u8, Vec<_>)| texts.into_iter().map(move |it| line(ts, it));
+            let group =
+                |(ts, texts): (u8, Vec<_>)| texts.into_iter().map(move |text| line(ts, text));
             times.into_iter().zip(groups).flat_map(group).collect()
         })
     }

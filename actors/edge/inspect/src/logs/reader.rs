@@ -180,7 +180,8 @@ impl LogReader {
         while let Some(LogEntry { line, is_cut }) = read.next().await? {
             let verdict = skip.judge(&line);
             let is_new = verdict == Verdict::New;
-            let is_doubted = continuity.as_mut().is_some_and(|it| it.doubts(&line, is_new));
+            let is_doubted =
+                continuity.as_mut().is_some_and(|continuity| continuity.doubts(&line, is_new));
             if is_cut && self.cursor().is_none() && self.expects_first_lines() {
                 self.report_gap("the log no longer has its first lines", Some(&line.ts)).await;
             }
@@ -208,11 +209,13 @@ impl LogReader {
     async fn read_tail(&mut self, subject: &LogSubject) -> Result<Ended, Fault> {
         let mut selection = self.wanted.clone();
         selection.query.follow = false;
-        let (wanted, mut count) = (selection.query.tail.unwrap_or(0), 0);
+        let wanted = selection.query.tail.unwrap_or(0);
+        let mut count = 0;
         // The last line is not sent then, but marks the place.
         let mut read =
             self.open(subject, if wanted == 0 { Selection::tail(Some(1)) } else { selection })?;
-        let (mut first, mut position) = (None, LogPosition::Start);
+        let mut first = None;
+        let mut position = LogPosition::Start;
         while let Some(LogEntry { line, .. }) = read.next().await? {
             first.get_or_insert_with(|| line.ts.clone());
             count += 1;
@@ -239,13 +242,15 @@ impl LogReader {
         subject: &LogSubject,
         cursor: LogCursor,
     ) -> Result<(Option<u64>, Skip), Fault> {
-        let (mut next, mut is_short) = (None, false);
+        let mut next = None;
+        let mut is_short = false;
         for tail in TAILS {
             if is_short && tail.is_some() {
                 continue;
             }
             let mut read = self.open(subject, Selection::tail(tail))?;
-            let (mut seen, mut has_other_time) = (0, false);
+            let mut seen = 0;
+            let mut has_other_time = false;
             next = None;
             while let Some(LogEntry { line, .. }) = read.next().await? {
                 seen += 1;
@@ -327,12 +332,15 @@ impl LogReader {
             return Some(false);
         }
         // One failure is not worth a warning, unless it has taken long.
-        let (earlier, is_stalled) = (self.failures, fault.detail("reason") == Some(STALLED));
+        let earlier = self.failures;
+        let is_stalled = fault.detail("reason") == Some(STALLED);
         self.failures = earlier.saturating_add(if is_stalled { 2 } else { 1 });
         self.is_delayed = true;
         if earlier < 2 && self.failures >= 2 {
-            let last = self.cursor().map(|it| format!(" after its line of {}", it.ts));
-            let (name, last, reason) = (self.name(), last.unwrap_or_default(), &fault.message);
+            let last = self.cursor().map(|cursor| format!(" after its line of {}", cursor.ts));
+            let last = last.unwrap_or_default();
+            let name = self.name();
+            let reason = &fault.message;
             let message =
                 format!("logs of {name} interrupted at {}{last}: {reason}; retrying", now());
             self.send(LogEvent::Interrupted(self.about(Fault { message, ..fault }))).await;

@@ -65,11 +65,14 @@ async fn execute(
     let Some(exec) = &current.exec_id else { return Ok(None) };
     let stop = async move {
         let _ = states
-            .wait_for(|state| is_settled(state, &run.id, |it| it.stop_cause().is_some()))
+            .wait_for(|state| is_settled(state, &run.id, |run| run.stop_cause().is_some()))
             .await;
     };
-    let Some(Prepared { engine, container, .. }) = prepared.filter(|it| it.exec == *exec) else {
-        return driver.adopt_exec(exec, stop.boxed()).await.map(Some).map_err(|it| failure(&it));
+    let Some(Prepared { engine, container, .. }) =
+        prepared.filter(|prepared| prepared.exec == *exec)
+    else {
+        let adopted = driver.adopt_exec(exec, stop.boxed()).await;
+        return adopted.map(Some).map_err(|error| failure(&error));
     };
     if current.stop_cause().is_some() || current.state.has_ended() {
         return Ok(None);
@@ -87,7 +90,7 @@ async fn execute(
 
 async fn prepare(driver: &DriverHandle, state: &State, run: &Run) -> Result<Prepared, Fault> {
     let replica = run.instance.as_ref().and_then(|id| state.instances.get(id));
-    let container = replica.and_then(|it| it.status.container_id.clone());
+    let container = replica.and_then(|replica| replica.status.container_id.clone());
     let container =
         container.ok_or_else(|| Fault::new(ErrorCode::NotFound, "its replica has no container"))?;
     let connected = async {
@@ -99,11 +102,11 @@ async fn prepare(driver: &DriverHandle, state: &State, run: &Run) -> Result<Prep
         }
     };
     let engine = timeout(ENGINE_WITHIN, connected).await.map_err(|_| engine_unavailable())?;
-    let (command, user) =
-        (run.options.command.clone().unwrap_or_default(), run.options.user.clone());
+    let command = run.options.command.clone().unwrap_or_default();
+    let user = run.options.user.clone();
     engine.until_unlocked(&container).await;
     let spec = ProcessSpec { command, user, ..ProcessSpec::default() };
-    let exec = engine.create_exec(&container, spec).await.map_err(|it| failure(&it))?;
+    let exec = engine.create_exec(&container, spec).await.map_err(|error| failure(&error))?;
     Ok(Prepared { engine, container, exec })
 }
 
@@ -117,8 +120,9 @@ async fn report_until(
 ) {
     let mut states = cluster.states();
     while !is_settled(&states.borrow(), run, is_done) {
-        let (node, report) = (me.clone(), report.clone());
-        let proposed = cluster.propose(Command::ReportExec { node, run: run.clone(), report });
+        let command =
+            Command::ReportExec { node: me.clone(), run: run.clone(), report: report.clone() };
+        let proposed = cluster.propose(command);
         if let Err(fault) = proposed.await {
             tracing::debug!(%run, %fault, "cannot report a run yet");
         }

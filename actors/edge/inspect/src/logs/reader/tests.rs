@@ -206,7 +206,7 @@ fn the_kept_lines_of_a_removed_container_do_not_look_whole() {
         let mut follower = Follower::new(LogPosition::Tail, LogQuery::default());
         follower.write(2, 1);
         follower.log.borrow_mut().rotated = 1;
-        follower.subject.send_modify(|it| it.is_gone = is_gone);
+        follower.subject.send_modify(|subject| subject.is_gone = is_gone);
         follower.read();
         assert_eq!(follower.numbers, [1]);
         assert_eq!(follower.gaps.len(), usize::from(is_gone));
@@ -229,14 +229,16 @@ fn an_outage_and_its_gap_are_each_reported_once_with_their_times() {
     let mut follower = Follower::new(LogPosition::Start, LogQuery::default());
     follower.write(1, 1);
     follower.read();
-    follower.subject.send_modify(|it| it.reach = Reach::Silent);
+    follower.subject.send_modify(|subject| subject.reach = Reach::Silent);
     assert_eq!([(); 3].map(|()| follower.read()), [false; 3]);
     follower.write(1, 2);
     follower.write(1, 3);
     follower.log.borrow_mut().rotated = 2;
-    follower.subject.send_modify(|it| it.reach = Reach::Answers);
+    follower.subject.send_modify(|subject| subject.reach = Reach::Answers);
     follower.read();
-    follower.subject.send_modify(|it| (it.reach, it.is_gone) = (Reach::Removed, true));
+    follower
+        .subject
+        .send_modify(|subject| (subject.reach, subject.is_gone) = (Reach::Removed, true));
     assert!(follower.read());
     let [interrupted, gap, resumed, removed] = &follower.warnings[..] else {
         panic!("{:?}", follower.warnings)
@@ -265,7 +267,7 @@ fn a_silent_read_ends_if_its_node_lacks_the_engine() {
     let mut follower = Follower::new(LogPosition::Start, LogQuery::default());
     follower.reader.open = Box::new(|_, _| stream::pending().boxed());
     follower.reader.failures = 1;
-    follower.subject.send_modify(|it| it.reach = Reach::LacksEngine);
+    follower.subject.send_modify(|subject| subject.reach = Reach::LacksEngine);
     assert!(!follower.read());
     assert!(follower.warnings[0].ends_with("a: the Docker Engine does not answer; retrying"));
 }
@@ -277,9 +279,9 @@ fn a_selection_before_the_kept_lines_is_a_gap_unless_it_is_before_the_instance()
         let mut follower = Follower::new(LogPosition::Tail, query);
         follower.reader.wanted.query.follow = false;
         follower.reader.open = failing(LogError::NotKept);
-        follower
-            .subject
-            .send_modify(|it| (it.instance.created_at, it.is_last) = (WallMs(10), true));
+        follower.subject.send_modify(|subject| {
+            (subject.instance.created_at, subject.is_last) = (WallMs(10), true)
+        });
         assert!(follower.read());
         assert_eq!(follower.gaps.len(), gaps);
     }
