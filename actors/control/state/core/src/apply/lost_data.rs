@@ -1,7 +1,7 @@
 //! Passes a volume or host directory of a removed node on to a member.
 
 use super::node::unknown_node;
-use super::{Tx, data_constraints, folders};
+use super::{Tx, data_constraints, directories};
 use crate::host_of;
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, Volume};
@@ -20,7 +20,7 @@ pub(super) fn adopt(
     match lost {
         Some(lost) if lost.is_path() => {
             data_constraints::check_adoption(tx.state, name, to)?;
-            folders::adopt(tx, name, from, to)?;
+            directories::adopt(tx, name, from, to)?;
             data_constraints::release(tx, name, from, Some(to));
         }
         Some(_) => adopt_volume(tx, name, from, to)?,

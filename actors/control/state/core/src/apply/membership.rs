@@ -10,7 +10,7 @@
 
 use super::node::{invalid, unknown_node};
 use super::report::end_instance;
-use super::{Tx, address, folders, restart, volume};
+use super::{Tx, address, directories, restart, volume};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
@@ -201,7 +201,7 @@ fn retry_rejoin(tx: &Tx<'_>, member: &Node, old_raft_id: u64) -> Result<Reply, F
 }
 
 pub(super) fn add_tombstone(tx: &mut Tx<'_>, member: &Node, rejoined: bool) {
-    let folders = if rejoined { Vec::new() } else { folders::left_on(tx.state, member) };
+    let folders = if rejoined { Vec::new() } else { directories::left_on(tx.state, member) };
     tx.state.put(Tombstone {
         folders,
         raft_id: member.raft_id,

@@ -58,7 +58,7 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     // A first start waits for the report of its container, which may still be `pending`.
     let is_created = report.container_id.is_some() && instance.status.container_id.is_none();
     if is_created || from.has_process() != report.state.has_process() {
-        super::folders::record(tx, &instance);
+        super::directories::record(tx, &instance);
     }
     let instance =
         Instance { status: next_status(&instance.status, report), ..(*instance).clone() };

@@ -2,7 +2,7 @@
 
 use super::data::copies;
 use super::node::invalid;
-use super::{Tx, data_constraints, folders};
+use super::{Tx, data_constraints, directories};
 use crate::{State, host_of};
 use jaco_model::command::{Reply, VolumeReport};
 use jaco_model::entity::{AuditType, Deployment, Desired, Instance, Slot, Volume};
@@ -260,7 +260,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     if existing.iter().any(|it| tx.state.nodes.contains_key(&it.node)) {
         copies::check_not_restoring(tx.state, name)?;
     }
-    let is_path = node.is_some_and(|node| !folders::give_up(tx, name, node).is_empty());
+    let is_path = node.is_some_and(|node| !directories::give_up(tx, name, node).is_empty());
     if existing.is_empty() && !is_path {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no volume \"{name}\""));
         return Err(fault.with("kind", "volume").with("name", name));

@@ -8,7 +8,7 @@ use super::{advance, audit, copies, fail, groups, restores};
 use crate::apply::report::end_instance;
 use crate::apply::restart::{request_replacement, resume};
 use crate::apply::schedule::stale;
-use crate::apply::{Tx, data_constraints, folders};
+use crate::apply::{Tx, data_constraints, directories};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::query::{DataGroup, PartSource, replica_in};
 use crate::{State, host_of};
@@ -256,8 +256,8 @@ fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId)
         }
         let last = before.last_instance(name, &service.name, &slot);
         for folder in before.folders_on(node, name, service, &slot, last) {
-            folders::give_up(tx, &folder.path, old);
-            folders::move_to(tx, &folder, node);
+            directories::give_up(tx, &folder.path, old);
+            directories::move_to(tx, &folder, node);
             data_constraints::release(tx, &folder.path, old, Some(node));
         }
         if let Some(replica) = tx.state.replicas.get(&replica_in(name, &service.name, &slot)) {
