@@ -54,7 +54,7 @@ pub use instance::{
 pub use keyring::{Keyring, KeyringMember};
 pub use node::{
     Capacity, ClusterCaPem, ClusterMeta, Drain, JoinToken, JoinTokenUse, Leaving, Node, NodeFacts,
-    NodeStatus, Platform, Tombstone, WrittenFolder,
+    NodeStatus, Platform, Tombstone, WrittenDirectory,
 };
 pub use recovery::{BackupSchedule, Lineage, LogOutline, Recovery, RecoveryKind};
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};

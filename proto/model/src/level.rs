@@ -73,8 +73,8 @@ pub const WRITER_LISTS: u32 = 6;
 /// Nodes record the project files that containers have written to.
 pub const WRITTEN_FILES: u32 = 6;
 
-/// Enables [`crate::entity::Node::folders`].
-pub const WRITTEN_FOLDERS: u32 = 6;
+/// Enables [`crate::entity::Node::directories`].
+pub const WRITTEN_DIRECTORIES: u32 = 6;
 
 /// Nodes expand templates in mounts, and templates other than a bare placeholder.
 pub const MOUNT_TEMPLATES: u32 = 6;

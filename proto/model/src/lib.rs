@@ -11,6 +11,7 @@ pub mod access;
 pub mod catalog;
 pub mod client_address;
 pub mod command;
+pub mod data;
 pub mod entity;
 pub mod error;
 pub mod event;

@@ -1,5 +1,6 @@
 //! Naming rules for replicas, networks, volumes and domains. Users' scripts depend on these names.
 
+use crate::entity::Slot;
 use crate::{DeploymentName, Generation, InstanceId, NodeName, ReplicaId, ServiceName};
 
 /// Name of the WireGuard interface, shared by the mesh, the firewall and the engine's networks.
@@ -20,6 +21,14 @@ pub fn global_replica_id(
     node: &NodeName,
 ) -> ReplicaId {
     ReplicaId::new(format!("{deployment}-{service}-{node}"))
+}
+
+/// Returns the id of the replica in a slot.
+pub fn replica_in(deployment: &DeploymentName, service: &ServiceName, slot: &Slot) -> ReplicaId {
+    match slot {
+        Slot::Index(index) => replica_id(deployment, service, *index),
+        Slot::Node(host) => global_replica_id(deployment, service, host),
+    }
 }
 
 /// Returns the id of an instance, which is also the name of its container.

@@ -108,7 +108,7 @@ pub(crate) fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> C
         for mount in entries(repository, service.subtree).iter().filter(|node| node.is_dir()) {
             let target = format!("/{}", name(mount).replace("%2F", "/").replace("%25", "%"));
             parts.push(Part {
-                kind: PartKind::Folder,
+                kind: PartKind::Directory,
                 service: name(&service).as_str().into(),
                 target,
             });

@@ -34,7 +34,7 @@ impl Tree {
         let mut root = open_directory(CWD, place.directory.as_os_str());
         let mut single = None;
         // The state guesses the type from the name, and takes `Caddyfile` for a directory.
-        if place.part.kind == PartKind::Folder
+        if place.part.kind == PartKind::Directory
             && matches!(root, Err(Errno::NOTDIR))
             && let Some((above, name)) = place.directory.parent().zip(place.directory.file_name())
         {

@@ -202,7 +202,7 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
     let operation = state.open_operation(&group.key);
     let parts = group.parts.iter().map(|(part, _)| match &part.kind {
         PartKind::Volume(key) => key.clone(),
-        PartKind::Anonymous | PartKind::Folder => part.target.clone(),
+        PartKind::Anonymous | PartKind::Directory => part.target.clone(),
     });
     OverviewGroup {
         name: group.key.to_string(),

@@ -18,6 +18,7 @@ pub(crate) mod listing;
 pub(crate) mod operations;
 mod promote;
 pub(crate) mod restore;
+pub(crate) mod restore_node;
 pub(crate) mod source;
 mod switch;
 pub(crate) mod targets;

@@ -4,9 +4,10 @@ use crate::volume_backups::command;
 use crate::volumes::{PATH_DRIVER, select};
 use jaco_endpoints::view::{RemovedVolumeView, UnsavedFiles, VolumeView};
 use jaco_model::command::{Command, DataChange};
+use jaco_model::data::DataSource;
 use jaco_model::entity::{CopyKey, Part, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
-use jaco_state::{PartSource, State, host_of};
+use jaco_state::{State, host_of};
 use std::collections::BTreeMap;
 
 /// Adds the copies that `volumes` lack, each after its volume, and the times of the last backups.
@@ -44,7 +45,7 @@ fn last_backups(state: &State) -> BTreeMap<(String, NodeId), WallMs> {
         let is_held = |part: &Part| parts.is_empty() || parts.iter().any(|it| it.kind == part.kind);
         let held = group.parts.into_iter().filter(|(part, _)| is_held(part));
         for (_, source) in held {
-            if let (PartSource::Volume { name, .. }, Some(node)) = (source, &group.node) {
+            if let (DataSource::Volume { name, .. }, Some(node)) = (source, &group.node) {
                 times.insert((name, node.clone()), backup.time);
             }
         }
@@ -58,7 +59,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
         name: copy.key.name.clone(),
         deployment: copy.group.deployment.to_string(),
         host: host_of(state, &copy.key.node),
-        driver: if copy.is_folder() { PATH_DRIVER } else { "local" }.to_owned(),
+        driver: if copy.is_directory() { PATH_DRIVER } else { "local" }.to_owned(),
         lost: !state.nodes.contains_key(&copy.key.node),
         unsaved: state.unsaved_files_of(copy).map(UnsavedFiles::from),
         last_backup: record.and_then(|it| Some(it.last_backup.as_ref()?.time.to_string())),
@@ -95,7 +96,7 @@ pub(crate) fn removal(
         _ => fault,
     })?;
     let VolumeView { name, host, lost, location, .. } = view;
-    let data_kept = lost || name.starts_with('/') && location.is_none();
+    let data_kept = lost || (DataSource::parse(&name).is_directory() && location.is_none());
     let change = DataChange::RemoveCopy(CopyKey { name: name.clone(), node, number });
     Ok((command(change), RemovedVolumeView { name, host, data_kept, copy: Some(number) }))
 }
@@ -123,7 +124,7 @@ pub(crate) fn directory(
         let all = state.copies_named(name);
         all.filter(|it| host.is_none_or(|host| host == host_of(state, &it.key.node)))
     };
-    let primaries = copies().filter(|it| it.is_folder() && it.role == Role::Primary);
+    let primaries = copies().filter(|it| it.is_directory() && it.role == Role::Primary);
     match select(primaries.map(|it| (it.key.node.clone(), view(state, it))), name, host, "node") {
         Err(fault) if fault.code == ErrorCode::NotFound => {}
         selected => return selected.map(|(_, view)| view.copy),

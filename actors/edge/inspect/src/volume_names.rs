@@ -1,6 +1,7 @@
 //! Translates between the names of volumes in specs and those of their copies in one engine.
 
 use jaco_model::NodeId;
+use jaco_model::data::DataSource;
 use jaco_model::entity::Role;
 use jaco_runtime_core::{copy_at, volume_location};
 use jaco_state::State;
@@ -22,7 +23,7 @@ impl VolumeNames<'_> {
         let earlier = self.state.tombstones.values().map(|it| &it.node).filter(is_own);
         let mut nodes = [self.node].into_iter().chain(earlier);
         match nodes.find_map(|node| self.state.primary_copy(name, node)) {
-            _ if name.starts_with('/') => Some(name.to_owned()),
+            _ if DataSource::parse(name).is_directory() => Some(name.to_owned()),
             Some(primary) => Some(primary.location()),
             None => volume_location(self.state, name, self.node),
         }
@@ -35,7 +36,7 @@ impl VolumeNames<'_> {
     /// Returns the name under which a volume of the engine is compared with those of specs. A
     /// replaced original loses its plain name.
     pub(crate) fn in_specs(self, location: &str) -> String {
-        match copy_at(self.state, location, self.node).filter(|it| !it.is_folder()) {
+        match copy_at(self.state, location, self.node).filter(|it| !it.is_directory()) {
             Some(copy) if copy.role == Role::Primary => copy.key.name.clone(),
             Some(copy) => copy.key.numbered(),
             None => location.to_owned(),

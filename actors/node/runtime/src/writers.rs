@@ -9,6 +9,7 @@ use bollard::models::{ContainerSummary, ContainerSummaryStateEnum as Status, Mou
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use futures_util::future::join_all;
 use jaco_model::WallMs;
+use jaco_model::data::DataSource;
 use jaco_runtime_core::{DataMount, EngineFault, Label, SHARE_LABEL, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +54,7 @@ impl Engine {
         sources: BTreeSet<String>,
     ) -> Result<BTreeMap<String, String>, EngineFault> {
         let mut volumes = Vec::new();
-        if sources.iter().any(|source| !source.starts_with('/')) {
+        if sources.iter().any(|source| !DataSource::parse(source).is_directory()) {
             volumes = self.local_volumes().await?;
         }
         let volumes: BTreeMap<_, _> =

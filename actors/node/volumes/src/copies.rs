@@ -11,6 +11,7 @@ pub(crate) use neighbours::{Replaced, check_alone};
 use crate::agent::{Agent, Mounts};
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::command::DataReport;
+use jaco_model::data::DataSource;
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout};
@@ -36,7 +37,7 @@ pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
     for copy in &copies {
         volumes.own_copies.remove(&copy.key.numbered()).await?;
     }
-    if name.starts_with('/') {
+    if DataSource::parse(name).is_directory() {
         rename(volumes, &engine, name, primary, &copies).await?;
     } else {
         let mut mounts = Mounts::default();
@@ -54,7 +55,7 @@ pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
 
 /// Returns true if this node has a copy that is not the primary.
 pub(crate) async fn exists(engine: &Engine, copy: &VolumeCopy) -> Result<bool, Fault> {
-    if !copy.is_folder() {
+    if !copy.is_directory() {
         return has_volume(engine, &copy.location()).await;
     }
     let path = HostDirectory::find(engine, &copy.key.name).await?.numbered(copy.key.number);
@@ -72,7 +73,7 @@ pub(crate) async fn marks(
     mounts: &mut Mounts,
 ) -> Result<Vec<CopyAction>, Fault> {
     let mut actions = Vec::new();
-    for copy in copies.iter().filter(|copy| !copy.is_folder()) {
+    for copy in copies.iter().filter(|copy| !copy.is_directory()) {
         let layout = engine.volume_layout(&copy.location()).await.map_err(engine_fault)?;
         if let Some(VolumeLayout::Below(above)) = layout {
             let file = mounts.writable(AgentSource::Path(above)).join(Marker::FILE);
@@ -152,7 +153,7 @@ pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault
         if was_written(volumes, &engine, &copy).await? {
             return volumes.report(DataReport::Kept { copy: key.clone() }).await;
         }
-        if copy.is_folder() {
+        if copy.is_directory() {
             note_as_own(volumes, key).await?;
         }
     }
@@ -166,7 +167,7 @@ pub(crate) async fn remove(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault
 
 /// Deletes the data of a copy, if it exists.
 async fn delete(volumes: &Volumes, engine: &Engine, copy: &VolumeCopy) -> Result<(), Fault> {
-    if !copy.is_folder() {
+    if !copy.is_directory() {
         engine.remove_volume(&copy.location()).await.map_err(engine_fault)?;
         return Ok(());
     }
@@ -185,7 +186,7 @@ async fn was_written(volumes: &Volumes, engine: &Engine, copy: &VolumeCopy) -> R
     if !exists(engine, copy).await? {
         return Ok(false);
     }
-    let source = if copy.is_folder() {
+    let source = if copy.is_directory() {
         AgentSource::Path(
             HostDirectory::find(engine, &copy.key.name).await?.numbered(copy.key.number),
         )

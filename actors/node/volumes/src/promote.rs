@@ -21,7 +21,7 @@ pub(crate) async fn confirm(
         if !copies::exists(&engine, copy).await? {
             return Err(gone(&volumes.host(), copy));
         }
-        if copy.is_folder() {
+        if copy.is_directory() {
             let directory = HostDirectory::find(&engine, &key.name).await?;
             directory.check_replaceable(&engine, &state, key).await?;
         }

@@ -59,7 +59,7 @@ async fn fill(
     let mut copies = Vec::new();
     for (saved, key) in &work.copies {
         let copy = recorded_copy(&state, key)?;
-        let directory = if copy.is_folder() {
+        let directory = if copy.is_directory() {
             prepare_directory(volumes, &engine, &state, copy, &mut mounts).await?
         } else {
             prepare_volume(volumes, &engine, &state, copy, &mut mounts).await?
@@ -101,7 +101,7 @@ async fn check_names(volumes: &Volumes, engine: &Engine, work: &RestoreWork) -> 
     let mut free = 0;
     for (_, key) in &work.copies {
         let mut number = key.number;
-        while !key.name.starts_with('/')
+        while !key.source().is_directory()
             && copies::has_volume(engine, &numbered_copy(&key.name, number)).await?
         {
             taken.get_or_insert(key);

@@ -54,7 +54,7 @@ pub(crate) fn copy(name: &str, number: u32, role: Role) -> VolumeCopy {
     VolumeCopy {
         key: CopyKey { name: name.to_owned(), node: "me".into(), number },
         group: group("db"),
-        part: Part { kind: PartKind::Folder, service: "db".into(), target: "/data".to_owned() },
+        part: Part { kind: PartKind::Directory, service: "db".into(), target: "/data".to_owned() },
         role,
         epoch: 0,
         data_as_of: WallMs(0),

@@ -1,15 +1,19 @@
 //! Checks `backup`, `capture` and `max_pause` against the data of their services.
+//!
+//! The groups, and the rule that each has one backup, are those of the state machine.
 
 use super::Input;
 use super::backup::Backup;
 use super::capture::Tar;
 use super::context::{Context, Location, Spanned};
-use super::data_groups::{Storage, members, mounts_on, omitted};
 use super::service::Draft;
 use super::service_index::Services;
 use crate::Reason;
+use jaco_model::data::{self, DataUse, Declaration, Storage, declared_data, rivals_of_backup};
+use jaco_model::entity::Slot;
 use jaco_model::level;
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceSpec};
+use jaco_model::template::Task;
 use std::path::Path;
 
 /// Reports the keys that cannot work. A service without data gets backups of only its dump.
@@ -19,19 +23,27 @@ pub(super) fn check(
     spec: &mut DeploymentSpec,
     services: &Services<'_>,
 ) {
+    if services.iter().all(|draft| first_key(draft).is_none()) {
+        return;
+    }
+    let groups = data::groups(spec);
     let mut without_data = Vec::new();
     for draft in services.iter() {
         let Some(location) = first_key(draft) else { continue };
         let Some(service) = spec.services.get(&draft.name) else { continue };
         input.cluster.require(cx, location, "a backup of volumes", level::VOLUME_BACKUPS);
-        let group = Group { spec, draft, service, members: members(spec, service) };
-        if !group.check_single(cx, services, location) {
+        let Some(members) = groups.iter().find(|group| has_member(group, service)) else {
+            continue;
+        };
+        let group = Group { spec, draft, service, members };
+        if has_member(&rivals_of_backup(members), service) {
+            group.reject_second_backup(cx, location);
             continue;
         }
         group.check_commands(cx);
         match &draft.options.backup {
-            None => cx.warn(location, "ignored: the service has no backup"),
-            Some(backup) if group.mounts().next().is_some() => group.check_files(cx, backup),
+            None => group.warn_if_capture_is_ignored(cx, location),
+            Some(backup) if group.has_files(&backup.value) => group.check_files(cx, backup),
             Some(backup) => {
                 group.check_dump_alone(cx, backup);
                 without_data.push(&draft.name);
@@ -39,14 +51,50 @@ pub(super) fn check(
         }
     }
     for name in without_data {
-        if let Some(backup) = spec.services.get_mut(name).and_then(|it| it.backup.as_mut()) {
+        if let Some(backup) = spec.services.get_mut(name).and_then(|own| own.backup.as_mut()) {
             backup.files = false;
         }
     }
 }
 
 fn first_key(draft: &Draft) -> Option<&Location> {
-    draft.options.backup.as_ref().map(|it| &it.location).or(draft.options.capture.location())
+    let backup = draft.options.backup.as_ref();
+    backup.map(|backup| &backup.location).or(draft.options.capture.location())
+}
+
+fn has_member(group: &[&ServiceSpec], service: &ServiceSpec) -> bool {
+    group.iter().any(|member| member.name == service.name)
+}
+
+/// Returns the mounts of a service that count as files to back up: its parts, and two kinds of
+/// volumes that get another message. An undeclared one has an error, and one that binds a part of the
+/// system a warning.
+fn saved_mounts<'a>(spec: &DeploymentSpec, service: &'a ServiceSpec) -> Vec<&'a Mount> {
+    let task = Task::of_slot(spec, service, &Slot::Index(0));
+    let is_saved = |mount: &&Mount| {
+        let is_volume = matches!(mount.kind, MountKind::Volume { .. });
+        match DataUse::of_mount(spec, task, mount) {
+            Some(used) => used.is_part() || (is_volume && used.storage == Storage::System),
+            None => is_volume,
+        }
+    };
+    service.container.mounts.iter().filter(is_saved).collect()
+}
+
+/// Returns the reason why a backup lacks a mount that may have data.
+fn omission(used: &DataUse<'_>) -> Option<&'static str> {
+    match (used.declaration, used.storage) {
+        (_, Storage::Remote) => Some("that storage does not belong to a node"),
+        (_, Storage::SingleFile) => Some(
+            "a name with an extension counts as a single file; mount the directory above it, or \
+             mount it read-only",
+        ),
+        (Declaration::Volume(..), Storage::System) => Some("its device is a part of the system"),
+        (Declaration::Anonymous, _) if used.service.has_explicit_start_first() => {
+            Some("with start-first, an anonymous volume ends with its container; give it a name")
+        }
+        _ => None,
+    }
 }
 
 /// A service that has one of the keys, and its data group.
@@ -54,30 +102,53 @@ struct Group<'a> {
     spec: &'a DeploymentSpec,
     draft: &'a Draft,
     service: &'a ServiceSpec,
-    /// Includes `service`.
-    members: Vec<&'a ServiceSpec>,
+    /// Includes `service`. The first one names the group.
+    members: &'a [&'a ServiceSpec],
 }
 
 impl Group<'_> {
-    /// Returns the mounts that a backup of files has.
-    fn mounts(&self) -> impl Iterator<Item = &Mount> {
-        self.members.iter().flat_map(|it| mounts_on(self.spec, it, Storage::Local))
+    /// Returns the paths in the containers that a backup of files has.
+    fn targets(&self) -> impl Iterator<Item = &Path> {
+        let mounts = self.members.iter().flat_map(|member| saved_mounts(self.spec, member));
+        mounts.map(|mount| Path::new(&mount.target))
     }
 
-    /// Returns false if another member has one of the keys. The first by name gets no error.
-    fn check_single(&self, cx: &mut Context, services: &Services<'_>, location: &Location) -> bool {
-        let name = &self.service.name;
-        let others = self.members.iter().map(|it| &it.name).filter(|it| *it != name);
-        let has_key = |other: &_| services.enabled(other).and_then(first_key).is_some();
-        let Some(other) = others.filter(|it| has_key(it)).min() else { return true };
-        if other < name {
-            let message = format!(
-                "{name} shares its data with {other}, and one backup covers both; set backup, \
-                 capture and max_pause on only one of them"
-            );
-            cx.fail(location, Reason::Conflict, message);
+    /// Returns false if the backup can have only a dump. A service that only reads the files of
+    /// others also gets that if it has a dump, and settings that cannot work for those files.
+    fn has_files(&self, backup: &Backup) -> bool {
+        if !saved_mounts(self.spec, self.service).is_empty() {
+            return true;
         }
-        false
+        let is_unworkable = self.draft.options.capture.tar().is_some()
+            || backup.exclude.iter().any(|pattern| self.omits_all(&pattern.value));
+        let falls_back = is_unworkable && backup.dump.is_some() && backup.files.is_none();
+        self.targets().next().is_some() && !falls_back
+    }
+
+    fn omits_all(&self, pattern: &str) -> bool {
+        self.targets().all(|target| target.starts_with(pattern))
+    }
+
+    fn reject_second_backup(&self, cx: &mut Context, location: &Location) {
+        let message = format!(
+            "{} shares its data with {}, and one backup covers both; set backup, capture and \
+             max_pause on only one of them",
+            self.service.name, self.members[0].name
+        );
+        cx.fail(location, Reason::Conflict, message);
+    }
+
+    /// The backup of a group uses the `capture` of the first member that has one.
+    fn warn_if_capture_is_ignored(&self, cx: &mut Context, location: &Location) {
+        if self.members[0].backup.is_none() {
+            return cx.warn(location, "ignored: the service has no backup");
+        }
+        let deciding = self.members.iter().find(|member| member.capture.is_some());
+        if let Some(other) = deciding.filter(|member| member.name != self.service.name) {
+            let message =
+                format!("ignored: {} sets the capture of the data they share", other.name);
+            cx.warn(location, message);
+        }
     }
 
     fn check_commands(&self, cx: &mut Context) {
@@ -85,8 +156,9 @@ impl Group<'_> {
             return;
         }
         let options = &self.draft.options;
-        let tar = options.capture.tar().map(|it| &it.command.location);
-        for location in options.backup.iter().flat_map(|it| it.value.commands()).chain(tar) {
+        let tar = options.capture.tar().map(|tar| &tar.command.location);
+        for location in options.backup.iter().flat_map(|backup| backup.value.commands()).chain(tar)
+        {
             let message = format!(
                 "{} is a job, so it has no running replica for this command; move backup to a \
                  service that lasts",
@@ -97,7 +169,7 @@ impl Group<'_> {
     }
 
     fn check_files(&self, cx: &mut Context, backup: &Spanned<Backup>) {
-        if backup.value.files.as_ref().is_some_and(|it| !it.value) {
+        if backup.value.files.as_ref().is_some_and(|files| !files.value) {
             return self.warn_without_files(cx, &backup.value);
         }
         if let Some(tar) = self.draft.options.capture.tar() {
@@ -106,13 +178,15 @@ impl Group<'_> {
         for pattern in &backup.value.exclude {
             self.check_pattern(cx, pattern);
         }
-        for (mount, reason) in self.members.iter().flat_map(|it| omitted(self.spec, it)) {
-            cx.warn(&backup.location, format!("omits {}: {reason}", mount.target));
+        for used in self.members.iter().flat_map(|member| declared_data(self.spec, member)) {
+            if let Some(reason) = omission(&used) {
+                cx.warn(&backup.location, format!("omits {}: {reason}", used.target));
+            }
         }
     }
 
     fn check_dump_alone(&self, cx: &mut Context, backup: &Spanned<Backup>) {
-        let asks_for_files = backup.value.files.as_ref().is_some_and(|it| it.value);
+        let asks_for_files = backup.value.files.as_ref().is_some_and(|files| files.value);
         if backup.value.dump.is_some() && !asks_for_files {
             return self.warn_without_files(cx, &backup.value);
         }
@@ -129,7 +203,7 @@ impl Group<'_> {
     }
 
     fn warn_without_files(&self, cx: &mut Context, backup: &Backup) {
-        let exclude = backup.exclude.first().map(|it| &it.location);
+        let exclude = backup.exclude.first().map(|pattern| &pattern.location);
         for location in self.draft.options.capture.location().into_iter().chain(exclude) {
             cx.warn(location, "ignored: the backup has only the dump");
         }
@@ -137,9 +211,10 @@ impl Group<'_> {
 
     fn check_tar(&self, cx: &mut Context, Tar { into, .. }: &Tar) {
         // A restore puts the tar in place of the whole volume.
-        let is_whole = |it: &&Mount| !matches!(it.kind, MountKind::Volume { subpath: Some(_), .. });
-        let mounts = mounts_on(self.spec, self.service, Storage::Local).filter(is_whole);
-        let targets: Vec<&str> = mounts.map(|it| it.target.as_str()).collect();
+        let is_whole =
+            |mount: &&Mount| !matches!(mount.kind, MountKind::Volume { subpath: Some(_), .. });
+        let mounts = saved_mounts(self.spec, self.service).into_iter().filter(is_whole);
+        let targets: Vec<&str> = mounts.map(|mount| mount.target.as_str()).collect();
         if targets.contains(&into.value.as_str()) {
             return;
         }
@@ -155,15 +230,17 @@ impl Group<'_> {
     /// Compares the part of an absolute pattern before its first wildcard with the mounts.
     fn check_pattern(&self, cx: &mut Context, pattern: &Spanned<String>) {
         let whole = Path::new(&pattern.value);
-        let is_literal = |it: &&Path| !it.to_string_lossy().contains(['*', '?', '[']);
-        let Some(start) = whole.ancestors().find(is_literal).filter(|it| it.has_root()) else {
+        let is_literal = |path: &&Path| !path.to_string_lossy().contains(['*', '?', '[']);
+        let Some(start) = whole.ancestors().find(is_literal).filter(|path| path.has_root()) else {
             return;
         };
-        let targets = || self.mounts().map(|it| Path::new(&it.target));
-        if targets().all(|it| it.starts_with(whole)) {
+        if self.omits_all(&pattern.value) {
             let message = "omits every file; for a backup of only a dump, set files: false";
             cx.fail(&pattern.location, Reason::Conflict, message);
-        } else if !targets().any(|it| it.starts_with(start) || start.starts_with(it)) {
+        } else if !self
+            .targets()
+            .any(|target| target.starts_with(start) || start.starts_with(target))
+        {
             let message =
                 "matches nothing: a pattern that starts with / is a path in the container";
             cx.warn(&pattern.location, message);

@@ -24,7 +24,6 @@ mod compose_fields_doc;
 mod constraints;
 mod container;
 mod context;
-mod data_groups;
 mod dependency_graph;
 mod depends_on;
 mod deploy;

@@ -30,7 +30,7 @@ struct ServiceTraits {
     local_volume: bool,
     /// A local volume that may not be recreated on another node.
     pinning_volume: bool,
-    host_folder: bool,
+    host_directory: bool,
     host_port: bool,
     host_network: bool,
     devices: bool,
@@ -119,7 +119,7 @@ impl ServiceTraits {
             mode,
             local_volume: !local.is_empty(),
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
-            host_folder: mounts.iter().any(|mount| mount.host_folder().is_some())
+            host_directory: mounts.iter().any(|mount| mount.host_directory().is_some())
                 || draft.mounts.iter().any(|it| it.value.writes_in_place()),
             host_port: has_host_port(draft),
             host_network: draft.container.network_mode == NetworkMode::Host,
@@ -136,7 +136,7 @@ impl ServiceTraits {
             (self.host_port, "a port with mode: host"),
             (self.devices, "devices"),
             (self.singleton, "singleton: true"),
-            (self.host_folder, "a writable host directory"),
+            (self.host_directory, "a writable host directory"),
             (self.host_network, "network_mode: host"),
         ]
         .into_iter()
@@ -148,12 +148,12 @@ impl ServiceTraits {
         match written {
             // An explicit `reschedule` declares that the host directory is the same on all nodes
             // (NFS, for example). The spec encodes this as `grace` being set; see
-            // `ServiceSpec::data_folder`.
-            Some(policy) if self.host_folder && policy.action == NodeLossAction::Reschedule => {
+            // `ServiceSpec::data_directory`.
+            Some(policy) if self.host_directory && policy.action == NodeLossAction::Reschedule => {
                 NodeLossPolicy { grace: policy.grace.or(Some(Millis(0))), ..policy }
             }
             Some(policy) => policy,
-            None if self.pinning_volume || self.host_folder => {
+            None if self.pinning_volume || self.host_directory => {
                 NodeLossPolicy { action: NodeLossAction::Wait, grace: None }
             }
             None => NodeLossPolicy { action: NodeLossAction::Reschedule, grace: None },

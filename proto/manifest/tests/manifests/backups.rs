@@ -119,6 +119,48 @@ fn parts_of_the_system_and_broad_directories_link_no_services() {
     assert_eq!(errors, []);
 }
 
+const PRIVILEGED: &str = "image: x, labels: [jaco.io/allow-privileged=true]";
+
+/// Compiles `app` on `/data` and `db` on `/data/db`, with these contents of `x-jaco`.
+fn nested(app: &str, db: &str) -> Outcome {
+    let app = format!("app: {{{PRIVILEGED}, volumes: ['/data:/data'], x-jaco: {{{app}}}}}");
+    let db = format!("db: {{{PRIVILEGED}, volumes: ['/data/db:/db'], x-jaco: {{{db}}}}}");
+    compile_text(&format!("services: {{{app}, {db}}}"), ClusterContext::default())
+}
+
+#[test]
+fn nested_directories_have_one_backup() {
+    let errors = nested("backup: {to: t}", "backup: {to: t}").problems.errors;
+    assert!(errors[0].message.starts_with("db shares its data with app"), "{errors:?}");
+}
+
+#[test]
+fn the_first_capture_of_a_group_counts() {
+    let problems = nested("backup: {to: t}", "capture: stop").problems;
+    assert_eq!((problems.errors, problems.warnings), (vec![], vec![]));
+    let problems = nested("backup: {to: t}, capture: live", "capture: stop").problems;
+    assert_eq!(problems.errors, []);
+    assert_eq!(
+        problems.warnings[0].message,
+        "ignored: app sets the capture of the data they share"
+    );
+}
+
+#[test]
+fn a_reader_keeps_the_backup_of_its_dump_if_its_settings_fit_no_files() {
+    for (settings, files) in
+        [("}", true), ("}, capture: {tar: c, into: /a}", false), (", exclude: /db}", false)]
+    {
+        let keys = format!("backup: {{to: t, dump: {{command: c}}{settings}");
+        let app = format!("app: {{{PRIVILEGED}, volumes: ['/data:/a:ro'], x-jaco: {{{keys}}}}}");
+        let db = format!("db: {{{PRIVILEGED}, volumes: ['/data/db:/db']}}");
+        let compose = format!("services: {{{app}, {db}}}");
+        let outcome = compile_text(&compose, ClusterContext::default());
+        assert_eq!(outcome.problems.errors, [], "{keys}");
+        assert_eq!(outcome.spec.unwrap().services["app"].backup.as_ref().unwrap().files, files);
+    }
+}
+
 #[test]
 fn settings_without_effect_and_omitted_storage_draw_a_warning() {
     let dump = "backup: {to: t, files: false, dump: {command: c}";

@@ -1,6 +1,7 @@
 //! Data groups, the copies of their volumes, and the targets of their backups.
 
 use super::Slot;
+use crate::data::DataSource;
 use crate::spec::IdShift;
 use crate::{ContentId, DeploymentName, Fault, Millis, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
@@ -47,7 +48,9 @@ pub enum PartKind {
     /// A named volume, by its compose key.
     Volume(String),
     Anonymous,
-    Folder,
+    /// A bind of a host directory.
+    #[serde(rename = "folder")]
+    Directory,
 }
 
 impl Part {
@@ -55,7 +58,7 @@ impl Part {
     pub fn directory(&self) -> String {
         match &self.kind {
             PartKind::Volume(key) => format!("volumes/{key}"),
-            PartKind::Anonymous | PartKind::Folder => {
+            PartKind::Anonymous | PartKind::Directory => {
                 let name = self.target.trim_matches('/').replace('%', "%25").replace('/', "%2F");
                 format!("mounts/{}/{name}", self.service)
             }
@@ -196,6 +199,11 @@ pub struct CopyKey {
 }
 
 impl CopyKey {
+    /// Returns the data of which this is a copy.
+    pub fn source(&self) -> DataSource {
+        DataSource::parse(&self.name)
+    }
+
     /// Returns the name or path with the number, such as `db.c2`.
     pub fn numbered(&self) -> String {
         numbered_copy(&self.name, self.number)
@@ -212,13 +220,13 @@ impl VolumeCopy {
     /// directory has the plain name while it is the primary.
     pub fn location(&self) -> String {
         let CopyKey { name, number, .. } = &self.key;
-        let is_plain = if self.is_folder() { self.role == Role::Primary } else { *number == 0 };
+        let is_plain = if self.is_directory() { self.role == Role::Primary } else { *number == 0 };
         if is_plain { name.clone() } else { self.key.numbered() }
     }
 
     /// Returns true for a host directory, also if a named volume binds it.
-    pub fn is_folder(&self) -> bool {
-        self.key.name.starts_with('/')
+    pub fn is_directory(&self) -> bool {
+        self.key.source().is_directory()
     }
 }
 

@@ -95,8 +95,8 @@ pub struct Tombstone {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restored: bool,
     /// Host directories of the node that are neither adopted nor given up.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub folders: Vec<WrittenFolder>,
+    #[serde(rename = "folders", default, skip_serializing_if = "Vec::is_empty")]
+    pub directories: Vec<WrittenDirectory>,
     /// The former mesh address, which is not reused for a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh_address: Option<Ipv4Addr>,
@@ -166,8 +166,8 @@ pub struct Node {
     pub engine_since: Option<WallMs>,
     /// Host directories that were last written on this node, oldest first. Empty below feature
     /// level 6.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub folders: Vec<WrittenFolder>,
+    #[serde(rename = "folders", default, skip_serializing_if = "Vec::is_empty")]
+    pub directories: Vec<WrittenDirectory>,
     /// Flap damping state.
     #[serde(default, skip_serializing_if = "FlapDamping::is_steady")]
     pub steadiness: FlapDamping,
@@ -191,18 +191,18 @@ pub struct Node {
 
 /// A host directory that a replica has written to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WrittenFolder {
+pub struct WrittenDirectory {
     pub path: String,
     pub slot: Slot,
     pub deployment: DeploymentName,
 }
 
-impl WrittenFolder {
+impl WrittenDirectory {
     /// The number of records of one node.
     pub const KEPT: usize = 256;
 
     /// Returns true for records of the same data, whichever deployment wrote it.
-    pub fn is_same(&self, other: &WrittenFolder) -> bool {
+    pub fn is_same(&self, other: &WrittenDirectory) -> bool {
         self.path == other.path && self.slot == other.slot
     }
 }
@@ -247,6 +247,13 @@ impl Node {
     /// The condition of a node whose runtime keeps failing, so that nothing watches its containers.
     pub const RUNTIME_FAILING: &str = "runtime_failing";
 
+    /// The conditions of its network under which a node gets no new replica.
+    pub const NETWORK_CONDITIONS: [&str; 2] = ["isolation_unavailable", "pool_conflict"];
+
+    /// The conditions of its engine under which a node gets no new replica.
+    pub const ENGINE_CONDITIONS: [&str; 3] =
+        [Node::ENGINE_UNAVAILABLE, Node::RUNTIME_FAILING, "disk_pressure"];
+
     /// Creates the record of a joining node that has not reported any facts yet.
     pub fn new(id: NodeId, name: NodeName, raft_id: u64) -> Node {
         Node {
@@ -264,7 +271,7 @@ impl Node {
             liveness_epoch: 0,
             liveness_since: None,
             engine_since: None,
-            folders: Vec::new(),
+            directories: Vec::new(),
             steadiness: FlapDamping::default(),
             drain: None,
             leaving: None,
@@ -272,6 +279,14 @@ impl Node {
             backups: None,
             defects: Defects::new(),
         }
+    }
+
+    /// Returns true if the node has the `platform` of a container, such as `linux/arm64`.
+    pub fn runs_platform(&self, wanted: &str) -> bool {
+        let own = &self.facts.platform;
+        let wanted = crate::image::canonical_platform(wanted);
+        let mut parts = wanted.split('/');
+        parts.next() == Some(&own.os) && parts.next().is_none_or(|arch| arch == own.arch)
     }
 
     /// Returns the time at which the node went down, if it is down and the time was recorded.

@@ -1,5 +1,6 @@
 //! Deployments, their retained revisions, and volumes.
 
+use crate::data::DataSource;
 use crate::spec::{DeploymentSpec, UpdateOrder};
 use crate::{DeploymentName, Fault, Identity, NodeId, Revision, ServiceName, WallMs};
 use schemars::JsonSchema;
@@ -179,6 +180,11 @@ impl Volume {
     /// Returns true for a node's copy of a project file that a container has written to. Its key is
     /// the path, such as `./users.txt`, and the engine has no such volume.
     pub fn is_written_file(&self) -> bool {
-        self.key.starts_with("./")
+        self.written_path().is_some()
+    }
+
+    /// Returns the project path of a written file.
+    pub fn written_path(&self) -> Option<&str> {
+        DataSource::written_path(&self.key)
     }
 }

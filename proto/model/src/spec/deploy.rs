@@ -2,12 +2,13 @@
 
 use super::{
     BackupSpec, BoundPath, Capture, ContainerSpec, DnsProvider, FileMount, Isolation, JobSpec,
-    MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule, SecretText,
-    VolumeSpec,
+    Mount, MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule,
+    SecretText, VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 /// Maximum number of replicas per service.
 pub const REPLICAS_MAX: u32 = 1_000_000;
@@ -173,21 +174,26 @@ impl ServiceSpec {
     /// Returns true if the service can write to a named volume or a host directory.
     pub fn writes_data(&self) -> bool {
         self.container.mounts.iter().any(|mount| {
-            mount.host_folder().is_some()
+            mount.host_directory().is_some()
                 || matches!(mount.kind, MountKind::Volume { .. }) && !mount.read_only
         })
     }
 
-    /// Returns the writable host directories that pin replicas to their node. A set
-    /// `on_node_loss.grace` declares that they are the same on all nodes.
-    pub fn local_folders(&self) -> impl Iterator<Item = &str> {
-        let mounts = self.container.mounts.iter().filter(|_| self.on_node_loss.grace.is_none());
-        mounts.filter_map(|mount| mount.host_folder())
+    /// Returns false if the host paths of the service are the same on all nodes, which a set
+    /// `on_node_loss.grace` declares.
+    pub fn has_local_binds(&self) -> bool {
+        self.on_node_loss.grace.is_none()
     }
 
-    /// Returns the first of [`ServiceSpec::local_folders`].
-    pub fn data_folder(&self) -> Option<&str> {
-        self.local_folders().next()
+    /// Returns the writable host directories that pin replicas to their node, with their templates.
+    pub fn local_directories(&self) -> impl Iterator<Item = &str> {
+        let mounts: &[Mount] = if self.has_local_binds() { &self.container.mounts } else { &[] };
+        mounts.iter().filter_map(Mount::host_directory)
+    }
+
+    /// Returns the first of [`ServiceSpec::local_directories`].
+    pub fn data_directory(&self) -> Option<&str> {
+        self.local_directories().next()
     }
 }
 
@@ -278,6 +284,22 @@ impl Constraint {
     /// Returns true if the value is `fact`, whatever the operator.
     pub fn names(&self, fact: &str) -> bool {
         fact == self.value || self.ignores_case && fact.eq_ignore_ascii_case(&self.value)
+    }
+}
+
+/// Formats as in a manifest: `node.labels.zone==east`.
+impl fmt::Display for Constraint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.key {
+            ConstraintKey::Hostname => f.write_str("node.hostname")?,
+            ConstraintKey::Id => f.write_str("node.id")?,
+            ConstraintKey::Role => f.write_str("node.role")?,
+            ConstraintKey::Os => f.write_str("node.platform.os")?,
+            ConstraintKey::Arch => f.write_str("node.platform.arch")?,
+            ConstraintKey::Label(label) => write!(f, "node.labels.{label}")?,
+        }
+        let operator = if self.equal { "==" } else { "!=" };
+        write!(f, "{operator}{}", self.value)
     }
 }
 

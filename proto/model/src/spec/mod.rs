@@ -46,4 +46,5 @@ pub use route::{
     Sticky, TlsMode, UpstreamProtocol, hidden_wildcard,
 };
 pub use secret::SecretText;
-pub use storage::{BoundPath, Mount, MountKind, VolumeSpec, bound_device, holds_data};
+pub(crate) use storage::is_file_target;
+pub use storage::{BoundPath, Mount, MountKind, VolumeSpec, bound_device};

@@ -4,32 +4,6 @@ use crate::entity::Slot;
 use crate::{Millis, NodeId, NodeName, template};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::path::Path;
-
-/// Parts of the host that containers often mount without `:ro`, although they store nothing there.
-const SYSTEM_PATHS: [&str; 18] = [
-    "/dev",
-    "/etc/group",
-    "/etc/hosts",
-    "/etc/localtime",
-    "/etc/machine-id",
-    "/etc/passwd",
-    "/etc/resolv.conf",
-    "/etc/ssl/certs",
-    "/etc/timezone",
-    "/lib/modules",
-    "/proc",
-    "/run",
-    "/sys",
-    "/tmp/.X11-unix",
-    "/usr/bin",
-    "/usr/lib",
-    "/usr/share/zoneinfo",
-    "/var/run",
-];
-
-/// Directories inside [`SYSTEM_PATHS`] that do hold data.
-const DATA_PATHS: [&str; 2] = ["/dev/shm", "/run/media"];
 
 /// One named volume of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +68,12 @@ impl VolumeSpec {
         self.driver == "local" && !network
     }
 
+    /// Returns the host directory that the volume binds.
+    pub fn bound_directory(&self) -> Option<&str> {
+        let option = |key| self.driver_opts.get(key).map(String::as_str);
+        bound_device(option("o"), option("device"))
+    }
+
     /// Returns true if the data lies outside the engine, so that removing the volume loses none.
     pub fn has_device(&self) -> bool {
         self.driver == "local" && self.driver_opts.contains_key("device")
@@ -104,14 +84,6 @@ impl VolumeSpec {
 pub fn bound_device<'a>(flags: Option<&str>, device: Option<&'a str>) -> Option<&'a str> {
     let binds = flags?.split(',').any(|flag| matches!(flag.trim(), "bind" | "rbind"));
     device.filter(|device| binds && device.starts_with('/'))
-}
-
-/// Returns false for a socket or a part of the system.
-pub fn holds_data(path: &str) -> bool {
-    let is_in = |paths: &[&str]| paths.iter().any(|it| Path::new(path).starts_with(it));
-    !matches!(path, "/" | "/tmp")
-        && !path.ends_with(".sock")
-        && (!is_in(&SYSTEM_PATHS) || is_in(&DATA_PATHS))
 }
 
 /// One mount of a container.
@@ -141,15 +113,19 @@ impl Mount {
     }
 
     /// Returns the host path if this is a writable bind of a directory.
-    pub fn host_folder(&self) -> Option<&str> {
-        let source = self.bind_source()?;
-        // Only the host knows the file type, so guess from the name: `app.conf` and `docker.sock`
-        // are files, `conf.d` is a directory.
-        let name = self.target.rsplit('/').next().unwrap_or_default();
-        let ending = name.rsplit_once('.').filter(|(stem, _)| !stem.is_empty());
-        let is_file = ending.is_some_and(|(_, ending)| ending != "d");
-        (!self.read_only && !is_file).then_some(source)
+    pub fn host_directory(&self) -> Option<&str> {
+        if self.read_only || is_file_target(&self.target) {
+            return None;
+        }
+        self.bind_source()
     }
+}
+
+/// Returns true if a bind at `target` seems to be a single file. Only the host knows the file type,
+/// so this is a guess from the name: `app.conf` and `docker.sock` are files, `conf.d` is not.
+pub(crate) fn is_file_target(target: &str) -> bool {
+    let name = target.rsplit('/').next().unwrap_or_default();
+    name.rsplit_once('.').is_some_and(|(stem, ending)| !stem.is_empty() && ending != "d")
 }
 
 /// The source of a mount.

@@ -6,7 +6,7 @@
 use super::{HOSTNAME, LABEL_PREFIX, SLOT, expand, service_value};
 use crate::DeploymentName;
 use crate::entity::{Instance, Node, Slot};
-use crate::spec::{ContainerSpec, ServiceSpec, VolumeSpec};
+use crate::spec::{ContainerSpec, DeploymentSpec, ServiceSpec, VolumeSpec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -21,6 +21,11 @@ pub struct Task<'a> {
 }
 
 impl<'a> Task<'a> {
+    /// Describes a slot without its node and instance.
+    pub fn of_slot(spec: &'a DeploymentSpec, service: &'a ServiceSpec, slot: &'a Slot) -> Task<'a> {
+        Task { deployment: &spec.name, service, slot, node: None, instance: None }
+    }
+
     /// Returns the service's container with its mounts expanded.
     pub fn with_mounts(&self) -> Cow<'a, ContainerSpec> {
         let mut container = Cow::Borrowed(&self.service.container);

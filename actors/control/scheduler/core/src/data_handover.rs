@@ -11,9 +11,12 @@ use crate::filter;
 use crate::revisit::Revisit;
 use crate::service::Service;
 use jaco_model::ErrorCode;
-use jaco_model::entity::{Desired, Instance, InstanceStatus, NodeStatus, Replica, RolloutState};
-use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec};
-use jaco_state::ownership::{DataUser, is_nested};
+use jaco_model::data::{DataUse, Declaration, declared_data, linked_to};
+use jaco_model::entity::{
+    Deployment, Desired, Instance, InstanceStatus, NodeStatus, Replica, RolloutState, Slot,
+};
+use jaco_model::spec::{ServiceMode, ServiceSpec};
+use jaco_state::ownership::DataUser;
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +50,8 @@ pub(crate) fn release_data(
 /// Returns true if the empty slot of a removed service is the only record of where a host directory
 /// is, and a service that writes to that directory has no node yet.
 pub(crate) fn marks_awaited_directory(state: &State, replica: &Replica) -> bool {
-    let Some(last) = replica.past.last().and_then(|last| state.spec_of(last)) else { return false };
+    let last = replica.past.last().and_then(|last| state.specs_of(last));
+    let Some((last_spec, last)) = last else { return false };
     let Some(deployment) = state.deployments.get(&replica.deployment) else { return false };
     let Some(record) = state.current(&replica.deployment) else { return false };
     let lacks_instances = |heir: &ServiceSpec| {
@@ -55,7 +59,13 @@ pub(crate) fn marks_awaited_directory(state: &State, replica: &Replica) -> bool 
         let n_wanted = state.wanted_replicas(deployment, heir).unwrap_or(0);
         state.instances_of_service(&key).count() < n_wanted as usize
     };
-    let mut heirs = record.spec.services.values().filter(|other| share_directory(last, other));
+    let mut binds = declared_data(last_spec, last);
+    binds.retain(is_bind);
+    let is_heir = |service: &&ServiceSpec| {
+        let mut theirs = declared_data(&record.spec, service).into_iter().filter(is_bind);
+        theirs.any(|theirs| binds.iter().any(|own| own.links(&theirs)))
+    };
+    let mut heirs = record.spec.services.values().filter(is_heir);
     deployment.deleting.is_none() && heirs.any(lacks_instances)
 }
 
@@ -68,7 +78,13 @@ pub(crate) fn linked_nodes(
     service: &Service<'_>,
 ) -> Option<BTreeSet<NodeIndex>> {
     let spec = &*service.record.spec;
-    let group = linked_services(spec, service.spec);
+    let is_binding = |used: &DataUse<'_>| binds_all_replicas(state, service.deployment, used);
+    if !declared_data(spec, service.spec).iter().any(is_binding) {
+        return None;
+    }
+    let group = linked_to(spec, service.spec, |own, other| {
+        (own.links(other) || is_same_volume(own, other)) && is_binding(own) && is_binding(other)
+    });
     if group.len() < 2 {
         return None;
     }
@@ -78,7 +94,8 @@ pub(crate) fn linked_nodes(
         used.extend(placed_on.get(&key));
         let instances = state.instances_of_service(&key);
         used.extend(instances.filter_map(|instance| cluster.index_of(state.data_node(instance))));
-        let copies = linking_volumes(spec, member).filter_map(|name| cluster.copies_of(name));
+        let binding = declared_data(spec, member).into_iter().filter(is_binding);
+        let copies = binding.filter_map(|used| cluster.copies_of(&local_volume(&used)?));
         used.extend(copies.flat_map(|copies| copies.on.keys()));
     }
     if used.is_empty() {
@@ -98,47 +115,38 @@ pub(crate) fn awaited_writer(status: &InstanceStatus) -> Option<&str> {
     Some(fault.detail("by").unwrap_or_default())
 }
 
-/// Returns `first` and the services that must run on its node.
-fn linked_services<'s>(spec: &'s DeploymentSpec, first: &'s ServiceSpec) -> Vec<&'s ServiceSpec> {
-    let mut group = vec![first];
-    if first.data_folder().is_none() && linking_volumes(spec, first).next().is_none() {
-        return group;
+/// The policy of placement over the links of a group: a link counts only if all replicas of the
+/// service need that data on their node. Replicas with data of their own may spread.
+fn binds_all_replicas(state: &State, deployment: &Deployment, used: &DataUse<'_>) -> bool {
+    let service = used.service;
+    let is_single =
+        service.mode == ServiceMode::Replicated { replicas: 1 } || service.is_scheduled();
+    match used.declaration {
+        Declaration::Volume(_, volume) if volume.per_replica => {
+            let is_scaled_up = state.wanted_replicas(deployment, service) > Some(1);
+            is_single && !is_scaled_up
+        }
+        Declaration::Volume(_, volume) => is_single || volume.shared,
+        Declaration::Bind(_) => is_single,
+        Declaration::Anonymous | Declaration::Upload(_) => false,
     }
-    let mut rest: Vec<_> =
-        spec.services.values().filter(|other| other.name != first.name).collect();
-    let mut next = 0;
-    while let Some(member) = group.get(next).copied() {
-        let is_linked = |other: &mut &ServiceSpec| {
-            is_single(member) && is_single(other) && share_directory(member, other)
-                || linking_volumes(spec, member)
-                    .any(|own| linking_volumes(spec, other).any(|name| name == own))
-        };
-        group.extend(rest.extract_if(.., is_linked));
-        next += 1;
+}
+
+/// Returns true for one local volume. It needs one node even if no backup has it, as with `tmpfs`.
+fn is_same_volume(own: &DataUse<'_>, other: &DataUse<'_>) -> bool {
+    local_volume(own).is_some_and(|name| local_volume(other) == Some(name))
+}
+
+/// Returns the engine's name of a node-local volume of the first slot.
+fn local_volume(used: &DataUse<'_>) -> Option<String> {
+    match used.declaration {
+        Declaration::Volume(_, volume) if volume.is_node_local() => {
+            Some(volume.name_for(&Slot::Index(0)))
+        }
+        _ => None,
     }
-    group
 }
 
-/// Returns the names of the local volumes that all replicas of the service need on their node.
-fn linking_volumes<'s>(
-    spec: &'s DeploymentSpec,
-    service: &'s ServiceSpec,
-) -> impl Iterator<Item = &'s str> {
-    let volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
-    volumes
-        .filter(|volume| volume.is_node_local() && !volume.per_replica)
-        .filter(|volume| volume.shared || is_single(service))
-        .map(|volume| volume.name.as_str())
-}
-
-fn is_single(service: &ServiceSpec) -> bool {
-    service.mode == ServiceMode::Replicated { replicas: 1 } || service.is_scheduled()
-}
-
-/// Returns true if one of the services mounts a host directory that the other writes to.
-fn share_directory(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    [(one, other), (other, one)].iter().any(|(writer, reader)| {
-        let mut sources = reader.container.mounts.iter().filter_map(Mount::bind_source);
-        sources.any(|source| writer.local_folders().any(|written| is_nested(written, source)))
-    })
+fn is_bind(used: &DataUse<'_>) -> bool {
+    matches!(used.declaration, Declaration::Bind(_))
 }

@@ -19,8 +19,7 @@ use crate::capacity::{NodeCapacity, NodeIndex};
 use crate::requirements::{PortClaim, Resources};
 use jaco_model::ReplicaId;
 use jaco_model::entity::{Node, NodeFacts, NodeStatus};
-use jaco_model::image::canonical_platform;
-use jaco_model::spec::{Constraint, ConstraintKey, PlacementPolicy, ServiceSpec};
+use jaco_model::spec::{Constraint, PlacementPolicy, ServiceSpec};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -62,14 +61,6 @@ pub(crate) fn check_node(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
     check_constraints(node, spec)
 }
 
-/// Returns the reason why `node` takes no replica of a service, whatever its load and its data.
-pub fn rejection(state: &State, node: &Node, spec: &ServiceSpec) -> Option<String> {
-    if let Some(reason) = check_node(node, spec) {
-        return Some(reason.text());
-    }
-    check_fitness(state, node).map(|reason| reason.text())
-}
-
 /// Filters 1 and 2, which are the same for all services.
 pub(crate) fn check_available(state: &State, node: &Node) -> Option<Reason> {
     if state.is_paused() {
@@ -108,7 +99,7 @@ pub(crate) fn check_constraints(node: &Node, spec: &ServiceSpec) -> Option<Reaso
         return Some(Reason::new("not_in_hosts"));
     }
     if let Some(wanted) = spec.container.platform.as_deref()
-        && !runs_platform(node, wanted)
+        && !node.runs_platform(wanted)
     {
         return Some(Reason::with("platform", format!("wants {wanted}")));
     }
@@ -119,7 +110,7 @@ pub(crate) fn check_constraints(node: &Node, spec: &ServiceSpec) -> Option<Reaso
 fn violation(node: &Node, constraint: &Constraint) -> Reason {
     let data = Vec::from_iter(constraint.data.iter().map(String::as_str)).join(", ");
     if data.is_empty() {
-        Reason::with("constraint", constraint_text(constraint))
+        Reason::with("constraint", constraint.to_string())
     } else if constraint.equal {
         Reason::with("volume_elsewhere", format!("{data} is on {}", constraint.value))
     } else {
@@ -139,40 +130,20 @@ pub(crate) fn check_fitness(state: &State, node: &Node) -> Option<Reason> {
     if let Some(defect) = state.barring_defect(node) {
         return Some(Reason::new(defect.as_str()));
     }
-    check_conditions(node, &[Node::ENGINE_UNAVAILABLE, Node::RUNTIME_FAILING, "disk_pressure"])
+    check_conditions(node, &Node::ENGINE_CONDITIONS)
 }
 
 fn check_status(node: &Node) -> Option<Reason> {
     match node.status {
         NodeStatus::Down => Some(Reason::new("node_down")),
         NodeStatus::Joining => Some(Reason::new("node_not_ready")),
-        NodeStatus::Ready => check_conditions(node, &["isolation_unavailable", "pool_conflict"]),
+        NodeStatus::Ready => check_conditions(node, &Node::NETWORK_CONDITIONS),
     }
 }
 
 /// Returns the first of `conditions` that the node reports.
 fn check_conditions(node: &Node, conditions: &[&'static str]) -> Option<Reason> {
     conditions.iter().copied().find(|condition| node.has_condition(condition)).map(Reason::new)
-}
-
-fn runs_platform(node: &Node, wanted: &str) -> bool {
-    let wanted = canonical_platform(wanted);
-    let platform = &node.facts.platform;
-    let mut parts = wanted.split('/');
-    parts.next() == Some(&platform.os) && parts.next().is_none_or(|arch| arch == platform.arch)
-}
-
-fn constraint_text(constraint: &Constraint) -> String {
-    let operator = if constraint.equal { "==" } else { "!=" };
-    let key = match &constraint.key {
-        ConstraintKey::Hostname => "node.hostname".to_owned(),
-        ConstraintKey::Id => "node.id".to_owned(),
-        ConstraintKey::Role => "node.role".to_owned(),
-        ConstraintKey::Os => "node.platform.os".to_owned(),
-        ConstraintKey::Arch => "node.platform.arch".to_owned(),
-        ConstraintKey::Label(label) => format!("node.labels.{label}"),
-    };
-    format!("{key}{operator}{}", constraint.value)
 }
 
 /// Resources that a slot releases on a node before its next instance starts there.

@@ -87,7 +87,6 @@ mod preview;
 mod spec_diff;
 
 pub use effect::Effect;
-pub use filter::rejection;
 pub use input::{Dirty, Input};
 pub use preview::{Preview, preview};
 pub use scheduler::{Pass, Scheduler};

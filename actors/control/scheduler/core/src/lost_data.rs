@@ -7,10 +7,9 @@
 
 use crate::service::Service;
 use crate::slot_view::SlotView;
-use jaco_model::entity::{Instance, Tombstone, WrittenFolder};
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::entity::Tombstone;
+use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
-use jaco_state::ownership::is_nested;
 
 /// Strands the empty slots whose host directory was last written on a removed node, by whichever
 /// service.
@@ -26,43 +25,10 @@ pub(crate) fn strand_slots(state: &State, service: &mut Service<'_>) {
 }
 
 fn reason_to_wait(state: &State, service: &Service<'_>, slot: &SlotView<'_>) -> Option<Fault> {
-    let last = last_terminated(slot);
-    // A slot that has run on a member since the removal has its data there.
-    if last.is_some_and(|last| state.nodes.contains_key(state.data_node(last))) {
-        return None;
-    }
+    let last = slot.replica.and_then(|replica| replica.past.last());
     let deployment = &service.deployment.name;
-    for tombstone in state.tombstones.values().filter(|tombstone| !tombstone.folders.is_empty()) {
-        let wanted = state.folders_on(&tombstone.node, deployment, service.spec, &slot.slot, last);
-        let is_wanted = |lost: &&WrittenFolder| {
-            wanted.iter().any(|own| own.slot == lost.slot && is_nested(&own.path, &lost.path))
-        };
-        if let Some(lost) = tombstone.folders.iter().find(is_wanted) {
-            return Some(lost_path(tombstone, &lost.path));
-        }
-    }
-    None
-}
-
-/// Returns the node that has taken the place of the slot's removed node.
-pub(crate) fn heir<'a>(
-    state: &'a State,
-    service: &Service<'_>,
-    slot: &SlotView<'a>,
-    removed: &NodeId,
-) -> Option<&'a NodeId> {
-    let last = last_terminated(slot);
-    let deployment = &service.deployment.name;
-    let directories = state.folders_on(removed, deployment, service.spec, &slot.slot, last);
-    if let Some(adopter) = directories.iter().find_map(|directory| state.node_of_folder(directory))
-    {
-        return Some(adopter);
-    }
-    Some(&state.returned_node(removed)?.id)
-}
-
-fn last_terminated<'a>(slot: &SlotView<'a>) -> Option<&'a Instance> {
-    slot.replica?.past.last()
+    let (tombstone, path) = state.lost_directory_of(deployment, service.spec, &slot.slot, last)?;
+    Some(lost_path(tombstone, path))
 }
 
 /// Builds the waiting reason for a host directory on a removed node.

@@ -187,7 +187,7 @@ fn data_on(
         }
     }
     let file = written_files::path_on(snapshot.state, service, &node.id);
-    file.or(service.spec.data_folder().map(str::to_owned))
+    file.or(service.spec.data_directory().map(str::to_owned))
 }
 
 fn may_recreate(

@@ -54,7 +54,7 @@ pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
         && spec.container.network_mode != NetworkMode::Host
         && demand.local_volumes().is_empty()
         && demand.ports().is_empty()
-        && spec.data_folder().is_none()
+        && spec.data_directory().is_none()
         && spec.namespace_owners().is_empty()
         && !service.record.spec.services.values().any(joins)
 }

@@ -9,7 +9,7 @@ use crate::volume_affinity::{VolumeAffinity, volume_affinity};
 use jaco_model::entity::{Instance, NodeFacts, Slot};
 use jaco_model::spec::{PlacementPolicy, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeName, WallMs};
-use jaco_state::ownership::FolderHolder;
+use jaco_state::location::DataTies;
 use sha2::{Digest, Sha256};
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,14 +32,10 @@ pub(crate) struct NodeSelector<'a> {
     pub(crate) is_alone: bool,
     /// The service is a job, which never starts on a recreated volume that is still empty.
     pub(crate) is_job: bool,
-    pub(crate) has_anonymous_volumes: bool,
     pub(crate) volumes: Vec<&'a VolumeSpec>,
-    /// Each writable host directory, with the instances that write or wrote to it.
-    pub(crate) folders: Vec<(&'a str, Vec<FolderHolder<'a>>)>,
+    pub(crate) ties: DataTies<'a>,
     /// The nodes of the services that its data links it to.
     pub(crate) linked: Option<BTreeSet<NodeIndex>>,
-    /// The written copies of the service's files, on all nodes.
-    pub(crate) written_files: Vec<&'a jaco_model::entity::Volume>,
     /// Result of filters 3 to 5 and of the volume driver check, indexed by node. Empty if the
     /// service accepts any node.
     rejected: Vec<Option<Reason>>,
@@ -95,12 +91,10 @@ impl<'a> NodeSelector<'a> {
             spec: demand.spec,
             is_alone: n_wanted <= 1,
             is_job: demand.deployment_spec.job(demand.spec).is_some(),
-            has_anonymous_volumes: false,
             claims: Claims::of(&demand),
             volumes: demand.local_volumes(),
-            folders: Vec::new(),
+            ties: DataTies::default(),
             linked: None,
-            written_files: Vec::new(),
             rejected,
             load: vec![0; cluster.nodes().len()],
             slot_nodes: BTreeMap::new(),

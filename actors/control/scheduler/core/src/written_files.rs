@@ -65,12 +65,12 @@ fn wanted_copies<'a>(
     cluster: &ClusterCapacity<'_>,
     slot: &Slot,
 ) -> Vec<&'a Volume> {
-    if selector.written_files.is_empty() || matches!(slot, Slot::Node(_)) {
+    if selector.ties.written_files.is_empty() || matches!(slot, Slot::Node(_)) {
         return Vec::new();
     }
     let node = |copy: &Volume| cluster.index_of(&copy.node);
     let newest = |fits: &dyn Fn(&Volume) -> bool| {
-        let fitting = selector.written_files.iter().copied().filter(|copy| fits(copy));
+        let fitting = selector.ties.written_files.iter().copied().filter(|copy| fits(copy));
         fitting.max_by_key(|copy| (node(copy).is_some(), copy.created_at))
     };
     let home = selector.slot_nodes.get(slot).copied();
@@ -91,7 +91,7 @@ fn wanted_copies<'a>(
     let spec = selector.spec;
     let can_share = spec.placement.max_per_node.is_none()
         && spec.ports.iter().all(|port| port.mode != PortMode::Host);
-    if can_share { selector.written_files.clone() } else { Vec::new() }
+    if can_share { selector.ties.written_files.clone() } else { Vec::new() }
 }
 
 /// Returns the path of a written file that the service has on a node.

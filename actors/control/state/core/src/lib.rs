@@ -20,6 +20,7 @@ mod store;
 mod apply;
 mod injected_bugs;
 mod invariants;
+pub mod location;
 pub mod ownership;
 mod privilege;
 mod query;
@@ -30,6 +31,7 @@ pub use apply::{Applied, apply, apply_members, require_scope};
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;
+pub use location::LostData;
 pub use privilege::Candidate;
 pub use query::{
     AcmeBudget, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentRoute,
@@ -43,11 +45,10 @@ pub use query::{
     wanted_count,
 };
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
-pub use query::{DataGroup, FREE_COPY_DETAIL, PartSource, RestoreHold, linked_services};
+pub use query::{DataGroup, FREE_COPY_DETAIL, Obstacle, RestoreHold, command_for};
 pub use query::{ForeignPath, PathOwner, RetiredSet};
-pub use query::{LostData, OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
+pub use query::{OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
 pub use query::{ReachItem, beyond_reach, check_guards_kept};
-pub use query::{command_for, declared_parts, is_mounted};
 pub use record::{AuditLine, Counter, RequestRecord};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

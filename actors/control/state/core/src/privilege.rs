@@ -17,7 +17,8 @@ mod difference;
 mod timing;
 
 use crate::State;
-use data::{Access, Data};
+use data::Access;
+use jaco_model::data::Declaration;
 use jaco_model::entity::{ImagePin, ObjectKey, RevisionRecord, RolloutState};
 use jaco_model::spec::{
     DeploymentSpec, FileMount, Isolation, Mount, MountKind, NetworkMode, ServiceSpec, VolumeSpec,
@@ -77,7 +78,7 @@ impl State {
                 refused.push(Refusal { service: name.to_string(), change, fields });
             }
         }
-        refused.extend(backup::added_folders(current.map(|it| &*it.spec), new.spec));
+        refused.extend(backup::added_directories(current.map(|it| &*it.spec), new.spec));
         let hint = match refused.iter().all(|it| it.change == difference::IMAGE) {
             true => "`jaco apply --resolve-image changed` keeps the deployed image",
             false => "remove these fields, or leave the service as it is deployed",
@@ -241,10 +242,7 @@ impl<'a> Judge<'a> {
     /// mounts one that exists, whatever the spec says.
     fn is_plain(&self, volume: &VolumeSpec) -> bool {
         !self.existing_volumes.iter().any(|name| data::may_name(volume, name))
-            && !self
-                .mounted_volumes
-                .iter()
-                .any(|it| Data::Volume(it).overlaps(&Data::Volume(volume)))
+            && !self.mounted_volumes.iter().any(|mounted| data::may_share_name(mounted, volume))
     }
 
     /// Returns the data of the services that the token may already change.
@@ -261,20 +259,19 @@ impl<'a> Judge<'a> {
 
     /// Returns the field of an access that needs the right because it is not among the `granted`.
     fn lacking_grant(&self, wanted: &Access<'_>, granted: &[Access<'_>]) -> Option<String> {
-        let is_project_path = matches!(wanted.data, Data::Path(path)
+        let is_project_path = matches!(wanted.declaration, Declaration::Bind(path)
             if !is_free_bind(path, !wanted.writes, &self.free_paths));
         if !(is_project_path || wanted.writes) || granted.iter().any(|it| it.covers(wanted)) {
             return None;
         }
-        let data = &wanted.data;
-        if self.live.iter().any(|it| self.has_privileged_user(&it.spec, data)) {
-            return Some(format!("volumes ({data}), which a privileged service mounts"));
+        if self.live.iter().any(|record| self.has_privileged_user(&record.spec, wanted)) {
+            return Some(format!("volumes ({wanted}), which a privileged service mounts"));
         }
-        is_project_path.then(|| format!("volumes ({data}) on another node or without :ro"))
+        is_project_path.then(|| format!("volumes ({wanted}) on another node or without :ro"))
     }
 
-    fn has_privileged_user(&self, spec: &'a DeploymentSpec, data: &Data<'_>) -> bool {
-        let users = spec.all_services().filter(|it| data.is_mounted_by(spec, it));
+    fn has_privileged_user(&self, spec: &'a DeploymentSpec, wanted: &Access<'_>) -> bool {
+        let users = spec.all_services().filter(|service| wanted.is_shared_with(spec, service));
         let users: Vec<&ServiceSpec> = users.collect();
         !users.is_empty() && {
             let privileges = self.privileges(spec, &self.project_paths(spec));

@@ -9,10 +9,11 @@ use crate::volume_backups::source::{Source, instead};
 use crate::volume_backups::{groups, operations, restore, targets};
 use jaco_endpoints::view::{OperationView, Warning};
 use jaco_model::command::{ApplyDeployment, Command, NewRestore};
+use jaco_model::data::linked_services;
 use jaco_model::entity::{DataOperation, DataWork, RestoreOptions, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
-use jaco_state::{DataGroup, State, host_of, linked_services};
+use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
 
 /// Warns about targets that this cluster cannot write to or that are lost together with the data,
@@ -98,7 +99,10 @@ pub(super) async fn first_restores(
         warnings.extend(restore::image_warning(&state, &group.key, &backup));
         let taken = Vec::from_iter(restores.iter().map(|it: &NewRestore| it.node.clone()));
         let own = group.node.clone().filter(|it| state.nodes.contains_key(it));
-        let node = own.map_or_else(|| restore::free_node(&state, group, &taken), Ok)?;
+        let node = own.map_or_else(
+            || crate::volume_backups::restore_node::free_node(&state, group, &taken),
+            Ok,
+        )?;
         let (group, target) = (group.key.clone(), target.to_owned());
         restores.push(NewRestore {
             group,

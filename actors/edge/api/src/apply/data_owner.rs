@@ -8,7 +8,7 @@ use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec, bound_device};
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
-use jaco_state::ownership::{Access, Claim, DataMount, DataUser, Overlap, Writer, data_locations};
+use jaco_state::ownership::{Access, Claim, DataMount, DataUser, Overlap, Writer};
 use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -135,7 +135,7 @@ pub(super) fn request(state: &State, spec: &DeploymentSpec) -> InventoryRequest 
             request.sources.extend(mounts.iter().map(|mount| lookup_name(spec, mount)));
         }
         if state.nodes.len() > 1 {
-            let folders = service.container.mounts.iter().filter_map(Mount::host_folder);
+            let folders = service.container.mounts.iter().filter_map(Mount::host_directory);
             request.paths.extend(folders.map(str::to_owned));
         }
     }
@@ -198,8 +198,8 @@ fn candidate_nodes(
         (ServiceMode::Replicated { replicas }, None) => Some(replicas),
     };
     if replicas == Some(1) {
-        locations = data_locations(state, spec, service);
-        for folder in service.local_folders() {
+        locations = state.nodes_with_data(spec, service);
+        for folder in service.local_directories() {
             if let Some(nodes) = nodes_with_content(state, service, folder, found) {
                 locations.entry(folder.to_owned()).or_insert(nodes);
             }

@@ -5,10 +5,11 @@
 use crate::cluster_handle::Cluster;
 use jaco_endpoints::view::Warning;
 use jaco_inspect::InventoryRequest;
+use jaco_model::data::DataSource;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{DataGroup, PartSource, State, command_for};
+use jaco_state::{DataGroup, State, command_for};
 
 /// The data of a group in this cluster.
 pub(super) enum Presence {
@@ -85,8 +86,8 @@ fn foreign_volume<'a>(
         adopted.any(|(adopted, node)| adopted == *name && state.nodes.contains_key(node))
     };
     group.parts.iter().find_map(|(_, source)| match source {
-        PartSource::Volume { name, is_external } if *is_external || is_adopted(name) => Some(name),
-        PartSource::Volume { .. } | PartSource::Anonymous(_) | PartSource::Folder(_) => None,
+        DataSource::Volume { name, is_external } if *is_external || is_adopted(name) => Some(name),
+        _ => None,
     })
 }
 
@@ -104,16 +105,16 @@ async fn look_up(
     group: &DataGroup,
 ) -> Result<[Vec<String>; 2], Fault> {
     let names = group.parts.iter().map(|(part, source)| source.copy_name(part));
-    let (paths, volumes) = names.partition(|it| it.starts_with('/'));
+    let (paths, volumes) = names.partition(|name| DataSource::parse(name).is_directory());
     let request = InventoryRequest { paths, volumes, ..InventoryRequest::default() };
     let found = cluster.backend.inventory(&node.id, &request).await.map_err(|fault| {
         let (host, key) = (&node.name, &group.key);
         let message = format!("{host} cannot tell if it has the data of {key}: {}", fault.message);
         Fault { message, ..fault }
     })?;
-    let may_have = |name: &String| match name.starts_with('/') {
-        true => found.has_content(name) || !found.paths.contains_key(name),
-        false => found.volumes.contains_key(name),
+    let may_have = |name: &String| match DataSource::parse(name) {
+        DataSource::Directory(_) => found.has_content(name) || !found.paths.contains_key(name),
+        _ => found.volumes.contains_key(name),
     };
     let (present, absent) = request.volumes.into_iter().chain(request.paths).partition(may_have);
     Ok([present, absent])

@@ -116,8 +116,8 @@ fn exclusions(
     let running: BTreeSet<_> = state.instances_of_service(&key).map(|it| &it.node).collect();
     let before = state.current(&spec.name).and_then(|it| it.spec.services.get(&service.name));
     let (mounts, first) = (&service.container.mounts, first_mounts(spec, service));
-    let is_single =
-        service.mode == ServiceMode::Replicated { replicas: 1 } && service.data_folder().is_some();
+    let is_single = service.mode == ServiceMode::Replicated { replicas: 1 }
+        && service.data_directory().is_some();
     let lacking = |node: &Node, here: &Inventory| {
         let misses = |has: &dyn Fn(&Inventory) -> bool| {
             !has(here) && found.iter().any(|(_, other)| has(other))
@@ -125,7 +125,7 @@ fn exclusions(
         // A path that a node cannot check counts as missing.
         let paths = mounts.iter().filter_map(Mount::bind_source);
         let paths = paths.filter(|path| misses(&|it| it.paths.get(*path) == Some(&true)));
-        let folders = first.iter().filter_map(Mount::host_folder);
+        let folders = first.iter().filter_map(Mount::host_directory);
         let folders = folders.filter(|path| is_single && misses(&|it| it.has_content(path)));
         let volumes = external_volumes(spec, service).map(String::as_str);
         let volumes = volumes.filter(|name| misses(&|it| it.volumes.contains_key(*name)));

@@ -12,10 +12,11 @@
 use super::existing_data::Found;
 use jaco_endpoints::view::{ProjectFiles, VolumeChoice, Warning};
 use jaco_inspect::{Inventory, InventoryRequest, LeftVolume};
+use jaco_model::data::{DataSource, declared_parts, is_mounted};
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName, name};
-use jaco_state::{PartSource, State, declared_parts, is_mounted};
+use jaco_state::State;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -26,9 +27,9 @@ pub(super) struct DataChange<'a> {
     spec: &'a DeploymentSpec,
     project: &'a ProjectFiles,
     /// The volumes and directories that only the new revision mounts.
-    added: Vec<(Part, PartSource)>,
+    added: Vec<(Part, DataSource)>,
     /// Those that only the current one mounts.
-    dropped: Vec<(Part, PartSource)>,
+    dropped: Vec<(Part, DataSource)>,
 }
 
 impl<'a> DataChange<'a> {
@@ -52,9 +53,9 @@ impl<'a> DataChange<'a> {
         let changed = self.added.iter().chain(&self.dropped).map(|(_, source)| source.clone());
         for source in changed.chain(self.added.iter().flat_map(|(part, _)| self.recorded(part))) {
             match source {
-                PartSource::Volume { name, .. } => _ = request.volumes.insert(name),
-                PartSource::Folder(path) => _ = request.paths.insert(path),
-                PartSource::Anonymous(_) => {}
+                DataSource::Volume { name, .. } => _ = request.volumes.insert(name),
+                DataSource::Directory(path) => _ = request.paths.insert(path),
+                DataSource::Anonymous(_) | DataSource::File(_) => {}
             }
         }
         if !self.added.is_empty() || self.new_services().next().is_some() {
@@ -90,7 +91,7 @@ impl<'a> DataChange<'a> {
         }
         earlier.extend(self.recorded(part).iter().flat_map(|source| places(found, source)));
         let replica = name::replica_id(&self.spec.name, &part.service, 0);
-        let anonymous = PartSource::Anonymous(replica).copy_name(part);
+        let anonymous = DataSource::Anonymous(replica).copy_name(part);
         earlier.extend(left(found, |volume| {
             let is_anonymous = *volume.copy_of.as_ref().unwrap_or(&volume.name) == anonymous;
             is_anonymous || self.is_of_earlier_cluster(volume, part)
@@ -108,7 +109,7 @@ impl<'a> DataChange<'a> {
     fn dropped_mount(
         &self,
         part: &Part,
-        source: &PartSource,
+        source: &DataSource,
         found: &Found<'_>,
     ) -> Option<Warning> {
         let service = self.spec.services.get(&part.service)?;
@@ -152,7 +153,7 @@ impl<'a> DataChange<'a> {
     }
 
     /// Returns the unused data that deleted deployments may have had in place of a new part.
-    fn recorded(&self, part: &Part) -> Vec<PartSource> {
+    fn recorded(&self, part: &Part) -> Vec<DataSource> {
         if self.current.is_some() {
             return Vec::new();
         }
@@ -166,7 +167,7 @@ impl<'a> DataChange<'a> {
                 has_same_key && !state.deployments.contains_key(&volume.deployment)
             };
             if is_earlier && !volume.is_written_file() {
-                sources.push(PartSource::Volume { name: volume.name.clone(), is_external: false });
+                sources.push(DataSource::Volume { name: volume.name.clone(), is_external: false });
             }
         }
         // The paths of a project have a check of their own.
@@ -174,9 +175,9 @@ impl<'a> DataChange<'a> {
             let mut paths = self.project.paths.keys();
             paths.any(|path| !path.starts_with('/') && Path::new(folder).ends_with(path))
         };
-        for folder in state.nodes.values().flat_map(|node| &node.folders) {
+        for (_, folder) in state.directories_of_members() {
             if folder.deployment == *own && !is_of_project(&folder.path) {
-                sources.push(PartSource::Folder(folder.path.clone()));
+                sources.push(DataSource::Directory(folder.path.clone()));
             }
         }
         sources.retain(|source| !is_mounted(self.spec, source));
@@ -187,7 +188,7 @@ impl<'a> DataChange<'a> {
     fn is_of_earlier_cluster(&self, volume: &LeftVolume, part: &Part) -> bool {
         let Some(key) = &volume.key else { return false };
         let has_same_key = matches!(&part.kind, PartKind::Volume(own) if own == key);
-        let source = PartSource::Volume { name: volume.name.clone(), is_external: false };
+        let source = DataSource::Volume { name: volume.name.clone(), is_external: false };
         self.current.is_none()
             && (has_same_key || !self.spec.volumes.contains_key(key))
             && !is_mounted(self.spec, &source)
@@ -204,8 +205,8 @@ impl<'a> DataChange<'a> {
 }
 
 /// Returns the named volumes and directories of `spec` that `other` does not mount.
-fn only_in(spec: &DeploymentSpec, other: Option<&DeploymentSpec>) -> Vec<(Part, PartSource)> {
-    let mut parts: Vec<(Part, PartSource)> = Vec::new();
+fn only_in(spec: &DeploymentSpec, other: Option<&DeploymentSpec>) -> Vec<(Part, DataSource)> {
+    let mut parts: Vec<(Part, DataSource)> = Vec::new();
     for (part, source) in spec.services.values().flat_map(|service| declared_parts(spec, service)) {
         let is_known = parts.iter().any(|(_, known)| *known == source)
             || other.is_some_and(|other| is_mounted(other, &source));
@@ -217,17 +218,17 @@ fn only_in(spec: &DeploymentSpec, other: Option<&DeploymentSpec>) -> Vec<(Part, 
 }
 
 /// Returns true if a node has the volume, or content in the directory.
-pub(super) fn has_data(inventory: &Inventory, source: &PartSource) -> bool {
+pub(super) fn has_data(inventory: &Inventory, source: &DataSource) -> bool {
     match source {
-        PartSource::Volume { name, .. } => inventory.volumes.contains_key(name),
-        PartSource::Folder(path) => inventory.has_content(path),
-        PartSource::Anonymous(_) => false,
+        DataSource::Volume { name, .. } => inventory.volumes.contains_key(name),
+        DataSource::Directory(path) => inventory.has_content(path),
+        DataSource::Anonymous(_) | DataSource::File(_) => false,
     }
 }
 
 /// Returns `NAME on HOST` for each node that has data in a volume or directory.
-fn places(found: &Found<'_>, source: &PartSource) -> BTreeSet<String> {
-    let (PartSource::Volume { name, .. } | PartSource::Folder(name)) = source else {
+fn places(found: &Found<'_>, source: &DataSource) -> BTreeSet<String> {
+    let (DataSource::Volume { name, .. } | DataSource::Directory(name)) = source else {
         return BTreeSet::new();
     };
     let holders = found.iter().filter(|(_, inventory)| has_data(inventory, source));

@@ -299,9 +299,7 @@ fn earlier_data<'a>(
         state.volumes.values().any(|it| it.deployment == spec.name && it.key == key)
     };
     let is_copy = |path: &str| spec.files().any(|it| it.source.project_path() == Some(path));
-    let members = state.nodes.values().map(|it| (&it.id, &it.folders));
-    let all = members.chain(state.tombstones.values().map(|it| (&it.node, &it.folders)));
-    for (node, folder) in all.flat_map(|(node, all)| all.iter().map(move |it| (node, it))) {
+    for (node, folder) in state.written_directories() {
         // A service follows its absolute paths, wherever the checkout is.
         for path in project.paths.keys().filter(|it| !it.starts_with('/') && !is_copy(it)) {
             let at = bound.get(path);

@@ -16,9 +16,10 @@ use futures_util::future::join_all;
 use jaco_endpoints::view::Warning;
 use jaco_inspect::InventoryRequest;
 use jaco_model::command::{ApplyDeployment, Command};
+use jaco_model::data::DataSource;
 use jaco_model::entity::{GroupKey, Part, PartKind};
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{DataGroup, PartSource, State, command_for};
+use jaco_state::{DataGroup, State, command_for};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -105,12 +106,12 @@ async fn lacking_data(
     let mut request = InventoryRequest::default();
     for (part, source) in groups.iter().flat_map(|(group, _)| &group.parts) {
         match source {
-            PartSource::Folder(path) => request.paths.insert(path.clone()),
+            DataSource::Directory(path) => request.paths.insert(path.clone()),
             _ => request.volumes.insert(source.copy_name(part)),
         };
     }
     let (found, _) = search(cluster, state, &request).await;
-    let exists = |(part, source): &(Part, PartSource)| {
+    let exists = |(part, source): &(Part, DataSource)| {
         found.iter().any(|(_, inventory)| {
             has_data(inventory, source) || inventory.volumes.contains_key(&source.copy_name(part))
         })

@@ -128,7 +128,11 @@ async fn the_mounts_of_a_foreign_snapshot_need_the_right_and_fill_the_volumes_of
     edit(&server, |backups| {
         let parts = &mut backups[2].contents.parts;
         parts[0].target.clear();
-        parts.push(Part { kind: PartKind::Folder, service: "db".into(), target: "/logs".into() });
+        parts.push(Part {
+            kind: PartKind::Directory,
+            service: "db".into(),
+            target: "/logs".into(),
+        });
     });
     let body = RestoreRequest { service: "db".into(), ..Default::default() };
     let restore = || RestoreVolumes { name: "shop".into(), body: body.clone() };

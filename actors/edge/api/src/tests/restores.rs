@@ -10,7 +10,7 @@ use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, DataReport, DataStep, Step};
 use jaco_model::entity::{
     CopyKey, DataPhase, GroupKey, Node, NodeStatus, Part, PartKind, Role, Slot, VolumeCopy,
-    WrittenFolder,
+    WrittenDirectory,
 };
 use jaco_model::{ErrorCode, Fault, WallMs};
 use std::sync::Arc;
@@ -242,23 +242,23 @@ async fn an_apply_restores_a_group_with_data_only_once_its_node_is_removed() {
     assert_eq!(restored().await, ["shop/cache on b", "shop/db on b"]);
 }
 
-const FOLDERS: &str = "
+const DIRECTORIES: &str = "
 services:
   db: {image: 'db:1', volumes: ['/srv/abs:/data', '/srv/logs:/logs'], x-jaco: {backup: {to: offsite}}}
 ";
 
-/// Returns a cluster with the records that a deleted [`FOLDERS`] leaves after a restore on `b`.
+/// Returns a cluster with the records that a deleted [`DIRECTORIES`] leaves after a restore on `b`.
 async fn after_a_deletion() -> Server {
     let (server, name, slot) = (cluster().await, "/srv/abs".to_owned(), Slot::Index(0));
     stock(&server, "shop/db");
     own_repository(&server, "shop/db");
-    let folder =
-        WrittenFolder { path: name.clone(), slot: slot.clone(), deployment: "shop".into() };
-    change_node(&server, "b", |it| it.folders.push(folder));
+    let directory =
+        WrittenDirectory { path: name.clone(), slot: slot.clone(), deployment: "shop".into() };
+    change_node(&server, "b", |it| it.directories.push(directory));
     let copy = VolumeCopy {
         key: CopyKey { name, node: "b".into(), number: 1 },
         group: GroupKey { deployment: "shop".into(), service: "db".into(), slot },
-        part: Part { kind: PartKind::Folder, service: "db".into(), target: "/data".into() },
+        part: Part { kind: PartKind::Directory, service: "db".into(), target: "/data".into() },
         role: Role::Primary,
         epoch: 1,
         data_as_of: WallMs(0),
@@ -286,7 +286,7 @@ async fn an_apply_restores_recorded_data_that_is_gone_and_says_where_any_other_i
             ..Default::default()
         };
         server.daemon.hosts.lock().unwrap().insert("b".into(), inventory);
-        let applied = apply_restoring_with(&server, FOLDERS).await.unwrap();
+        let applied = apply_restoring_with(&server, DIRECTORIES).await.unwrap();
         let nodes = Vec::from_iter(applied.restores.iter().map(|it| &*it.node));
         assert_eq!(nodes, if kept.is_some() { &[][..] } else { &["b"] }, "{existing:?}");
         let warning = applied.warnings.iter().find(|it| it.message.contains("is not restored"));
@@ -299,7 +299,7 @@ async fn an_apply_restores_recorded_data_that_is_gone_and_says_where_any_other_i
 async fn a_restored_directory_is_forgotten_once_no_service_has_it() {
     let server = after_a_deletion().await;
     let remove = || RemoveVolume { name: "/srv/abs".into(), query: VolumeQuery::default() };
-    runs::apply(&server, FOLDERS).await;
+    runs::apply(&server, DIRECTORIES).await;
     assert_eq!(server.refusal(remove()).await, ErrorCode::InUse);
     runs::apply(&server, SHOP).await;
     assert!(server.call(remove()).await.unwrap().data_kept);

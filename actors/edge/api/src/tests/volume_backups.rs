@@ -296,7 +296,7 @@ async fn the_export_of_a_host_directory_needs_the_privileged_right() {
     let server = shop().await;
     let token = server.with_token("deploy:shop");
     export(&token, ExportQuery::default()).await.unwrap();
-    edit_newest(&server, |it| it.parts[0].kind = PartKind::Folder);
+    edit_newest(&server, |it| it.parts[0].kind = PartKind::Directory);
     let fault = export(&token, ExportQuery::default()).await.unwrap_err();
     assert_eq!((fault.code, fault.detail("required")), (ErrorCode::Forbidden, Some("privileged")));
     export(&server, ExportQuery::default()).await.unwrap();

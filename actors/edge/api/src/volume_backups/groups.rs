@@ -84,7 +84,7 @@ pub(crate) fn check_access(
     if caller.rights.privileged {
         return Ok(());
     }
-    if let Some(Part { target, .. }) = parts.iter().find(|part| part.kind == PartKind::Folder) {
+    if let Some(Part { target, .. }) = parts.iter().find(|part| part.kind == PartKind::Directory) {
         let message =
             format!("{target} of {key} is a host directory, which needs the privileged right");
         let fault = Fault::new(ErrorCode::Forbidden, message).with("required", "privileged");

@@ -100,7 +100,7 @@ impl Listing {
             let mut own = group.parts.iter().map(|(own, _)| own);
             if let Some(own) = own.find(|own| own.directory() == part.directory()) {
                 *part = own.clone();
-            } else if part.kind == PartKind::Folder {
+            } else if part.kind == PartKind::Directory {
                 // No manifest names the volumes that an image declares.
                 part.kind = PartKind::Anonymous;
             }

@@ -1,6 +1,6 @@
 //! Plans and starts a promotion: the switch of a data group to one of its retired copies.
 
-use super::{command, groups, operations, switch};
+use super::{command, groups, switch};
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
 use crate::nodes::find_node;
@@ -23,12 +23,8 @@ impl Handle for PlanPromotion {
 impl Handle for Promote {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
         let request = request.with_body(&self.body);
-        let prepare = async {
-            let (promotion, view) = plan(&api, &request.caller, &self.name, &self.body).await?;
-            Ok((promotion, view.warnings))
-        };
-        let (reply, warnings) = api.write(&request, prepare).await?;
-        operations::replied(&api, &reply, warnings)
+        let planned = plan(&api, &request.caller, &self.name, &self.body);
+        switch::start(&api, &request, planned, |view| view.warnings).await
     }
 }
 
@@ -41,10 +37,7 @@ async fn plan(
     let visible = api.read(true).await?;
     let group = groups::find(&visible, deployment, &request.service, request.replica.as_deref())?;
     let state = api.states.unfiltered();
-    // The preview of the command has all rights.
-    if !caller.rights.privileged {
-        state.check_unprivileged_restore(&group)?;
-    }
+    switch::check_right(&state, caller, &group)?;
     let node = request.node.as_ref().map(|name| find_node(&state, name)).transpose()?;
     let node = node.map(|node| node.id.clone());
     let promotion = command(DataChange::Promote(NewPromotion {
@@ -53,8 +46,7 @@ async fn plan(
         node: node.clone(),
         skips_jobs: request.skip_jobs,
     }));
-    let started = api.checked_preview(&promotion)?;
-    switch::check_nothing_inside(&started, &group)?;
+    let started = switch::preview(api, &promotion, &group)?;
 
     let set = state.find_retired_set(&group, request.copy, node.as_ref())?;
     let mut warnings = unreplaced_parts(&group, &set);

@@ -1,14 +1,50 @@
-//! The consequences of a restore or promotion that its plan must name: the jobs that run again,
-//! and the files that no backup has.
+//! The steps that a restore and a promotion share, and the consequences that their plans must name:
+//! the jobs that run again, and the files that no backup has.
 //!
 //! `started` is a preview of the state with the group's new operation.
 
-use jaco_endpoints::view::{RestartPlanView, Warning};
+use super::operations;
+use crate::caller::Caller;
+use crate::context::Api;
+use crate::request::RequestContext;
+use crate::response::ApiResult;
+use jaco_endpoints::view::{OperationView, RestartPlanView, Warning};
+use jaco_model::command::Command;
+use jaco_model::data::Relation;
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_state::{DataGroup, PathOwner, State};
 use std::collections::BTreeSet;
-use std::path::Path;
+
+/// Proposes the command that is `planned`, and returns its operation with the plan's warnings.
+pub(super) async fn start<Plan>(
+    api: &Api,
+    request: &RequestContext,
+    planned: impl Future<Output = ApiResult<(Command, Plan)>>,
+    warnings_of: fn(Plan) -> Vec<Warning>,
+) -> ApiResult<OperationView> {
+    let prepare = async {
+        let (command, plan) = planned.await?;
+        Ok((command, warnings_of(plan)))
+    };
+    let (reply, warnings) = api.write(request, prepare).await?;
+    operations::replied(api, &reply, warnings)
+}
+
+/// Checks the caller's right to replace the group's data. The preview cannot: it has all rights.
+pub(super) fn check_right(state: &State, caller: &Caller, group: &DataGroup) -> Result<(), Fault> {
+    if caller.rights.privileged {
+        return Ok(());
+    }
+    state.check_unprivileged_restore(group)
+}
+
+/// Returns the state after the command that starts the group's restore or promotion.
+pub(super) fn preview(api: &Api, command: &Command, group: &DataGroup) -> ApiResult<State> {
+    let started = api.checked_preview(command)?;
+    check_nothing_inside(&started, group)?;
+    Ok(started)
+}
 
 /// Returns the starts that follow a switch to data of the time `point`.
 pub(super) fn restart_plan(
@@ -40,14 +76,14 @@ pub(super) fn restart_plan(
 
 /// Refuses to retire a host directory with a target or another deployment's data in it. The state
 /// machine cannot, because level 6 allows it; the node checks again, with the real paths.
-pub(super) fn check_nothing_inside(started: &State, group: &DataGroup) -> Result<(), Fault> {
+fn check_nothing_inside(started: &State, group: &DataGroup) -> Result<(), Fault> {
     let Some(operation) = started.open_operation(&group.key) else { return Ok(()) };
     for other in started.foreign_paths(&group.key, &operation.node) {
         for outer in operation.incoming().into_iter().map(|key| &key.name) {
-            let is_inside = Path::new(&other.path).starts_with(outer);
+            let relation = Relation::of_paths(&other.path, outer);
             let is_endangered = match other.owner {
-                PathOwner::Target(_) => is_inside,
-                PathOwner::Deployment => is_inside && other.path != *outer,
+                PathOwner::Target(_) => relation.is_within(),
+                PathOwner::Deployment => relation == Relation::Inside,
                 PathOwner::Former => false,
             };
             if is_endangered {

@@ -37,8 +37,8 @@ pub fn copy_plan(state: &State, copy: &VolumeCopy) -> Option<VolumePlan> {
     let deployment = &copy.group.deployment;
     let part = &copy.part;
     let (wanted, owner) = match &part.kind {
-        _ if copy.is_folder() => return None,
-        PartKind::Folder => return None,
+        _ if copy.is_directory() => return None,
+        PartKind::Directory => return None,
         PartKind::Anonymous => {
             let wanted = VolumeSpec { driver: "local".to_owned(), ..VolumeSpec::default() };
             (wanted, Label::Service.entry(&part.service))
@@ -138,7 +138,7 @@ fn replaced_fault(name: &str) -> Fault {
 /// Returns true until the node has carried out the switch of this copy. A directory has its new
 /// content, or loses its old one, only once the node has renamed it.
 fn is_switching(copy: &VolumeCopy) -> bool {
-    let is_retired_directory = copy.role == Role::Retired && copy.is_folder();
+    let is_retired_directory = copy.role == Role::Retired && copy.is_directory();
     !copy.is_marked && (copy.role == Role::Primary || is_retired_directory)
 }
 

@@ -5,14 +5,15 @@
 //!
 //! Tested by `tests/testdata/46_directories.txt`.
 
+use jaco_model::data::DataSource;
 use jaco_model::entity::Instance;
-use jaco_state::{PartSource, State};
+use jaco_state::State;
 
 /// Returns the directories of the instance's data group that were written on its node, and that
 /// have a backup or come from a restore.
 pub(crate) fn required(state: &State, instance: &Instance) -> Vec<String> {
     let Some(node) = state.nodes.get(&instance.node) else { return Vec::new() };
-    if node.folders.is_empty() {
+    if node.directories.is_empty() {
         return Vec::new();
     }
     let found = state.find_group(&instance.deployment, &instance.service, Some(&instance.slot));
@@ -22,8 +23,8 @@ pub(crate) fn required(state: &State, instance: &Instance) -> Vec<String> {
 
     let mut required = Vec::new();
     for (_, source) in group.parts {
-        let PartSource::Folder(path) = source else { continue };
-        let was_written = node.folders.iter().any(|directory| directory.path == path);
+        let DataSource::Directory(path) = source else { continue };
+        let was_written = node.directories.iter().any(|directory| directory.path == path);
         let was_restored = state.primary_copy(&path, &node.id).is_some();
         if was_written && (has_backup || was_restored) {
             required.push(path);

@@ -23,8 +23,8 @@ use crate::tasks::Tasks;
 use crate::{ContainerFacts, Effect, copies};
 use jaco_kit_core::{Mono, Now};
 use jaco_model::ReplicaId;
+use jaco_model::data::DataSource;
 use jaco_state::State;
-use jaco_state::ownership::is_nested;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The start of each container's process, by the engine's id.
@@ -273,9 +273,8 @@ impl Hold {
                     copies::volume_location(state, &mount.source, &assignment.instance().node);
                 return name.is_some_and(|name| self.sources.contains(&name));
             }
-            self.sources
-                .iter()
-                .any(|source| source.starts_with('/') && is_nested(source, &mount.source))
+            let written = DataSource::parse(&mount.source);
+            self.sources.iter().any(|source| DataSource::parse(source).is_reached_by(&written))
         })
     }
 }

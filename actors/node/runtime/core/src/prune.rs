@@ -40,7 +40,7 @@ pub fn recorded_volumes(state: &State, node: &NodeId) -> BTreeSet<String> {
         }
     }
     for copy in state.volume_copies.values().filter(|copy| copy.key.node == *node) {
-        if !copy.is_folder() {
+        if !copy.is_directory() {
             names.insert(copy.location());
         }
     }

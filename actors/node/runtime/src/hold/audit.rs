@@ -10,11 +10,10 @@ use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::{Stream, StreamExt as _};
 use jaco_kit::Clock;
+use jaco_model::data::{DataSource, Relation};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime_core::{DataMount, EngineFault, HoldKind};
-use jaco_state::ownership::is_nested;
 use std::collections::{BTreeMap, HashMap};
-use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -150,10 +149,12 @@ impl Held {
     /// the whole host does not count, such as `/srv` or the one above the engine's volumes.
     fn source_behind(&self, mount: &DataMount) -> Option<&str> {
         let reaches = |(source, real): &(&String, &String)| {
-            let is_in_engine = !source.starts_with('/') && real.ends_with("/_data");
-            mount.source == **source
-                || Path::new(&mount.real).starts_with(real)
-                || !is_in_engine && real.starts_with('/') && is_nested(real, &mount.real)
+            if mount.source == **source || Relation::of_paths(&mount.real, real).is_within() {
+                return true;
+            }
+            let is_in_engine =
+                !DataSource::parse(source).is_directory() && real.ends_with("/_data");
+            !is_in_engine && DataSource::parse(real).is_reached_by(&DataSource::parse(&mount.real))
         };
         self.sources.iter().find(reaches).map(|(source, _)| source.as_str())
     }

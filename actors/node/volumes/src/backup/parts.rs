@@ -3,12 +3,13 @@
 use crate::agent::Mounts;
 use crate::copies::look_up;
 use crate::volumes::engine_fault;
+use jaco_model::data::DataSource;
 use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Slot};
 use jaco_model::spec::{Mount, MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{ErrorCode, Fault, NodeId, name};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout, volume_location};
-use jaco_state::{DataGroup, PartSource, State, host_of};
+use jaco_state::{DataGroup, State, host_of};
 use jaco_wire::agent::Place;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -60,7 +61,7 @@ pub(super) async fn find(
 
 /// Returns false for an anonymous volume that ends with its container. A service with
 /// `order: start-first` mounts a named one only after a restore.
-fn is_kept(state: &State, group: &GroupKey, me: &NodeId, part: &Part, source: &PartSource) -> bool {
+fn is_kept(state: &State, group: &GroupKey, me: &NodeId, part: &Part, source: &DataSource) -> bool {
     part.kind != PartKind::Anonymous
         || state.primary_copy(&source.copy_name(part), me).is_some()
         || service_of(state, group, part).is_none_or(|service| !service.has_explicit_start_first())
@@ -149,10 +150,10 @@ async fn locate(
     state: &State,
     me: &NodeId,
     part: &Part,
-    source: &PartSource,
+    source: &DataSource,
 ) -> Result<Option<Found>, Fault> {
     let found = |source, layout| Found { part: part.clone(), source, layout };
-    if let PartSource::Folder(path) = source {
+    if let DataSource::Directory(path) = source {
         if look_up(engine, path).await? == PathContent::Missing {
             return Ok(None);
         }
@@ -199,7 +200,7 @@ async fn undeclared(
     group: &DataGroup,
     me: &NodeId,
     service: &ServiceSpec,
-) -> Result<Vec<(Part, PartSource)>, Fault> {
+) -> Result<Vec<(Part, DataSource)>, Fault> {
     let deployment = &group.key.deployment;
     let replica = match &group.key.slot {
         Slot::Index(index) => name::replica_id(deployment, &service.name, *index),
@@ -211,7 +212,7 @@ async fn undeclared(
     }
     targets.retain(|target| !is_declared(service, Path::new(target)));
     let part = |target| Part { kind: PartKind::Anonymous, service: service.name.clone(), target };
-    let with_source = |target| (part(target), PartSource::Anonymous(replica.clone()));
+    let with_source = |target| (part(target), DataSource::Anonymous(replica.clone()));
     Ok(targets.into_iter().map(with_source).collect())
 }
 

@@ -3,6 +3,7 @@
 
 use super::look_up;
 use crate::volumes::engine_fault;
+use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, GroupKey};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime::{Engine, PathContent, volume_location};
@@ -38,7 +39,7 @@ impl Replaced {
         node: &NodeId,
         name: &str,
     ) -> Result<Option<Replaced>, Fault> {
-        let source = if name.starts_with('/') {
+        let source = if DataSource::parse(name).is_directory() {
             Some(name.to_owned())
         } else {
             volume_location(state, name, node)
@@ -123,7 +124,7 @@ fn foreign_writer(container: &str, source: &str) -> Fault {
     let message = format!(
         "container {container} writes to {source}, and would go on writing to the replaced data"
     );
-    let hint = if source.starts_with('/') {
+    let hint = if DataSource::parse(source).is_directory() {
         format!("run `docker stop {container}` first, and start it again afterwards")
     } else {
         format!(

@@ -6,6 +6,7 @@ use crate::agent::{Agent, Mounts};
 use crate::backup::subpath_of;
 use crate::copies::{self, HostDirectory, Replaced};
 use crate::volumes::{Volumes, engine_fault};
+use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, GroupKey, Marker, OverwrittenPart, RestoreWork, Role};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
@@ -79,7 +80,7 @@ async fn mount(
     let replaced = Replaced::find(engine, state, group, node, name).await?;
     let Replaced { source, foreign, .. } = replaced.ok_or_else(|| missing(name))?;
     let mut marker = None;
-    let directory = if name.starts_with('/') {
+    let directory = if DataSource::parse(name).is_directory() {
         let directory = HostDirectory::find(engine, name).await?;
         directory.mount(engine, mounts).await?.path().to_owned()
     } else {

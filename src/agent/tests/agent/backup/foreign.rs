@@ -33,7 +33,7 @@ fn a_snapshot_is_restored_after_restic_has_tagged_or_copied_it() {
         let parts = &backup.contents.parts;
         let directories = Vec::from_iter(parts.iter().map(Part::directory));
         assert_eq!(directories, ["volumes/data", "mounts/web/a%2F100%25"]);
-        assert_eq!((backup.size, &parts[1].kind), (4, &PartKind::Folder));
+        assert_eq!((backup.size, &parts[1].kind), (4, &PartKind::Directory));
         let restored = site.daemon.path("new");
         let task = RestoreTask {
             repository: repository(true),

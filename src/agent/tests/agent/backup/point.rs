@@ -235,7 +235,7 @@ fn a_mounted_file_is_stored_but_is_no_part_that_a_restore_replaces() {
     for capture in [PAUSE, Capture::Live] {
         let mut task = BackUpTask { capture, ..site.task() };
         task.places.extend(["Caddyfile", "socket"].map(|name| site.place(name)));
-        task.places[1..].iter_mut().for_each(|place| place.part.kind = PartKind::Folder);
+        task.places[1..].iter_mut().for_each(|place| place.part.kind = PartKind::Directory);
         task.contents.parts = task.places.iter().map(|place| place.part.clone()).collect();
         let backup = site.run(task).unwrap().0;
         assert_eq!(site.restic(&["dump", &backup.id, "/mounts/db/srv%2FCaddyfile"]), "rules");

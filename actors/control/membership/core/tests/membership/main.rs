@@ -39,7 +39,7 @@ fn view(applied_index: u64, words: &[&str], has_caught_up: bool, leader: Option<
                 removed_at: WallMs(1),
                 rejoined: false,
                 restored: false,
-                folders: Vec::new(),
+                directories: Vec::new(),
                 mesh_address: None,
             };
             state.tombstones.insert(raft_id, Arc::new(tombstone));

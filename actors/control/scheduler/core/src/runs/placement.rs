@@ -16,7 +16,6 @@ use jaco_model::entity::{Deployment, Run, Slot};
 use jaco_model::spec::{Mount, ServiceMode};
 use jaco_model::{ErrorCode, Fault, ReplicaId};
 use jaco_state::State;
-use jaco_state::ownership::{folder_holders, is_nested};
 
 /// Returns the step that places a run, or the reason why it waits.
 pub(super) fn place<'a>(
@@ -69,27 +68,22 @@ fn selector_for_run<'a>(
     // Without a replica to follow, the run goes to the only copy of each kind of data, also of a
     // directory that it only reads.
     selector.is_alone = true;
-    selector.folders.clear();
-    if spec.on_node_loss.grace.is_none() {
-        let paths = spec.container.mounts.iter().filter_map(Mount::bind_source);
-        selector
-            .folders
-            .extend(paths.map(|path| (path, folder_holders(state, &record.spec, path))));
+    selector.ties.directories.clear();
+    if !spec.has_local_binds() {
+        return Ok(selector);
     }
-    check_lost_paths(state, &selector)?;
-    Ok(selector)
-}
-
-/// Fails if a directory is on no member, and was last written on a removed node.
-fn check_lost_paths(state: &State, selector: &NodeSelector<'_>) -> Result<(), Fault> {
-    let unplaced = || selector.folders.iter().filter(|(_, writers)| writers.is_empty());
-    for tombstone in state.tombstones.values() {
-        let mut paths = tombstone.folders.iter().map(|directory| &directory.path);
-        if let Some(path) = paths.find(|lost| unplaced().any(|(own, _)| is_nested(own, lost))) {
-            return Err(lost_data::lost_path(tombstone, path));
+    let mut on_no_member = Vec::new();
+    for path in spec.container.mounts.iter().filter_map(Mount::bind_source) {
+        let holders = state.directory_holders(&record.spec, path);
+        if holders.is_empty() {
+            on_no_member.push(path);
         }
+        selector.ties.directories.push((path, holders));
     }
-    Ok(())
+    match state.lost_directory_among(&on_no_member) {
+        Some((tombstone, path)) => Err(lost_data::lost_path(tombstone, path)),
+        None => Ok(selector),
+    }
 }
 
 /// Returns the slots that have had a node, or else those that could get one.

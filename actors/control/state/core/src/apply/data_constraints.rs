@@ -5,8 +5,8 @@
 //! a spec hash, so no container is replaced.
 
 use super::Tx;
-use crate::ownership::is_nested;
 use crate::{State, host_of};
+use jaco_model::data::shares_data;
 use jaco_model::entity::{Node, NodeStatus, RevisionRecord};
 use jaco_model::spec::{Constraint, ConstraintKey, DeploymentSpec, Mount, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, NodeId, NodeName};
@@ -86,7 +86,7 @@ fn lift_exclusions(
     to: Option<&NodeName>,
 ) {
     // A service that only reads the path stays with the copies on other nodes.
-    let is_writer = service.local_folders().any(|it| is_part(it, path));
+    let is_writer = service.local_directories().any(|it| is_part(it, path));
     let placement = &mut service.placement;
     let is_exclusion = |it: &Constraint| !it.equal && is_generated(record, it);
     let is_lifted = |it: &Constraint| match to {
@@ -124,5 +124,5 @@ fn mounts(service: &ServiceSpec, path: &str) -> bool {
 
 /// Returns true if the source of a mount, which may have a template, reaches the data at `path`.
 fn is_part(source: &str, path: &str) -> bool {
-    is_nested(source, path) || source.split_once("{{").is_some_and(|(it, _)| path.starts_with(it))
+    shares_data(source, path) || source.split_once("{{").is_some_and(|(it, _)| path.starts_with(it))
 }

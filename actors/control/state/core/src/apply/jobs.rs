@@ -51,7 +51,7 @@ pub(super) fn skipped(
 fn feeds_service(spec: &DeploymentSpec, job: &ServiceSpec) -> bool {
     let is_same = |written: &Mount, other: &Mount| match (&written.kind, &other.kind) {
         (MountKind::Volume { volume: a, .. }, MountKind::Volume { volume: b, .. }) => a == b,
-        _ => written.host_folder().is_some_and(|it| other.bind_source() == Some(it)),
+        _ => written.host_directory().is_some_and(|it| other.bind_source() == Some(it)),
     };
     let lasting = spec.services.values().filter(|it| spec.job(it).is_none());
     let written = || job.container.mounts.iter().filter(|it| !it.read_only);

@@ -201,9 +201,9 @@ fn retry_rejoin(tx: &Tx<'_>, member: &Node, old_raft_id: u64) -> Result<Reply, F
 }
 
 pub(super) fn add_tombstone(tx: &mut Tx<'_>, member: &Node, rejoined: bool) {
-    let folders = if rejoined { Vec::new() } else { directories::left_on(tx.state, member) };
+    let directories = if rejoined { Vec::new() } else { directories::left_on(tx.state, member) };
     tx.state.put(Tombstone {
-        folders,
+        directories,
         raft_id: member.raft_id,
         node: member.id.clone(),
         name: member.name.clone(),
@@ -274,7 +274,7 @@ pub(super) fn check_not_pinned(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> 
     super::written_file::check_movable(tx.state, member)?;
     let mounts_local = |instance: &Instance| {
         let Some(spec) = tx.state.spec_of(instance) else { return false };
-        if spec.data_folder().is_some() && tx.state.feature_level() >= level::INDEX_REUSE {
+        if spec.data_directory().is_some() && tx.state.feature_level() >= level::INDEX_REUSE {
             return true;
         }
         let mut volumes =

@@ -72,13 +72,13 @@ pub(super) fn check_unused(state: &State, volume: &Volume) -> Result<(), Fault> 
 
 /// Rejects the removal of a node that has the data of a stopped replica.
 pub(super) fn check_no_data_on(state: &State, node: &Node) -> Result<(), Fault> {
-    let has_folder = |last: &&Instance| {
-        state.current_specs_of(last).is_some_and(|(_, service)| service.data_folder().is_some())
+    let has_directory = |last: &&Instance| {
+        state.current_specs_of(last).is_some_and(|(_, service)| service.data_directory().is_some())
     };
     let volumes = state.volumes.values().filter(|volume| volume.node == node.id);
     let pinned: BTreeSet<&str> = volumes
         .flat_map(|volume| state.stopped_users(volume))
-        .chain(state.stopped_on(&node.id).filter(has_folder))
+        .chain(state.stopped_on(&node.id).filter(has_directory))
         .filter(|last| matches!(last.slot, Slot::Index(_)))
         .map(|last| last.id.replica.as_str())
         .collect();

@@ -1,25 +1,19 @@
-//! The data that a service or a container can write to, and the test for two mounts of the same
-//! data.
+//! The data that a service or a container can write to, under the names that the engine has for it.
+//!
+//! This is the policy of ownership over [`jaco_model::data`]: only writable mounts count, also those
+//! of network storage and of single files, and paths are compared without their links.
 
 use crate::State;
+use jaco_model::data::{DataSource, DataUse, Declaration, Relation, Storage, holds_data, is_broad};
 use jaco_model::entity::{Instance, Slot};
 use jaco_model::name::normalise_path;
-use jaco_model::spec::{DeploymentSpec, Mount, MountKind, ServiceMode, ServiceSpec};
+use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{InstanceId, WallMs};
 use serde::{Deserialize, Serialize};
-use std::path::Path;
-
-pub(crate) use jaco_model::spec::holds_data;
 
 /// With the value `true` on a service or a foreign container, the two share data on purpose.
 pub const SHARE_LABEL: &str = "jaco.io/share-data";
-
-/// Directories that hold the data of many unrelated programs.
-const TOP_PATHS: [&str; 12] = [
-    "/", "/etc", "/home", "/media", "/mnt", "/opt", "/root", "/srv", "/tmp", "/var", "/var/lib",
-    "/var/log",
-];
 
 /// A writable mount of a volume or a host path.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,30 +29,27 @@ pub struct DataMount {
 
 impl DataMount {
     pub fn is_volume(&self) -> bool {
-        !self.source.starts_with('/')
+        !DataSource::parse(&self.source).is_directory()
     }
 
     /// Returns true if both mounts reach the same data, or this one reaches a part of `outer`'s.
     pub(super) fn is_within(&self, outer: &DataMount) -> bool {
-        self.source == outer.source || Path::new(&self.real).starts_with(&outer.real)
+        self.source == outer.source || Relation::of_paths(&self.real, &outer.real).is_within()
     }
 
     /// Like [`DataMount::is_within`], unless `outer` is a directory of the whole host, such as
     /// `/srv` or one above the engine's volumes.
     pub(super) fn is_data_of(&self, outer: &DataMount) -> bool {
         let is_engine_volume = self.is_volume() && self.real.ends_with("/_data");
-        let is_broad = is_engine_volume || TOP_PATHS.contains(&outer.real.as_str());
-        self.is_within(outer) && (!is_broad || self.real == outer.real)
+        if is_engine_volume || is_broad(&outer.real) {
+            return self.real == outer.real;
+        }
+        self.is_within(outer)
     }
 
     pub(super) fn holds_data(&self) -> bool {
         holds_data(&self.real)
     }
-}
-
-/// Returns true for a path that can hold data, and not that of many unrelated programs.
-pub(crate) fn is_specific_data(path: &str) -> bool {
-    holds_data(path) && !TOP_PATHS.contains(&path)
 }
 
 /// A container with writable mounts: a foreign one that runs, or one of this cluster in any state.
@@ -84,8 +75,11 @@ impl Writer {
     /// Describes an instance from the state alone, without real paths.
     pub fn of(state: &State, instance: &Instance) -> Option<Writer> {
         let mounts = DataUser::of(state, instance)?.mounts();
-        let (name, instance) = (instance.id.to_string(), Some(instance.id.clone()));
-        (!mounts.is_empty()).then(|| Writer { name, instance, mounts, ..Writer::default() })
+        if mounts.is_empty() {
+            return None;
+        }
+        let name = instance.id.to_string();
+        Some(Writer { name, instance: Some(instance.id.clone()), mounts, ..Writer::default() })
     }
 }
 
@@ -106,38 +100,30 @@ impl<'a> DataUser<'a> {
 
     /// Returns the current revision of its deployment, unless that is being deleted.
     pub fn current<'s>(&self, state: &'s State) -> Option<&'s DeploymentSpec> {
-        state.deployments.get(&self.spec.name).filter(|it| it.deleting.is_none())?;
-        state.current(&self.spec.name).map(|record| &*record.spec)
+        state.live_spec(&self.spec.name)
     }
 
     /// Returns its writable volumes and host paths as the manifest names them.
     pub fn mounts(&self) -> Vec<DataMount> {
-        let data = |mount: &Mount| {
-            let source = self.source_of(mount)?;
-            Some(DataMount { real: source.clone(), source, target: self.path(&mount.target) })
-        };
-        self.service
-            .container
-            .mounts
-            .iter()
-            .filter_map(data)
-            .filter(DataMount::holds_data)
-            .collect()
+        let mut mounts = Vec::new();
+        for mount in &self.service.container.mounts {
+            if let Some(source) = self.written_source(mount).filter(|source| holds_data(source)) {
+                let target = self.path(&mount.target);
+                mounts.push(DataMount { real: source.clone(), source, target });
+            }
+        }
+        mounts
     }
 
     /// Returns true if the data at `target` is the same on all nodes.
     pub(super) fn is_on_network(&self, target: &str) -> bool {
-        self.mount_at(target).is_some_and(|mount| match &mount.kind {
-            MountKind::Volume { volume, .. } => {
-                self.spec.volumes.get(volume).is_some_and(|it| !it.is_node_local())
-            }
-            _ => mount.host_folder().is_some() && self.service.data_folder().is_none(),
-        })
+        let used = self.mount_at(target).and_then(|mount| self.use_of(mount));
+        used.is_some_and(|used| used.storage == Storage::Remote)
     }
 
     /// Returns the manifest's name for the data that it writes at `target`.
     pub(super) fn source_at(&self, target: &str) -> Option<String> {
-        self.source_of(self.mount_at(target)?)
+        self.written_source(self.mount_at(target)?)
     }
 
     /// Returns true if the spec is that of a run, and so not the one that its revision declares.
@@ -146,57 +132,55 @@ impl<'a> DataUser<'a> {
     }
 
     /// Returns true if this replica also writes to `source` in another revision of its deployment.
-    pub(super) fn writes_in(&self, spec: &DeploymentSpec, source: &str) -> bool {
-        let disabled = || spec.disabled.get(&self.service.name).filter(|_| self.is_run());
-        spec.services.get(&self.service.name).or_else(disabled).is_some_and(|service| {
-            let user = DataUser { spec, service, slot: self.slot };
-            let mut sources = service.container.mounts.iter().filter_map(|it| user.source_of(it));
-            // A change of the mode replaces all slots.
-            (service.mode == ServiceMode::Global) == matches!(self.slot, Slot::Node(_))
-                && sources.any(|it| it == source)
-        })
+    pub(crate) fn writes_in(&self, spec: &DeploymentSpec, source: &str) -> bool {
+        let name = &self.service.name;
+        let service = match (spec.services.get(name), spec.disabled.get(name)) {
+            (Some(enabled), _) => enabled,
+            (None, Some(disabled)) if self.is_run() => disabled,
+            (None, _) => return false,
+        };
+        // A change of the mode replaces all slots.
+        if (service.mode == ServiceMode::Global) != matches!(self.slot, Slot::Node(_)) {
+            return false;
+        }
+        let user = DataUser { spec, service, slot: self.slot };
+        let mut mounts = service.container.mounts.iter();
+        mounts.any(|mount| user.written_source(mount).is_some_and(|written| written == source))
     }
 
     fn mount_at(&self, target: &str) -> Option<&'a Mount> {
         let target = normalise_path(target);
-        let mounts = || self.service.container.mounts.iter();
+        let mounts = &self.service.container.mounts;
+        if let Some(exact) = mounts.iter().find(|mount| self.path(&mount.target) == target) {
+            return Some(exact);
+        }
         // Only the node can expand the rest of such a target.
-        let may_become = |mount: &&Mount| {
-            self.path(&mount.target)
-                .split_once("{{")
-                .is_some_and(|(fixed, _)| target.starts_with(fixed))
-        };
-        mounts().find(|it| self.path(&it.target) == target).or_else(|| mounts().find(may_become))
+        mounts.iter().find(|mount| {
+            let declared = self.path(&mount.target);
+            declared.split_once("{{").is_some_and(|(fixed, _)| target.starts_with(fixed))
+        })
     }
 
     /// Returns a path of the manifest in normal form, with the replica's templates expanded.
-    pub(super) fn path(&self, text: &str) -> String {
-        let (deployment, service, slot) = (&self.spec.name, self.service, self.slot);
-        let task = Task { deployment, service, slot, node: None, instance: None };
-        normalise_path(&task.storage_text(text))
+    pub(crate) fn path(&self, text: &str) -> String {
+        normalise_path(&self.task().storage_text(text))
     }
 
-    fn source_of(&self, mount: &Mount) -> Option<String> {
-        match &mount.kind {
-            _ if mount.read_only => None,
-            MountKind::Volume { volume, .. } => {
-                Some(self.spec.volumes.get(volume)?.name_for(self.slot))
-            }
-            MountKind::Bind { source, .. } => Some(self.path(source)),
-            MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
+    /// Returns the engine's name of the volume, or the host path, that a mount writes to.
+    fn written_source(&self, mount: &'a Mount) -> Option<String> {
+        let used = self.use_of(mount).filter(|used| used.is_writable)?;
+        match used.declaration {
+            Declaration::Volume(_, volume) => Some(volume.name_for(self.slot)),
+            Declaration::Bind(_) => used.source.directory().map(str::to_owned),
+            Declaration::Anonymous | Declaration::Upload(_) => None,
         }
     }
-}
 
-/// Returns true if two host paths are equal or one is inside the other, by their names alone.
-pub fn is_nested(a: &str, b: &str) -> bool {
-    // These templates give each service a directory of its own.
-    if [".Service.", ".Task.Name", ".Task.ID"].iter().any(|it| a.contains("{{") && a.contains(it)) {
-        return false;
+    fn use_of(&self, mount: &'a Mount) -> Option<DataUse<'a>> {
+        DataUse::of_mount(self.spec, self.task(), mount)
     }
-    let [a, b] = [a, b].map(|path| {
-        let source = normalise_path(path);
-        DataMount { real: source.clone(), source, target: String::new() }
-    });
-    a.holds_data() && (a.is_data_of(&b) || b.is_data_of(&a))
+
+    fn task(&self) -> Task<'a> {
+        Task::of_slot(self.spec, self.service, self.slot)
+    }
 }

@@ -2,16 +2,16 @@
 
 use super::{Judge, Refusal, refuse};
 use crate::State;
-use crate::query::{DataGroup, PartSource, linked_services, parts_of, task_of};
+use crate::query::DataGroup;
 use jaco_model::Fault;
-use jaco_model::entity::Slot;
+use jaco_model::data::{DataSource, declared_parts, linked_services};
 use jaco_model::spec::{Capture, DeploymentSpec, ServiceSpec};
 use std::collections::BTreeSet;
 
 impl State {
     /// Rejects a backup of a group with host directories.
     pub fn check_unprivileged_backup(&self, group: &DataGroup) -> Result<(), Fault> {
-        refuse(of_folders(group, "back up").as_slice(), "wait for its schedule")
+        refuse(of_directories(group, "back up").as_slice(), "wait for its schedule")
     }
 
     /// Rejects a restore of host directories, or of data that a privileged service mounts.
@@ -25,7 +25,7 @@ impl State {
         let privileged = privileges
             .filter(|(name, _)| group.services.contains(name))
             .map(|(name, fields)| Refusal { service: name.to_string(), change, fields });
-        let refused: Vec<_> = match of_folders(group, change) {
+        let refused: Vec<_> = match of_directories(group, change) {
             Some(refusal) => vec![refusal],
             None => privileged.collect(),
         };
@@ -33,46 +33,42 @@ impl State {
     }
 }
 
-fn of_folders(group: &DataGroup, change: &'static str) -> Option<Refusal> {
-    let fields = folder_fields(group.parts.iter().map(|(_, source)| source));
+fn of_directories(group: &DataGroup, change: &'static str) -> Option<Refusal> {
+    let fields = directory_fields(group.parts.iter().map(|(_, source)| source));
     (!fields.is_empty()).then(|| Refusal { service: group.key.service.to_string(), change, fields })
 }
 
-fn folder_fields<'a>(sources: impl Iterator<Item = &'a PartSource>) -> BTreeSet<String> {
-    let field = |source: &PartSource| match source {
-        PartSource::Folder(path) => Some(format!("volumes ({path})")),
-        PartSource::Volume { .. } | PartSource::Anonymous(_) => None,
-    };
-    sources.filter_map(field).collect()
+fn directory_fields<'a>(sources: impl Iterator<Item = &'a DataSource>) -> BTreeSet<String> {
+    sources.filter_map(DataSource::directory).map(|path| format!("volumes ({path})")).collect()
 }
 
 /// Returns the backups of `new` that send a host directory to a target which `current` does not
 /// send it to. The directory may be that of another service of the group.
-pub(super) fn added_folders(
+pub(super) fn added_directories(
     current: Option<&DeploymentSpec>,
     new: &DeploymentSpec,
 ) -> Vec<Refusal> {
-    let held = current.map(backed_up_folders).unwrap_or_default();
+    let held = current.map(backed_up_directories).unwrap_or_default();
     let refusal = |(service, target, mut fields): (&ServiceSpec, &str, BTreeSet<String>)| {
         fields
             .retain(|field| !held.iter().any(|(_, to, old)| *to == target && old.contains(field)));
         let service = service.name.to_string();
         (!fields.is_empty()).then_some(Refusal { service, change: "back up", fields })
     };
-    backed_up_folders(new).into_iter().filter_map(refusal).collect()
+    backed_up_directories(new).into_iter().filter_map(refusal).collect()
 }
 
 /// Returns the service, the target and the host directories of each backup.
-fn backed_up_folders(spec: &DeploymentSpec) -> Vec<(&ServiceSpec, &str, BTreeSet<String>)> {
+fn backed_up_directories(spec: &DeploymentSpec) -> Vec<(&ServiceSpec, &str, BTreeSet<String>)> {
     if spec.services.values().all(|it| it.backup.is_none()) {
         return Vec::new();
     }
     let mut all = Vec::new();
     for group in linked_services(spec) {
         let Some(backup) = &group[0].backup else { continue };
-        let parts = group.iter().flat_map(|it| parts_of(spec, task_of(spec, it, &Slot::Index(0))));
+        let parts = group.iter().flat_map(|service| declared_parts(spec, service));
         let sources: Vec<_> = parts.map(|(_, source)| source).collect();
-        all.push((group[0], backup.to.as_str(), folder_fields(sources.iter())));
+        all.push((group[0], backup.to.as_str(), directory_fields(sources.iter())));
     }
     all
 }

@@ -1,35 +1,24 @@
-//! The data that a service mounts, and the tests for two mounts of the same data.
+//! The policy of the privileged right over [`jaco_model::data`], which errs towards an overlap.
 //!
-//! A name or path with a template stands for everything that it may expand to.
+//! It judges declarations instead of one slot's data, so a name or path with a template stands for
+//! all that it may expand to. Mounts of any storage count, and so do secrets and configs.
 
 use super::difference::stays_within;
-use crate::ownership::is_specific_data;
+use jaco_model::DeploymentName;
+use jaco_model::data::{Declaration, Relation, declared_data, is_specific_data};
 use jaco_model::entity::RevisionRecord;
 use jaco_model::name::normalise_path;
-use jaco_model::spec::{
-    DeploymentSpec, FileSource, MountKind, Placement, ServiceSpec, VolumeSpec, bound_device,
-};
-use jaco_model::{DeploymentName, ServiceName};
+use jaco_model::spec::{DeploymentSpec, ServiceSpec, VolumeSpec};
 use std::fmt;
 use std::path::Path;
-
-/// Files that outlast a container, or that several containers can mount.
-#[derive(Debug)]
-pub(super) enum Data<'a> {
-    Path(&'a str),
-    Volume(&'a VolumeSpec),
-    /// The anonymous volumes of a service.
-    Anonymous(&'a DeploymentName, &'a ServiceName),
-    /// An upload. The services of one node share their copy of it.
-    File(&'a DeploymentName, &'a FileSource),
-}
 
 /// One service's access to some data.
 #[derive(Debug)]
 pub(super) struct Access<'a> {
-    pub(super) data: Data<'a>,
+    deployment: &'a DeploymentName,
+    service: &'a ServiceSpec,
+    pub(super) declaration: Declaration<'a>,
     pub(super) writes: bool,
-    placement: &'a Placement,
 }
 
 impl<'a> Access<'a> {
@@ -39,85 +28,93 @@ impl<'a> Access<'a> {
         service: &'a ServiceSpec,
         current: Option<&RevisionRecord>,
     ) -> Vec<Access<'a>> {
-        let access = |data, writes| Access { data, writes, placement: &service.placement };
-        let anonymous = || Data::Anonymous(&spec.name, &service.name);
-        let mut all = Vec::new();
-        for mount in &service.container.mounts {
-            let data = match &mount.kind {
-                MountKind::Bind { source, .. } => Some(Data::Path(source)),
-                MountKind::Volume { volume, .. } => spec.volumes.get(volume).map(Data::Volume),
-                MountKind::Anonymous => Some(anonymous()),
-                MountKind::Tmpfs { .. } | MountKind::Image { .. } => None,
-            };
-            all.extend(data.map(|data| access(data, !mount.read_only)));
-        }
+        let access =
+            |declaration, writes| Access { deployment: &spec.name, service, declaration, writes };
+        let uses = declared_data(spec, service).into_iter();
+        let mut all = Vec::from_iter(uses.map(|used| access(used.declaration, used.is_writable)));
         for file in &service.container.files {
-            all.push(access(Data::File(&spec.name, &file.source), !file.read_only));
+            if file.source.project_path().is_none() {
+                all.push(access(Declaration::Upload(&file.source), !file.read_only));
+            }
         }
-        if current.is_some_and(|it| it.with_anonymous_volumes.contains(&service.name)) {
-            all.push(access(anonymous(), true));
+        if current.is_some_and(|record| record.with_anonymous_volumes.contains(&service.name)) {
+            all.push(access(Declaration::Anonymous, true));
         }
         all
     }
 
     /// Returns true if `wanted` reaches nothing that this access does not.
     pub(super) fn covers(&self, wanted: &Access<'_>) -> bool {
-        let is_same = match (&self.data, &wanted.data) {
+        use Declaration::{Anonymous, Bind, Upload, Volume};
+        let is_same = match (self.declaration, wanted.declaration) {
             // The same path on another node is other data.
-            (Data::Path(a), Data::Path(b)) => {
-                a == b && stays_within(wanted.placement, self.placement)
+            (Bind(own), Bind(other)) => {
+                own == other && stays_within(&wanted.service.placement, &self.service.placement)
             }
-            (Data::Volume(a), Data::Volume(b)) => {
-                (&a.name, a.per_replica) == (&b.name, b.per_replica)
+            (Volume(_, own), Volume(_, other)) => {
+                own.name == other.name && own.per_replica == other.per_replica
             }
-            (Data::Anonymous(_, a), Data::Anonymous(_, b)) => a == b,
-            (Data::File(_, a), Data::File(_, b)) => a == b,
+            (Anonymous, Anonymous) => self.service.name == wanted.service.name,
+            (Upload(own), Upload(other)) => own == other,
             _ => false,
         };
         is_same && (self.writes || !wanted.writes)
     }
-}
 
-impl Data<'_> {
-    /// Returns true if the service may mount some of this data. A mount of a whole tree such as `/`
-    /// or `/srv` does not count, because monitoring agents have those.
-    pub(super) fn is_mounted_by(&self, spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
-        let counts = |it: &&Access<'_>| !matches!(it.data, Data::Path(it) if !is_specific_data(it));
-        self.overlaps(&Data::Anonymous(&spec.name, &service.name))
-            || Access::of(spec, service, None)
-                .iter()
-                .filter(counts)
-                .any(|it| self.overlaps(&it.data))
+    /// Returns true if a service may mount some of this data. A mount of a whole tree such as `/` or
+    /// `/srv` does not count, because monitoring agents have those.
+    pub(super) fn is_shared_with(&self, spec: &DeploymentSpec, service: &ServiceSpec) -> bool {
+        let mut theirs = Access::of(spec, service, None);
+        theirs.retain(|access| match access.declaration {
+            Declaration::Bind(path) => is_specific_data(path),
+            _ => true,
+        });
+        // Any image may declare anonymous volumes.
+        let declaration = Declaration::Anonymous;
+        theirs.push(Access { deployment: &spec.name, service, declaration, writes: true });
+        theirs.iter().any(|other| self.may_overlap(other))
     }
 
-    pub(super) fn overlaps(&self, other: &Data<'_>) -> bool {
-        match (self, other) {
-            (Data::Path(a), Data::Path(b)) => have_common_start(a, b),
-            (Data::Volume(a), Data::Volume(b)) => may_name(a, &b.name) || may_name(b, &a.name),
-            (Data::Volume(volume), Data::Anonymous(deployment, service))
-            | (Data::Anonymous(deployment, service), Data::Volume(volume)) => {
-                // Their names are `jaco_<replica>_<12 hex digits>`.
-                let end = volume.name.rsplit('_').next().unwrap_or_default();
-                let is_digest = end.len() == 12 && end.bytes().all(|it| it.is_ascii_hexdigit());
-                volume.name.starts_with(&format!("jaco_{deployment}-{service}-"))
-                    && (is_digest || volume.per_replica)
-            }
-            (Data::Anonymous(a, x), Data::Anonymous(b, y)) => (a, x) == (b, y),
-            (Data::File(a, x), Data::File(b, y)) => (a, x) == (b, y),
+    fn may_overlap(&self, other: &Access<'_>) -> bool {
+        use Declaration::{Anonymous, Bind, Upload, Volume};
+        let is_same_deployment = self.deployment == other.deployment;
+        match (self.declaration, other.declaration) {
+            (Bind(own), Bind(theirs)) => Relation::of_paths(own, theirs) != Relation::Apart,
+            (Volume(_, own), Volume(_, theirs)) => may_share_name(own, theirs),
+            (Volume(_, own), Anonymous) => other.may_be_anonymous(own),
+            (Anonymous, Volume(_, theirs)) => self.may_be_anonymous(theirs),
+            (Anonymous, Anonymous) => is_same_deployment && self.service.name == other.service.name,
+            // The services of one node share their copy of an upload.
+            (Upload(own), Upload(theirs)) => is_same_deployment && own == theirs,
             _ => false,
         }
     }
+
+    /// Returns true if a named volume may be an anonymous one of this service. Their names are
+    /// `jaco_<replica>_<12 hex digits>`.
+    fn may_be_anonymous(&self, volume: &VolumeSpec) -> bool {
+        let end = volume.name.rsplit('_').next().unwrap_or_default();
+        let is_digest = end.len() == 12 && end.bytes().all(|byte| byte.is_ascii_hexdigit());
+        volume.name.starts_with(&format!("jaco_{}-{}-", self.deployment, self.service.name))
+            && (is_digest || volume.per_replica)
+    }
 }
 
-impl fmt::Display for Data<'_> {
+/// Names the data.
+impl fmt::Display for Access<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Data::Path(path) => f.write_str(path),
-            Data::Volume(volume) => f.write_str(&volume.name),
-            Data::Anonymous(..) => f.write_str("anonymous"),
-            Data::File(_, source) => source.fmt(f),
+        match self.declaration {
+            Declaration::Bind(path) => f.write_str(path),
+            Declaration::Volume(_, volume) => f.write_str(&volume.name),
+            Declaration::Anonymous => f.write_str("anonymous"),
+            Declaration::Upload(source) => source.fmt(f),
         }
     }
+}
+
+/// Returns true if some replicas may get the same volume from the two.
+pub(super) fn may_share_name(own: &VolumeSpec, other: &VolumeSpec) -> bool {
+    may_name(own, &other.name) || may_name(other, &own.name)
 }
 
 /// Returns true if the volume of some replica may have this name.
@@ -134,7 +131,7 @@ pub(super) fn may_name(pattern: &VolumeSpec, name: &str) -> bool {
 pub(super) fn project_binds(spec: &DeploymentSpec) -> impl Iterator<Item = (&str, bool)> {
     spec.all_services().flat_map(|service| {
         service.container.mounts.iter().filter_map(|mount| {
-            let source = mount.bind_source().filter(|it| is_specific_data(it))?;
+            let source = mount.bind_source().filter(|path| is_specific_data(path))?;
             let is_bound = service.placement.bound_paths.iter().any(|(path, at)| {
                 normalise_path(&format!("{}/{path}", at.directory)) == source
                     && !is_inside(&at.directory, source)
@@ -146,24 +143,19 @@ pub(super) fn project_binds(spec: &DeploymentSpec) -> impl Iterator<Item = (&str
 
 /// Returns each host path that a bind or a volume mounts, and whether it is writable.
 pub(super) fn host_paths(spec: &DeploymentSpec) -> impl Iterator<Item = (&str, bool)> {
-    let mounts = spec.all_services().flat_map(|it| &it.container.mounts);
-    mounts.filter_map(|mount| {
-        let MountKind::Volume { volume, .. } = &mount.kind else {
-            return Some((mount.bind_source()?, !mount.read_only));
-        };
-        let option = |name| spec.volumes.get(volume)?.driver_opts.get(name).map(String::as_str);
-        Some((bound_device(option("o"), option("device"))?, !mount.read_only))
+    let uses = spec.all_services().flat_map(|service| declared_data(spec, service));
+    uses.filter_map(|used| match used.declaration {
+        Declaration::Bind(path) => Some((path, used.is_writable)),
+        Declaration::Volume(_, volume) => Some((volume.bound_directory()?, used.is_writable)),
+        Declaration::Anonymous | Declaration::Upload(_) => None,
     })
 }
 
 /// Returns true if `inner` may lie below `outer`.
 pub(super) fn is_inside(inner: &str, outer: &str) -> bool {
-    have_common_start(inner, outer)
-        && Path::new(inner).iter().count() > Path::new(outer).iter().count()
-}
-
-/// Returns true if one path may be the other, or lie below it.
-fn have_common_start(a: &str, b: &str) -> bool {
-    let parts = |path| Path::new(path).iter().filter_map(|it| it.to_str());
-    parts(a).zip(parts(b)).all(|(a, b)| a == b || a.contains("{{") || b.contains("{{"))
+    match Relation::of_paths(inner, outer) {
+        Relation::Inside => true,
+        Relation::MayOverlap => Path::new(inner).iter().count() > Path::new(outer).iter().count(),
+        Relation::Same | Relation::Contains | Relation::Apart => false,
+    }
 }

@@ -3,8 +3,9 @@
 //!
 //! The API compares them by name, to refuse before it asks. The node follows their links.
 
-use super::{PartSource, command_for, host_of};
+use super::{command_for, host_of};
 use crate::State;
+use jaco_model::data::DataSource;
 use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault, NodeId};
 
@@ -41,14 +42,14 @@ impl State {
         let groups = others.flat_map(|name| self.groups_of(name));
         for other in groups.filter(|other| other.node.as_ref() == Some(node)) {
             for (_, source) in other.parts {
-                if let PartSource::Folder(path) = source {
+                if let DataSource::Directory(path) = source {
                     paths.push(ForeignPath { path, owner: PathOwner::Deployment });
                 }
             }
         }
-        let written = self.nodes.get(node).into_iter().flat_map(|node| &node.folders);
-        for folder in written.filter(|folder| folder.deployment != group.deployment) {
-            paths.push(ForeignPath { path: folder.path.clone(), owner: PathOwner::Former });
+        let written = self.nodes.get(node).into_iter().flat_map(|node| &node.directories);
+        for directory in written.filter(|directory| directory.deployment != group.deployment) {
+            paths.push(ForeignPath { path: directory.path.clone(), owner: PathOwner::Former });
         }
         paths
     }

@@ -25,7 +25,7 @@ impl State {
             && matches!(instance.slot, Slot::Index(_))
             && service.on_node_loss.action == NodeLossAction::Reschedule
             && service.placement.hosts.len() != 1
-            && service.data_folder().is_none()
+            && service.data_directory().is_none()
             && !volumes.any(pins)
             && self.nodes.values().filter(|node| node.voter).count() >= VOTERS_MIN
     }

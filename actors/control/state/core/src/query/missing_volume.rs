@@ -50,7 +50,7 @@ impl State {
         Fault { message, ..fault }.with("hint", restore)
     }
 
-    pub(super) fn is_awaited(&self, name: &str, node: &NodeId) -> bool {
+    pub(crate) fn is_awaited(&self, name: &str, node: &NodeId) -> bool {
         let mut faults = self.instances_on(node).filter_map(|it| it.status.fault.as_ref());
         faults.any(|it| it.detail("missing_volume") == Some(name))
     }

@@ -7,9 +7,11 @@
 //! Tested by `76_promotions.txt` of the scheduler, and `tests/state/data_copies.rs`.
 
 use super::data_operation::arguments_for;
-use super::{DataGroup, PartSource, host_of, replica_in};
+use super::{DataGroup, host_of};
 use crate::State;
+use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, DataPhase, Part, PartKind, Role, Unsaved, VolumeCopy};
+use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,9 +36,9 @@ impl RetiredSet<'_> {
 
 impl DataGroup {
     /// Returns the part for which a copy stands in the current revision.
-    pub(crate) fn part_of(&self, copy: &VolumeCopy) -> Option<(Part, PartSource)> {
+    pub(crate) fn part_of(&self, copy: &VolumeCopy) -> Option<(Part, DataSource)> {
         let is_named =
-            |(part, source): &(Part, PartSource)| source.copy_name(part) == copy.key.name;
+            |(part, source): &(Part, DataSource)| source.copy_name(part) == copy.key.name;
         if let Some(declared) = self.parts.iter().find(|part| is_named(part)) {
             return Some(declared.clone());
         }
@@ -46,7 +48,7 @@ impl DataGroup {
             return None;
         }
         let replica = replica_in(&self.key.deployment, service, &self.key.slot);
-        Some((copy.part.clone(), PartSource::Anonymous(replica))).filter(is_named)
+        Some((copy.part.clone(), DataSource::Anonymous(replica))).filter(is_named)
     }
 }
 

@@ -60,14 +60,14 @@ impl State {
     fn copy_nodes(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
         for (id, node) in &whole.nodes {
             let mut node = Node::clone(node);
-            node.folders.retain(|it| is_own(&it.deployment));
+            node.directories.retain(|it| is_own(&it.deployment));
             // The error of a backup may name any deployment.
             node.backups = None;
             self.nodes.insert(id.clone(), Arc::new(node));
         }
         for (id, tombstone) in &whole.tombstones {
             let mut tombstone = Tombstone::clone(tombstone);
-            tombstone.folders.retain(|it| is_own(&it.deployment));
+            tombstone.directories.retain(|it| is_own(&it.deployment));
             self.tombstones.insert(*id, Arc::new(tombstone));
         }
     }

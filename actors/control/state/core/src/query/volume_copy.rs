@@ -1,8 +1,9 @@
 //! The copies of volumes and host directories that restores have made or replaced.
 
-use super::data_parts::{PartSource, mounted_by, task_of};
 use crate::State;
+use jaco_model::data::{DataSource, DataUse, Relation, data_of};
 use jaco_model::entity::{CopyKey, DataWork, Instance, PartKind, Role, VolumeCopy};
+use jaco_model::template::Task;
 use jaco_model::{Millis, NodeId, ReplicaId, WallMs, name};
 
 /// The least time for which a retired copy stays.
@@ -38,7 +39,7 @@ impl State {
         &'a self,
         slot: &ReplicaId,
     ) -> impl Iterator<Item = &'a VolumeCopy> + use<'a> {
-        let (prefix, source) = (format!("jaco_{slot}_"), PartSource::Anonymous(slot.clone()));
+        let (prefix, source) = (format!("jaco_{slot}_"), DataSource::Anonymous(slot.clone()));
         let first = CopyKey { name: prefix.clone(), node: NodeId::new(""), number: 0 };
         let copies = self.volume_copies.range(first..).map(|(_, copy)| &**copy);
         copies.take_while(move |it| it.key.name.starts_with(&prefix)).filter(move |it| {
@@ -91,7 +92,7 @@ impl State {
         match self.volumes_named(name).next() {
             Some(_) => self.volumes_named(name).any(|it| self.is_adopted(it)),
             None => {
-                !copy.is_folder()
+                !copy.is_directory()
                     && !name.starts_with(&name::volume_name(&copy.group.deployment, key))
             }
         }
@@ -100,7 +101,7 @@ impl State {
     /// Returns a finished one-shot whose container still mounts a retired volume, which the engine
     /// therefore cannot remove.
     pub(crate) fn user_of_copy(&self, copy: &VolumeCopy) -> Option<&Instance> {
-        self.mounters_of(copy).find(|it| !copy.is_folder() && it.created_at < copy.changed_at)
+        self.mounters_of(copy).find(|it| !copy.is_directory() && it.created_at < copy.changed_at)
     }
 
     /// Returns true if a primary has a user, or goes only with its volume, service or lost data.
@@ -109,12 +110,14 @@ impl State {
         let (is_member, group) = (self.nodes.contains_key(node), &copy.group);
         let is_declared = || {
             let mut groups = self.groups_of(&group.deployment).into_iter();
-            groups.any(|it| it.parts.iter().any(|(_, source)| source.is_reached_by(name)))
+            groups.any(|it| {
+                it.parts.iter().any(|(_, source)| source.is_reached_by(&copy.key.source()))
+            })
         };
         let is_used = match copy.part.kind {
             _ if self.is_copy_missing(copy) => false,
             PartKind::Anonymous => true,
-            _ if copy.is_folder() && is_declared() => true,
+            _ if copy.is_directory() && is_declared() => true,
             _ => !copy.is_marked || self.mounters_of(copy).next().is_some(),
         };
         is_member && is_used
@@ -128,11 +131,13 @@ impl State {
     }
 
     fn mounters_of<'a>(&'a self, copy: &VolumeCopy) -> impl Iterator<Item = &'a Instance> {
+        let source = copy.key.source();
         let instances = self.instances_on(&copy.key.node).map(AsRef::as_ref);
-        instances.filter(move |it: &&Instance| {
-            self.specs_of(it).is_some_and(|(spec, service)| {
-                mounted_by(spec, task_of(spec, service, &it.slot)).contains(&copy.key.name)
-            })
+        instances.filter(move |instance: &&Instance| {
+            let Some((spec, service)) = self.specs_of(instance) else { return false };
+            let uses = data_of(spec, Task::of_slot(spec, service, &instance.slot));
+            let mut mounted = uses.iter().filter_map(DataUse::shared_source);
+            mounted.any(|mounted| mounted.relation_to(&source) == Relation::Same)
         })
     }
 }

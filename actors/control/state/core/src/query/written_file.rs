@@ -96,7 +96,7 @@ enum Provision<'a> {
 
 /// Returns how a revision provides the path of a written file, alone or within a directory.
 fn provision<'a>(spec: &'a DeploymentSpec, copy: &Volume) -> Option<Provision<'a>> {
-    let path = Path::new(copy.key.strip_prefix("./")?);
+    let path = Path::new(copy.written_path()?);
     let is_upload =
         |file: &&FileMount| file.source.project_path().is_some_and(|it| path.starts_with(it));
     let uploaded = spec.files().find(is_upload).map(|file| Provision::Uploaded(&file.content));

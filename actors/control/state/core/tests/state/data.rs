@@ -195,13 +195,13 @@ fn a_confined_token_stays_with_its_deployment_and_target() {
 fn host_directories_and_privileged_services_need_the_right() {
     const REFUSED: Result<(), ErrorCode> = Err(ErrorCode::PrivilegedRequired);
     let mut world = World::running(bind("/srv/shop"), "deploy");
-    let folder = |target| backed_up("shop", bind("/srv/shop"), target);
+    let directory = |target| backed_up("shop", bind("/srv/shop"), target);
     let change_backup = |change: fn(&mut jaco_model::spec::BackupSpec)| {
-        fixtures::apply(with(folder("offsite"), "db", |it| change(it.backup.as_mut().unwrap())))
+        fixtures::apply(with(directory("offsite"), "db", |it| change(it.backup.as_mut().unwrap())))
     };
     assert_eq!(world.token(back_up("shop")), REFUSED);
     assert_eq!(world.token(world.restore("shop", "offsite")), REFUSED);
-    assert_eq!(world.token(fixtures::apply(folder("other"))), REFUSED);
+    assert_eq!(world.token(fixtures::apply(directory("other"))), REFUSED);
     assert_eq!(world.token(change_backup(|it| it.before = Some(vec!["sh".into()]))), REFUSED);
     assert_eq!(world.token(change_backup(|it| it.keep.daily = 30)), Ok(()));
 

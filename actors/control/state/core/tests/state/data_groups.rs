@@ -5,19 +5,21 @@
 use crate::data::{World, spec, with};
 use jaco_fixtures::data::{backup_spec, mount};
 use jaco_fixtures::{self as fixtures, bind};
+use jaco_model::data::DataSource;
 use jaco_model::entity::Slot;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode};
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{DataGroup, PartSource};
+use jaco_state::DataGroup;
 
 /// Describes each group as `key: services: sources`.
 fn groups(spec: DeploymentSpec) -> Vec<String> {
     let mut world = World::new();
     world.local(fixtures::apply(spec));
     let describe = |group: DataGroup| {
-        let source = |(_, source): &(_, PartSource)| match source {
-            PartSource::Volume { name, .. } | PartSource::Folder(name) => name.clone(),
-            PartSource::Anonymous(replica) => format!("anonymous of {replica}"),
+        let source = |(_, source): &(_, DataSource)| match source {
+            DataSource::Volume { name, .. } | DataSource::Directory(name) => name.clone(),
+            DataSource::File(name) => format!("file {name}"),
+            DataSource::Anonymous(replica) => format!("anonymous of {replica}"),
         };
         let services: Vec<_> = group.services.iter().map(ToString::to_string).collect();
         let sources: Vec<_> = group.parts.iter().map(source).collect();

@@ -241,8 +241,8 @@ fn the_first_report_of_a_container_records_its_directory() {
             instance_report(instance("shop-db-0.g1"), InstanceState::Pending, WallMs(START));
         let instances = vec![InstanceReport { container_id, ..report }];
         harness.run(Command::Report { node: "n1".into(), instances, volumes: Vec::new() }).unwrap();
-        let folders = &harness.state.nodes[&NodeId::from("n1")].folders;
-        folders.iter().map(|it| it.path.clone()).collect::<Vec<_>>()
+        let directories = &harness.state.nodes[&NodeId::from("n1")].directories;
+        directories.iter().map(|it| it.path.clone()).collect::<Vec<_>>()
     };
     assert_eq!(recorded_after(None), [""; 0]);
     assert_eq!(recorded_after(Some("c1".to_owned())), ["/srv/pg"]);

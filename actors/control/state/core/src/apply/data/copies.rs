@@ -75,7 +75,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
             user.id.replica
         )),
         // Until then it has the plain name.
-        (Role::Retired, None) if is_member && copy.is_folder() && !copy.is_marked => {
+        (Role::Retired, None) if is_member && copy.is_directory() && !copy.is_marked => {
             Some(format!("has yet to be renamed by {host}"))
         }
         (Role::Retired, None) => None,
@@ -139,7 +139,7 @@ fn discard(tx: &mut Tx<'_>, copy: &VolumeCopy) {
 /// Has the node remove a copy. Drops only the record if the node was removed, or if the copy is a
 /// host directory at its own path.
 fn have_removed(tx: &mut Tx<'_>, copy: &VolumeCopy) {
-    let is_in_place = copy.is_folder() && copy.role == Role::Primary;
+    let is_in_place = copy.is_directory() && copy.role == Role::Primary;
     if tx.state.nodes.contains_key(&copy.key.node) && !is_in_place {
         set_role(tx, copy, Role::Removing);
     } else {
@@ -191,7 +191,7 @@ pub(in crate::apply) fn follow_volume(tx: &mut Tx<'_>, volume: &Volume) {
 pub(in crate::apply) fn release_retired(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = &*tx.state;
     let retired = select(state, |it| {
-        let is_kept = it.is_folder()
+        let is_kept = it.is_directory()
             || state.is_adopted_original(it)
             || state.volumes.contains_key(&(it.key.name.clone(), it.key.node.clone()));
         it.group.deployment == *name && it.role == Role::Retired && !is_kept

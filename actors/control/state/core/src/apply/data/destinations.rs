@@ -7,11 +7,13 @@
 //! | is anonymous, and its service mounts nothing there | the volume that the image declares |
 //! | any other | nothing; it is refused if the group also has a part without a match |
 
-use super::switch_checks;
+use super::switch_checks::{self, Work};
 use crate::State;
-use crate::ownership::is_specific_data;
-use crate::query::{DataGroup, PartSource, command_for, replica_in};
+use crate::query::{DataGroup, command_for};
+use jaco_model::data::{DataSource, is_specific_data};
 use jaco_model::entity::{Backup, Part, PartKind, RestoreWork};
+use jaco_model::name::replica_in;
+use jaco_model::spec::VolumeSpec;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use std::path::Path;
 
@@ -20,13 +22,13 @@ use std::path::Path;
 pub(super) struct Destination {
     pub(super) saved: Part,
     pub(super) part: Part,
-    pub(super) source: PartSource,
+    pub(super) source: DataSource,
     /// The name of its copies.
     pub(super) name: String,
 }
 
 impl Destination {
-    pub(super) fn new(saved: &Part, (part, source): (Part, PartSource)) -> Destination {
+    pub(super) fn new(saved: &Part, (part, source): (Part, DataSource)) -> Destination {
         Destination { saved: saved.clone(), name: source.copy_name(&part), part, source }
     }
 }
@@ -39,8 +41,10 @@ pub(super) fn of(
     node: &NodeId,
 ) -> Result<Vec<Destination>, Fault> {
     let destinations = match_parts(state, group, backup)?;
-    destinations.iter().try_for_each(|it| check_replaceable(state, group, it))?;
-    switch_checks::check(state, group, &destinations, node)?;
+    for destination in &destinations {
+        check_replaceable(state, group, destination)?;
+    }
+    switch_checks::check(state, Work::Restore, group, &destinations, node)?;
     Ok(destinations)
 }
 
@@ -61,54 +65,81 @@ fn match_parts(
     group: &DataGroup,
     backup: &Backup,
 ) -> Result<Vec<Destination>, Fault> {
-    let (mut saved, mut own) = (Vec::from_iter(&backup.contents.parts), group.parts.clone());
+    let mut saved = Vec::from_iter(&backup.contents.parts);
     if saved.is_empty() {
         return Err(refusal(group, "the backup has only a dump, and no files"));
     }
-    let rules: [fn(&Part, &Part) -> bool; 3] = [
-        |a, b| matches!(a.kind, PartKind::Volume(_)) && a.kind == b.kind,
-        |a, b| a.service == b.service && Path::new(&a.target) == Path::new(&b.target),
-        |a, b| Path::new(&a.target) == Path::new(&b.target),
-    ];
+    let mut own = group.parts.clone();
     let mut found = Vec::new();
-    for is_match in rules {
-        saved.retain(|part| {
-            let matches: Vec<_> = (0..own.len()).filter(|at| is_match(part, &own[*at].0)).collect();
-            let [at] = matches[..] else { return true };
-            found.push(Destination::new(part, own.remove(at)));
-            false
-        });
+    for is_match in [has_same_key, has_same_service_and_path, has_same_path] {
+        let mut unmatched = Vec::new();
+        for part in saved {
+            match take_only_match(&mut own, |candidate| is_match(part, candidate)) {
+                Some(matched) => found.push(Destination::new(part, matched)),
+                None => unmatched.push(part),
+            }
+        }
+        saved = unmatched;
     }
-    saved.retain(|part| {
-        let declared = of_image(state, group, part).map(|it| Destination::new(part, it));
-        let declared = declared.filter(|new| found.iter().all(|it| it.name != new.name));
-        declared.map(|it| found.push(it)).is_none()
-    });
-    if found.is_empty() || !saved.is_empty() && !own.is_empty() {
-        let theirs = list(saved.iter().copied());
+    let mut unmatched = Vec::new();
+    for part in saved {
+        match of_image(state, group, part) {
+            Some(new) if found.iter().all(|other| other.name != new.name) => found.push(new),
+            _ => unmatched.push(part),
+        }
+    }
+    if found.is_empty() || (!unmatched.is_empty() && !own.is_empty()) {
+        let theirs = list(unmatched.into_iter());
         let ours = list(own.iter().map(|(part, _)| part));
         return Err(refusal(group, &format!("the backup has {theirs}, but the group has {ours}")));
     }
     Ok(found)
 }
 
+fn has_same_key(saved: &Part, own: &Part) -> bool {
+    matches!(saved.kind, PartKind::Volume(_)) && saved.kind == own.kind
+}
+
+fn has_same_service_and_path(saved: &Part, own: &Part) -> bool {
+    saved.service == own.service && has_same_path(saved, own)
+}
+
+fn has_same_path(saved: &Part, own: &Part) -> bool {
+    Path::new(&saved.target) == Path::new(&own.target)
+}
+
+/// Removes and returns the part that matches, unless several do.
+fn take_only_match(
+    parts: &mut Vec<(Part, DataSource)>,
+    is_match: impl Fn(&Part) -> bool,
+) -> Option<(Part, DataSource)> {
+    let position = parts.iter().position(|(part, _)| is_match(part))?;
+    if parts[position + 1..].iter().any(|(part, _)| is_match(part)) {
+        return None;
+    }
+    Some(parts.remove(position))
+}
+
 /// Returns the anonymous volume that an image declares at the path of a saved one.
-fn of_image(state: &State, group: &DataGroup, saved: &Part) -> Option<(Part, PartSource)> {
+fn of_image(state: &State, group: &DataGroup, saved: &Part) -> Option<Destination> {
+    if saved.kind != PartKind::Anonymous {
+        return None;
+    }
     let key = &group.key;
-    let name = group.services.iter().find(|it| **it == saved.service).unwrap_or(&key.service);
-    let service = state.live_spec(&key.deployment)?.services.get(name)?;
-    let mut mounts = service.container.mounts.iter();
-    let is_free = mounts.all(|it| Path::new(&it.target) != Path::new(&saved.target));
-    (saved.kind == PartKind::Anonymous && is_free).then(|| {
-        let replica = replica_in(&key.deployment, name, &key.slot);
-        (Part { service: name.clone(), ..saved.clone() }, PartSource::Anonymous(replica))
-    })
+    let name = if group.services.contains(&saved.service) { &saved.service } else { &key.service };
+    let mounts = &state.live_spec(&key.deployment)?.services.get(name)?.container.mounts;
+    if mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(&saved.target)) {
+        return None;
+    }
+    let part = Part { service: name.clone(), ..saved.clone() };
+    let source = DataSource::Anonymous(replica_in(&key.deployment, name, &key.slot));
+    Some(Destination::new(saved, (part, source)))
 }
 
 fn list<'a>(parts: impl Iterator<Item = &'a Part>) -> String {
     let describe = |part: &Part| match &part.kind {
         PartKind::Volume(key) => format!("volume {key} at {}", part.target),
-        PartKind::Anonymous | PartKind::Folder => format!("{} of {}", part.target, part.service),
+        PartKind::Anonymous | PartKind::Directory => format!("{} of {}", part.target, part.service),
     };
     let all: Vec<String> = parts.map(describe).collect();
     if all.is_empty() { "no such mount".to_owned() } else { all.join(" and ") }
@@ -116,17 +147,22 @@ fn list<'a>(parts: impl Iterator<Item = &'a Part>) -> String {
 
 /// Rejects data that a copy cannot stand in for.
 fn check_replaceable(state: &State, group: &DataGroup, to: &Destination) -> Result<(), Fault> {
-    let spec = state.live_spec(&group.key.deployment);
-    let has_device = matches!(&to.part.kind, PartKind::Volume(key)
-        if spec.and_then(|it| it.volumes.get(key)).is_some_and(|it| it.has_device()));
     let reason = match &to.source {
-        PartSource::Volume { is_external: true, .. } => "is an external volume",
-        PartSource::Volume { .. } if has_device => "is a device",
-        PartSource::Folder(path) if !is_specific_data(path) => "also has files of other programs",
-        PartSource::Folder(path) if path.contains("{{") => "has a template without a value yet",
+        DataSource::Volume { is_external: true, .. } => "is an external volume",
+        DataSource::Volume { .. } if has_device(state, group, &to.part) => "is a device",
+        DataSource::Directory(path) if !is_specific_data(path) => {
+            "also has files of other programs"
+        }
+        DataSource::Directory(path) if path.contains("{{") => "has a template without a value yet",
         _ => return Ok(()),
     };
     Err(refusal(group, &format!("{} {reason}, which JACO does not replace", to.name)))
+}
+
+fn has_device(state: &State, group: &DataGroup, part: &Part) -> bool {
+    let PartKind::Volume(key) = &part.kind else { return false };
+    let volume = state.live_spec(&group.key.deployment).and_then(|spec| spec.volumes.get(key));
+    volume.is_some_and(VolumeSpec::has_device)
 }
 
 fn refusal(group: &DataGroup, reason: &str) -> Fault {

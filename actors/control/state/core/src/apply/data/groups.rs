@@ -7,9 +7,10 @@ use super::{abandon, copies, fail, restores};
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
-use crate::query::{DataGroup, command_for, linked_services, restore_of};
+use crate::query::{DataGroup, command_for, restore_of};
+use jaco_model::data::{linked_services, rivals_of_backup};
 use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
-use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec};
+use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs};
 
 pub(super) fn new_record(key: &GroupKey, now: WallMs) -> GroupRecord {
@@ -53,16 +54,13 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
 }
 
 fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
-    let Some((first, others)) = services.split_first() else { return Ok(()) };
+    let Some(first) = services.first() else { return Ok(()) };
     let Some(backup) = &first.backup else { return Ok(()) };
     state.find_target(&backup.to).map_err(|fault| {
         let message = format!("service \"{}\": {}", first.name, fault.message);
         Fault { message, ..fault }.with("service", &first.name).with("field", "x-jaco.backup.to")
     })?;
-    // The commands of a backup run in the service that has it.
-    let is_second =
-        |it: &&&ServiceSpec| it.backup.is_some() || matches!(it.capture, Some(Capture::Tar { .. }));
-    let Some(second) = others.iter().find(is_second) else { return Ok(()) };
+    let Some(&second) = rivals_of_backup(services).first() else { return Ok(()) };
     let message = format!(
         "services \"{}\" and \"{}\" share data, so they have one backup; give only one of them \
          `backup` and `capture`",

@@ -4,6 +4,7 @@
 //! the switch are those of a restore.
 
 use super::destinations::Destination;
+use super::switch_checks::Work;
 use super::{abandon, audit, begin, find, lost_backup, switch_checks};
 use crate::apply::Tx;
 use crate::query::{DataGroup, RetiredSet, command_for};
@@ -15,7 +16,8 @@ use jaco_model::entity::{
 use jaco_model::{ErrorCode, Fault, NodeId};
 
 pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
-    let (state, key) = (tx.state.clone(), &new.group);
+    let state = tx.state.clone();
+    let key = &new.group;
     let group = find(tx, key)?;
     if !tx.rights().privileged {
         state.check_unprivileged_restore(&group)?;
@@ -113,14 +115,7 @@ pub(super) fn check_switch(
     node: &NodeId,
 ) -> Result<(), Fault> {
     let destinations = destinations(state, group, work).unwrap_or_default();
-    switch_checks::check(state, group, &destinations, node).map_err(|mut fault| {
-        fault.message = fault.message.replace("cannot be restored on", "cannot run on");
-        let is_unfit = state.nodes.get(node).is_some_and(|node| node.unfitness().is_some());
-        if fault.code == ErrorCode::Unschedulable && !is_unfit {
-            return fault.with("hint", "the copy stays on its node, so let the services run there");
-        }
-        fault
-    })
+    switch_checks::check(state, Work::Promotion, group, &destinations, node)
 }
 
 /// Returns the parts that the copies replace, or `None` if one of them is no longer a retired copy

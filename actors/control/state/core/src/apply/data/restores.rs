@@ -4,13 +4,15 @@ use super::destinations::{self, Destination};
 use super::{abandon, advance, audit, begin, copies, fail, find, lost_backup, promotions, targets};
 use crate::apply::Tx;
 use crate::apply::restart::request_replacement;
-use crate::query::{DataGroup, PartSource, command_for, replica_in, restore_of};
+use crate::query::{DataGroup, command_for, restore_of};
 use crate::{State, host_of};
 use jaco_model::command::NewRestore;
+use jaco_model::data::DataSource;
 use jaco_model::entity::{
     AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, OverwrittenPart, Part,
     PartKind, RestoreWork, Role, VolumeCopy,
 };
+use jaco_model::name::replica_in;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
 
 /// Starts the restores of an apply, whose revision is current already.
@@ -101,9 +103,10 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
 fn can_overwrite(state: &State, group: &DataGroup, to: &Destination, node: &NodeId) -> bool {
     let is_at_home = group.node.as_ref() == Some(node);
     match &to.source {
-        PartSource::Folder(_) => true,
-        PartSource::Anonymous(_) => is_at_home,
-        PartSource::Volume { name, .. } => {
+        DataSource::Directory(_) => true,
+        DataSource::File(_) => false,
+        DataSource::Anonymous(_) => is_at_home,
+        DataSource::Volume { name, .. } => {
             let volume = state.volumes.get(&(name.clone(), node.clone()));
             is_at_home && volume.is_some_and(|volume| !volume.removing && !state.is_missing(volume))
         }

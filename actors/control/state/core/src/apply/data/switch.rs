@@ -10,12 +10,14 @@ use crate::apply::restart::{request_replacement, resume};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, data_constraints, directories};
 use crate::injected_bugs::{InjectedBug, is_injected};
-use crate::query::{DataGroup, PartSource, replica_in};
+use crate::query::DataGroup;
 use crate::{State, host_of};
+use jaco_model::data::DataSource;
 use jaco_model::entity::{
     AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, GroupRecord, Instance,
     InstanceState, Part, PartKind, Replica, Role, Slot, Unsaved, Volume, VolumeCopy,
 };
+use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
 use std::sync::Arc;
 
@@ -189,7 +191,7 @@ fn original(
         unsaved: None,
         is_expired: false,
     };
-    if !old.is_folder() {
+    if !old.is_directory() {
         let volume = state.volumes.get(&(old.key.name.clone(), old.key.node.clone()));
         // On the node that keeps the group, `Filled` has told if there is an anonymous volume.
         let may_be_anonymous = is_left
@@ -216,8 +218,8 @@ fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &No
         let PartKind::Volume(key) = &part.kind else { continue };
         let Some(declared) = spec.volumes.get(key).filter(|it| !it.external) else { continue };
         let name = match source {
-            PartSource::Volume { name, .. } => name.clone(),
-            PartSource::Folder(_) | PartSource::Anonymous(_) => declared.name_for(&group.key.slot),
+            DataSource::Volume { name, .. } => name.clone(),
+            _ => declared.name_for(&group.key.slot),
         };
         let is_filled = replaced.contains(&source.copy_name(part).as_str());
         let old = group.node.as_ref().filter(|it| is_filled || !tx.state.nodes.contains_key(*it));
@@ -255,10 +257,10 @@ fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId)
             continue;
         }
         let last = before.last_instance(name, &service.name, &slot);
-        for folder in before.folders_on(node, name, service, &slot, last) {
-            directories::give_up(tx, &folder.path, old);
-            directories::move_to(tx, &folder, node);
-            data_constraints::release(tx, &folder.path, old, Some(node));
+        for directory in before.directories_on(node, name, service, &slot, last) {
+            directories::give_up(tx, &directory.path, old);
+            directories::move_to(tx, &directory, node);
+            data_constraints::release(tx, &directory.path, old, Some(node));
         }
         if let Some(replica) = tx.state.replicas.get(&replica_in(name, &service.name, &slot)) {
             let replica = Replica { restored_on: Some(node.clone()), ..Replica::clone(replica) };

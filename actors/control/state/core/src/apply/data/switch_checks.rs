@@ -3,208 +3,234 @@
 
 use super::destinations::Destination;
 use crate::apply::node::unknown_node;
-use crate::query::{DataGroup, PartSource, mounted_by, reaches, task_of};
+use crate::query::{DataGroup, Obstacle};
 use crate::{State, assess_instance, host_of};
-use jaco_model::entity::{GroupKey, Instance, InstanceState, Node, NodeStatus, Part, Slot};
-use jaco_model::spec::{Constraint, ServiceSpec};
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::data::data_of;
+use jaco_model::entity::{Defect, Instance, InstanceState, Node};
+use jaco_model::template::Task;
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+use std::fmt::Display;
 
 /// Stands for a name that the caller may not read.
 const OTHER_DEPLOYMENT: &str = "another deployment";
 
+/// The work that a switch completes. It decides only the words of a refusal.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Work {
+    Restore,
+    Promotion,
+}
+
 pub(super) fn check(
     state: &State,
+    work: Work,
     group: &DataGroup,
     destinations: &[Destination],
     node: &NodeId,
 ) -> Result<(), Fault> {
     let node = state.nodes.get(node).ok_or_else(|| unknown_node(node))?;
-    check_placement(state, group, destinations, node)?;
-    check_fit(state, group, node)?;
-    destinations.iter().try_for_each(|to| check_other_users(state, group, to, node))?;
-    check_singletons(state, group, node)?;
-    match &group.node {
-        Some(old) if *old != node.id => check_left_behind(state, group, destinations, old),
-        _ => Ok(()),
+    let switch = Switch { state, work, group, destinations, node };
+    switch.check_node()?;
+    for destination in destinations {
+        switch.check_no_other_instance(destination)?;
+        switch.check_no_other_owner(destination)?;
+        switch.check_no_other_group(destination)?;
+        switch.check_no_other_switch(destination)?;
     }
+    switch.check_singletons()?;
+    switch.check_nothing_left_behind()
 }
 
-/// Rejects a node on which the group's services could not start.
-fn check_placement(
-    state: &State,
-    group: &DataGroup,
-    destinations: &[Destination],
-    node: &Node,
-) -> Result<(), Fault> {
-    // The switch lifts the constraints that an apply has added for data which the node then has.
-    let is_lifted = |it: &Constraint| match it.equal {
-        _ if it.data.is_empty() => false,
-        true => state.nodes.values().all(|node| node.name.as_str() != it.value),
-        false => {
-            it.data.iter().all(|path| destinations.iter().any(|to| to.source.is_reached_by(path)))
+/// A switch that is yet to be made.
+struct Switch<'a> {
+    state: &'a State,
+    work: Work,
+    group: &'a DataGroup,
+    destinations: &'a [Destination],
+    /// The node that gets the data.
+    node: &'a Node,
+}
+
+impl Switch<'_> {
+    /// Rejects a node on which the services could not start again after the switch has stopped them.
+    fn check_node(&self) -> Result<(), Fault> {
+        let arriving = Vec::from_iter(self.destinations.iter().map(|to| &to.source));
+        for obstacle in self.state.switch_obstacles(self.group, &arriving, self.node) {
+            let reason = match obstacle {
+                Obstacle::NotReady(status) => format!("it is {}", status.as_str()),
+                Obstacle::Cordoned => "it is cordoned or drained".to_owned(),
+                Obstacle::OtherHost => "the replica belongs to another node".to_owned(),
+                Obstacle::Placement(service, _) | Obstacle::OtherData(service) => {
+                    format!("the placement of {service} excludes it")
+                }
+                Obstacle::Defect(defect) => return Err(self.unfit(defect)),
+                // Only the API heeds these, when it selects the node.
+                Obstacle::Condition(_) | Obstacle::Platform(_) => continue,
+            };
+            return Err(self.unschedulable(&reason));
         }
-    };
-    let is_excluded = |(service, slot): &(&ServiceSpec, Slot)| {
-        let mut placement = service.placement.clone();
-        placement.constraints.retain(|it| !is_lifted(it));
-        matches!(slot, Slot::Index(_)) && !placement.admits(node)
-    };
-    let is_global_elsewhere = matches!(&group.key.slot, Slot::Node(host) if *host != node.name);
-    let reason = match state.group_slots(group).into_iter().find(is_excluded) {
-        _ if node.status != NodeStatus::Ready => format!("it is {}", node.status.as_str()),
-        _ if !node.schedulable => "it is cordoned or drained".to_owned(),
-        _ if is_global_elsewhere => "the replica belongs to another node".to_owned(),
-        Some((service, _)) => format!("the placement of {} excludes it", service.name),
-        None => return Ok(()),
-    };
-    let message = format!("{} cannot be restored on {}: {reason}", group.key, node.name);
-    let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", &node.name);
-    Err(fault.with("hint", "choose a node on which its services can run with --node"))
-}
-
-/// Rejects a node that gets no work. The switch would stop services that could not start again.
-fn check_fit(state: &State, group: &DataGroup, node: &Node) -> Result<(), Fault> {
-    let Some(defect) = state.barring_defect(node) else { return Ok(()) };
-    let (key, host) = (&group.key, &node.name);
-    let message = format!("{key} cannot be restored on {host}: it is unfit ({})", defect.as_str());
-    let hint = format!("`jaco why node {host}` shows the cause and the remedy");
-    Err(Fault::new(ErrorCode::Unschedulable, message).with("host", host).with("hint", hint))
-}
-
-/// Rejects a switch that would replace or take away data of anything but the group.
-fn check_other_users(
-    state: &State,
-    group: &DataGroup,
-    to: &Destination,
-    node: &Node,
-) -> Result<(), Fault> {
-    let user = other_instance(state, group, to, &node.id)
-        .or_else(|| other_owner(state, group, to, &node.id))
-        .or_else(|| other_replica_group(state, group, to, &node.id))
-        .or_else(|| other_switch(state, group, to, &node.id));
-    let Some(user) = user else { return Ok(()) };
-    let (key, name) = (&group.key, &to.name);
-    let message = format!("{key} cannot be restored on {}: {user} also uses {name}", node.name);
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
-    Err(fault.with("name", name).with("by", user))
-}
-
-/// Returns true for the node that gets the data, and the one that loses it.
-fn is_affected(other: &NodeId, group: &DataGroup, node: &NodeId) -> bool {
-    other == node || Some(other) == group.node.as_ref()
-}
-
-/// Names an instance outside the group that mounts the data.
-fn other_instance(
-    state: &State,
-    group: &DataGroup,
-    to: &Destination,
-    node: &NodeId,
-) -> Option<String> {
-    let members = state.group_instances(group);
-    let parts = [(to.part.clone(), to.source.clone())];
-    let mounts_data = |instance: &Instance| {
-        state.specs_of(instance).is_some_and(|(spec, service)| {
-            reaches(&mounted_by(spec, task_of(spec, service, &instance.slot)), &parts)
-        })
-    };
-    let found = state.instances.values().find(|instance| {
-        is_affected(&instance.node, group, node)
-            && !state.is_finished(instance)
-            && members.iter().all(|member| member.id != instance.id)
-            && mounts_data(instance)
-    })?;
-    if found.deployment == group.key.deployment {
-        Some(found.id.replica.to_string())
-    } else {
-        Some(OTHER_DEPLOYMENT.to_owned())
+        Ok(())
     }
-}
 
-/// Names a deployment that has a volume of the same name on the node.
-fn other_owner(
-    state: &State,
-    group: &DataGroup,
-    to: &Destination,
-    node: &NodeId,
-) -> Option<String> {
-    let owner = &state.volumes.get(&(to.name.clone(), node.clone()))?.deployment;
-    let is_other = *owner != group.key.deployment && state.deployments.contains_key(owner);
-    is_other.then(|| OTHER_DEPLOYMENT.to_owned())
-}
-
-/// Names a group of other replicas whose data has the same name, on a node of a move.
-fn other_replica_group(
-    state: &State,
-    group: &DataGroup,
-    to: &Destination,
-    node: &NodeId,
-) -> Option<String> {
-    if group.node.as_ref() == Some(node) || to.source.is_anonymous() {
-        return None;
+    /// Rejects data that an instance outside the group mounts.
+    fn check_no_other_instance(&self, to: &Destination) -> Result<(), Fault> {
+        let members = self.state.group_instances(self.group);
+        for instance in self.state.instances.values() {
+            let is_outsider = self.affects(&instance.node)
+                && !self.state.is_finished(instance)
+                && members.iter().all(|member| member.id != instance.id);
+            if is_outsider && self.mounts(instance, to) {
+                return Err(self.also_used(to, &instance.deployment, &instance.id.replica));
+            }
+        }
+        Ok(())
     }
-    let found = state.groups_of(&group.key.deployment).into_iter().find(|other| {
-        other.key != group.key
-            && other.node.as_ref().is_some_and(|home| is_affected(home, group, node))
-            && other.parts.iter().any(|(_, source)| *source == to.source)
-    })?;
-    Some(found.key.to_string())
-}
 
-/// Names a group whose restore or promotion replaces data of the same name on the node.
-fn other_switch(
-    state: &State,
-    group: &DataGroup,
-    to: &Destination,
-    node: &NodeId,
-) -> Option<String> {
-    let found = state.open_operations().find(|open| {
-        open.group != group.key
-            && open.node == *node
-            && open.replaced_names().contains(&to.name.as_str())
-    })?;
-    Some(name_for(&group.key, &found.group))
-}
+    /// Rejects a volume whose name belongs to another deployment on the node.
+    fn check_no_other_owner(&self, to: &Destination) -> Result<(), Fault> {
+        let key = (to.name.clone(), self.node.id.clone());
+        let Some(volume) = self.state.volumes.get(&key) else { return Ok(()) };
+        let owner = &volume.deployment;
+        if *owner != self.group.key.deployment && self.state.deployments.contains_key(owner) {
+            return Err(self.also_used(to, owner, owner));
+        }
+        Ok(())
+    }
 
-fn name_for(reader: &GroupKey, other: &GroupKey) -> String {
-    if other.deployment == reader.deployment { other.to_string() } else { OTHER_DEPLOYMENT.into() }
-}
+    /// Rejects a move if other replicas have data of the same name on one of its two nodes.
+    fn check_no_other_group(&self, to: &Destination) -> Result<(), Fault> {
+        if self.group.node.as_ref() == Some(&self.node.id) || to.source.is_anonymous() {
+            return Ok(());
+        }
+        for other in self.state.groups_of(&self.group.key.deployment) {
+            let is_affected = other.node.as_ref().is_some_and(|node| self.affects(node));
+            let has_data = other.parts.iter().any(|(_, source)| *source == to.source);
+            if other.key != self.group.key && is_affected && has_data {
+                return Err(self.also_used(to, &other.key.deployment, &other.key));
+            }
+        }
+        Ok(())
+    }
 
-/// Rejects a move away from a singleton that nothing can stop. It would run beside its successor.
-fn check_singletons(state: &State, group: &DataGroup, node: &Node) -> Result<(), Fault> {
-    let may_run = |it: &&Instance| {
-        (it.node != node.id && state.nodes.contains_key(&it.node) && !it.status.leased)
-            && state.spec_of(it).is_some_and(|it| it.singleton)
-            && assess_instance(state, it).0 == InstanceState::Lost
-    };
-    let Some(old) = state.group_instances(group).into_iter().find(may_run) else { return Ok(()) };
-    let (key, host, name) = (&group.key, host_of(state, &old.node), &old.service);
-    let message = format!("{key} cannot leave {host}: the singleton {name} may still run there");
-    let hint =
-        format!("bring {host} back, or turn it off and run `jaco node remove --force {host}`");
-    Err(Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint))
-}
+    /// Rejects data that the restore or promotion of another group replaces on the node.
+    fn check_no_other_switch(&self, to: &Destination) -> Result<(), Fault> {
+        for open in self.state.open_operations() {
+            let is_other = open.group != self.group.key && open.node == self.node.id;
+            if is_other && open.replaced_names().contains(&to.name.as_str()) {
+                return Err(self.also_used(to, &open.group.deployment, &open.group));
+            }
+        }
+        Ok(())
+    }
 
-/// Rejects a move away from a member that would keep some of the group's data, and so its slots.
-fn check_left_behind(
-    state: &State,
-    group: &DataGroup,
-    destinations: &[Destination],
-    old: &NodeId,
-) -> Result<(), Fault> {
-    let is_left = |(_, source): &&(Part, PartSource)| {
-        destinations.iter().all(|it| it.source != *source)
-            && state.records_of(source).iter().any(|(node, _)| *node == old)
-    };
-    let parts = group.parts.iter().filter(is_left).map(|(part, source)| source.copy_name(part));
-    let slots = state.group_slots(group);
-    let files = slots.iter().flat_map(|it| state.written_files_of(&group.key.deployment, it.0));
-    let mut left = parts.chain(files.filter(|it| it.node == *old).map(|it| it.key.clone()));
-    let Some(name) = left.next().filter(|_| state.nodes.contains_key(old)) else { return Ok(()) };
-    let host = host_of(state, old);
-    let message = format!("{} cannot leave {host}: the backup lacks {name}", group.key);
-    let hint =
-        format!("restore on {host}, or give that data up with `jaco node remove --force {host}`");
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume").with("name", name);
-    Err(fault.with("host", host).with("hint", hint))
+    /// Rejects a move away from a singleton that nothing can stop. It would run beside its
+    /// successor.
+    fn check_singletons(&self) -> Result<(), Fault> {
+        let state = self.state;
+        for instance in state.group_instances(self.group) {
+            let is_on_other_member =
+                instance.node != self.node.id && state.nodes.contains_key(&instance.node);
+            let is_unleased_singleton = !instance.status.leased
+                && state.spec_of(instance).is_some_and(|spec| spec.singleton);
+            if is_on_other_member
+                && is_unleased_singleton
+                && assess_instance(state, instance).0 == InstanceState::Lost
+            {
+                return Err(self.singleton_may_run(instance));
+            }
+        }
+        Ok(())
+    }
+
+    /// Rejects a move away from a member that would keep some of the group's data, and so its slots.
+    fn check_nothing_left_behind(&self) -> Result<(), Fault> {
+        let Switch { state, group, .. } = self;
+        let Some(old) = &group.node else { return Ok(()) };
+        if *old == self.node.id || !state.nodes.contains_key(old) {
+            return Ok(());
+        }
+        for (part, source) in &group.parts {
+            let is_replaced = self.destinations.iter().any(|to| to.source == *source);
+            if !is_replaced && state.records_of(source).iter().any(|record| record.node == old) {
+                return Err(self.left_behind(old, &source.copy_name(part)));
+            }
+        }
+        for (service, _) in state.group_slots(group) {
+            let files = state.written_files_of(&group.key.deployment, service);
+            if let Some(file) = files.iter().find(|file| file.node == *old) {
+                return Err(self.left_behind(old, &file.key));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true for the node that gets the data, and the one that loses it.
+    fn affects(&self, node: &NodeId) -> bool {
+        *node == self.node.id || Some(node) == self.group.node.as_ref()
+    }
+
+    fn mounts(&self, instance: &Instance, to: &Destination) -> bool {
+        let Some((spec, service)) = self.state.specs_of(instance) else { return false };
+        let uses = data_of(spec, Task::of_slot(spec, service, &instance.slot));
+        uses.iter().any(|used| used.reaches(&to.source))
+    }
+
+    fn refusal(&self, code: ErrorCode, reason: &str) -> Fault {
+        let verb = match self.work {
+            Work::Restore => "be restored",
+            Work::Promotion => "run",
+        };
+        let message = format!("{} cannot {verb} on {}: {reason}", self.group.key, self.node.name);
+        Fault::new(code, message)
+    }
+
+    fn unschedulable(&self, reason: &str) -> Fault {
+        let hint = match self.work {
+            Work::Restore => "choose a node on which its services can run with --node",
+            Work::Promotion => "the copy stays on its node, so let the services run there",
+        };
+        let fault = self.refusal(ErrorCode::Unschedulable, reason);
+        fault.with("host", &self.node.name).with("hint", hint)
+    }
+
+    fn unfit(&self, defect: Defect) -> Fault {
+        let host = &self.node.name;
+        let reason = format!("it is unfit ({})", defect.as_str());
+        let hint = format!("`jaco why node {host}` shows the cause and the remedy");
+        self.refusal(ErrorCode::Unschedulable, &reason).with("host", host).with("hint", hint)
+    }
+
+    /// Names `user` only if its `deployment` is the group's.
+    fn also_used(
+        &self,
+        to: &Destination,
+        deployment: &DeploymentName,
+        user: &dyn Display,
+    ) -> Fault {
+        let is_own = *deployment == self.group.key.deployment;
+        let user = if is_own { user.to_string() } else { OTHER_DEPLOYMENT.to_owned() };
+        let fault = self.refusal(ErrorCode::InUse, &format!("{user} also uses {}", to.name));
+        fault.with("kind", "volume").with("name", &to.name).with("by", user)
+    }
+
+    fn singleton_may_run(&self, instance: &Instance) -> Fault {
+        let host = host_of(self.state, &instance.node);
+        let message = format!(
+            "{} cannot leave {host}: the singleton {} may still run there",
+            self.group.key, instance.service
+        );
+        let hint =
+            format!("bring {host} back, or turn it off and run `jaco node remove --force {host}`");
+        Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
+    }
+
+    fn left_behind(&self, old: &NodeId, name: &str) -> Fault {
+        let host = host_of(self.state, old);
+        let message = format!("{} cannot leave {host}: the backup lacks {name}", self.group.key);
+        let hint = format!(
+            "restore on {host}, or give that data up with `jaco node remove --force {host}`"
+        );
+        let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume").with("name", name);
+        fault.with("host", host).with("hint", hint)
+    }
 }

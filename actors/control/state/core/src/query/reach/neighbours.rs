@@ -4,7 +4,7 @@ use crate::State;
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
 use jaco_model::name::normalise_path;
-use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec, bound_device};
+use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec, VolumeSpec};
 use std::collections::BTreeSet;
 
 /// The deployments other than one, including deleted ones that have left data.
@@ -23,7 +23,7 @@ impl<'a> Neighbours<'a> {
         let specs: Vec<_> = others().filter_map(|it| Some(&*state.current(it)?.spec)).collect();
         let with_volumes = state.volumes.values().map(|it| &it.deployment);
         let names = others().chain(with_volumes).collect();
-        let written = state.nodes.values().flat_map(|it| &it.folders);
+        let written = state.directories_of_members().map(|(_, written)| written);
         let written = written.filter(|it| it.deployment != *own).map(|it| it.path.as_str());
         let paths = specs.iter().flat_map(|it| host_paths(it)).chain(written).map(normalise_path);
         // A monitoring agent binds the whole host, but has no data there.
@@ -91,10 +91,7 @@ fn answers_to(spec: &DeploymentSpec, service: &ServiceSpec, name: &str) -> bool 
 
 fn host_paths(spec: &DeploymentSpec) -> impl Iterator<Item = &str> {
     let mounts = spec.all_services().flat_map(|it| &it.container.mounts);
-    let devices = spec.volumes.values().filter_map(|volume| {
-        let option = |key| volume.driver_opts.get(key).map(String::as_str);
-        bound_device(option("o"), option("device"))
-    });
+    let devices = spec.volumes.values().filter_map(VolumeSpec::bound_directory);
     mounts.filter_map(Mount::bind_source).chain(devices)
 }
 

@@ -1,0 +1,102 @@
+//! Data that was on removed nodes, and volumes that JACO did not create.
+
+use crate::State;
+use jaco_model::data::{DataSource, shares_data};
+use jaco_model::entity::{Instance, Node, Slot, Tombstone, Volume, WrittenDirectory};
+use jaco_model::spec::ServiceSpec;
+use jaco_model::{DeploymentName, NodeId, Revision, name};
+use std::collections::BTreeSet;
+
+/// A volume or a written host path that was on a removed node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LostData {
+    /// Name of the volume in the engine, or an absolute path.
+    pub name: String,
+    /// The removed node.
+    pub node: NodeId,
+    pub deployment: DeploymentName,
+}
+
+impl LostData {
+    /// Returns true for a host path.
+    pub fn is_path(&self) -> bool {
+        DataSource::parse(&self.name).is_directory()
+    }
+}
+
+impl State {
+    /// Returns the data of removed nodes that is neither adopted nor given up.
+    pub fn lost_data(&self) -> BTreeSet<LostData> {
+        let volumes =
+            self.volumes.values().map(|volume| (&volume.name, &volume.node, &volume.deployment));
+        let directories = self.directories_of_removed_nodes();
+        let paths = directories.map(|(node, written)| (&written.path, node, &written.deployment));
+        let lost = volumes.chain(paths).filter(|(_, node, _)| !self.nodes.contains_key(*node));
+        lost.map(|(name, node, deployment)| LostData {
+            name: name.clone(),
+            node: node.clone(),
+            deployment: deployment.clone(),
+        })
+        .collect()
+    }
+
+    /// Returns a directory of an empty slot that was last written on a removed node, by whichever
+    /// service. A slot whose `last` instance ran on a member has its data there.
+    pub fn lost_directory_of(
+        &self,
+        deployment: &DeploymentName,
+        service: &ServiceSpec,
+        slot: &Slot,
+        last: Option<&Instance>,
+    ) -> Option<(&Tombstone, &str)> {
+        if last.is_some_and(|last| self.nodes.contains_key(self.data_node(last))) {
+            return None;
+        }
+        self.find_lost_directory(|node, lost| {
+            if lost.slot != *slot {
+                return false;
+            }
+            let own = self.directories_on(node, deployment, service, slot, last);
+            own.iter().any(|own| shares_data(&own.path, &lost.path))
+        })
+    }
+
+    /// Returns a directory of any slot of a removed node that one of `paths` shares.
+    pub fn lost_directory_among(&self, paths: &[&str]) -> Option<(&Tombstone, &str)> {
+        self.find_lost_directory(|_, lost| paths.iter().any(|own| shares_data(own, &lost.path)))
+    }
+
+    fn find_lost_directory(
+        &self,
+        is_meant: impl Fn(&NodeId, &WrittenDirectory) -> bool,
+    ) -> Option<(&Tombstone, &str)> {
+        self.tombstones.values().find_map(|tombstone| {
+            let lost = tombstone.directories.iter().find(|lost| is_meant(&tombstone.node, lost))?;
+            Some((&**tombstone, lost.path.as_str()))
+        })
+    }
+
+    /// Returns the member that has the hostname of a removed node.
+    pub fn returned_node(&self, removed: &NodeId) -> Option<&Node> {
+        let mut tombstones = self.tombstones.values();
+        let tombstone =
+            tombstones.find(|tombstone| tombstone.node == *removed && !tombstone.rejoined)?;
+        self.nodes.values().map(AsRef::as_ref).find(|node: &&Node| node.name == tombstone.name)
+    }
+
+    /// Returns true if a volume was created outside JACO. Before feature level 6, only the
+    /// revisions record that.
+    pub fn is_adopted(&self, volume: &Volume) -> bool {
+        let Volume { deployment, key, .. } = volume;
+        if volume.adopted {
+            return true;
+        }
+        if volume.name == name::volume_name(deployment, key) {
+            return false;
+        }
+        let all = (deployment.clone(), Revision(0))..=(deployment.clone(), Revision(u64::MAX));
+        let records = self.revisions.range(all).map(|(_, record)| record);
+        let mut declared = records.filter_map(|record| record.spec.volumes.get(key));
+        declared.any(|declared| declared.adopted().any(|(name, _)| name == volume.name))
+    }
+}

@@ -1,0 +1,28 @@
+//! The model of data on nodes: the pieces that a slot mounts, the relation of two pieces, and the
+//! services that they link.
+//!
+//! | question | answer |
+//! |---|---|
+//! | the kind and name of a piece of data | [`DataSource`] |
+//! | the data of a slot | [`data_of`] |
+//! | the relation of two pieces | [`DataSource::relation_to`] |
+//! | the services that data links | [`groups`] |
+//!
+//! All of this follows from a spec alone. The state adds the nodes, and `docs/internals/data.md`
+//! has the rules that follow. The state machine uses these answers, so a change needs a feature
+//! level.
+
+mod groups;
+mod paths;
+mod relation;
+mod source;
+mod uses;
+
+pub use groups::{groups, linked_services, linked_to, rivals_of_backup};
+pub use paths::{holds_data, is_broad, is_specific_data};
+pub use relation::{Relation, shares_data};
+pub use source::DataSource;
+pub use uses::{
+    DataUse, Declaration, Storage, data_of, declared_data, declared_parts, is_mounted, mounts_any,
+    parts_of,
+};
