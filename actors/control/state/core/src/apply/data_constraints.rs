@@ -15,12 +15,14 @@ use std::sync::Arc;
 /// Rejects the adoption of `path` by `to` if a replica that waits for it belongs to a project on
 /// another member, where it would start empty.
 pub(super) fn check_adoption(state: &State, path: &str, to: &NodeId) -> Result<(), Fault> {
-    let empty = state.replicas.values().filter(|it| state.instances_of(&it.id).next().is_none());
+    let empty =
+        state.replicas.values().filter(|replica| state.instances_of(&replica.id).next().is_none());
     for replica in empty {
         let Some(record) = state.current(&replica.deployment) else { continue };
-        let service = record.spec.services.get(&replica.service).filter(|it| mounts(it, path));
-        let node = service.and_then(|it| member(state, pinned_to(record, it)?));
-        if let Some(node) = node.filter(|it| it.id != *to) {
+        let service =
+            record.spec.services.get(&replica.service).filter(|service| mounts(service, path));
+        let node = service.and_then(|service| member(state, pinned_to(record, service)?));
+        if let Some(node) = node.filter(|node| node.id != *to) {
             let (id, host) = (&replica.id, &node.name);
             let message = format!("{id} stays with its project on {host}; copy {path} there");
             return Err(Fault::new(ErrorCode::InUse, message).with("name", path).with("by", id));
@@ -35,18 +37,20 @@ pub(super) fn release(tx: &mut Tx<'_>, path: &str, from: &NodeId, to: Option<&No
     let state = tx.state.clone();
     let (from, to) = (host_of(&state, from), to.and_then(|id| state.nodes.get(id)));
     for current in state.deployments.keys().filter_map(|name| state.current(name)) {
-        let mut users = current.spec.services.values().filter(|it| mounts(it, path));
-        let is_stranded = users.any(|it| pinned_to(current, it) == Some(&from))
+        let mut users = current.spec.services.values().filter(|service| mounts(service, path));
+        let is_stranded = users.any(|service| pinned_to(current, service) == Some(&from))
             && member(&state, &from).is_none();
         let heir =
             is_stranded.then(|| to.or_else(|| choose_node(&state, current, &from))).flatten();
-        for record in state.revisions.values().filter(|it| it.spec.name == current.spec.name) {
+        for record in
+            state.revisions.values().filter(|record| record.spec.name == current.spec.name)
+        {
             let mut spec = match heir {
                 Some(heir) => moved(record, &from, &heir.name),
                 None => DeploymentSpec::clone(&record.spec),
             };
-            for service in spec.services.values_mut().filter(|it| mounts(it, path)) {
-                lift_exclusions(&state, record, service, path, to.map(|it| &it.name));
+            for service in spec.services.values_mut().filter(|service| mounts(service, path)) {
+                lift_exclusions(&state, record, service, path, to.map(|node| &node.name));
             }
             tx.state.put(RevisionRecord { spec: Arc::new(spec), ..RevisionRecord::clone(record) });
         }
@@ -57,9 +61,10 @@ pub(super) fn release(tx: &mut Tx<'_>, path: &str, from: &NodeId, to: Option<&No
 fn choose_node<'a>(state: &'a State, record: &RevisionRecord, from: &str) -> Option<&'a Arc<Node>> {
     state.nodes.values().min_by_key(|node| {
         let spec = moved(record, from, &node.name);
-        let placements = spec.services.values().map(|it| &it.placement);
-        let fits =
-            placements.filter(|it| it.has_hostname(&node.name, true)).all(|it| it.admits(node));
+        let placements = spec.services.values().map(|service| &service.placement);
+        let fits = placements
+            .filter(|placement| placement.has_hostname(&node.name, true))
+            .all(|placement| placement.admits(node));
         (!fits, !node.schedulable, node.status != NodeStatus::Ready)
     })
 }
@@ -68,11 +73,11 @@ fn choose_node<'a>(state: &'a State, record: &RevisionRecord, from: &str) -> Opt
 fn moved(record: &RevisionRecord, from: &str, to: &NodeName) -> DeploymentSpec {
     let mut spec = DeploymentSpec::clone(&record.spec);
     for ServiceSpec { placement, .. } in spec.services.values_mut() {
-        for at in placement.bound_paths.values_mut().filter(|it| it.node.as_str() == from) {
+        for at in placement.bound_paths.values_mut().filter(|bound| bound.node.as_str() == from) {
             at.node = to.clone();
         }
-        let pins = placement.constraints.iter_mut().filter(|it| it.equal && it.value == from);
-        pins.filter(|it| is_generated(record, it)).for_each(|it| it.value = to.to_string());
+        let pins = placement.constraints.iter_mut().filter(|pin| pin.equal && pin.value == from);
+        pins.filter(|pin| is_generated(record, pin)).for_each(|pin| pin.value = to.to_string());
     }
     spec
 }
@@ -86,17 +91,18 @@ fn lift_exclusions(
     to: Option<&NodeName>,
 ) {
     // A service that only reads the path stays with the copies on other nodes.
-    let is_writer = service.local_directories().any(|it| is_part(it, path));
+    let is_writer = service.local_directories().any(|own| is_part(own, path));
     let placement = &mut service.placement;
-    let is_exclusion = |it: &Constraint| !it.equal && is_generated(record, it);
-    let is_lifted = |it: &Constraint| match to {
-        Some(to) => it.value == to.as_str(),
-        None => is_writer && it.data.iter().all(|source| is_part(source, path)),
+    let is_exclusion =
+        |constraint: &Constraint| !constraint.equal && is_generated(record, constraint);
+    let is_lifted = |constraint: &Constraint| match to {
+        Some(to) => constraint.value == to.as_str(),
+        None => is_writer && constraint.data.iter().all(|source| is_part(source, path)),
     };
-    placement.constraints.retain(|it| !(is_exclusion(it) && is_lifted(it)));
+    placement.constraints.retain(|constraint| !(is_exclusion(constraint) && is_lifted(constraint)));
     // As in an apply, paths that no node has restrict nothing.
     if !state.nodes.values().any(|node| placement.admits(node)) {
-        placement.constraints.retain(|it| !is_exclusion(it));
+        placement.constraints.retain(|constraint| !is_exclusion(constraint));
     }
 }
 
@@ -106,12 +112,12 @@ fn is_generated(record: &RevisionRecord, constraint: &Constraint) -> bool {
     let documents = [&record.documents.compose, &record.documents.jaco];
     !constraint.data.is_empty()
         || constraint.key == ConstraintKey::Hostname
-            && !documents.iter().any(|it| it.to_ascii_lowercase().contains("node.hostname"))
+            && !documents.iter().any(|text| text.to_ascii_lowercase().contains("node.hostname"))
 }
 
 fn pinned_to<'a>(record: &RevisionRecord, service: &'a ServiceSpec) -> Option<&'a String> {
     let mut constraints = service.placement.constraints.iter();
-    constraints.find(|it| it.equal && is_generated(record, it)).map(|it| &it.value)
+    constraints.find(|pin| pin.equal && is_generated(record, pin)).map(|pin| &pin.value)
 }
 
 fn member<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Node>> {
@@ -119,10 +125,16 @@ fn member<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Node>> {
 }
 
 fn mounts(service: &ServiceSpec, path: &str) -> bool {
-    service.container.mounts.iter().filter_map(Mount::bind_source).any(|it| is_part(it, path))
+    service
+        .container
+        .mounts
+        .iter()
+        .filter_map(Mount::bind_source)
+        .any(|source| is_part(source, path))
 }
 
 /// Returns true if the source of a mount, which may have a template, reaches the data at `path`.
 fn is_part(source: &str, path: &str) -> bool {
-    shares_data(source, path) || source.split_once("{{").is_some_and(|(it, _)| path.starts_with(it))
+    shares_data(source, path)
+        || source.split_once("{{").is_some_and(|(fixed, _)| path.starts_with(fixed))
 }

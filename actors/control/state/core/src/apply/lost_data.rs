@@ -16,7 +16,8 @@ pub(super) fn adopt(
     if !tx.state.nodes.contains_key(to) {
         return Err(unknown_node(to));
     }
-    let lost = tx.state.lost_data().into_iter().find(|it| it.name == name && it.node == *from);
+    let lost =
+        tx.state.lost_data().into_iter().find(|lost| lost.name == name && lost.node == *from);
     match lost {
         Some(lost) if lost.is_path() => {
             data_constraints::check_adoption(tx.state, name, to)?;

@@ -19,9 +19,9 @@ impl State {
         let change = "restore the data of";
         let no_volumes = BTreeSet::new();
         let judge = Judge::new(self, &no_volumes);
-        let spec = self.current(&group.key.deployment).map(|it| &*it.spec);
+        let spec = self.current(&group.key.deployment).map(|record| &*record.spec);
         let privileges =
-            spec.into_iter().flat_map(|it| judge.privileges(it, &judge.project_paths(it)));
+            spec.into_iter().flat_map(|spec| judge.privileges(spec, &judge.project_paths(spec)));
         let privileged = privileges
             .filter(|(name, _)| group.services.contains(name))
             .map(|(name, fields)| Refusal { service: name.to_string(), change, fields });
@@ -60,7 +60,7 @@ pub(super) fn added_directories(
 
 /// Returns the service, the target and the host directories of each backup.
 fn backed_up_directories(spec: &DeploymentSpec) -> Vec<(&ServiceSpec, &str, BTreeSet<String>)> {
-    if spec.services.values().all(|it| it.backup.is_none()) {
+    if spec.services.values().all(|service| service.backup.is_none()) {
         return Vec::new();
     }
     let mut all = Vec::new();

@@ -26,13 +26,13 @@ impl State {
 
     /// Returns the copy that containers on a node mount, or `None` if they mount the plain name.
     pub fn primary_copy(&self, name: &str, node: &NodeId) -> Option<&VolumeCopy> {
-        self.copies_named(name).find(|it| it.key.node == *node && it.role == Role::Primary)
+        self.copies_named(name).find(|copy| copy.key.node == *node && copy.role == Role::Primary)
     }
 
     /// Returns the restored anonymous volumes that a slot mounts on a node, each at the target of
     /// its part.
     pub fn restored_anonymous(&self, slot: &ReplicaId, node: &NodeId) -> Vec<&VolumeCopy> {
-        self.anonymous_primaries(slot).filter(|it| it.key.node == *node).collect()
+        self.anonymous_primaries(slot).filter(|copy| copy.key.node == *node).collect()
     }
 
     pub(crate) fn anonymous_primaries<'a>(
@@ -42,9 +42,9 @@ impl State {
         let (prefix, source) = (format!("jaco_{slot}_"), DataSource::Anonymous(slot.clone()));
         let first = CopyKey { name: prefix.clone(), node: NodeId::new(""), number: 0 };
         let copies = self.volume_copies.range(first..).map(|(_, copy)| &**copy);
-        copies.take_while(move |it| it.key.name.starts_with(&prefix)).filter(move |it| {
-            (it.role, &it.part.kind) == (Role::Primary, &PartKind::Anonymous)
-                && it.key.name == source.copy_name(&it.part)
+        copies.take_while(move |copy| copy.key.name.starts_with(&prefix)).filter(move |copy| {
+            (copy.role, &copy.part.kind) == (Role::Primary, &PartKind::Anonymous)
+                && copy.key.name == source.copy_name(&copy.part)
         })
     }
 
@@ -71,13 +71,14 @@ impl State {
         }
         let slot = Some(&copy.group.slot);
         let group = self.find_group(&copy.group.deployment, &copy.part.service, slot).ok()?;
-        let record = self.data_groups.get(&group.key).filter(|it| it.shrank_from.is_none())?;
-        let backup = record.last_backup.as_ref().filter(|it| it.time > copy.changed_at)?;
+        let record =
+            self.data_groups.get(&group.key).filter(|record| record.shrank_from.is_none())?;
+        let backup = record.last_backup.as_ref().filter(|backup| backup.time > copy.changed_at)?;
         // The key or the path may stand for other data by now.
         let is_own = copy.part.kind == PartKind::Anonymous
             || group.parts.iter().any(|(part, source)| source.copy_name(part) == copy.key.name);
         let has_part = is_own
-            && backup.contents.parts.iter().any(|it| it.directory() == copy.part.directory());
+            && backup.contents.parts.iter().any(|saved| saved.directory() == copy.part.directory());
         (has_part && self.user_of_copy(copy).is_none())
             .then(|| WallMs(copy.changed_at.0.saturating_add(RETIRED_KEPT.0)))
     }
@@ -90,7 +91,7 @@ impl State {
             return false;
         };
         match self.volumes_named(name).next() {
-            Some(_) => self.volumes_named(name).any(|it| self.is_adopted(it)),
+            Some(_) => self.volumes_named(name).any(|volume| self.is_adopted(volume)),
             None => {
                 !copy.is_directory()
                     && !name.starts_with(&name::volume_name(&copy.group.deployment, key))
@@ -101,7 +102,8 @@ impl State {
     /// Returns a finished one-shot whose container still mounts a retired volume, which the engine
     /// therefore cannot remove.
     pub(crate) fn user_of_copy(&self, copy: &VolumeCopy) -> Option<&Instance> {
-        self.mounters_of(copy).find(|it| !copy.is_directory() && it.created_at < copy.changed_at)
+        self.mounters_of(copy)
+            .find(|user| !copy.is_directory() && user.created_at < copy.changed_at)
     }
 
     /// Returns true if a primary has a user, or goes only with its volume, service or lost data.
@@ -110,8 +112,8 @@ impl State {
         let (is_member, group) = (self.nodes.contains_key(node), &copy.group);
         let is_declared = || {
             let mut groups = self.groups_of(&group.deployment).into_iter();
-            groups.any(|it| {
-                it.parts.iter().any(|(_, source)| source.is_reached_by(&copy.key.source()))
+            groups.any(|group| {
+                group.parts.iter().any(|(_, source)| source.is_reached_by(&copy.key.source()))
             })
         };
         let is_used = match copy.part.kind {
@@ -122,7 +124,7 @@ impl State {
         };
         is_member && is_used
             || self.volumes.contains_key(&(name.clone(), node.clone()))
-            || self.lost_data().iter().any(|it| it.name == *name && it.node == *node)
+            || self.lost_data().iter().any(|lost| lost.name == *name && lost.node == *node)
     }
 
     /// Returns true for a primary for which an instance waits, because its node no longer has it.

@@ -12,7 +12,7 @@ use std::path::Path;
 impl State {
     /// Returns the written files of all deployments, except those that are being removed.
     pub fn written_files(&self) -> impl Iterator<Item = &Volume> {
-        self.volumes.values().map(AsRef::as_ref).filter(|it: &&Volume| is_kept(it))
+        self.volumes.values().map(AsRef::as_ref).filter(|volume: &&Volume| is_kept(volume))
     }
 
     /// Returns the written copies, on any node, of the files that a service mounts.
@@ -22,10 +22,10 @@ impl State {
         service: &ServiceSpec,
     ) -> Vec<&Volume> {
         let mut copies = Vec::new();
-        for name in service.container.files.iter().filter_map(|it| it.copy_name(deployment)) {
+        for name in service.container.files.iter().filter_map(|file| file.copy_name(deployment)) {
             let from = self.volumes.range((name.clone(), NodeId::new(""))..);
-            let named = from.map(|(_, it)| it.as_ref()).take_while(|it| it.name == name);
-            copies.extend(named.filter(|it| is_kept(it)));
+            let named = from.map(|(_, copy)| copy.as_ref()).take_while(|copy| copy.name == name);
+            copies.extend(named.filter(|copy| is_kept(copy)));
         }
         copies
     }
@@ -39,7 +39,8 @@ impl State {
     /// Returns the instances that mount a written file.
     pub fn users_of_file<'a>(&'a self, copy: &'a Volume) -> impl Iterator<Item = &'a Instance> {
         self.instances_on(&copy.node).map(AsRef::as_ref).filter(move |instance: &&Instance| {
-            let mut files = self.spec_of(instance).into_iter().flat_map(|it| &it.container.files);
+            let mut files =
+                self.spec_of(instance).into_iter().flat_map(|service| &service.container.files);
             files.any(|file| is_copy_of(copy, &instance.deployment, file))
         })
     }
@@ -49,7 +50,8 @@ impl State {
         let current = self.current(&spec.name).map(|record| &*record.spec);
         let is_replaced = |copy: &&Volume| {
             let wanted = provision(spec, copy);
-            let changes = wanted.is_some() && wanted != current.and_then(|it| provision(it, copy));
+            let changes =
+                wanted.is_some() && wanted != current.and_then(|current| provision(current, copy));
             copy.deployment == spec.name
                 && !mounts_file(spec, copy)
                 && (changes || current.is_some_and(|current| covers_target(current, spec, copy)))
@@ -97,8 +99,9 @@ enum Provision<'a> {
 /// Returns how a revision provides the path of a written file, alone or within a directory.
 fn provision<'a>(spec: &'a DeploymentSpec, copy: &Volume) -> Option<Provision<'a>> {
     let path = Path::new(copy.written_path()?);
-    let is_upload =
-        |file: &&FileMount| file.source.project_path().is_some_and(|it| path.starts_with(it));
+    let is_upload = |file: &&FileMount| {
+        file.source.project_path().is_some_and(|uploaded| path.starts_with(uploaded))
+    };
     let uploaded = spec.files().find(is_upload).map(|file| Provision::Uploaded(&file.content));
     let is_bound = spec.bound_paths().keys().any(|bound| path.starts_with(bound));
     uploaded.or(is_bound.then_some(Provision::InPlace))
@@ -107,11 +110,14 @@ fn provision<'a>(spec: &'a DeploymentSpec, copy: &Volume) -> Option<Provision<'a
 /// Returns true if a service mounts something else where it has had the written file.
 fn covers_target(current: &DeploymentSpec, spec: &DeploymentSpec, copy: &Volume) -> bool {
     current.services.values().any(|old| {
-        let Some(new) = spec.services.get(&old.name).map(|it| &it.container) else { return false };
-        let mut files = old.container.files.iter().filter(|it| is_copy_of(copy, &spec.name, it));
+        let Some(new) = spec.services.get(&old.name).map(|service| &service.container) else {
+            return false;
+        };
+        let mut files =
+            old.container.files.iter().filter(|file| is_copy_of(copy, &spec.name, file));
         files.any(|file| {
-            let mounts = new.mounts.iter().map(|it| &it.target);
-            let mut targets = mounts.chain(new.files.iter().map(|it| &it.target));
+            let mounts = new.mounts.iter().map(|mount| &mount.target);
+            let mut targets = mounts.chain(new.files.iter().map(|other| &other.target));
             targets.any(|target| *target == file.target)
         })
     })

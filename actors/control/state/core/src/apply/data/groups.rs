@@ -39,10 +39,10 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
     // Under another name, a group that waits for its first restore would start empty.
     let first = holds
         .iter()
-        .map(|it| it.operation)
-        .filter(|it| restore_of(it).is_some_and(|it| it.is_first));
-    let mut keys = first.map(|it| &it.group);
-    match keys.find(|key| groups.iter().all(|it| it[0].name != key.service)) {
+        .map(|hold| hold.operation)
+        .filter(|operation| restore_of(operation).is_some_and(|restore| restore.is_first));
+    let mut keys = first.map(|operation| &operation.group);
+    match keys.find(|key| groups.iter().all(|group| group[0].name != key.service)) {
         Some(key) => {
             let message =
                 format!("{key} waits for its first restore, and the files no longer have it");
@@ -70,17 +70,18 @@ fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
 }
 
 fn has_backup(spec: &DeploymentSpec) -> bool {
-    spec.services.values().any(|it| it.backup.is_some())
+    spec.services.values().any(|service| service.backup.is_some())
 }
 
 /// Restarts the schedules that a new revision changes. The revision before it is still current.
 pub(in crate::apply) fn follow_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     let Some(before) = tx.state.current(&spec.name).cloned() else { return };
     for record in records_of(tx.state, &spec.name) {
-        let [old, new] = [&*before.spec, spec]
-            .map(|it| it.services.get(&record.key.service).and_then(|it| it.backup.as_deref()));
-        let times = |it: &BackupSpec| (it.schedule.clone(), it.timezone.clone());
-        if old.map(|it| &it.to) != new.map(|it| &it.to) {
+        let [old, new] = [&*before.spec, spec].map(|spec| {
+            spec.services.get(&record.key.service).and_then(|service| service.backup.as_deref())
+        });
+        let times = |backup: &BackupSpec| (backup.schedule.clone(), backup.timezone.clone());
+        if old.map(|backup| &backup.to) != new.map(|backup| &backup.to) {
             tx.state.put(GroupRecord { epoch: record.epoch, ..new_record(&record.key, tx.now) });
         } else if old.map(times) != new.map(times) {
             restart_schedule(tx, record);
@@ -94,8 +95,10 @@ pub(in crate::apply) fn follow_start(
     name: &DeploymentName,
     is_started: impl Fn(&ServiceName) -> bool,
 ) {
-    for record in records_of(tx.state, name).into_iter().filter(|it| is_started(&it.key.service)) {
-        if tx.state.group(&record.key).is_some_and(|it| tx.state.awaits_start(&it)) {
+    for record in
+        records_of(tx.state, name).into_iter().filter(|record| is_started(&record.key.service))
+    {
+        if tx.state.group(&record.key).is_some_and(|group| tx.state.awaits_start(&group)) {
             restart_schedule(tx, record);
         }
     }
@@ -117,12 +120,14 @@ pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
     for name in tx.changed.clone() {
         copies::release_anonymous(tx, &name);
         let state = &*tx.state;
-        let all = state.data_operations.values().filter(|it| it.group.deployment == name);
-        let is_active = |it: &DataOperation| {
-            it.phase < DataPhase::Switched
-                || it.phase == DataPhase::Failed && restore_of(it).is_some_and(|it| it.is_first)
+        let all =
+            state.data_operations.values().filter(|operation| operation.group.deployment == name);
+        let is_active = |operation: &DataOperation| {
+            operation.phase < DataPhase::Switched
+                || operation.phase == DataPhase::Failed
+                    && restore_of(operation).is_some_and(|restore| restore.is_first)
         };
-        let operations: Vec<_> = all.filter(|it| is_active(it)).cloned().collect();
+        let operations: Vec<_> = all.filter(|operation| is_active(operation)).cloned().collect();
         let records = records_of(state, &name);
         if operations.is_empty()
             && records.is_empty()
@@ -133,19 +138,19 @@ pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
         let groups = state.groups_of(&name);
         sync_records(tx, &groups, &records);
         for operation in operations {
-            follow_group(tx, &operation, groups.iter().find(|it| it.key == operation.group));
+            follow_group(tx, &operation, groups.iter().find(|group| group.key == operation.group));
         }
     }
 }
 
 fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) {
     for record in records {
-        let group = groups.iter().find(|it| it.key == record.key);
-        if group.is_none_or(|it| it.backup.is_none() && record.epoch == 0) {
+        let group = groups.iter().find(|group| group.key == record.key);
+        if group.is_none_or(|group| group.backup.is_none() && record.epoch == 0) {
             tx.state.take::<GroupRecord>(&record.key);
         }
     }
-    for group in groups.iter().filter(|it| it.backup.is_some()) {
+    for group in groups.iter().filter(|group| group.backup.is_some()) {
         if !tx.state.data_groups.contains_key(&group.key) {
             tx.state.put(new_record(&group.key, tx.now));
         }

@@ -28,15 +28,16 @@ pub(in crate::apply) fn start_first(
             return Err(crate::apply::node::invalid(message, "restores", "conflict"));
         }
         // The same command, run again while the restore goes on.
-        if tx.state.open_operation(key).and_then(restore_of).is_some_and(|it| it.is_first) {
+        if tx.state.open_operation(key).and_then(restore_of).is_some_and(|restore| restore.is_first)
+        {
             continue;
         }
         // A record may outlast its data, which only the node can tell. Should there be data after
         // all, a restore on that node keeps it as a retired copy.
         let group = find(tx, key)?;
         let is_kept =
-            |it: &&NodeId| **it != new.node || !tx.state.group_instances(&group).is_empty();
-        let member = group.node.as_ref().filter(|it| tx.state.nodes.contains_key(*it));
+            |node: &&NodeId| **node != new.node || !tx.state.group_instances(&group).is_empty();
+        let member = group.node.as_ref().filter(|node| tx.state.nodes.contains_key(*node));
         if let Some(node) = member.filter(is_kept) {
             let message = format!("{key} has data on {} already", host_of(tx.state, node));
             let hint = format!(
@@ -247,9 +248,10 @@ pub(super) fn request_start(tx: &mut Tx<'_>, group: &DataGroup) {
     let state = tx.state.clone();
     for (service, slot) in state.group_slots(group) {
         let id = replica_in(&group.key.deployment, &service.name, &slot);
-        let replica = state.replicas.get(&id).filter(|it| state.interruption(it).is_none());
+        let replica =
+            state.replicas.get(&id).filter(|replica| state.interruption(replica).is_none());
         if let Some(replica) = replica
-            && state.instances_of(&id).all(|it| it.desired == Desired::Stop)
+            && state.instances_of(&id).all(|instance| instance.desired == Desired::Stop)
         {
             request_replacement(tx, replica);
         }

@@ -24,8 +24,8 @@ use std::sync::Arc;
 pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), Fault> {
     let (before, key) = (tx.state.clone(), &operation.group);
     let hold =
-        before.restore_holds(&key.deployment).into_iter().find(|it| it.operation == operation);
-    let hold = hold.filter(|it| it.instances().iter().all(|instance| it.is_lost(instance)));
+        before.restore_holds(&key.deployment).into_iter().find(|hold| hold.operation == operation);
+    let hold = hold.filter(|hold| hold.instances().iter().all(|instance| hold.is_lost(instance)));
     let (Some(hold), DataPhase::Stopping) = (hold, operation.phase) else {
         return Err(stale(format!("the services of {key} have not stopped for a restore")));
     };
@@ -111,7 +111,7 @@ fn repeat_jobs(tx: &mut Tx<'_>, group: &DataGroup, point: WallMs) {
 }
 
 fn raise_epoch(tx: &mut Tx<'_>, group: &DataGroup, operation: &DataOperation) -> u64 {
-    let record = tx.state.data_groups.get(&group.key).map(|it| GroupRecord::clone(it));
+    let record = tx.state.data_groups.get(&group.key).map(|record| GroupRecord::clone(record));
     let record = record.unwrap_or_else(|| groups::new_record(&group.key, tx.now));
     // The copies outlive the record of a group that is renamed, or deleted and applied again.
     let names = operation.replaced_names();
@@ -213,19 +213,21 @@ fn original(
 /// are given up.
 fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &NodeId) {
     let deployment = &group.key.deployment;
-    let Some(spec) = tx.state.current(deployment).map(|it| it.spec.clone()) else { return };
+    let Some(spec) = tx.state.current(deployment).map(|record| record.spec.clone()) else { return };
     for (part, source) in &group.parts {
         let PartKind::Volume(key) = &part.kind else { continue };
-        let Some(declared) = spec.volumes.get(key).filter(|it| !it.external) else { continue };
+        let Some(declared) = spec.volumes.get(key).filter(|volume| !volume.external) else {
+            continue;
+        };
         let name = match source {
             DataSource::Volume { name, .. } => name.clone(),
             _ => declared.name_for(&group.key.slot),
         };
         let is_filled = replaced.contains(&source.copy_name(part).as_str());
-        let old = group.node.as_ref().filter(|it| is_filled || !tx.state.nodes.contains_key(*it));
+        let old = group.node.as_ref().filter(|old| is_filled || !tx.state.nodes.contains_key(*old));
         let old = old.and_then(|old| tx.state.take::<Volume>(&(name.clone(), old.clone())));
         if !is_filled {
-            old.iter().for_each(|it| copies::forget(tx, &name, &it.node));
+            old.iter().for_each(|volume| copies::forget(tx, &name, &volume.node));
             continue;
         }
         let present = tx.state.volumes.get(&(name.clone(), node.clone())).cloned();
@@ -238,7 +240,7 @@ fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &No
             created_at: tx.now,
             removing: false,
             slot: Some(group.key.slot.clone()),
-            adopted: old.iter().chain(&present).any(|it| it.adopted),
+            adopted: old.iter().chain(&present).any(|volume| volume.adopted),
         };
         crate::apply::volume::disown_others(tx, &volume);
         tx.state.put(volume);
@@ -273,7 +275,7 @@ fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId)
 /// that overwrites ends with its node's report.
 pub(super) fn complete(tx: &mut Tx<'_>) {
     let state = tx.state.clone();
-    for operation in state.open_operations().filter(|it| it.phase == DataPhase::Switched) {
+    for operation in state.open_operations().filter(|open| open.phase == DataPhase::Switched) {
         let copies = restores::copies_of(&state, operation);
         let is_marked = copies.iter().all(|copy| copy.is_marked || copy.role != Role::Primary);
         if is_marked && !operation.is_overwriting() {
