@@ -57,7 +57,8 @@ pub(super) fn resolve(
     check_orders(cx, draft, &traits);
     check_mac_address(cx, draft, mode);
     check_pinned(cx, draft, &placement, mode);
-    let backup = options.backup.as_ref().map(|it| it.value.resolve(declarations.name, &draft.name));
+    let backup =
+        options.backup.as_ref().map(|backup| backup.value.resolve(declarations.name, &draft.name));
     ServiceSpec {
         start_limit: options
             .start_limit
@@ -120,7 +121,7 @@ impl ServiceTraits {
             local_volume: !local.is_empty(),
             pinning_volume: local.iter().any(|volume| volume.recreate_after.is_none()),
             host_directory: mounts.iter().any(|mount| mount.host_directory().is_some())
-                || draft.mounts.iter().any(|it| it.value.writes_in_place()),
+                || draft.mounts.iter().any(|mount| mount.value.writes_in_place()),
             host_port: has_host_port(draft),
             host_network: draft.container.network_mode == NetworkMode::Host,
             devices: !draft.container.resources.devices.is_empty(),
@@ -162,7 +163,10 @@ impl ServiceTraits {
 }
 
 fn has_host_port(draft: &Draft) -> bool {
-    draft.ports.iter().any(|it| it.value.published.is_some() && it.value.mode == PortMode::Host)
+    draft
+        .ports
+        .iter()
+        .any(|port| port.value.published.is_some() && port.value.mode == PortMode::Host)
 }
 
 fn mode(cx: &mut Context, draft: &Draft, placement: PlacementPolicy) -> ServiceMode {
@@ -249,7 +253,7 @@ fn check_pinned(cx: &mut Context, draft: &Draft, placement: &Placement, mode: Se
 
 fn check_mac_address(cx: &mut Context, draft: &Draft, mode: ServiceMode) {
     let several = !matches!(mode, ServiceMode::Replicated { replicas: 0 | 1 });
-    if let Some(location) = draft.mac_address_at.as_ref().filter(|_| several) {
+    if several && let Some(location) = &draft.mac_address_at {
         let message = "not supported: one MAC address for several replicas; remove it";
         cx.fail(location, Reason::Unsupported, message);
     }
@@ -300,8 +304,8 @@ fn check_orders(cx: &mut Context, draft: &Draft, traits: &ServiceTraits) {
         if order.value == UpdateOrder::StopFirst {
             continue;
         }
-        if let Some(what) =
-            traits.exclusive_resource().filter(|_| traits.local_volume || traits.host_port)
+        if let Some(what) = traits.exclusive_resource()
+            && (traits.local_volume || traits.host_port)
         {
             cx.warn(
                 &order.location,
@@ -356,10 +360,12 @@ fn attachments(
     attachments.sort_by(|a, b| b.priority.cmp(&a.priority).then_with(|| a.network.cmp(&b.network)));
     // Containers are named after their replica, so `container_name` becomes a DNS alias.
     let alias = draft.container_name.as_ref().filter(|name| *name != draft.name.as_str());
-    for attachment in attachments.iter_mut().filter(|_| alias.is_some()) {
-        attachment.aliases.extend(alias.cloned());
-        attachment.aliases.sort();
-        attachment.aliases.dedup();
+    if let Some(alias) = alias {
+        for attachment in &mut attachments {
+            attachment.aliases.push(alias.clone());
+            attachment.aliases.sort();
+            attachment.aliases.dedup();
+        }
     }
     attachments
 }

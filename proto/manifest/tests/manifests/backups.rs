@@ -46,13 +46,14 @@ fn one_line_gives_nightly_backups_and_changes_nothing_else() {
 
 #[test]
 fn default_times_are_spread_from_two_to_five() {
-    let service = |it| format!("s{it}: {{image: x, volumes: [/a], x-jaco: {{backup: {{to: t}}}}}}");
+    let service =
+        |index| format!("s{index}: {{image: x, volumes: [/a], x-jaco: {{backup: {{to: t}}}}}}");
     let services: Vec<String> = (0..40).map(service).collect();
     let compose = format!("services: {{{}}}", services.join(", "));
     let spec = compile_text(&compose, ClusterContext::default()).spec.unwrap();
     let times: BTreeSet<_> =
-        spec.services.values().map(|it| &it.backup.as_ref().unwrap().schedule).collect();
-    let hours: BTreeSet<_> = times.iter().map(|it| it.split_once(' ').unwrap().1).collect();
+        spec.services.values().map(|service| &service.backup.as_ref().unwrap().schedule).collect();
+    let hours: BTreeSet<_> = times.iter().map(|time| time.split_once(' ').unwrap().1).collect();
     assert_eq!(Vec::from_iter(hours), ["2 * * *", "3 * * *", "4 * * *"]);
     assert!(times.len() >= 30, "{times:?}");
 }
@@ -171,7 +172,11 @@ fn settings_without_effect_and_omitted_storage_draw_a_warning() {
         ("/a, nfs:/b", "backup: {to: t}", "omits /b: that storage does not belong to a node"),
     ] {
         let warnings = compile(mounts, keys, level::NEWEST).problems.warnings;
-        assert_eq!(Vec::from_iter(warnings.iter().map(|it| &it.message)), [expected], "{keys}");
+        assert_eq!(
+            Vec::from_iter(warnings.iter().map(|warning| &warning.message)),
+            [expected],
+            "{keys}"
+        );
     }
 }
 
@@ -181,8 +186,9 @@ fn single_files_and_anonymous_volumes_that_do_not_last_draw_a_warning() {
         volumes: ['/srv/a:/a', '/srv/b:/b.db', '/srv/c:/c.conf:ro', '/srv/d.sock:/d.sock', /e], \
         x-jaco: {backup: {to: t}}}}";
     let warnings = compile_text(compose, ClusterContext::default()).problems.warnings;
-    let omitted =
-        warnings.iter().filter_map(|it| it.message.strip_prefix("omits ")?.split(':').next());
+    let omitted = warnings
+        .iter()
+        .filter_map(|warning| warning.message.strip_prefix("omits ")?.split(':').next());
     assert_eq!(Vec::from_iter(omitted), ["/b.db", "/e"]);
 }
 
@@ -198,7 +204,7 @@ fn the_overlay_replaces_backup_as_a_whole() {
     );
     let spec = compile_loaded(&load_project(&files).unwrap(), &files).spec.unwrap();
     let ServiceSpec { backup, capture, .. } = spec.services["db"].clone();
-    assert_eq!(backup.map(|it| (it.to, it.before)), Some(("b".to_owned(), None)));
+    assert_eq!(backup.map(|backup| (backup.to, backup.before)), Some(("b".to_owned(), None)));
     assert_eq!(capture, Some(Capture::Stop { max_pause: Millis::secs(60) }));
 }
 
@@ -206,7 +212,7 @@ fn the_overlay_replaces_backup_as_a_whole() {
 fn the_keys_need_their_feature_level() {
     for keys in ["backup: {to: t}", "capture: live", "max_pause: 1s"] {
         let errors = compile("/a", keys, level::VOLUME_BACKUPS - 1).problems.errors;
-        let codes: Vec<_> = errors.iter().map(|it| it.code).collect();
+        let codes: Vec<_> = errors.iter().map(|error| error.code).collect();
         assert_eq!(codes, [ErrorCode::VersionSkew], "{keys}");
     }
 }
