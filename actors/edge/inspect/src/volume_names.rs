@@ -18,9 +18,11 @@ impl VolumeNames<'_> {
     /// replaced one. A host path is its own name.
     pub(crate) fn in_engine(self, name: &str) -> Option<String> {
         // A host that was removed and has joined again has its copies under its earlier id.
-        let is_own =
-            |old: &&NodeId| self.state.returned_node(old).is_some_and(|it| it.id == *self.node);
-        let earlier = self.state.tombstones.values().map(|it| &it.node).filter(is_own);
+        let is_own = |old: &&NodeId| {
+            self.state.returned_node(old).is_some_and(|returned| returned.id == *self.node)
+        };
+        let earlier =
+            self.state.tombstones.values().map(|tombstone| &tombstone.node).filter(is_own);
         let mut nodes = [self.node].into_iter().chain(earlier);
         match nodes.find_map(|node| self.state.primary_copy(name, node)) {
             _ if DataSource::parse(name).is_directory() => Some(name.to_owned()),
@@ -36,7 +38,7 @@ impl VolumeNames<'_> {
     /// Returns the name under which a volume of the engine is compared with those of specs. A
     /// replaced original loses its plain name.
     pub(crate) fn in_specs(self, location: &str) -> String {
-        match copy_at(self.state, location, self.node).filter(|it| !it.is_directory()) {
+        match copy_at(self.state, location, self.node).filter(|copy| !copy.is_directory()) {
             Some(copy) if copy.role == Role::Primary => copy.key.name.clone(),
             Some(copy) => copy.key.numbered(),
             None => location.to_owned(),
@@ -82,10 +84,10 @@ mod tests {
         let nodes = ["a", "b", "c"].map(NodeId::new);
         let names = nodes.each_ref().map(|node| VolumeNames { state: &state, node });
         assert_eq!(
-            names.map(|it| it.in_engine("db")),
+            names.map(|names| names.in_engine("db")),
             [Some("db.c1".into()), None, Some("db".into())]
         );
-        assert_eq!(names.map(|it| it.in_specs("db")), ["db.c0", "db.c0", "db"]);
+        assert_eq!(names.map(|names| names.in_specs("db")), ["db.c0", "db.c0", "db"]);
         assert_eq!(names[0].in_specs("db.c1"), "db");
     }
 }
