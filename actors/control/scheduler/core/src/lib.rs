@@ -88,6 +88,6 @@ mod spec_diff;
 
 pub use effect::Effect;
 pub use input::{Dirty, Input};
-pub use preview::{Preview, preview};
+pub use preview::{Preview, preview, preview_commands};
 pub use scheduler::{Pass, Scheduler};
 pub use settings::Settings;

@@ -38,11 +38,23 @@ pub struct Preview {
 ///
 /// Returns the error with which the real apply would be rejected.
 pub fn preview(state: &State, preview: &Preview) -> Result<PlanView, Fault> {
-    let name = preview.request.spec.name.clone();
-    let before = state.deployments.get(&name).map_or(Revision(0), |deployment| deployment.revision);
-    let mut dry_run = DryRun::of(state, &name);
-    dry_run.mark_down(&preview.without_nodes);
-    dry_run.send(Command::Apply(Box::new(preview.request.clone())))?;
+    let command = Command::Apply(Box::new(preview.request.clone()));
+    preview_commands(state, &preview.request.spec.name, &[command], &preview.without_nodes)
+}
+
+/// Like [`preview`], for any commands to the deployment `name`.
+pub fn preview_commands(
+    state: &State,
+    name: &DeploymentName,
+    commands: &[Command],
+    without_nodes: &BTreeSet<NodeName>,
+) -> Result<PlanView, Fault> {
+    let before = state.deployments.get(name).map_or(Revision(0), |deployment| deployment.revision);
+    let mut dry_run = DryRun::of(state, name);
+    dry_run.mark_down(without_nodes);
+    for command in commands {
+        dry_run.send(command.clone())?;
+    }
     // No simulated node performs a restore, so the plan shows what follows it.
     dry_run.state.data_operations.clear();
     dry_run.run();
@@ -105,7 +117,8 @@ impl DryRun {
         let names = [self.name.clone()];
         for _ in 0..PASSES_MAX {
             let now = Now { mono: Mono(self.now), wall: Wall(self.now) };
-            let settings = Settings::default();
+            // Such moves depend on the leader's settings and measurements, and no apply causes them.
+            let settings = Settings { rebalances: false, ..Settings::default() };
             allocations.update(&self.state);
             let plan =
                 plan(&self.state, &settings, &allocations, &mut local, now, &names, usize::MAX);
@@ -301,10 +314,12 @@ impl DryRun {
                 .old_instance
                 .as_ref()
                 .is_some_and(|old| is_down(&self.state, &old.node) && !is_down(before, &old.node));
+        // The old instance stops, and the new one has no place.
+        let is_evicted = change.retired_first && change.to.is_none() && !change.removed && !is_lost;
         let action = match (&change.old_instance, &change.to) {
             _ if change.removed => ReplicaAction::Remove,
             (None, _) => ReplicaAction::Create,
-            (Some(_), None) if is_blocked => ReplicaAction::Recreate,
+            (Some(_), None) if is_blocked || is_evicted => ReplicaAction::Recreate,
             (Some(_), None) => ReplicaAction::Keep,
             (Some(_), Some(_)) if change.to == host => ReplicaAction::Recreate,
             (Some(_), Some(_)) => ReplicaAction::Move,
@@ -316,7 +331,8 @@ impl DryRun {
         let order =
             if is_stop_first { ReplacementOrder::StopFirst } else { ReplacementOrder::StartFirst };
         // Downtime is zero unless the service had an outage, whose length cannot be predicted.
-        let has_outage = (replaced && is_stop_first && self.had_outage.contains(&key.1))
+        let is_stopped_first = is_evicted || (replaced && is_stop_first);
+        let has_outage = (is_stopped_first && self.had_outage.contains(&key.1))
             || self.is_renamed(before, &key.1)
             || (is_lost && !self.serves_on_a_live_node(&key));
         ChangeView {
@@ -325,9 +341,9 @@ impl DryRun {
             host: if change.old_instance.is_some() { host } else { change.to.clone() },
             to_host: if action == ReplicaAction::Move { change.to.clone() } else { None },
             action,
-            order: if replaced { Some(order) } else { None },
+            order: if replaced || is_evicted { Some(order) } else { None },
             step: if is_blocked { self.n_passes + 1 } else { change.step },
-            reasons: if replaced || is_blocked {
+            reasons: if replaced || is_blocked || is_evicted {
                 self.reasons(before, &change)
             } else if is_lost {
                 vec!["lost with its node".to_owned()]
