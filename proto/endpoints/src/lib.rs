@@ -33,7 +33,7 @@ pub use events::{EventKind, EventPage, EventView, EventsQuery};
 pub use logs::{LogCursor, LogEvent, LogPosition, LogPositions, LogsRequest};
 pub use notify::{ChannelKind, ChannelResult, ChannelTestRequest, ChannelTestView};
 pub use query::*;
-pub use request::{Body, Chunk, Chunks, Request, bad_request};
+pub use request::{Body, Chunk, Chunks, Request, bad_request, invalid_field, not_found};
 pub use route::{Method, Route};
 pub use session::{AttachQuery, AttachRequest, ExecRequest, ForwardRequest, Opened, SessionQuery};
 pub use stats::{ReplicaStats, StatsQuery, StatsView, Usage};

@@ -139,6 +139,16 @@ pub fn bad_request(part: &str, error: &dyn Display) -> Fault {
     Fault::new(ErrorCode::ParseFailed, format!("the request {part} is not valid: {error}"))
 }
 
+/// Returns the error for an unknown object.
+pub fn not_found(kind: &str, name: &str, message: String) -> Fault {
+    Fault::new(ErrorCode::NotFound, message).with("kind", kind).with("name", name)
+}
+
+/// Returns the error for a field of a request.
+pub fn invalid_field(field: &str, reason: &str, message: impl Into<String>) -> Fault {
+    Fault::new(ErrorCode::ValidationFailed, message).with("field", field).with("reason", reason)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -31,7 +31,7 @@ endpoints! {
     Apply { body: ApplyRequest } -> Json<AppliedView>
         = post("/v1/deployments", Operate).slow(), on Deployment(body.documents.name);
     /// Previews an apply.
-    Plan { body: PlanRequest } -> Json<PlanView>
+    Plan { body: PlanRequest } -> Json<PreviewView>
         = post("/v1/plan", Documents), on Deployment(body.documents.name);
     /// Shows one revision of a deployment, with its documents.
     GetDeployment { path: name, query: DeploymentQuery } -> Json<DeploymentView>
@@ -51,6 +51,9 @@ endpoints! {
     /// Restores an earlier revision as a new one.
     Rollback { path: name, body: RollbackRequest } -> Json<AppliedView>
         = post("/v1/deployments/{name}/rollback", Operate), on Deployment(name);
+    /// Previews a rollback.
+    PlanRollback { path: name, body: RollbackRequest } -> Json<RollbackPreviewView>
+        = post("/v1/deployments/{name}/rollback/plan", Read), on Deployment(name);
     /// Overrides the replica counts of the files.
     Scale { path: name, body: ScaleRequest } -> Json<ScaledView>
         = post("/v1/deployments/{name}/scale", Operate), on Deployment(name);

@@ -37,9 +37,10 @@ pub use cluster::{
     JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, SupervisorName, VersionView,
 };
 pub use deploy::{
-    AppliedView, ApplyRequest, DeletedView, DocumentsRequest, PlanRequest, Progress, ResolveImage,
-    RestartRequest, RestartedView, RestoredReason, RollbackRequest, RollbackView, ScaleRequest,
-    ScaledService, ScaledView, ServiceProgress, SwitchRequest, SwitchedView,
+    AppliedView, ApplyRequest, DeletedView, DocumentsRequest, PlanRequest, PreviewView, Progress,
+    ResolveImage, RestartRequest, RestartedView, RestoredReason, RollbackPreviewView,
+    RollbackRequest, RollbackView, ScaleRequest, ScaledService, ScaledView, ServiceProgress,
+    SwitchRequest, SwitchedView,
 };
 pub use deployment::{
     DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,

@@ -1,6 +1,9 @@
 //! Requests and responses for changing deployments: apply, plan, rollback, scale, restart, delete.
 
-use super::{DeploymentState, OperationView, OverrideView, ProjectFiles, VolumeView, Warning};
+use super::{
+    DeploymentState, OperationView, OverrideView, PlanView, ProjectFiles, RevisionView, VolumeView,
+    Warning,
+};
 use jaco_model::Fault;
 use jaco_model::entity::Origin;
 use jaco_model::spec::SecretText;
@@ -83,6 +86,40 @@ pub struct PlanRequest {
     pub without_nodes: Vec<String>,
     #[serde(default)]
     pub resolve_image: ResolveImage,
+    /// Plan an apply that has this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expect_revision: Option<u64>,
+    /// Plan an apply that has this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_rollback: bool,
+    /// Plan an apply that has this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard_writes: bool,
+    /// Also plan a restart of each service of which the apply would keep a container.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force_recreate: bool,
+}
+
+/// Response to `plan`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PlanView")]
+pub struct PreviewView {
+    #[serde(flatten)]
+    pub plan: PlanView,
+    /// The errors that stop the change until their causes are gone. One with the detail `confirm`
+    /// is a question, which the request's field of that name answers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub objections: Vec<Fault>,
+}
+
+/// Response to `rollback --dry-run`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RollbackPreviewView {
+    /// The revision that the rollback would restore.
+    #[serde(flatten)]
+    pub restored: RevisionView,
+    #[serde(rename = "plan")]
+    pub preview: PreviewView,
 }
 
 /// Body of `POST /v1/deployments/{name}/rollback`.
