@@ -1,5 +1,6 @@
 //! Admission rules that limit a manifest's access to the hosts.
 
+use jaco_apply_core::AdmissionRules;
 use jaco_model::spec::{DeploymentSpec, MountKind};
 use jaco_model::{ErrorCode, Fault};
 use std::path::{Path, PathBuf};
@@ -16,6 +17,10 @@ pub struct Admission {
 }
 
 impl Admission {
+    pub(crate) fn rules(&self) -> AdmissionRules {
+        AdmissionRules { bind_paths: self.bind_paths.clone(), requires_label: self.requires_label }
+    }
+
     /// Rejects mounts of the daemon's own paths, following this host's symlinks. This only guards
     /// against mistakes: an administrator can still mount a parent directory.
     pub(crate) fn check_mounts(&self, spec: &DeploymentSpec) -> Result<(), Fault> {

@@ -1,5 +1,6 @@
 //! The caller of a request: a local user, the holder of a token, or nobody known.
 
+use jaco_apply_core::Requester;
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::entity::Token;
 use jaco_model::{Fault, Identity, TokenId};
@@ -44,6 +45,11 @@ impl Caller {
     /// Returns true for a caller on the unix socket.
     pub(crate) fn is_local(&self) -> bool {
         self.token.is_none() && self.rights.is_admin()
+    }
+
+    pub(crate) fn requester(&self) -> Requester {
+        let Caller { identity, token, rights, .. } = self.clone();
+        Requester { identity, token, rights }
     }
 
     /// Fails unless the caller's scopes allow everything that `scope` does.

@@ -1,10 +1,11 @@
 //! Uploads to the content store.
 
-use crate::apply::kept_files;
+use crate::apply::gather::{self, Gatherer, Goal};
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::upload_ledger::confined_token;
+use jaco_apply_core::{drop_host_claim, kept_files};
 use jaco_content::ChunkOwner;
 use jaco_endpoints::view::ContentView;
 use jaco_endpoints::{
@@ -51,9 +52,15 @@ impl Handle for AddContent {
 
 impl Handle for CompareFiles {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<String>> {
-        let (state, name) = (api.state()?, DeploymentName::new(&self.name));
-        api.check_content(&state, &request.caller, self.body.content.values().collect())?;
-        Ok(kept_files::find(&api, &state, &name, &self.body).await.into_keys().collect())
+        let name = DeploymentName::new(&self.name);
+        let mut project = self.body;
+        drop_host_claim(&request.caller.rights, &mut project);
+        let mut facts = gather::facts(&api, api.state()?);
+        api.check_content(&facts.state, &request.caller, project.content.values().collect())?;
+        let gatherer = Gatherer::new(&api, &request.caller, &name, Goal::Preview);
+        let kept =
+            gatherer.run(&mut facts, |facts| kept_files::find(facts, &name, &project)).await?;
+        Ok(kept.into_keys().collect())
     }
 }
 

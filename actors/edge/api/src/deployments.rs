@@ -1,6 +1,6 @@
-//! Handlers for `/v1/deployments`: list, inspect, history, rollback, scale and delete.
+//! Handlers for `/v1/deployments`: list, inspect, history, scale and delete.
 //!
-//! Creating and updating are in `apply.rs`, waiting is in `wait.rs`.
+//! Creating and updating are in `apply.rs`, going back is in `rollback.rs`, waiting is in `wait.rs`.
 
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
@@ -9,35 +9,17 @@ use crate::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
 use crate::volumes;
 use jaco_endpoints::view::{
-    AppliedView, DeletedView, DeploymentState, DeploymentSummary, DeploymentView, PlanView,
-    RevisionView, ScaledService, ScaledView, ServiceMode, ServiceSummary, Warning,
+    AppliedView, DeletedView, DeploymentState, DeploymentSummary, DeploymentView, RevisionView,
+    ScaledService, ScaledView, ServiceMode, ServiceSummary, Warning,
 };
-use jaco_endpoints::{
-    Apply, DeleteDeployment, GetDeployment, GetHistory, ListDeployments, Plan, Rollback, Scale,
-};
-use jaco_model::access::Rights;
-use jaco_model::command::{self, Command, Reply};
+use jaco_endpoints::{DeleteDeployment, GetDeployment, GetHistory, ListDeployments, Scale};
+use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
 use jaco_model::spec::REPLICAS_MAX;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
-use jaco_state::{Candidate, DeploymentStatus, State, check_guards_kept};
-use std::collections::{BTreeMap, BTreeSet};
+use jaco_state::{DeploymentStatus, State};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-impl Handle for Apply {
-    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
-        let stopwatch = jaco_kit::Stopwatch::start();
-        let applied = crate::apply::apply(&api.unfiltered(), request, self.body).await?;
-        metrics::histogram!("jaco_apply_duration_seconds").record(stopwatch.elapsed());
-        Ok(applied)
-    }
-}
-
-impl Handle for Plan {
-    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PlanView> {
-        crate::apply::plan(&api.unfiltered(), &request.caller, self.body).await
-    }
-}
 
 impl Handle for ListDeployments {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<DeploymentSummary>> {
@@ -100,74 +82,6 @@ impl Handle for GetHistory {
         views.reverse();
         Ok(views)
     }
-}
-
-impl Handle for Rollback {
-    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
-        let started = api.now();
-        let request = request.with_body(&self.body);
-        let prepare = async {
-            let state = api.state()?;
-            let deployment = find_deployment(&state, &self.name)?;
-            crate::files::collect_writes(&api, Some(&deployment)).await;
-            let command = Command::Rollback(command::Rollback {
-                deployment: deployment.clone(),
-                to: self.body.to.map(Revision),
-                cause: None,
-                discard_writes: self.body.discard_writes
-                    && state.feature_level() >= jaco_model::level::WRITTEN_FILES,
-                expected_revision: self.body.expect_revision.map(Revision),
-            });
-            let after = api.preview(&command)?;
-            if let (Some(current), Some(restored)) =
-                (state.current(&deployment), after.current(&deployment))
-            {
-                check_restored_privileges(&api, &request.caller.rights, restored)?;
-                if !self.body.drop_guards {
-                    check_guards_kept(&state.guard_warnings(&current.spec, &restored.spec))?;
-                }
-            }
-            let mut warnings = restored_versions(&after, &deployment);
-            warnings.extend(after.rollback_warnings(&deployment));
-            if let Some(revision) = after.current(&deployment) {
-                let forecast = crate::volume_backups::forecast::of_revision;
-                warnings.extend(forecast(&api, &state, &revision.spec).await);
-            }
-            Ok((command, (deployment, warnings)))
-        };
-        let (reply, (deployment, warnings)) = api.write(&request, prepare).await?;
-        applied(&api, &deployment, reply, warnings, started)
-    }
-}
-
-/// Holds a rollback to the rules that the state machine applies only from a later feature level.
-fn check_restored_privileges(
-    api: &Api,
-    rights: &Rights,
-    restored: &RevisionRecord,
-) -> Result<(), Fault> {
-    if rights.privileged {
-        return Ok(());
-    }
-    api.states.unfiltered().check_unprivileged(Candidate {
-        spec: &restored.spec,
-        images: Some(&restored.images),
-        privileged_volumes: &BTreeSet::new(),
-    })
-}
-
-/// Warns of each external secret and config that the current revision has taken back to an earlier
-/// version.
-pub(crate) fn restored_versions(state: &State, deployment: &DeploymentName) -> Vec<Warning> {
-    let earlier = state.current(deployment).map(|it| state.earlier_versions(it));
-    let warning = |earlier: String| {
-        let message = format!("the rollback restores {earlier}");
-        Fault::new(ErrorCode::ValidationFailed, message).with("reason", "earlier_version").with(
-            "hint",
-            "the next apply mounts the newest; `rotate --revoke` keeps earlier versions from returning",
-        )
-    };
-    earlier.into_iter().flatten().map(warning).collect()
 }
 
 impl Handle for Scale {
@@ -256,7 +170,7 @@ pub(crate) fn applied(
         services: Vec::new(),
         uploads: state
             .revision(deployment, revision)
-            .map(|it| crate::files::uploads(&it.spec))
+            .map(|record| jaco_apply_core::files::uploads(&record.spec))
             .unwrap_or_default(),
         warnings,
         restores: Vec::new(),
@@ -332,7 +246,7 @@ fn services(
     services.collect()
 }
 
-fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
+pub(crate) fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
     let pins = record.images.iter();
     let digests: BTreeMap<String, String> =
         pins.map(|(name, pin)| (name.to_string(), pin.digest.clone())).collect();

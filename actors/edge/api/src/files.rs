@@ -1,9 +1,9 @@
 //! The uploaded files of deployments: their versions, and the writes of containers to them.
 
 use crate::cluster_handle::Cluster;
-use jaco_endpoints::view::{MountedFileView, Warning, WrittenFileRow};
+use jaco_endpoints::view::{MountedFileView, WrittenFileRow};
+use jaco_model::DeploymentName;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,44 +13,6 @@ pub(crate) async fn collect_writes(cluster: &Cluster, deployment: Option<&Deploy
         // Without a leader the command fails by itself, or works on the local state.
         let _ = cluster.read(true).await;
     }
-}
-
-/// Warns about the written files that `spec` replaces or no longer mounts.
-pub(crate) fn warnings(state: &State, spec: &DeploymentSpec, discards: bool) -> Vec<Warning> {
-    let replaced = state.files_replaced_by(spec);
-    let mut warnings = Vec::new();
-    if !discards {
-        warnings.extend(state.loss_of(&replaced).map(|mut fault| {
-            fault.message.push_str("; an apply needs --discard-writes");
-            fault
-        }));
-    }
-    let mounted: BTreeSet<_> = spec.files().filter_map(|it| it.copy_name(&spec.name)).collect();
-    for copy in state.written_files().filter(|it| it.deployment == spec.name) {
-        let file = state.describe_file(copy);
-        let message = match replaced.contains(&copy) {
-            true if discards => {
-                format!(
-                    "{file} is replaced; the written version moves to changed-files/ in that node's data directory"
-                )
-            }
-            false if !mounted.contains(&copy.name) => {
-                format!(
-                    "{file} was written to and is not mounted; it stays there until `jaco volume rm {}`",
-                    copy.name
-                )
-            }
-            _ => continue,
-        };
-        warnings.push(Fault::new(ErrorCode::InUse, message).with("name", &copy.key));
-    }
-    warnings
-}
-
-/// Returns the project paths that a revision copies to the nodes.
-pub(crate) fn uploads(spec: &DeploymentSpec) -> Vec<String> {
-    let files = spec.files().filter(|file| file.source.project_path().is_some());
-    files.map(|file| file.source.to_string()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Returns the files, secrets and configs that a revision mounts.

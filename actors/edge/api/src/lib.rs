@@ -53,6 +53,7 @@ mod registries;
 mod replicas;
 mod request;
 mod response;
+mod rollback;
 mod runs;
 mod schedules;
 mod secrets_configs;

@@ -11,6 +11,8 @@ use jaco_model::{ErrorCode, Fault, WallMs};
 use serde::Serialize;
 use std::fmt;
 
+pub(crate) use jaco_endpoints::{invalid_field, not_found};
+
 /// An error response: the first fault, plus the full list if a manifest has several.
 #[derive(Debug)]
 pub(crate) struct ApiError {
@@ -131,16 +133,6 @@ fn success(route: Route) -> HttpResponseBuilder {
 /// The error for a reply that does not match the command, which is a bug.
 pub(crate) fn unexpected_reply() -> ApiError {
     Fault::new(ErrorCode::Internal, "unexpected reply from the state machine").into()
-}
-
-/// Returns the error for an unknown object.
-pub(crate) fn not_found(kind: &str, name: &str, message: String) -> Fault {
-    Fault::new(ErrorCode::NotFound, message).with("kind", kind).with("name", name)
-}
-
-/// Returns the error for a field of a request.
-pub(crate) fn invalid_field(field: &str, reason: &str, message: impl Into<String>) -> Fault {
-    Fault::new(ErrorCode::ValidationFailed, message).with("field", field).with("reason", reason)
 }
 
 /// Fallback for an unknown path or method.

@@ -3,31 +3,30 @@
 //! | file | job |
 //! |---|---|
 //! | `targets` | the places that hold backups |
-//! | `groups` | the data group that a request names, and the right to its data |
+//! | `groups` | the data group that a request names |
 //! | `source` | the repository that a request reads |
-//! | `listing` | the backup that it selects there, and the doubts about it |
-//! | `forecast` | the backups that the next one forgets |
 //! | `restore` | the plan and the start of a restore |
 //! | `promote` | the plan and the start of a promotion |
 //! | `switch` | the consequences of both, for their plans |
 //! | `operations` | backups and restores in progress |
+//!
+//! The rules that an apply follows too are in [`jaco_apply_core::backups`].
 
-pub(crate) mod forecast;
-pub(crate) mod groups;
-pub(crate) mod listing;
+mod groups;
 pub(crate) mod operations;
 mod promote;
-pub(crate) mod restore;
-pub(crate) mod restore_node;
+mod restore;
 pub(crate) mod source;
 mod switch;
-pub(crate) mod targets;
+mod targets;
 
+use crate::apply::gather::{self, Gatherer, Goal};
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use crate::stream::Downloading;
 use futures_util::{StreamExt, TryStreamExt};
+use jaco_apply_core::backups::{Listing, check_access, forecast, same_node_warning};
 use jaco_endpoints::view::{
     AcknowledgedView, ExportView, OperationView, VolumeBackupView, VolumeBackupsView,
 };
@@ -37,7 +36,6 @@ use jaco_endpoints::{
 };
 use jaco_model::command::{Command, DataChange};
 use jaco_model::{ErrorCode, Fault};
-use listing::Listing;
 use source::{Source, backup_view};
 use std::sync::Arc;
 
@@ -49,9 +47,10 @@ impl Handle for BackUpVolumes {
             let group = groups::requested(&state, &self.name, &self.body)?;
             let target = &group.backup.as_ref().ok_or_else(|| groups::no_backup(&group.key))?.to;
             let whole = api.states.unfiltered();
-            let warning = group.node.as_ref().and_then(|node| {
-                targets::same_node_warning(&whole, target, &group.key.to_string(), node)
-            });
+            let warning = group
+                .node
+                .as_ref()
+                .and_then(|node| same_node_warning(&whole, target, &group.key.to_string(), node));
             let mut warnings = Vec::from_iter(warning);
             if whole.lacks_backup_container(&group) {
                 warnings.extend(operations::omission(&group));
@@ -71,7 +70,11 @@ impl Handle for AcknowledgeBackups {
             let shrank_from = state.data_groups.get(&group.key).and_then(|it| it.shrank_from);
             let mut warnings = Vec::new();
             if shrank_from.is_some() {
-                warnings.extend(forecast::of_group(&api, &state, &group).await);
+                let gatherer =
+                    Gatherer::new(&api, &request.caller, &group.key.deployment, Goal::Act);
+                let mut facts = gather::facts(&api, state.clone());
+                let forecast = gatherer.run(&mut facts, |facts| forecast::of_group(facts, &group));
+                warnings.extend(forecast.await?);
             }
             let view = AcknowledgedView { group: group.key.to_string(), shrank_from, warnings };
             Ok((command(DataChange::Acknowledge { group: group.key }), view))
@@ -140,7 +143,7 @@ impl Handle for ExportVolumeBackup {
         let found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
         let backup = found.select(query.backup.as_deref(), query.at)?;
         let (group, contents) = (&found.group, &backup.contents);
-        groups::check_access(&api.states.unfiltered(), &request.caller, group, &contents.parts)?;
+        check_access(&api.states.unfiltered(), &request.caller.rights, group, &contents.parts)?;
         if query.dump && contents.dump.is_none() {
             let message = format!("backup {:.8} of {group} has no dump", backup.id);
             let hint = "without --dump you get its files as a tar";

@@ -2,78 +2,16 @@
 
 use crate::VolumeNames;
 use futures_util::future::{join_all, try_join};
-use jaco_model::entity::Ipam;
+use jaco_apply_core::{ComposeVolume, Inventory, InventoryRequest, LeftVolume};
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};
-use jaco_runtime::{Engine, LeftVolume, PathContent, engine_unavailable, path_content};
+use jaco_runtime::{Engine, PathContent, engine_unavailable, path_content};
 use jaco_runtime_core::{EngineFault, ObservedVolume};
 use jaco_state::ownership::Writer;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// Volumes, paths and networks to look for on a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct InventoryRequest {
-    /// Names of volumes.
-    pub volumes: BTreeSet<String>,
-    /// Absolute paths.
-    pub paths: BTreeSet<String>,
-    /// Volume names and absolute paths whose real paths are wanted.
-    pub sources: BTreeSet<String>,
-    /// Requests the node's writers. Containers without this cluster id are foreign.
-    pub writers_beside: Option<String>,
-    /// The current and the proposed address pool.
-    pub pool_growth: Option<(Ipam, Ipam)>,
-    /// Keys of volumes in a compose file, to be found under any project's name.
-    pub compose_keys: BTreeSet<String>,
-    /// Requests [`Inventory::privileged_volumes`].
-    pub lists_privileged_volumes: bool,
-    /// Requests [`Inventory::left_volumes`] for the deployment of this name.
-    pub left_by: Option<String>,
-}
-
-/// A node's response to an [`InventoryRequest`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Inventory {
-    /// The volumes that exist, and whether a running container uses each.
-    pub volumes: BTreeMap<String, bool>,
-    /// True for each path that exists. A path is omitted if that is unknown.
-    pub paths: BTreeMap<String, bool>,
-    /// The paths that are empty directories.
-    pub empty_paths: BTreeSet<String>,
-    /// The real path of each source that can hold data; `None` from an older daemon.
-    pub real_paths: Option<BTreeMap<String, String>>,
-    pub writers: Vec<Writer>,
-    /// A network that the proposed pool would hide, such as `10.70.0.0/16 on eth1`.
-    pub pool_conflict: Option<String>,
-    /// The volumes with one of the requested compose keys.
-    pub compose_volumes: Vec<ComposeVolume>,
-    /// The volumes whose driver or options need the privileged right.
-    pub privileged_volumes: BTreeSet<String>,
-    /// The volumes that any cluster has made for the deployment, and the requested ones with their
-    /// copies. Those that the state records as copies are left out.
-    pub left_volumes: Vec<LeftVolume>,
-}
-
-/// A volume of a docker compose project.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ComposeVolume {
-    /// Name in the engine.
-    pub name: String,
-    pub project: String,
-    pub key: String,
-}
-
-impl Inventory {
-    /// Returns true if the path exists and is not an empty directory.
-    pub fn has_content(&self, path: &str) -> bool {
-        self.paths.get(path) == Some(&true) && !self.empty_paths.contains(path)
-    }
-}
 
 /// Asks a node which of some volumes, paths and networks it has.
 #[derive(Debug, Serialize, Deserialize)]
@@ -107,7 +45,7 @@ impl TakeInventory {
         }
         if let Some(deployment) = &request.left_by {
             let listed = engine()?.left_volumes(deployment, &request.volumes).await;
-            found.left_volumes = listed.map_err(docker_error)?;
+            found.left_volumes = listed.map_err(docker_error)?.into_iter().map(reported).collect();
             found.left_volumes.retain(|volume| !names.is_recorded_copy(&volume.name));
         }
         for name in request.volumes {
@@ -142,6 +80,11 @@ impl TakeInventory {
         }
         Ok(found)
     }
+}
+
+fn reported(volume: jaco_runtime::LeftVolume) -> LeftVolume {
+    let jaco_runtime::LeftVolume { name, key, service, copy_of, is_outdated, epoch } = volume;
+    LeftVolume { name, key, service, copy_of, is_outdated, epoch }
 }
 
 /// Returns the writers, and the real path of each source.

@@ -14,8 +14,9 @@ mod volume_names;
 mod why;
 
 pub use facts::FactSources;
-pub use inventory::{ComposeVolume, Inventory, InventoryRequest, TakeInventory};
-pub use jaco_runtime::{LeftVolume, LogQuery};
+pub use inventory::TakeInventory;
+pub use jaco_apply_core::{Inventory, InventoryRequest};
+pub use jaco_runtime::LogQuery;
 pub use logs::{
     LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,
 };

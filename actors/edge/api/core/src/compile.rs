@@ -1,18 +1,17 @@
 //! Compiles resolved documents for one cluster, and checks the result.
 
-use super::dns_provider;
-use super::project::{self, Home};
-use super::wildcards;
-use crate::cluster_handle::NodeConfig;
-use crate::custom_certificate;
-use crate::response::{ApiError, ApiResult};
+use crate::project::{self, Home};
+use crate::wildcards;
 use jaco_endpoints::view::{ApplyRequest, DocumentsRequest, Warning};
 use jaco_manifest::node::{FileId, Node};
-use jaco_manifest::{ClusterContext, Input, Outcome, PathKind, Problems, parse_document_of};
+use jaco_manifest::{
+    ClusterContext, ImagePort, Input, Outcome, PathKind, Problems, parse_document_of,
+};
+use jaco_model::access::Rights;
 use jaco_model::client_address::ClientOption;
 use jaco_model::entity::Documents;
-use jaco_model::spec::{DeploymentSpec, PortMode};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs};
+use jaco_model::spec::{DeploymentSpec, PortMode, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{State, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,121 +20,179 @@ const DOCUMENT_MAX: usize = 4 * 1024 * 1024;
 /// File names used in error positions.
 const FILES: [&str; 2] = ["compose.yaml", "jaco.yaml"];
 
-/// Documents that compiled and passed all checks.
-pub(super) struct Compiled {
-    pub(super) spec: DeploymentSpec,
-    /// The documents as the state may hold them.
-    pub(super) documents: Documents,
-    pub(super) privileged: BTreeMap<ServiceName, Vec<String>>,
-    pub(super) warnings: Vec<Warning>,
+/// Documents that have compiled. Their files and images are not pinned yet.
+#[derive(Clone, Debug)]
+pub struct Compiled {
+    pub spec: DeploymentSpec,
+    /// The documents as the state may store them.
+    pub documents: Documents,
+    /// The privileged fields of each service.
+    pub privileged: BTreeMap<ServiceName, Vec<String>>,
+    pub warnings: Vec<Warning>,
     /// The services with `build`.
-    pub(super) built: BTreeSet<ServiceName>,
-    pub(super) image_ports: Vec<jaco_manifest::ImagePort>,
+    pub built: BTreeSet<ServiceName>,
+    /// The routes whose ports are provisional.
+    pub image_ports: Vec<ImagePort>,
 }
 
-/// Repeats the client's checks, applies this node's admission rules, and pins the files.
-pub(super) fn compile(
+/// The settings under `admission` that the compiler enforces.
+#[derive(Clone, Debug, Default)]
+pub struct AdmissionRules {
+    pub bind_paths: Vec<String>,
+    pub requires_label: bool,
+}
+
+/// All the errors of a manifest.
+#[derive(Debug)]
+pub struct Rejection(pub Vec<Fault>);
+
+impl Compiled {
+    /// Returns the result for documents that compile to `spec` without any remark.
+    pub fn new(spec: DeploymentSpec, documents: Documents) -> Compiled {
+        Compiled {
+            spec,
+            documents,
+            privileged: BTreeMap::new(),
+            warnings: Vec::new(),
+            built: BTreeSet::new(),
+            image_ports: Vec::new(),
+        }
+    }
+}
+
+impl From<Fault> for Rejection {
+    fn from(fault: Fault) -> Rejection {
+        Rejection(vec![fault])
+    }
+}
+
+impl From<Problems> for Rejection {
+    fn from(problems: Problems) -> Rejection {
+        Rejection(problems.faults())
+    }
+}
+
+/// Repeats the client's checks, with the cluster's state and this node's admission rules.
+pub fn compile(
     state: &State,
     home: Option<&Home>,
-    config: &NodeConfig,
-    now: WallMs,
-    documents: DocumentsRequest,
-    adds_binds: bool,
-) -> ApiResult<Compiled> {
-    let (compose, overlay) = parse(&documents)?;
-    let has_project = documents.project.is_some();
-    let project = documents.project.unwrap_or_default();
-    let site = project::site(state, &DeploymentName::new(&documents.name), &project, home);
+    rules: AdmissionRules,
+    rights: &Rights,
+    request: DocumentsRequest,
+) -> Result<Compiled, Rejection> {
+    let name = DeploymentName::new(&request.name);
+    let project = request.project.clone().unwrap_or_default();
+    project::check_rebind(state, &name, &project, home)?;
+    let (compose, overlay) = parse(&request)?;
+    let site = project::site(state, &name, &project, home);
     let path_kind = |path: &str| project.paths.get(path).copied().unwrap_or(PathKind::Missing);
     let real_path = |path: &str| project::real_path(&project, path);
-    let executable = |name: &str| {
-        project
-            .content
-            .get(name)
-            .filter(|_| project.executables.iter().any(|it| it == name))
-            .cloned()
-    };
-    let input = Input {
+    let executable = |name: &str| project::executable(&project, name);
+    let mut input = Input {
         executable: Some(&executable),
-        cluster: ClusterContext { adds_binds, ..site },
-        path_kind: has_project.then_some(&path_kind as _),
-        real_path: project.directory.starts_with('/').then_some(&real_path as _),
+        cluster: ClusterContext { adds_binds: rights.privileged, ..site },
         overlay: overlay.as_ref(),
-        name: Some(&documents.name),
-        bind_paths: config.admission.bind_paths.clone(),
-        requires_label: config.admission.requires_label,
-        secrets: documents.secrets,
-        configs: documents.configs,
+        name: Some(&request.name),
+        bind_paths: rules.bind_paths,
+        requires_label: rules.requires_label,
+        secrets: request.secrets,
+        configs: request.configs,
         ..Input::new(&compose, FILES.map(str::to_owned).to_vec())
     };
+    if request.project.is_some() {
+        input.path_kind = Some(&path_kind);
+    }
+    if project.directory.starts_with('/') {
+        input.real_path = Some(&real_path);
+    }
     let outcome = jaco_manifest::compile(&input);
-    check(&input, &outcome)?;
+    check_problems(&outcome)?;
+    check_route_content(&input, &outcome)?;
+
     let Outcome { spec, problems, privileged, builds, image_ports, .. } = outcome;
-    let mut spec = spec.ok_or_else(|| {
-        Fault::new(ErrorCode::Internal, "the compiler returned neither a spec nor an error")
-    })?;
-    config.admission.check_mounts(&spec)?;
-    custom_certificate::check(&spec, now)?;
-    dns_provider::resolve(&mut spec, &config.dns_providers)?;
-    project::pin_files(state, &mut spec, &project)?;
-    let warnings = problems.warnings.iter().map(|it| it.fault(problems.file(it.at.file)));
-    let warnings = warnings.chain(wildcards::warnings(&spec, &mut routed_specs(state)));
-    let warnings = warnings.chain(project::warnings(state, &spec, &input.cluster)).collect();
-    // Without mounted files, keep the document exactly as older nodes store it.
-    let redacted = spec.files().next().and_then(|_| without_secrets(&documents.compose));
-    let compose = redacted.unwrap_or(documents.compose);
-    let documents = Documents { compose, jaco: documents.jaco };
+    let spec = spec.ok_or_else(no_result)?;
+    let mut warnings = Vec::new();
+    for problem in &problems.warnings {
+        warnings.push(problem.fault(problems.file(problem.at.file)));
+    }
+    warnings.extend(wildcards::warnings(&spec, &mut routed_specs(state)));
+    warnings.extend(project::warnings(state, &spec, &input.cluster));
+    let documents = Documents { compose: storable(&spec, request.compose), jaco: request.jaco };
     let built = builds.into_keys().collect();
     Ok(Compiled { spec, documents, privileged, warnings, built, image_ports })
 }
 
-/// Rejects a manifest with errors, with unsupported features, or without the content that its
-/// routes refer to.
-fn check(input: &Input<'_>, outcome: &Outcome) -> ApiResult<()> {
-    let Outcome { problems, unimplemented, needed_secrets, needed_configs, .. } = outcome;
-    if let Some(errors) = [&problems.errors, unimplemented].into_iter().find(|it| !it.is_empty()) {
-        let rejected = Problems { errors: errors.clone(), ..problems.clone() };
-        return Err(ApiError::from_faults(rejected.faults()));
+/// Rejects a manifest with errors, or else with unsupported features.
+fn check_problems(outcome: &Outcome) -> Result<(), Rejection> {
+    for errors in [&outcome.problems.errors, &outcome.unimplemented] {
+        if !errors.is_empty() {
+            return Err(Problems { errors: errors.clone(), ..outcome.problems.clone() }.into());
+        }
     }
-    let not_sent = |code, kind: &str, name: &String| {
-        let message = format!("the content of {kind} \"{name}\" was not sent with the documents");
-        Err(Fault::new(code, message).with(kind, name).into())
-    };
-    if let Some(name) = needed_secrets.keys().find(|it| !input.secrets.contains_key(*it)) {
-        return not_sent(ErrorCode::UnknownSecret, "secret", name);
+    Ok(())
+}
+
+/// Rejects a manifest without the content that its routes refer to.
+fn check_route_content(input: &Input<'_>, outcome: &Outcome) -> Result<(), Fault> {
+    if let Some(name) =
+        outcome.needed_secrets.keys().find(|name| !input.secrets.contains_key(*name))
+    {
+        return Err(content_not_sent(ErrorCode::UnknownSecret, "secret", name));
     }
-    match needed_configs.keys().find(|it| !input.configs.contains_key(*it)) {
-        Some(name) => not_sent(ErrorCode::UnknownConfig, "config", name),
-        None => Ok(()),
+    if let Some(name) =
+        outcome.needed_configs.keys().find(|name| !input.configs.contains_key(*name))
+    {
+        return Err(content_not_sent(ErrorCode::UnknownConfig, "config", name));
     }
+    Ok(())
+}
+
+fn content_not_sent(code: ErrorCode, kind: &str, name: &str) -> Fault {
+    let message = format!("the content of {kind} \"{name}\" was not sent with the documents");
+    Fault::new(code, message).with(kind, name)
+}
+
+fn no_result() -> Fault {
+    Fault::new(ErrorCode::Internal, "the compiler returned neither a spec nor an error")
+}
+
+/// Removes inline secrets. Without mounted files, the document stays exactly as older nodes store it.
+fn storable(spec: &DeploymentSpec, compose: String) -> String {
+    if spec.files().next().is_none() {
+        return compose;
+    }
+    without_secrets(&compose).unwrap_or(compose)
 }
 
 /// Parses both documents. Rejects keys that only the client can resolve, such as `env_file`.
-fn parse(documents: &DocumentsRequest) -> ApiResult<(Node, Option<Node>)> {
+fn parse(documents: &DocumentsRequest) -> Result<(Node, Option<Node>), Rejection> {
     for document in [&documents.compose, &documents.jaco] {
         if document.len() > DOCUMENT_MAX {
-            let fault = Fault::new(ErrorCode::LimitExceeded, "a document is larger than 4 MiB");
-            let fault = fault.with("limit", DOCUMENT_MAX).with("size", document.len());
-            return Err(fault.into());
+            return Err(too_large(document).into());
         }
     }
-    let rejected = |problems: Problems| ApiError::from_faults(problems.faults());
-    let compose = parse_document_of(&documents.compose, &FILES, FileId(0)).map_err(rejected)?;
+    let compose = parse_document_of(&documents.compose, &FILES, FileId(0))?;
     let mut problems = Problems { files: vec![FILES[0].to_owned()], ..Problems::default() };
     jaco_manifest::check_resolved(&compose, &mut problems);
     problems.finish();
     if !problems.errors.is_empty() {
-        return Err(rejected(problems));
+        return Err(problems.into());
     }
     if documents.jaco.is_empty() {
         return Ok((compose, None));
     }
-    let overlay = parse_document_of(&documents.jaco, &FILES, FileId(1)).map_err(rejected)?;
+    let overlay = parse_document_of(&documents.jaco, &FILES, FileId(1))?;
     Ok((compose, Some(overlay)))
 }
 
+fn too_large(document: &str) -> Fault {
+    Fault::new(ErrorCode::LimitExceeded, "a document is larger than 4 MiB")
+        .with("limit", DOCUMENT_MAX)
+        .with("size", document.len())
+}
+
 /// Returns the request without passwords and inline secrets. Their digest would confirm a guess.
-pub(super) fn without_credentials(mut wanted: ApplyRequest) -> ApplyRequest {
+pub fn without_credentials(mut wanted: ApplyRequest) -> ApplyRequest {
     let DocumentsRequest { compose, project, .. } = &mut wanted.documents;
     if let Some(project) = project {
         project.logins.clear();
@@ -152,39 +209,52 @@ pub(super) fn without_credentials(mut wanted: ApplyRequest) -> ApplyRequest {
 /// Returns a compose document without its inline secrets, if it has any.
 fn without_secrets(compose: &str) -> Option<String> {
     let mut document = jaco_manifest::parse_document(compose, "").ok()?;
-    jaco_manifest::redact_secrets(&mut document).then(|| jaco_manifest::emit(&document))
+    if !jaco_manifest::redact_secrets(&mut document) {
+        return None;
+    }
+    Some(jaco_manifest::emit(&document))
 }
 
 /// Warns about services that see their clients under a private address, which defeats their IP
 /// allow lists.
-pub(super) fn client_address_warnings(
+pub(crate) fn client_address_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
+    let services = spec.services.values();
+    services.filter_map(|service| client_address_warning(state, spec, service)).collect()
+}
+
+fn client_address_warning(
     state: &State,
     spec: &DeploymentSpec,
-) -> impl Iterator<Item = Warning> {
-    let meshed = || state.nodes.values().filter(|it| it.facts.mesh.is_some());
-    spec.services.values().filter_map(move |service| {
-        let lossy_tunnel = || {
-            let mut targets = meshed().filter(|it| service.placement.admits(it));
-            let level = state.feature_level();
-            let node = targets
-                .find(|to| meshed().any(|from| ClientOption::between(from, to, level).is_none()))?;
-            Some(format!("the kernel of {} has no WireGuard", node.name))
+    service: &ServiceSpec,
+) -> Option<Warning> {
+    for port in &service.ports {
+        let Some(published) = port.published else { continue };
+        if port.mode != PortMode::Ingress || port.options.proxy_protocol.is_some() {
+            continue;
+        }
+        let reason = match spec.hides_clients(service, port) {
+            Some(reason) => Some(reason.to_owned()),
+            None => lossy_tunnel(state, service),
         };
-        let mut balanced = service
-            .ports
-            .iter()
-            .filter(|it| it.mode == PortMode::Ingress && it.options.proxy_protocol.is_none());
-        let (port, reason) = balanced.find_map(|port| {
-            let reason = || spec.hides_clients(service, port).map(str::to_owned);
-            Some((port.published?, reason().or_else(lossy_tunnel)?))
-        })?;
+        let Some(reason) = reason else { continue };
         let name = &service.name;
         let message = format!(
-            "services.{name}: clients of port {port} may appear with a private address, because \
-             {reason}; `mode: host` keeps theirs"
+            "services.{name}: clients of port {published} may appear with a private address, \
+             because {reason}; `mode: host` keeps theirs"
         );
-        Some(Fault::new(ErrorCode::Unsupported, message).with("service", name))
-    })
+        return Some(Fault::new(ErrorCode::Unsupported, message).with("service", name));
+    }
+    None
+}
+
+/// Names a node of the service to which some tunnel cannot carry the address of a client.
+fn lossy_tunnel(state: &State, service: &ServiceSpec) -> Option<String> {
+    let level = state.feature_level();
+    let meshed = || state.nodes.values().filter(|node| node.facts.mesh.is_some());
+    let mut targets = meshed().filter(|node| service.placement.admits(node));
+    let node =
+        targets.find(|to| meshed().any(|from| ClientOption::between(from, to, level).is_none()))?;
+    Some(format!("the kernel of {} has no WireGuard", node.name))
 }
 
 #[cfg(test)]
@@ -218,7 +288,7 @@ mod tests {
             jaco: String::new(),
             ..DocumentsRequest::default()
         };
-        let error = parse(&documents).unwrap_err();
+        let error = &parse(&documents).unwrap_err().0[0];
         assert!(error.to_string().starts_with("env_file_unresolved"), "{error}");
     }
 }

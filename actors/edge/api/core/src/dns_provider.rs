@@ -8,7 +8,7 @@ use jaco_model::{ErrorCode, Fault};
 ///
 /// # Errors
 /// `validation_failed` for the first route whose provider is missing, ambiguous or unknown.
-pub(super) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(), Fault> {
+pub(crate) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(), Fault> {
     let own: Vec<String> = spec.acme_dns.keys().cloned().collect();
     let all: Vec<String> = own.iter().chain(known).cloned().collect();
     for route in &mut spec.routes {

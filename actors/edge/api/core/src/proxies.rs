@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 const ADDED: &str = "jaco.proxies";
 
 /// Gives each service the proxies that it has in the current revision.
-pub(super) fn keep(state: &State, spec: &mut DeploymentSpec) {
+pub(crate) fn keep(state: &State, spec: &mut DeploymentSpec) {
     let Some(current) = state.current(&spec.name) else { return };
     for service in spec.services.values_mut().chain(spec.disabled.values_mut()) {
         let Some(ServiceSpec { container, .. }) = find(&current.spec, &service.name) else {
@@ -29,7 +29,7 @@ pub(super) fn keep(state: &State, spec: &mut DeploymentSpec) {
 }
 
 /// Gives the caller's proxies to each service whose containers are new after [`keep`].
-pub(super) fn renew(
+pub(crate) fn renew(
     state: &State,
     spec: &mut DeploymentSpec,
     pins: &BTreeMap<ServiceName, ImagePin>,
@@ -38,14 +38,14 @@ pub(super) fn renew(
     if state.feature_level() < level::PROXIES {
         return;
     }
-    let current = state.current(&spec.name).filter(|_| !caller.renew_proxies);
-    let is_new = |name: &&ServiceName| {
-        current.and_then(|it| hash(&it.spec, &it.images, name)) != hash(spec, pins, name)
+    let is_new = |name: &ServiceName| {
+        let Some(current) = state.current(&spec.name) else { return true };
+        caller.renew_proxies || hash(&current.spec, &current.images, name) != hash(spec, pins, name)
     };
     let names = spec.services.keys().chain(spec.disabled.keys());
-    let new = Vec::from_iter(names.filter(is_new).cloned());
+    let new = Vec::from_iter(names.filter(|name| is_new(name)).cloned());
     let services = spec.services.values_mut().chain(spec.disabled.values_mut());
-    for ServiceSpec { container, .. } in services.filter(|it| new.contains(&it.name)) {
+    for ServiceSpec { container, .. } in services.filter(|service| new.contains(&service.name)) {
         for name in container.labels.remove(ADDED).unwrap_or_default().split_whitespace() {
             container.environment.remove(name);
         }
@@ -91,14 +91,14 @@ fn add(container: &mut ContainerSpec, name: &str, value: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::TestDaemon;
+    use crate::testing::{cluster, commit};
     use jaco_fixtures as fixtures;
     use jaco_model::command::Command;
     use jaco_model::spec::SecretText;
 
     #[test]
     fn only_new_containers_get_the_proxies_of_the_caller() {
-        let daemon = TestDaemon::member_of(&["a"]);
+        let mut state = cluster();
         for (image, own, proxy, renew_proxies, expected) in [
             ("web:1", None, None, false, None),
             ("web:1", None, Some("a"), false, None),
@@ -111,14 +111,15 @@ mod tests {
         ] {
             let mut service = fixtures::service("web", &[]);
             service.container.image = image.to_owned();
-            let own = own.map(|it: &str| ("NO_PROXY".to_owned(), it.to_owned()));
+            let own = own.map(|value: &str| ("NO_PROXY".to_owned(), value.to_owned()));
             service.container.environment.extend(own);
-            let sent = ["NO_PROXY", "PATH"].map(|it| Some((it.into(), SecretText::new(proxy?))));
+            let sent =
+                ["NO_PROXY", "PATH"].map(|name| Some((name.into(), SecretText::new(proxy?))));
             let proxies = sent.into_iter().flatten().collect::<BTreeMap<String, _>>();
             let caller = ProjectFiles { proxies, renew_proxies, ..ProjectFiles::default() };
             let mut apply = fixtures::apply_request(fixtures::deployment("shop", &[service]));
-            keep(&daemon.state(), &mut apply.spec);
-            renew(&daemon.state(), &mut apply.spec, &apply.images, &caller);
+            keep(&state, &mut apply.spec);
+            renew(&state, &mut apply.spec, &apply.images, &caller);
             let environment = &apply.spec.services["web"].container.environment;
             assert_eq!(
                 environment.get("NO_PROXY").map(String::as_str),
@@ -126,7 +127,7 @@ mod tests {
                 "{image} {proxy:?}"
             );
             assert!(!environment.contains_key("PATH"));
-            daemon.commit(Command::Apply(Box::new(apply))).unwrap();
+            commit(&mut state, Command::Apply(Box::new(apply)));
         }
     }
 }

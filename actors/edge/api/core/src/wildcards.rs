@@ -7,7 +7,7 @@ use jaco_model::spec::{DeploymentSpec, RouteSpec, hidden_wildcard};
 use jaco_model::{ErrorCode, Fault};
 
 /// Returns one warning for each such host of `spec`.
-pub(super) fn warnings<'s>(
+pub(crate) fn warnings<'s>(
     spec: &'s DeploymentSpec,
     served: &mut dyn Iterator<Item = &'s DeploymentSpec>,
 ) -> Vec<Warning> {
@@ -20,9 +20,10 @@ pub(super) fn warnings<'s>(
     if !foreign.iter().any(|route| route.shared_with.contains(&spec.name)) {
         return warnings;
     }
-    for routes in spec.routes.chunk_by(|a, b| a.domain == b.domain) {
+    for routes in spec.routes.chunk_by(|route, next| route.domain == next.domain) {
         let host = &routes[0].domain;
-        let (mut own, mut wildcard) = (routes.iter().collect::<Vec<_>>(), Vec::new());
+        let mut own: Vec<_> = routes.iter().collect();
+        let mut wildcard = Vec::new();
         for &route in &foreign {
             if route.domain == *host {
                 own.push(route);
@@ -32,7 +33,7 @@ pub(super) fn warnings<'s>(
         }
         if wildcard.iter().any(|route| route.shared_with.contains(&spec.name)) {
             let message = hidden_wildcard(&own, &wildcard);
-            warnings.extend(message.map(|it| Fault::new(ErrorCode::Unsupported, it)));
+            warnings.extend(message.map(|text| Fault::new(ErrorCode::Unsupported, text)));
         }
     }
     warnings

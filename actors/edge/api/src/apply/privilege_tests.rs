@@ -2,7 +2,7 @@
 //!
 //! The rules that span services and revisions are in `testdata/apply/privileged*.txt`.
 
-use crate::apply::tests::World;
+use super::tests::World;
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::entity::Origin;
 use std::collections::BTreeMap;
@@ -98,7 +98,8 @@ async fn every_class_needs_the_right_for_apply_plan_and_rollback() {
             )
         };
         let world = &mut World::new(&["a"]);
-        let (privileged, plain) = (compose("web", keys), compose("web", "init: true"));
+        let privileged = compose("web", keys);
+        let plain = compose("web", "init: true");
         assert_eq!(run(world, &[&plain, "token", "apply"]).await, "revision 1, new", "{keys}");
         assert_eq!(run(world, &[&privileged, "apply"]).await, refusal("change"));
         assert_eq!(run(world, &["plan"]).await, refusal("change"));

@@ -17,15 +17,17 @@
 //! | `settle` | schedules, and lists the replicas |
 //! | `spec` | lists the mounts and constraints of the current revision |
 
-use super::{apply, check_unchanged, compute, plan, prepare};
+use super::act::check_unchanged;
+use super::gather::{self, Goal};
+use super::{apply, compute, plan};
 use crate::caller::Caller;
 use crate::request::RequestContext;
 use crate::testing::TestDaemon;
+use jaco_apply_core::{ComposeVolume, LeftVolume, Options};
 use jaco_endpoints::view::{
     ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, ResolveImage, VolumeChoice,
 };
 use jaco_fixtures::{self as fixtures, golden};
-use jaco_inspect::{ComposeVolume, LeftVolume};
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, Rollback};
@@ -56,9 +58,12 @@ impl World {
                 Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level =
                     level.parse().unwrap();
             }),
-            ["node", name, "down"] => self.change_node(name, |it| it.status = NodeStatus::Down),
+            ["node", name, "down"] => self.change_node(name, |node| node.status = NodeStatus::Down),
             ["node", name, "removed"] => {
-                self.change_node(name, |it| (it.leaving, it.voter) = (Some(Leaving::Force), false));
+                self.change_node(name, |node| {
+                    node.leaving = Some(Leaving::Force);
+                    node.voter = false;
+                });
                 return self.commit(Command::ForgetNode { node: name.into() });
             }
             ["has", node, kind, name] => self.add_to_host(node, kind, name),
@@ -92,9 +97,9 @@ impl World {
             }
             ["delete"] => Command::Delete { deployment, volumes: false },
             ["rollback"] => self.rollback(None),
-            ["scale", service, n] => Command::Scale {
+            ["scale", service, count] => Command::Scale {
                 deployment,
-                services: [(service.into(), n.parse().unwrap())].into(),
+                services: [(service.into(), count.parse().unwrap())].into(),
             },
             ["restart"] => Command::Restart {
                 target: RestartTarget::Deployment { deployment },
@@ -138,8 +143,8 @@ impl World {
 
     /// Commits a command of the caller.
     pub(super) async fn send(&self, command: Command) -> Vec<String> {
-        let (cluster, Caller { identity, token, .. }) =
-            (self.daemon.cluster(), self.caller.clone());
+        let cluster = self.daemon.cluster();
+        let Caller { identity, token, .. } = self.caller.clone();
         let id = self.daemon.state().applied_index + 1;
         let envelope = fixtures::envelope(id.into(), cluster.now().0, identity.as_str(), command);
         let result = cluster.backend.propose(Envelope { token, ..envelope }).await;
@@ -150,8 +155,10 @@ impl World {
         let mut documents = self.documents.clone();
         documents.project.get_or_insert_default();
         let cluster = self.daemon.cluster();
-        let prepared = prepare(&cluster, &self.caller, documents, ResolveImage::Always).await;
-        self.send(Command::Apply(Box::new(prepared.unwrap().command))).await
+        let options = Options::default();
+        let decided = gather::decide(&cluster, &self.caller, documents, options, Goal::Act).await;
+        let (_, decision) = decided.unwrap();
+        self.send(Command::Apply(Box::new(decision.command))).await
     }
 
     fn commit(&self, command: Command) -> Vec<String> {
@@ -164,23 +171,29 @@ impl World {
     }
 
     fn add_to_host(&self, node: &str, kind: &str, name: &str) {
-        let (mut hosts, name) = (self.daemon.hosts.lock().unwrap(), name.to_owned());
+        let mut hosts = self.daemon.hosts.lock().unwrap();
+        let name = name.to_owned();
         let host = hosts.entry(node.into()).or_default();
         match kind {
             "volume" => {
                 let (project, key) = name.split_once('_').unwrap_or_default();
-                let (project, key) = (project.to_owned(), key.to_owned());
-                host.compose_volumes.push(ComposeVolume { name: name.clone(), project, key });
+                host.compose_volumes.push(ComposeVolume {
+                    name: name.clone(),
+                    project: project.to_owned(),
+                    key: key.to_owned(),
+                });
                 host.volumes.insert(name, false);
             }
             "privileged-volume" => _ = host.privileged_volumes.insert(name),
             "writer" => {
                 let mount = DataMount { source: name.clone(), target: "/d".to_owned(), real: name };
-                let (name, mounts) = ("old-db-1".to_owned(), vec![mount]);
-                host.writers.push(Writer { name, mounts, ..Writer::default() });
+                let name = "old-db-1".to_owned();
+                host.writers.push(Writer { name, mounts: vec![mount], ..Writer::default() });
             }
             _ => {
-                host.empty_paths.extend((kind == "empty").then(|| name.clone()));
+                if kind == "empty" {
+                    host.empty_paths.insert(name.clone());
+                }
                 host.paths.insert(name, true);
             }
         }
@@ -209,7 +222,7 @@ impl World {
             self.daemon.act_as(node);
             project.host_id = jaco_kit::host_id();
         }
-        for (path, kind) in paths.iter().filter_map(|it| it.split_once('=')) {
+        for (path, kind) in paths.iter().filter_map(|word| word.split_once('=')) {
             let kind = match kind {
                 "dir" => PathKind::NonEmptyDir,
                 "file" => PathKind::File(1),
@@ -228,7 +241,10 @@ impl World {
                 "--adopt-volumes" => project.volumes = Some(VolumeChoice::Adopt),
                 "--new-volumes" => project.volumes = Some(VolumeChoice::New),
                 "--rebind" => project.volumes = Some(VolumeChoice::Rebind),
-                "--yes" => (wanted.share_data, wanted.drop_guards) = (true, true),
+                "--yes" => {
+                    wanted.share_data = true;
+                    wanted.drop_guards = true;
+                }
                 "--resolve-image=changed" => wanted.resolve_image = ResolveImage::Changed,
                 _ => panic!("no such flag: {flag}"),
             }
@@ -247,11 +263,12 @@ impl World {
         let wanted = PlanRequest { documents: self.documents.clone(), ..Default::default() };
         let before = self.daemon.state().applied_index;
         let view = match plan(&self.daemon.cluster(), &self.caller, wanted).await {
-            Ok(view) => view,
+            Ok(view) => view.plan,
             Err(error) => return vec![format!("refused: {error}")],
         };
         assert_eq!(self.daemon.state().applied_index, before, "a plan writes nothing");
-        let changes = view.changes.iter().map(|it| format!("{} {}", it.action, it.replica));
+        let changes =
+            view.changes.iter().map(|change| format!("{} {}", change.action, change.replica));
         with_warnings(changes.collect(), &view.warnings)
     }
 
@@ -270,8 +287,14 @@ impl World {
             assert!(scheduler.step_all(now, std::mem::take(&mut inputs)).is_empty());
         }
         let state = self.daemon.state();
-        let running = state.instances.values().map(|it| format!("{} on {}", it.id, it.node));
-        let waiting = state.replicas.values().filter_map(|it| Some((&it.id, it.waiting.as_ref()?)));
+        let running = state
+            .instances
+            .values()
+            .map(|instance| format!("{} on {}", instance.id, instance.node));
+        let waiting = state
+            .replicas
+            .values()
+            .filter_map(|replica| Some((&replica.id, replica.waiting.as_ref()?)));
         running.chain(waiting.map(|(id, fault)| format!("{id} waits: {fault}"))).collect()
     }
 
@@ -280,9 +303,11 @@ impl World {
             let runs = instance.desired == Desired::Run;
             let next = if runs { InstanceState::Running } else { InstanceState::Stopped };
             let mut report = fixtures::instance_report(instance.id.clone(), next, at);
-            (report.started_at, report.container_id) = (Some(at), Some("c".into()));
+            report.started_at = Some(at);
+            report.container_id = Some("c".into());
             if instance.status.state != next {
-                let (node, instances) = (instance.node.clone(), vec![report]);
+                let node = instance.node.clone();
+                let instances = vec![report];
                 self.daemon.commit(Command::Report { node, instances, volumes: vec![] }).unwrap();
             }
         }
@@ -296,8 +321,9 @@ impl World {
                 MountKind::Volume { volume, .. } => spec.volumes[volume].name.clone(),
                 _ => mount.bind_source().unwrap_or_default().to_owned(),
             });
-            let constraints = service.placement.constraints.iter().map(|it| {
-                format!("{} {} {:?}", if it.equal { "on" } else { "not on" }, it.value, it.data)
+            let constraints = service.placement.constraints.iter().map(|constraint| {
+                let relation = if constraint.equal { "on" } else { "not on" };
+                format!("{relation} {} {:?}", constraint.value, constraint.data)
             });
             format!("{}: {}", service.name, Vec::from_iter(mounts.chain(constraints)).join(", "))
         });
@@ -306,8 +332,10 @@ impl World {
 }
 
 fn change_config(verb: &str, name: &str) -> ResourceChange {
-    let (deployment, name) = name.split_once('/').map_or((None, name), |it| (Some(it.0), it.1));
-    let deployment = deployment.map(Into::into);
+    let (deployment, name) = match name.split_once('/') {
+        Some((deployment, name)) => (Some(deployment.into()), name),
+        None => (None, name),
+    };
     let key = ObjectKey { kind: ObjectKind::Config, name: name.to_owned(), deployment };
     let content = ContentId::new(verb);
     match verb {
@@ -317,7 +345,7 @@ fn change_config(verb: &str, name: &str) -> ResourceChange {
 }
 
 fn with_warnings(mut lines: Vec<String>, warnings: &[Fault]) -> Vec<String> {
-    lines.extend(warnings.iter().map(|it| format!("warning: {}", it.message)));
+    lines.extend(warnings.iter().map(|warning| format!("warning: {}", warning.message)));
     lines
 }
 
@@ -354,7 +382,7 @@ async fn a_plan_of_an_unchanged_project_has_no_new_revision_at_either_level() {
     for level in ["level 5", "level 6"] {
         world.run(level).await;
         let wanted = PlanRequest { documents: world.documents.clone(), ..Default::default() };
-        let view = plan(&world.daemon.cluster(), &Caller::local(), wanted).await.unwrap();
+        let view = plan(&world.daemon.cluster(), &Caller::local(), wanted).await.unwrap().plan;
         assert_eq!((view.from_revision, view.to_revision), (1, 1), "{level}");
     }
 }

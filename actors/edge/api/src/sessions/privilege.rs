@@ -1,8 +1,8 @@
 //! Keeps a caller without the privileged right out of the containers of privileged services.
 
-use crate::apply::search;
+use crate::apply::gather::search;
 use crate::context::Api;
-use jaco_inspect::InventoryRequest;
+use jaco_apply_core::{InventoryRequest, Search};
 use jaco_model::access::Rights;
 use jaco_model::command::SessionKind;
 use jaco_model::entity::Instance;
@@ -44,7 +44,7 @@ pub(crate) async fn check_run_privilege(
     }
     let (state, lists_privileged_volumes) = (api.states.unfiltered(), has_volumes(spec));
     let request = InventoryRequest { lists_privileged_volumes, ..Default::default() };
-    let (found, unsearched) = search(api, &state, &request).await;
+    let Search { found, unsearched } = search(api, &state, request).await;
     let volumes = found.iter().flat_map(|(_, it)| it.privileged_volumes.clone()).collect();
     state.check_unprivileged_session(spec, service, &volumes)?;
 

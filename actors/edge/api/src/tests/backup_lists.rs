@@ -58,6 +58,7 @@ async fn a_lowered_keep_and_the_list_name_the_backups_that_will_be_forgotten() {
             })
             .await
             .unwrap()
+            .plan
             .warnings
     };
     assert!(!says(&plan("keep: {last: 9, daily: 7, weekly: 4, monthly: 6}").await, "forgets"));

@@ -170,7 +170,7 @@ async fn only_a_write_needs_a_valid_idempotency_key() {
     let (name, compose) = ("blog".to_owned(), "services: {web: {image: web}}".to_owned());
     let documents = DocumentsRequest { name, compose, ..Default::default() };
     let body = PlanRequest { documents: documents.clone(), ..Default::default() };
-    assert_eq!(server.call(Plan { body }).await.unwrap().to_revision, 1);
+    assert_eq!(server.call(Plan { body }).await.unwrap().plan.to_revision, 1);
     let body = ApplyRequest { documents, ..Default::default() };
     assert_eq!(server.refusal(Apply { body }).await, ErrorCode::ValidationFailed);
 }

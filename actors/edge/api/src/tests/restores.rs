@@ -177,7 +177,7 @@ async fn the_copies_of_a_restore_are_listed_and_the_retired_one_can_be_removed()
     assert_eq!(rows().await, ["shopdata b 1 primary", "shopdata a 0 retired"]);
 
     let body = PlanRequest { documents: documents(SHOP), ..Default::default() };
-    let view = server.call(Plan { body }).await.unwrap();
+    let view = server.call(Plan { body }).await.unwrap().plan;
     assert_eq!(view.without_backup, [["cache"]]);
     assert!(view.warnings.iter().any(|it| it.message.contains("shopdata.c1")), "{view:?}");
 
@@ -326,7 +326,7 @@ async fn a_renamed_service_is_told_where_its_backups_are() {
     let renamed = SHOP.replace("  db:", "  pg:");
     for (compose, count) in [(SHOP, 0), (&*renamed, 1)] {
         let body = PlanRequest { documents: documents(compose), ..Default::default() };
-        let planned = server.call(Plan { body }).await.unwrap().warnings;
+        let planned = server.call(Plan { body }).await.unwrap().plan.warnings;
         for warnings in [planned, runs::apply(&server, compose).await.warnings] {
             let advice = "`jaco volume restore shop/pg --from shop/db`";
             assert_eq!(warnings.iter().filter(|it| it.message.contains(advice)).count(), count);

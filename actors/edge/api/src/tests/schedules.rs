@@ -55,12 +55,15 @@ async fn a_paused_or_stopped_schedule_has_no_times_but_a_plan_starts_the_stopped
     let (name, compose) = ("shop".to_owned(), SHOP.to_owned());
     let documents = DocumentsRequest { name, compose, ..Default::default() };
     let plan = server.call(Plan { body: PlanRequest { documents, ..Default::default() } }).await;
-    assert_eq!(Vec::from_iter(plan.unwrap().schedules.iter().map(|it| it.next.len())), [3, 0, 3]);
+    assert_eq!(
+        Vec::from_iter(plan.unwrap().plan.schedules.iter().map(|it| it.next.len())),
+        [3, 0, 3]
+    );
 
     let (name, compose) = ("shop".to_owned(), "{services: {web: {image: web}}}".to_owned());
     let documents = DocumentsRequest { name, compose, ..Default::default() };
     let plan = server.call(Plan { body: PlanRequest { documents, ..Default::default() } }).await;
-    let warnings = plan.unwrap().warnings;
+    let warnings = plan.unwrap().plan.warnings;
     assert_eq!(warnings.iter().filter(|it| it.message.starts_with("the schedule ")).count(), 3);
 
     let resume = ResumeSchedules { name: "shop".into(), body: select(None, None) };

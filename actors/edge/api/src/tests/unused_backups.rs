@@ -40,7 +40,7 @@ async fn a_first_apply_beside_backups_needs_a_choice() {
     assert!(fault.detail("hint").unwrap().starts_with("--restore-from offsite"));
     assert!(server.daemon.state().deployments.is_empty());
     let body = PlanRequest { documents: documents(SHOP), ..Default::default() };
-    assert!(server.call(Plan { body }).await.unwrap().warnings.contains(&fault));
+    assert!(server.call(Plan { body }).await.unwrap().plan.warnings.contains(&fault));
 
     let mut afresh = request(SHOP);
     afresh.documents.project.get_or_insert_default().volumes = Some(VolumeChoice::New);

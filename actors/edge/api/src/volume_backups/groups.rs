@@ -1,13 +1,11 @@
-//! Finds the data group that a request names, and checks the caller's right to its data.
+//! Finds the data group that a request names.
 
-use crate::caller::Caller;
 use crate::response::invalid_field;
 use crate::target::{find_deployment, find_service};
 use jaco_endpoints::view::GroupRequest;
-use jaco_model::entity::{GroupKey, Part, PartKind, Slot};
-use jaco_model::{ErrorCode, Fault, NodeName, name};
+use jaco_model::entity::{GroupKey, Slot};
+use jaco_model::{Fault, NodeName, name};
 use jaco_state::{DataGroup, State};
-use std::collections::BTreeSet;
 
 pub(super) fn requested(
     state: &State,
@@ -71,32 +69,4 @@ fn slot(replica: &str) -> Slot {
 pub(super) fn no_backup(group: &GroupKey) -> Fault {
     invalid_field("backup", "required", format!("{group} has no backup configured"))
         .with("hint", "give the service `x-jaco: {backup: {to: TARGET}}`, and apply it")
-}
-
-/// Refuses a caller without the privileged right to read the `parts` of a backup, if one is a host
-/// directory or if that caller may not enter the group's containers.
-pub(crate) fn check_access(
-    state: &State,
-    caller: &Caller,
-    key: &GroupKey,
-    parts: &[Part],
-) -> Result<(), Fault> {
-    if caller.rights.privileged {
-        return Ok(());
-    }
-    if let Some(Part { target, .. }) = parts.iter().find(|part| part.kind == PartKind::Directory) {
-        let message =
-            format!("{target} of {key} is a host directory, which needs the privileged right");
-        let fault = Fault::new(ErrorCode::Forbidden, message).with("required", "privileged");
-        return Err(fault.with("hint", "use a token with that right, the node's socket or SSH"));
-    }
-    let Some(record) = state.current(&key.deployment) else { return Ok(()) };
-    // The key may be that of a replica which is gone, or of a group that has another name by now.
-    let named = BTreeSet::from_iter(parts.iter().map(|it| &it.service).chain([&key.service]));
-    let mut groups = state.groups_of(&key.deployment);
-    groups.retain(|group| group.services.iter().any(|it| named.contains(it)));
-    let mut services = named;
-    services.extend(groups.iter().flat_map(|it| &it.services));
-    let check = |service| state.check_unprivileged_session(&record.spec, service, &BTreeSet::new());
-    services.into_iter().try_for_each(check)
 }

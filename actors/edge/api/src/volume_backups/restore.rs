@@ -1,18 +1,18 @@
 //! Plans and starts a restore: selects the backup and the node, and says what differs.
 
-use super::listing::Listing;
 use super::source::{Source, backup_view};
-use super::{command, groups, restore_node, switch};
+use super::{command, groups, switch};
 use crate::caller::Caller;
 use crate::context::{Api, Handle};
 use crate::nodes::find_node;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field};
+use jaco_apply_core::backups::{Listing, check_access, image_warning, omissions, restore_node};
 use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;
 use jaco_model::command::{Command, DataChange, NewRestore};
-use jaco_model::entity::{Backup, Contents, DataWork, GroupKey, Part, RestoreOptions};
+use jaco_model::entity::{Backup, RestoreOptions};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ async fn plan(
     let wanted = request.backup.as_deref();
     let found = source.list(api, caller, &group.key.deployment, wanted).await?;
     let backup = found.select(wanted, request.at)?.clone();
-    groups::check_access(&state, caller, &found.group, &backup.contents.parts)?;
+    check_access(&state, &caller.rights, &found.group, &backup.contents.parts)?;
     let backup = found.fitted_to(&backup, &group);
     let mut view = RestorePlanView {
         group: group.key.to_string(),
@@ -114,32 +114,6 @@ fn source(
     source
 }
 
-/// Warns about the parts that the group's restore in `state` finds on only one side.
-pub(crate) fn omissions(state: &State, group: &DataGroup) -> Vec<Warning> {
-    let key = &group.key;
-    let Some(operation) = state.open_operation(key) else { return Vec::new() };
-    let DataWork::Restore(work) = &operation.work else { return Vec::new() };
-    let name = |part: &Part| format!("{} of {}", part.target, part.service);
-    let warning =
-        |message, hint| Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint);
-    let replaced = operation.replaced_names();
-    let own = group.parts.iter();
-    let own = own.filter(|(part, source)| !replaced.contains(&source.copy_name(part).as_str()));
-    let own = own.map(|(part, _)| {
-        let message = format!("{key} gets nothing for {}, which the backup lacks", name(part));
-        warning(message, "it stays as it is, or starts empty if the node does not have it")
-    });
-    let is_restored = |part: &Part| {
-        work.copies.iter().any(|(saved, _)| saved == part)
-            || work.overwritten.iter().any(|in_place| in_place.saved == *part)
-    };
-    let saved = work.backup.contents.parts.iter().filter(|part| !is_restored(part)).map(|part| {
-        let message = format!("{key} has no place for {}, which the backup has", name(part));
-        warning(message, "`jaco volume restore --output FILE` writes all of it to a file")
-    });
-    own.chain(saved).collect()
-}
-
 /// Warns if the target's newest backup is not the group's last one.
 fn age_warning(state: &State, found: &Listing, newest: &Backup) -> Option<Warning> {
     let Listing { target, group, .. } = found;
@@ -148,23 +122,4 @@ fn age_warning(state: &State, found: &Listing, newest: &Backup) -> Option<Warnin
     let message = format!("target {target} lacks the last backup of {group}, which is of {time}");
     let hint = "this one is older; --target NAME reads another target";
     Some(Fault::new(ErrorCode::NotFound, message).with("hint", hint))
-}
-
-/// Warns if the backup was made by another image, which may have another format of its files.
-pub(crate) fn image_warning(state: &State, group: &GroupKey, backup: &Backup) -> Option<Warning> {
-    let pin = state.current(&group.deployment)?.images.get(&group.service)?;
-    let Contents { image, image_digest, .. } = &backup.contents;
-    let is_same_reference = *image == pin.reference;
-    let is_unknown = image.is_empty() || (is_same_reference && image_digest.is_empty());
-    if is_unknown || *image_digest == pin.digest {
-        return None;
-    }
-    let (then, now) = if is_same_reference {
-        (format!("{image} ({image_digest:.19})"), format!("{:.19}", pin.digest))
-    } else {
-        (image.clone(), pin.reference.clone())
-    };
-    let message = format!("the backup was made by another image: {then}, and {group} has {now}");
-    let hint = "if this one cannot read those files, apply that image first";
-    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
 }

@@ -1,14 +1,14 @@
 //! Finds the repository that a request reads, and reads its list.
 
-use super::listing::Listing;
-use super::{groups, targets};
+use super::groups;
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::response::{ApiResult, rfc3339};
+use jaco_apply_core::backups::{Listing, find_target};
 use jaco_endpoints::view::VolumeBackupView;
 use jaco_model::catalog::Catalog;
 use jaco_model::entity::{Backup, GroupKey};
-use jaco_model::{DeploymentName, Fault};
+use jaco_model::{DeploymentName, Fault, ServiceName};
 use jaco_state::{DataGroup, State};
 
 /// A target, and the repository of one data group in it.
@@ -22,10 +22,14 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn of(group: &DataGroup, target: &str) -> Source {
-        let key = group.key.clone();
-        let others = group.services.iter().filter(|service| **service != key.service);
-        let other_keys = others.map(|it| GroupKey { service: it.clone(), ..key.clone() }).collect();
-        Source { target: target.to_owned(), key, other_keys }
+        Source::of_services(&group.key, &group.services, target)
+    }
+
+    /// Returns the source for the group `key` of these services.
+    pub(crate) fn of_services(key: &GroupKey, services: &[ServiceName], target: &str) -> Source {
+        let others = services.iter().filter(|service| **service != key.service);
+        let other_keys = others.map(|service| GroupKey { service: service.clone(), ..key.clone() });
+        Source { target: target.to_owned(), key: key.clone(), other_keys: other_keys.collect() }
     }
 
     /// Returns the source for a service. With a `target`, the service need not be deployed.
@@ -65,7 +69,7 @@ impl Source {
         wanted: Option<&str>,
     ) -> Result<Listing, Fault> {
         let state = cluster.states.unfiltered();
-        targets::find(&state, &self.target)?;
+        find_target(&state, &self.target)?;
         state.check_target_reach(
             &caller.rights,
             [deployment, &self.key.deployment],
@@ -73,7 +77,7 @@ impl Source {
         )?;
         match self.last_backup(&state).filter(|it| Some(&*it.id) == wanted) {
             Some(last) => {
-                Ok(Listing::new(cluster, self.target, self.key, Catalog::of(vec![last.clone()])))
+                Ok(listing(cluster, self.target, self.key, Catalog::of(vec![last.clone()])))
             }
             None => self.read(cluster).await,
         }
@@ -90,7 +94,7 @@ impl Source {
         for group in [key.clone()].into_iter().chain(other_keys) {
             let catalog = cluster.backend.list_backups(&target, &group).await?;
             if !catalog.backups.is_empty() || !catalog.unreadable.is_empty() {
-                return Ok(Listing::new(cluster, target, group, catalog));
+                return Ok(listing(cluster, target, group, catalog));
             }
         }
         let (state, own) = (cluster.states.unfiltered(), key.to_string());
@@ -99,12 +103,13 @@ impl Source {
         let is_gone = |service: &str| !has_groups(&state, key.deployment.as_str(), service);
         let may_be_misnamed = seen.iter().any(|it| is_gone(it.1) || is_gone(key.service.as_str()));
         let others = seen.iter().map(|it| it.0.to_owned()).collect();
-        Ok(Listing {
-            others,
-            may_be_misnamed,
-            ..Listing::new(cluster, target, key, Catalog::default())
-        })
+        Ok(Listing { others, may_be_misnamed, ..listing(cluster, target, key, Catalog::default()) })
     }
+}
+
+fn listing(cluster: &Cluster, target: String, group: GroupKey, catalog: Catalog) -> Listing {
+    let state = cluster.states.unfiltered();
+    Listing::new(&state, cluster.backend.cluster_time(), target, group, catalog)
 }
 
 fn has_groups(state: &State, deployment: &str, service: &str) -> bool {
@@ -114,14 +119,6 @@ fn has_groups(state: &State, deployment: &str, service: &str) -> bool {
 
 fn with_target_hint(fault: Fault) -> Fault {
     fault.with("hint", "--target NAME reads the backups that a target has from earlier")
-}
-
-/// Returns the end of a sentence that a target has no backup, which names the groups that it has.
-pub(crate) fn instead(others: &[String]) -> String {
-    match others.join(", ") {
-        names if names.is_empty() => names,
-        names => format!("; it has those of {names}, which `jaco volume restore --from` takes"),
-    }
 }
 
 pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {

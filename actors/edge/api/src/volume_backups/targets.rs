@@ -4,13 +4,14 @@ use super::{command, groups};
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field};
+use jaco_apply_core::backups::{find_target, read_only_warning};
 use jaco_endpoints::view::{AddTargetRequest, AddedTargetView, RemovedView, TargetView, Warning};
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
 use jaco_model::command::DataChange;
 use jaco_model::entity::{BackupTarget, Node, NodeStatus};
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault, NodeId, RequestId};
-use jaco_state::{DataGroup, State, host_of};
+use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -69,7 +70,7 @@ impl Handle for AddBackupTarget {
 impl Handle for RemoveBackupTarget {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedView> {
         let prepare = async {
-            let name = find(&*api.state()?, &self.name)?.name.clone();
+            let name = find_target(&*api.state()?, &self.name)?.name.clone();
             Ok((command(DataChange::RemoveTarget { name }), ()))
         };
         api.write(&request, prepare).await?;
@@ -77,41 +78,9 @@ impl Handle for RemoveBackupTarget {
     }
 }
 
-pub(crate) fn find<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget, Fault> {
-    let known = state.backup_targets.keys().map(String::as_str);
-    state.find_target(name).map_err(|fault| fault.suggesting(name, known))
-}
-
-pub(crate) fn read_only_warning(name: &str) -> Warning {
-    let message = format!(
-        "another cluster owns target {name}, or this one before a rescue or restore, so this one \
-         restores from it, but makes no backups until `jaco volume target add` with --take-over"
-    );
-    Fault::new(ErrorCode::TargetNotOwned, message).with("hint", "turn that cluster off first")
-}
-
 fn append_only_warning(name: &str) -> Warning {
     let message = format!("target {name} was added with --no-prune, so it still forgets no backup");
     Fault::new(ErrorCode::ValidationFailed, message).with("hint", "--prune ends that")
-}
-
-/// Warns if the target is a directory on `node`, which has the data of `group`.
-pub(crate) fn same_node_warning(
-    state: &State,
-    target: &str,
-    group: &str,
-    node: &NodeId,
-) -> Option<Warning> {
-    let (host, _) =
-        state.backup_targets.get(target)?.url.strip_prefix("dir://")?.split_once('/')?;
-    (host == host_of(state, node)).then(|| {
-        let message = format!(
-            "target {target} is on {host}, the same node as the data of {group}; if that host is \
-             lost, so are the backups"
-        );
-        let hint = "use another node, S3 or SFTP, unless the directory is a mounted share";
-        Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint)
-    })
 }
 
 fn users<'a>(state: &'a State, target: &'a str) -> impl Iterator<Item = DataGroup> + 'a {

@@ -2,11 +2,11 @@
 //!
 //! The records of volumes and directories outlast the data, so an idle group's node is asked.
 
-use crate::cluster_handle::Cluster;
+use crate::facts::{Facts, InventoryQuery, Undecided};
+use crate::inventory::InventoryRequest;
 use jaco_endpoints::view::Warning;
-use jaco_inspect::InventoryRequest;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::entity::{GroupKey, Node, NodeStatus};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, State, command_for};
@@ -18,61 +18,103 @@ pub(super) enum Presence {
     Present(Option<Warning>),
 }
 
-pub(super) async fn presence(
-    cluster: &Cluster,
+/// `state` is the one that the apply of `spec` leaves.
+pub(super) fn presence(
+    facts: &Facts,
     state: &State,
     spec: &DeploymentSpec,
     group: &DataGroup,
-) -> Result<Presence, Fault> {
+) -> Result<Presence, Undecided> {
     let key = &group.key;
-    // The advice is in the message, because `apply` prints no hints of warnings.
-    let kept = |code, reason: String| {
-        Presence::Present(Some(Fault::new(code, format!("{key} is not restored: {reason}"))))
-    };
     let node = group.node.as_ref().and_then(|id| state.nodes.get(id));
-    let (instances, foreign) = (state.group_instances(group), foreign_volume(state, spec, group));
-    let replace = format!("`{}` replaces it by a backup", command_for("restore", key));
-    Ok(match (node, foreign) {
-        // Its data is newer than every backup.
-        (Some(node), _) if node.status == NodeStatus::Down => {
-            let message =
-                format!("{key} is not restored: its data is on {}, which is down", node.name);
-            let hint =
-                format!("`jaco volume restore {key} --node NAME` moves on without that data");
-            let warning = Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint);
-            Presence::Present(Some(warning))
+    let instances = state.group_instances(group);
+    if let Some(node) = node {
+        if node.status == NodeStatus::Down {
+            return Ok(on_a_down_node(key, node));
         }
-        (Some(node), _) if instances.iter().any(|it| it.status.state.is_ready()) => {
-            if group.backup.is_none() {
-                return Ok(Presence::Present(None));
+        if instances.iter().any(|instance| instance.status.state.is_ready()) {
+            return Ok(in_use(group, node));
+        }
+    }
+    if let Some(name) = foreign_volume(state, spec, group) {
+        return Ok(kept(key, &format!("its volume {name} is external or adopted")));
+    }
+    let Some(node) = node else { return Ok(Presence::Absent) };
+    if !instances.is_empty() || has_unnamed_parts(state, group) {
+        let reason = format!("its replicas have their data on {}; {}", node.name, replace(key));
+        return Ok(kept(key, &reason));
+    }
+    on_an_idle_node(facts, group, node)
+}
+
+/// That data is newer than every backup.
+fn on_a_down_node(key: &GroupKey, node: &Node) -> Presence {
+    let message = format!("{key} is not restored: its data is on {}, which is down", node.name);
+    let hint = format!("`jaco volume restore {key} --node NAME` moves on without that data");
+    Presence::Present(Some(Fault::new(ErrorCode::NodeUnreachable, message).with("hint", hint)))
+}
+
+fn in_use(group: &DataGroup, node: &Node) -> Presence {
+    if group.backup.is_none() {
+        return Presence::Present(None);
+    }
+    // It may have started empty, and a backup of that may be the newest.
+    let reason = format!(
+        "it runs on the data that it has on {}; {}, and `{}` lists those for --at",
+        node.name,
+        replace(&group.key),
+        command_for("backups", &group.key)
+    );
+    kept(&group.key, &reason)
+}
+
+fn on_an_idle_node(facts: &Facts, group: &DataGroup, node: &Node) -> Result<Presence, Undecided> {
+    let mut request = InventoryRequest::default();
+    for (part, source) in &group.parts {
+        match source {
+            DataSource::Directory(path) => request.paths.insert(path.clone()),
+            DataSource::Volume { .. } | DataSource::Anonymous(_) | DataSource::File(_) => {
+                request.volumes.insert(source.copy_name(part))
             }
-            // It may have started empty, and a backup of that may be the newest by now.
-            let reason = format!(
-                "it runs on the data that it has on {}; {replace}, and `{}` lists those for --at",
-                node.name,
-                command_for("backups", key)
-            );
-            kept(ErrorCode::AlreadyExists, reason)
+        };
+    }
+    let query = InventoryQuery { nodes: vec![node.id.clone()], request: request.clone() };
+    let answer = facts.ask_nodes(query)?[&node.id].as_ref();
+    let inventory = answer.map_err(|fault| unanswered(&group.key, node, fault.clone()))?;
+
+    let (mut present, mut absent): (Vec<_>, Vec<_>) =
+        request.volumes.into_iter().partition(|name| inventory.volumes.contains_key(name));
+    for path in request.paths {
+        if inventory.has_content(&path) || !inventory.paths.contains_key(&path) {
+            present.push(path);
+        } else {
+            absent.push(path);
         }
-        (_, Some(name)) => {
-            kept(ErrorCode::AlreadyExists, format!("its volume {name} is external or adopted"))
-        }
-        (None, None) => Presence::Absent,
-        (Some(node), None) if !instances.is_empty() || has_unnamed_parts(state, group) => {
-            let reason = format!("its replicas have their data on {}; {replace}", node.name);
-            kept(ErrorCode::AlreadyExists, reason)
-        }
-        (Some(node), None) => {
-            let [present, absent] = look_up(cluster, node, group).await?;
-            if present.is_empty() {
-                return Ok(Presence::Absent);
-            }
-            let but = if absent.is_empty() { "" } else { ", but nothing in " };
-            let (host, present, absent) = (&node.name, present.join(", "), absent.join(", "));
-            let reason = format!("{host} has its data in {present}{but}{absent}; {replace}");
-            kept(ErrorCode::AlreadyExists, reason)
-        }
-    })
+    }
+    if present.is_empty() {
+        return Ok(Presence::Absent);
+    }
+    let mut reason = format!("{} has its data in {}", node.name, present.join(", "));
+    if !absent.is_empty() {
+        reason += &format!(", but nothing in {}", absent.join(", "));
+    }
+    Ok(kept(&group.key, &format!("{reason}; {}", replace(&group.key))))
+}
+
+fn unanswered(key: &GroupKey, node: &Node, fault: Fault) -> Fault {
+    let message =
+        format!("{} cannot tell if it has the data of {key}: {}", node.name, fault.message);
+    Fault { message, ..fault }
+}
+
+/// The advice is in the message, because `apply` prints no hints of warnings.
+fn kept(key: &GroupKey, reason: &str) -> Presence {
+    let message = format!("{key} is not restored: {reason}");
+    Presence::Present(Some(Fault::new(ErrorCode::AlreadyExists, message)))
+}
+
+fn replace(key: &GroupKey) -> String {
+    format!("`{}` replaces it by a backup", command_for("restore", key))
 }
 
 /// Returns the name of an external or adopted volume of the group.
@@ -93,29 +135,8 @@ fn foreign_volume<'a>(
 
 /// Returns true if the group has had volumes that only an image may declare, which no request names.
 fn has_unnamed_parts(state: &State, group: &DataGroup) -> bool {
-    let records = state.revisions.values().filter(|it| it.spec.name == group.key.deployment);
-    let mut services = records.flat_map(|it| &it.with_anonymous_volumes);
-    services.any(|it| group.services.contains(it))
-}
-
-/// Returns the names of the parts that the node may have data in, and those of the others.
-async fn look_up(
-    cluster: &Cluster,
-    node: &Node,
-    group: &DataGroup,
-) -> Result<[Vec<String>; 2], Fault> {
-    let names = group.parts.iter().map(|(part, source)| source.copy_name(part));
-    let (paths, volumes) = names.partition(|name| DataSource::parse(name).is_directory());
-    let request = InventoryRequest { paths, volumes, ..InventoryRequest::default() };
-    let found = cluster.backend.inventory(&node.id, &request).await.map_err(|fault| {
-        let (host, key) = (&node.name, &group.key);
-        let message = format!("{host} cannot tell if it has the data of {key}: {}", fault.message);
-        Fault { message, ..fault }
-    })?;
-    let may_have = |name: &String| match DataSource::parse(name) {
-        DataSource::Directory(_) => found.has_content(name) || !found.paths.contains_key(name),
-        _ => found.volumes.contains_key(name),
-    };
-    let (present, absent) = request.volumes.into_iter().chain(request.paths).partition(may_have);
-    Ok([present, absent])
+    let records =
+        state.revisions.values().filter(|record| record.spec.name == group.key.deployment);
+    let mut services = records.flat_map(|record| &record.with_anonymous_volumes);
+    services.any(|service| group.services.contains(service))
 }

@@ -1,40 +1,38 @@
 //! [`Listing`]: selects a backup among those of a repository, and says what speaks against it.
 
-use super::source::instead;
-use crate::cluster_handle::Cluster;
-use crate::response::{invalid_field, not_found};
 use jaco_endpoints::view::Warning;
+use jaco_endpoints::{invalid_field, not_found};
 use jaco_model::catalog::{Catalog, shrinkage};
 use jaco_model::entity::{Backup, GroupKey, PartKind};
 use jaco_model::{ErrorCode, Fault, WallMs};
-use jaco_state::DataGroup;
+use jaco_state::{DataGroup, State};
 
 /// The backups of a data group in a target.
 #[derive(Debug)]
-pub(crate) struct Listing {
-    pub(crate) target: String,
-    pub(crate) group: GroupKey,
-    pub(crate) catalog: Catalog,
+pub struct Listing {
+    pub target: String,
+    pub group: GroupKey,
+    pub catalog: Catalog,
     /// The id of a backup up to which no size is in doubt.
-    pub(super) accepted: Option<String>,
-    pub(super) now: WallMs,
+    pub accepted: Option<String>,
+    pub now: WallMs,
     /// Without backups, the other groups of the deployment that the target is known to have.
-    pub(super) others: Vec<String>,
+    pub others: Vec<String>,
     /// The name of this group or of one of `others` is not deployed, as after a renaming.
-    pub(super) may_be_misnamed: bool,
+    pub may_be_misnamed: bool,
 }
 
 impl Listing {
-    pub(super) fn new(
-        cluster: &Cluster,
+    pub fn new(
+        state: &State,
+        now: WallMs,
         target: String,
         group: GroupKey,
         catalog: Catalog,
     ) -> Listing {
-        let state = cluster.states.unfiltered();
         Listing {
             accepted: state.accepted_backup(&group, &target).map(str::to_owned),
-            now: cluster.backend.cluster_time(),
+            now,
             target,
             group,
             catalog,
@@ -44,23 +42,23 @@ impl Listing {
     }
 
     /// Fails if an empty list might hide the group's backups under another name.
-    pub(super) fn check_name(&self) -> Result<(), Fault> {
+    pub fn check_name(&self) -> Result<(), Fault> {
         if self.may_be_misnamed { self.select(None, None).map(drop) } else { Ok(()) }
     }
 
     /// Returns the backup that was made last.
-    pub(crate) fn latest(&self) -> Option<&Backup> {
+    pub fn latest(&self) -> Option<&Backup> {
         self.catalog.latest(self.now, |_| true)
     }
 
     /// Like [`Listing::latest`], among those that have more than a dump.
-    pub(crate) fn latest_with_files(&self) -> Option<&Backup> {
+    pub fn latest_with_files(&self) -> Option<&Backup> {
         self.catalog.latest(self.now, |backup| !backup.contents.parts.is_empty())
     }
 
     /// Returns the backup whose id begins with `id`, or else the last one up to `at` in
     /// milliseconds. Without both, it is the latest.
-    pub(super) fn select(&self, id: Option<&str>, at: Option<u64>) -> Result<&Backup, Fault> {
+    pub fn select(&self, id: Option<&str>, at: Option<u64>) -> Result<&Backup, Fault> {
         if let Some(id) = id {
             let matches = self.catalog.backups.iter().filter(|backup| backup.id.starts_with(id));
             match Vec::from_iter(matches).as_slice() {
@@ -91,7 +89,7 @@ impl Listing {
     /// Returns a backup of this list with parts that match those of the group to restore. The tree
     /// of a foreign snapshot lacks the paths of volumes, and calls each other mount a host directory.
     /// The caller's access must have been checked before.
-    pub(crate) fn fitted_to(&self, backup: &Backup, group: &DataGroup) -> Backup {
+    pub fn fitted_to(&self, backup: &Backup, group: &DataGroup) -> Backup {
         let mut fitted = backup.clone();
         if !self.catalog.notes_of(backup).is_foreign {
             return fitted;
@@ -109,7 +107,7 @@ impl Listing {
     }
 
     /// Warns about a backup that is about to be read. `is_default` means that no user has chosen it.
-    pub(crate) fn doubts(&self, backup: &Backup, is_default: bool) -> Vec<Warning> {
+    pub fn doubts(&self, backup: &Backup, is_default: bool) -> Vec<Warning> {
         let mut warnings = Vec::from_iter(self.shrunk(backup));
         warnings.extend(self.damaged(backup));
         if is_default {
@@ -119,7 +117,7 @@ impl Listing {
         warnings
     }
 
-    pub(super) fn shrunk(&self, backup: &Backup) -> Option<Warning> {
+    pub fn shrunk(&self, backup: &Backup) -> Option<Warning> {
         let before = self.catalog.shrank_from(backup, self.accepted.as_deref())?;
         shrinkage(before, backup.size)?;
         let whole = self.catalog.latest(self.now, |other| shrinkage(before, other.size).is_none());
@@ -147,7 +145,7 @@ impl Listing {
         Some(Fault::new(ErrorCode::BackupInvalid, message))
     }
 
-    pub(super) fn passed_over(&self, chosen: &Backup) -> Option<Warning> {
+    pub fn passed_over(&self, chosen: &Backup) -> Option<Warning> {
         let has_files = |backup: &Backup| !backup.contents.parts.is_empty();
         let later = self.catalog.usable().rfind(|other| other.time > chosen.time)?;
         let reason = if has_files(chosen) && !has_files(later) {
@@ -168,6 +166,14 @@ impl Listing {
             format!("snapshot {id:.8} of {} is damaged, and may be the latest", self.group);
         Some(Fault::new(ErrorCode::BackupInvalid, message))
     }
+}
+
+/// Returns the end of a sentence that a target has no backup, which names the groups that it has.
+pub(super) fn instead(others: &[String]) -> String {
+    if others.is_empty() {
+        return String::new();
+    }
+    format!("; it has those of {}, which `jaco volume restore --from` takes", others.join(", "))
 }
 
 /// Returns the end of a sentence that names a better backup, if there is one.

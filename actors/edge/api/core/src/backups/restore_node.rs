@@ -4,7 +4,7 @@
 //! all parts count as arriving, and the preview of the command has the last word on other data.
 
 use super::targets;
-use crate::response::invalid_field;
+use jaco_endpoints::invalid_field;
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Node, NodeStatus, Slot};
 use jaco_model::{Fault, NodeId};
@@ -12,11 +12,7 @@ use jaco_state::location::Location;
 use jaco_state::{DataGroup, Obstacle, State};
 
 /// Returns the `named` node, or else the one that has the group's data, or else a free one.
-pub(super) fn select(
-    state: &State,
-    group: &DataGroup,
-    named: Option<&Node>,
-) -> Result<NodeId, Fault> {
+pub fn select(state: &State, group: &DataGroup, named: Option<&Node>) -> Result<NodeId, Fault> {
     if let Some(node) = named {
         return accept(state, group, node);
     }
@@ -34,7 +30,7 @@ pub(super) fn select(
 /// Returns a fitting node: preferably one with the other host paths that the services need, then
 /// one without the group's target, then the one that occurs least often in `taken`, then the one with
 /// the fewest instances.
-pub(crate) fn free_node(
+pub(super) fn free_node(
     state: &State,
     group: &DataGroup,
     taken: &[NodeId],
@@ -62,7 +58,7 @@ pub(crate) fn free_node(
 }
 
 /// Warns if the group's next backups would be stored on `node`, beside its data.
-pub(super) fn target_warning(state: &State, group: &DataGroup, node: &NodeId) -> Option<Warning> {
+pub fn target_warning(state: &State, group: &DataGroup, node: &NodeId) -> Option<Warning> {
     let target = &group.backup.as_ref()?.to;
     targets::same_node_warning(state, target, &group.key.to_string(), node)
 }

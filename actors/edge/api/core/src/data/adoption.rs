@@ -1,16 +1,17 @@
-//! The caller's choice for existing data: which Docker volumes a project takes over, and which data
-//! of removed nodes it gives up.
+//! The caller's choice for existing data: which Docker volumes a project takes over.
 
 use super::earlier_copies::is_copy_of;
-use super::existing_data::Found;
-use jaco_endpoints::view::{ProjectFiles, VolumeChoice, Warning};
-use jaco_inspect::ComposeVolume;
+use crate::inventory::{ComposeVolume, Found};
+use jaco_endpoints::view::{ProjectFiles, VolumeChoice};
 use jaco_model::access::Rights;
-use jaco_model::entity::Slot;
-use jaco_model::spec::{DeploymentSpec, ServiceMode, VolumeSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, name};
-use jaco_state::{LostData, ReachItem, State, beyond_reach, host_of};
+use jaco_model::entity::{Node, Slot};
+use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec, VolumeSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, name};
+use jaco_state::{ReachItem, State, beyond_reach};
 use std::collections::BTreeMap;
+
+/// For the key of each new volume, the names under which its data may exist, starting with its own.
+pub(super) type Candidates = BTreeMap<String, Vec<String>>;
 
 /// The volume of one replica.
 pub(super) struct SlotVolume {
@@ -20,55 +21,72 @@ pub(super) struct SlotVolume {
     pub(super) name: String,
 }
 
-/// Carries earlier adoptions over. Returns the new volumes, each with the names under which its
-/// data may exist, starting with its own.
+/// Carries earlier adoptions over, and returns the other volumes.
 pub(super) fn new_volumes(
     state: &State,
     spec: &mut DeploymentSpec,
     project: &ProjectFiles,
-) -> BTreeMap<String, Vec<String>> {
-    let mut candidates = BTreeMap::new();
-    let current = state.current(&spec.name);
-    for (key, volume) in spec
-        .volumes
-        .iter_mut()
-        .filter(|(_, it)| it.is_node_local() && !it.external && !it.per_replica)
-    {
-        let is_derived = volume.name == name::volume_name(&spec.name, key);
-        let projects = [project.compose_name.as_str(), spec.name.as_str()]
-            .into_iter()
-            .filter(|it| is_derived && !it.is_empty());
-        let names: Vec<String> = [volume.name.clone()]
-            .into_iter()
-            .chain(projects.map(|it| format!("{it}_{key}")))
-            .collect();
-        let before = current.and_then(|it| it.spec.volumes.get(key));
-        let is_held = |name: &&String| {
-            let is_declined = project.volumes == Some(VolumeChoice::New) && **name != volume.name;
-            !is_declined
-                && state.volumes_named(name).any(|it| it.deployment == spec.name && it.key == *key)
-        };
-        let held_copy = || {
-            let own = state
-                .volumes
-                .values()
-                .filter(|held| held.deployment == spec.name && held.key == *key && !held.removing);
-            let mut own = own.map(|held| &held.name).filter(is_held);
-            own.find(|held| names.iter().any(|name| is_copy_of(held, name)))
-        };
-        let is_continued = |before: &&VolumeSpec| {
-            let follows_adoption = is_derived || is_copy_of(&before.name, &volume.name);
-            names.contains(&before.name) || follows_adoption && !before.adopted_from.is_empty()
-        };
-        if let Some(before) = before.filter(is_continued) {
-            (volume.name, volume.adopted_from) = (before.name.clone(), before.adopted_from.clone());
-        } else if let Some(held) = names.iter().find(is_held).or_else(held_copy) {
-            volume.name.clone_from(held);
+) -> Candidates {
+    let mut candidates = Candidates::new();
+    let deployment = &spec.name;
+    let current = state.current(deployment);
+    for (key, volume) in &mut spec.volumes {
+        if !volume.is_node_local() || volume.external || volume.per_replica {
+            continue;
+        }
+        let is_derived = volume.name == name::volume_name(deployment, key);
+        let mut names = vec![volume.name.clone()];
+        if is_derived {
+            names.extend(compose_names(deployment, project, key));
+        }
+        if let Some(before) = current.and_then(|record| record.spec.volumes.get(key))
+            && is_continued(before, &names, is_derived)
+        {
+            volume.name.clone_from(&before.name);
+            volume.adopted_from.clone_from(&before.adopted_from);
+        } else if let Some(recorded) =
+            recorded_name(state, deployment, key, &names, project.volumes)
+        {
+            volume.name = recorded;
         } else {
             candidates.insert(key.clone(), names);
         }
     }
     candidates
+}
+
+/// Returns the names that Compose and Swarm give the volume `key`.
+fn compose_names(deployment: &DeploymentName, project: &ProjectFiles, key: &str) -> Vec<String> {
+    let projects = [project.compose_name.as_str(), deployment.as_str()];
+    let projects = projects.into_iter().filter(|project| !project.is_empty());
+    projects.map(|project| format!("{project}_{key}")).collect()
+}
+
+/// Returns true if a volume with these `names` goes on with the data of the deployed one.
+fn is_continued(before: &VolumeSpec, names: &[String], is_derived: bool) -> bool {
+    let follows_adoption = is_derived || is_copy_of(&before.name, &names[0]);
+    names.contains(&before.name) || follows_adoption && !before.adopted_from.is_empty()
+}
+
+/// Returns the one of `names`, or else a copy of one, that the state records for the volume `key`.
+fn recorded_name(
+    state: &State,
+    deployment: &DeploymentName,
+    key: &str,
+    names: &[String],
+    choice: Option<VolumeChoice>,
+) -> Option<String> {
+    let is_declined = |name: &String| choice == Some(VolumeChoice::New) && *name != names[0];
+    let volumes = state.volumes.values();
+    let own: Vec<_> =
+        volumes.filter(|volume| volume.deployment == *deployment && volume.key == key).collect();
+    let is_recorded = |name: &String| own.iter().any(|volume| volume.name == *name);
+    if let Some(name) = names.iter().find(|name| is_recorded(name) && !is_declined(name)) {
+        return Some(name.clone());
+    }
+    let mut usable = own.iter().filter(|volume| !volume.removing && !is_declined(&volume.name));
+    let copy = usable.find(|volume| names.iter().any(|name| is_copy_of(&volume.name, name)))?;
+    Some(copy.name.clone())
 }
 
 /// Like [`new_volumes`], for the volumes of single replicas.
@@ -79,16 +97,13 @@ pub(super) fn new_slot_volumes(state: &State, spec: &mut DeploymentSpec) -> Vec<
         if !volume.per_replica || volume.external || !volume.is_node_local() {
             continue;
         }
-        let before = current.and_then(|it| it.spec.volumes.get(key));
-        if let Some(before) = before.filter(|it| it.name == volume.name) {
+        if let Some(before) = current.and_then(|record| record.spec.volumes.get(key))
+            && before.name == volume.name
+        {
             volume.adopted_slots.clone_from(&before.adopted_slots);
             continue;
         }
-        let users = spec.services.values().filter(|it| it.mounted_volumes().any(|it| it == key));
-        let counts = users.filter_map(|service| match service.mode {
-            ServiceMode::Replicated { replicas } => Some(replicas),
-            ServiceMode::Global => None,
-        });
+        let counts = spec.services.values().map(|service| replicas_that_mount(service, key));
         for slot in (0..counts.max().unwrap_or(0)).map(Slot::Index) {
             let name = volume.name_for(&slot);
             if state.volumes_named(&name).next().is_none() {
@@ -99,6 +114,11 @@ pub(super) fn new_slot_volumes(state: &State, spec: &mut DeploymentSpec) -> Vec<
     candidates
 }
 
+fn replicas_that_mount(service: &ServiceSpec, key: &str) -> u32 {
+    let ServiceMode::Replicated { replicas } = service.mode else { return 0 };
+    if service.mounted_volumes().any(|mounted| mounted == key) { replicas } else { 0 }
+}
+
 /// Takes over the candidates that exist. Like any volume that the manifest names, they need no flag.
 pub(super) fn adopt_slot_volumes(
     spec: &mut DeploymentSpec,
@@ -106,10 +126,9 @@ pub(super) fn adopt_slot_volumes(
     found: &Found<'_>,
 ) {
     for SlotVolume { key, slot, name } in candidates {
-        let holders = found.iter().filter(|(_, inventory)| inventory.volumes.contains_key(name));
-        if let Some(volume) = spec.volumes.get_mut(key) {
-            volume.adopted_slots.extend(holders.map(|(node, _)| (slot.clone(), node.id.clone())));
-        }
+        let Some(volume) = spec.volumes.get_mut(key) else { continue };
+        let nodes = nodes_with(found, name).into_iter();
+        volume.adopted_slots.extend(nodes.map(|node| (slot.clone(), node.id.clone())));
     }
 }
 
@@ -119,7 +138,7 @@ pub(super) fn check_permitted(
     state: &State,
     rights: &Rights,
     spec: &DeploymentSpec,
-    candidates: &BTreeMap<String, Vec<String>>,
+    candidates: &Candidates,
     choice: Option<VolumeChoice>,
 ) -> Result<(), Fault> {
     let searches = choice == Some(VolumeChoice::Adopt) && !candidates.is_empty();
@@ -132,53 +151,54 @@ pub(super) fn check_permitted(
 /// Takes over the candidates that exist, or fails if the caller has to choose first.
 pub(super) fn adopt_volumes(
     spec: &mut DeploymentSpec,
-    candidates: &BTreeMap<String, Vec<String>>,
+    candidates: &Candidates,
     found: &Found<'_>,
     choice: Option<VolumeChoice>,
 ) -> Result<(), Fault> {
     let mut offers = Vec::new();
     for (key, volume) in &mut spec.volumes {
         let names = candidates.get(key).into_iter().flatten();
-        let existing =
-            names.filter(|name| found.iter().any(|(_, it)| it.volumes.contains_key(*name)));
+        let existing = names.filter(|name| !nodes_with(found, name).is_empty());
         // The flag asks for compose's volume, even if an earlier apply has left one of ours.
         let is_second_choice =
             |name: &&String| choice == Some(VolumeChoice::Adopt) && **name == volume.name;
         let Some(name) = existing.min_by_key(is_second_choice) else { continue };
-        let holders = || found.iter().filter_map(|(node, it)| Some((node, *it.volumes.get(name)?)));
+        let nodes = nodes_with(found, name);
         // A volume named in the file is adopted without confirmation, as Docker does.
-        match (choice, holders().find(|(_, in_use)| *in_use)) {
-            _ if *name == volume.name => {}
-            (Some(VolumeChoice::New), _) => continue,
-            (None | Some(VolumeChoice::Rebind), _) => {
-                offers.extend(holders().map(|(node, _)| format!("{name} on {}", node.name)))
-            }
-            (Some(VolumeChoice::Adopt), None) => {}
-            (Some(VolumeChoice::Adopt), Some((node, _))) => {
-                let fault = Fault::new(
-                    ErrorCode::InUse,
-                    format!("a running container on {} uses volume {name}", node.name),
-                );
-                return Err(fault.with("kind", "volume").with("name", name).with(
-                    "hint",
-                    "run `docker compose down`, without --volumes, or `docker stack rm`",
-                ));
+        if *name != volume.name {
+            match choice {
+                Some(VolumeChoice::New) => continue,
+                Some(VolumeChoice::Adopt) => check_unused(found, name)?,
+                None | Some(VolumeChoice::Rebind) => {
+                    offers.extend(nodes.iter().map(|node| format!("{name} on {}", node.name)));
+                }
             }
         }
-        (volume.name, volume.adopted_from) =
-            (name.clone(), holders().map(|(node, _)| node.id.clone()).collect());
+        volume.name.clone_from(name);
+        volume.adopted_from = nodes.iter().map(|node| node.id.clone()).collect();
     }
-    if offers.is_empty() {
-        return Ok(());
-    }
-    let fault = Fault::new(
-        ErrorCode::AlreadyExists,
-        format!("Compose or Swarm left data of this project: {}", offers.join(", ")),
-    );
-    Err(fault.with("kind", "volume").with(
-        "hint",
-        "--adopt-volumes takes it over; --new-volumes starts empty and leaves it alone",
-    ))
+    if offers.is_empty() { Ok(()) } else { Err(choice_needed(&offers)) }
+}
+
+fn nodes_with<'a>(found: &Found<'a>, volume: &str) -> Vec<&'a Node> {
+    let with_volume = found.iter().filter(|(_, inventory)| inventory.volumes.contains_key(volume));
+    with_volume.map(|(node, _)| *node).collect()
+}
+
+fn check_unused(found: &Found<'_>, volume: &str) -> Result<(), Fault> {
+    let user = found.iter().find(|(_, inventory)| inventory.volumes.get(volume) == Some(&true));
+    let Some((node, _)) = user else { return Ok(()) };
+    let message = format!("a running container on {} uses volume {volume}", node.name);
+    Err(Fault::new(ErrorCode::InUse, message)
+        .with("kind", "volume")
+        .with("name", volume)
+        .with("hint", "run `docker compose down`, without --volumes, or `docker stack rm`"))
+}
+
+fn choice_needed(offers: &[String]) -> Fault {
+    let message = format!("Compose or Swarm left data of this project: {}", offers.join(", "));
+    let hint = "--adopt-volumes takes it over; --new-volumes starts empty and leaves it alone";
+    Fault::new(ErrorCode::AlreadyExists, message).with("kind", "volume").with("hint", hint)
 }
 
 /// Returns true for `--adopt-volumes` if no volume of `spec` is adopted, by this apply or an earlier
@@ -202,57 +222,38 @@ pub(super) fn nothing_to_adopt(
     deployment: &DeploymentName,
     found: &Found<'_>,
 ) -> Fault {
-    let has_own = state.volumes.values().any(|it| it.deployment == *deployment && !it.removing);
-    let volumes = || {
-        found.iter().flat_map(|(node, all)| all.compose_volumes.iter().map(|it| (&node.name, it)))
-    };
     let mut message = format!("--adopt-volumes found no volume to take over for \"{deployment}\"");
-    let listed: Vec<_> = volumes().map(|(host, it)| format!("{} on {host}", it.name)).collect();
-    if !listed.is_empty() {
-        message += &format!("; volumes with the same keys: {}", listed.join(", "));
+    let mut similar = Vec::new();
+    for (node, inventory) in found {
+        for volume in &inventory.compose_volumes {
+            similar.push(format!("{} on {}", volume.name, node.name));
+        }
     }
-    let silent = state.nodes.values().filter(|it| !found.iter().any(|(node, _)| node.id == it.id));
-    let silent: Vec<_> = silent.map(|it| it.name.as_str()).collect();
+    if !similar.is_empty() {
+        message += &format!("; volumes with the same keys: {}", similar.join(", "));
+    }
+    let has_answered = |node: &Node| found.iter().any(|(answered, _)| answered.id == node.id);
+    let silent = state.nodes.values().filter(|node| !has_answered(node));
+    let silent: Vec<_> = silent.map(|node| node.name.as_str()).collect();
     if !silent.is_empty() {
         message += &format!("; not searched: {}", silent.join(", "));
     }
-    let hint = match volumes().next() {
-        None => "apply without the flag to start with empty volumes".to_owned(),
-        Some((_, ComposeVolume { name, key, .. })) if has_own => format!(
-            "{deployment} has volumes of its own already; to switch, write `name: {name}` under \
-             volumes.{key}"
-        ),
-        Some((_, ComposeVolume { name, project, key })) => format!(
-            "apply with `--name {project} --adopt-volumes`, or write `name: {name}` under \
-             volumes.{key}"
-        ),
-    };
+    let first = found.iter().find_map(|(_, inventory)| inventory.compose_volumes.first());
+    let hint = adoption_hint(state, deployment, first);
     Fault::new(ErrorCode::NotFound, message).with("kind", "volume").with("hint", hint)
 }
 
-/// Volumes and host paths, each with the removed node that had it.
-pub(super) type GivenUp = Vec<(String, NodeId)>;
-
-/// Returns the data of removed nodes that the caller's choice gives up, and warns of each.
-pub(super) fn given_up(
+fn adoption_hint(
     state: &State,
     deployment: &DeploymentName,
-    choice: Option<VolumeChoice>,
-    warnings: &mut Vec<Warning>,
-) -> GivenUp {
-    let is_given_up = |lost: &LostData| match choice {
-        Some(VolumeChoice::New) => true,
-        Some(VolumeChoice::Rebind) => state.current(deployment).is_some_and(|current| {
-            current.spec.bound_paths().values().any(|at| lost.name.starts_with(&at.directory))
-        }),
-        Some(VolumeChoice::Adopt) | None => false,
+    similar: Option<&ComposeVolume>,
+) -> String {
+    let Some(ComposeVolume { name, project, key }) = similar else {
+        return "apply without the flag to start with empty volumes".to_owned();
     };
-    let lost = choice.into_iter().flat_map(|_| state.lost_data());
-    let lost = lost.filter(|it| it.deployment == *deployment && is_given_up(it));
-    let given_up: GivenUp = lost.map(|it| (it.name, it.node)).collect();
-    warnings.extend(given_up.iter().map(|(name, node)| {
-        let message = format!("{name} of the removed node {} is given up", host_of(state, node));
-        Fault::new(ErrorCode::VolumeWaiting, message).with("volume", name)
-    }));
-    given_up
+    let edit = format!("write `name: {name}` under volumes.{key}");
+    if state.volumes.values().any(|volume| volume.deployment == *deployment && !volume.removing) {
+        return format!("{deployment} has volumes of its own already; to switch, {edit}");
+    }
+    format!("apply with `--name {project} --adopt-volumes`, or {edit}")
 }

@@ -1,9 +1,9 @@
 //! Checks an apply against the containers that write to its data, by the rule that nodes apply
 //! before each start ([`jaco_state::ownership`]), and against data that is on different nodes.
 
-use super::existing_data::Found;
-use jaco_endpoints::view::{PlanView, ReplicaAction, Warning};
-use jaco_inspect::{Inventory, InventoryRequest};
+use crate::decision::Findings;
+use crate::inventory::{Found, Inventory, InventoryRequest};
+use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec, bound_device};
@@ -18,7 +18,7 @@ const SLOTS_MAX: u32 = 16;
 
 /// The other writers of a deployment's data.
 #[derive(Debug, Default)]
-pub(super) struct Writers {
+pub(crate) struct Writers {
     /// Foreign containers, which an apply must not start beside.
     foreign: Vec<Fault>,
     /// Containers of another deployment from the same project directory.
@@ -40,19 +40,25 @@ impl Writers {
         found: &Found<'_>,
     ) -> Result<Writers, Fault> {
         let mut writers = Writers::default();
-        let present: Vec<_> = found.iter().map(|(node, it)| all_writers(state, node, it)).collect();
+        let present: Vec<_> =
+            found.iter().map(|(node, inventory)| all_writers(state, node, inventory)).collect();
         for service in spec.services.values() {
             let nodes = candidate_nodes(state, spec, service, found)?;
             for ((node, inventory), present) in found.iter().zip(&present) {
-                let is_candidate = nodes.as_ref().is_none_or(|it| it.contains(&node.id));
+                let is_candidate = nodes.as_ref().is_none_or(|nodes| nodes.contains(&node.id));
                 if !is_candidate || !service.placement.admits(node) {
                     continue;
                 }
                 for slot in &slots(spec, service, node) {
                     let user = DataUser { spec, service, slot };
                     let container = planned_container(user, inventory);
-                    let (node, current) = (&node.id, Some(spec));
-                    let claim = Claim { state, node, user, current, container: &container };
+                    let claim = Claim {
+                        state,
+                        node: &node.id,
+                        user,
+                        current: Some(spec),
+                        container: &container,
+                    };
                     for overlap in claim.overlaps(present) {
                         writers.add(&claim, &overlap, directory);
                     }
@@ -63,9 +69,9 @@ impl Writers {
     }
 
     fn add(&mut self, claim: &Claim<'_>, overlap: &Overlap<'_>, directory: &str) {
-        let (state, DataUser { spec, service, .. }) = (claim.state, claim.user);
+        let DataUser { spec, service, .. } = claim.user;
         let mut fault = claim.in_use(overlap).with("service", &service.name);
-        let instance = overlap.writer.instance.as_ref().map(|id| state.instances.get(id));
+        let instance = overlap.writer.instance.as_ref().map(|id| claim.state.instances.get(id));
         let name = &service.name;
         if overlap.access == Access::Wait {
             self.waiting.insert(name.clone());
@@ -99,31 +105,28 @@ impl Writers {
         }
     }
 
-    /// Returns the warnings of an apply, or the reason to reject it. `shares_data` is the caller's
-    /// consent to a second deployment on the data of one project.
-    pub(super) fn admit(self, shares_data: bool) -> Result<Vec<Warning>, Fault> {
-        if let Some(fault) = self.foreign.into_iter().next() {
-            return Err(fault);
+    /// Adds the writers to `findings`, and returns the services that wait for one. `shares_data` is
+    /// the caller's consent to a second deployment on the data of one project.
+    pub(crate) fn report(
+        self,
+        shares_data: bool,
+        findings: &mut Findings,
+    ) -> BTreeSet<ServiceName> {
+        for fault in self.foreign {
+            findings.object(fault);
         }
-        match self.same_project.first().filter(|_| !shares_data) {
-            Some(fault) => Err(fault.clone().with(
-                "hint",
-                "give this deployment data of its own, or delete the other; --yes lets both write",
-            )),
-            None => Ok([self.same_project, self.warnings].concat()),
+        if !shares_data {
+            findings.objections.extend(self.same_project.first().map(sharing_question));
         }
+        findings.warn(self.same_project);
+        findings.warn(self.warnings);
+        self.waiting
     }
+}
 
-    /// Adds everything to a plan as warnings, and the waits as downtime of unknown length.
-    pub(super) fn annotate(self, plan: &mut PlanView) {
-        for change in plan.changes.iter_mut().filter(|change| change.action != ReplicaAction::Keep)
-        {
-            if self.waiting.contains(&ServiceName::new(&change.service)) {
-                (change.expected_downtime_seconds, plan.expected_downtime_seconds) = (None, None);
-            }
-        }
-        plan.warnings.extend([self.foreign, self.same_project, self.warnings].concat());
-    }
+fn sharing_question(overlap: &Fault) -> Fault {
+    let hint = "give this deployment data of its own, or delete the other; --yes lets both write";
+    overlap.clone().with("hint", hint)
 }
 
 /// Returns the question to the nodes, which is empty if no service writes data.
@@ -135,12 +138,14 @@ pub(super) fn request(state: &State, spec: &DeploymentSpec) -> InventoryRequest 
             request.sources.extend(mounts.iter().map(|mount| lookup_name(spec, mount)));
         }
         if state.nodes.len() > 1 {
-            let folders = service.container.mounts.iter().filter_map(Mount::host_directory);
-            request.paths.extend(folders.map(str::to_owned));
+            let directories = service.container.mounts.iter().filter_map(Mount::host_directory);
+            request.paths.extend(directories.map(str::to_owned));
         }
     }
-    let cluster = state.cluster.as_ref().filter(|_| request != InventoryRequest::default());
-    request.writers_beside = cluster.map(|it| it.cluster_id.to_string());
+    if !request.is_empty() {
+        request.writers_beside =
+            state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string());
+    }
     request
 }
 
@@ -150,7 +155,7 @@ fn slots(spec: &DeploymentSpec, service: &ServiceSpec, node: &Node) -> Vec<Slot>
         return vec![Slot::Node(node.name.clone())];
     };
     let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));
-    let differs = service.container.expands_mounts || volumes.any(|it| it.per_replica);
+    let differs = service.container.expands_mounts || volumes.any(|volume| volume.per_replica);
     let limit = if differs { SLOTS_MAX } else { 1 };
     (0..replicas.min(limit)).map(Slot::Index).collect()
 }
@@ -158,7 +163,7 @@ fn slots(spec: &DeploymentSpec, service: &ServiceSpec, node: &Node) -> Vec<Slot>
 /// Returns the source of a mount, or the directory that its volume binds, since that volume may not
 /// exist yet.
 fn lookup_name(spec: &DeploymentSpec, mount: &DataMount) -> String {
-    let volume = spec.volumes.values().find(|it| it.name == mount.source);
+    let volume = spec.volumes.values().find(|volume| volume.name == mount.source);
     let option = |key| volume?.driver_opts.get(key).map(String::as_str);
     bound_device(option("o"), option("device")).map_or_else(|| mount.source.clone(), normalise_path)
 }
@@ -168,8 +173,9 @@ fn planned_container(user: DataUser<'_>, inventory: &Inventory) -> Writer {
     // An older daemon resolves nothing, and a newer one omits sockets.
     if let Some(real_paths) = &inventory.real_paths {
         mounts.retain_mut(|mount| {
-            let real = real_paths.get(&lookup_name(user.spec, mount));
-            real.map(|real| mount.real.clone_from(real)).is_some()
+            let Some(real) = real_paths.get(&lookup_name(user.spec, mount)) else { return false };
+            mount.real.clone_from(real);
+            true
         });
     }
     Writer { mounts, ..Writer::default() }
@@ -177,8 +183,9 @@ fn planned_container(user: DataUser<'_>, inventory: &Inventory) -> Writer {
 
 /// Returns the writers in a node's engine, and the instances that have no container yet.
 fn all_writers(state: &State, node: &Node, inventory: &Inventory) -> Vec<Writer> {
-    let listed: BTreeSet<_> = inventory.writers.iter().flat_map(|it| &it.instance).collect();
-    let unlisted = state.instances_on(&node.id).filter(|it| !listed.contains(&it.id));
+    let listed: BTreeSet<_> =
+        inventory.writers.iter().flat_map(|writer| &writer.instance).collect();
+    let unlisted = state.instances_on(&node.id).filter(|instance| !listed.contains(&instance.id));
     let unlisted = unlisted.filter_map(|instance| Writer::of(state, instance));
     inventory.writers.iter().cloned().chain(unlisted).collect()
 }
@@ -190,25 +197,32 @@ fn candidate_nodes(
     service: &ServiceSpec,
     found: &Found<'_>,
 ) -> Result<Option<BTreeSet<NodeId>>, Fault> {
-    let mut locations = BTreeMap::new();
-    let deployment = state.deployments.get(&spec.name);
-    let replicas = match (service.mode, deployment) {
+    let replicas = match (service.mode, state.deployments.get(&spec.name)) {
         (ServiceMode::Global, _) => None,
         (_, Some(deployment)) => state.wanted_replicas(deployment, service),
         (ServiceMode::Replicated { replicas }, None) => Some(replicas),
     };
-    if replicas == Some(1) {
-        locations = state.nodes_with_data(spec, service);
-        for folder in service.local_directories() {
-            if let Some(nodes) = nodes_with_content(state, service, folder, found) {
-                locations.entry(folder.to_owned()).or_insert(nodes);
-            }
+    if replicas != Some(1) {
+        return Ok(None);
+    }
+    let mut locations = state.nodes_with_data(spec, service);
+    for directory in service.local_directories() {
+        if let Some(nodes) = nodes_with_content(state, service, directory, found) {
+            locations.entry(directory.to_owned()).or_insert(nodes);
         }
     }
-    let common = locations.values().cloned().reduce(|a, b| &a & &b);
-    if common.as_ref().is_none_or(|nodes| !nodes.is_empty()) {
-        return Ok(common);
+    let common = locations.values().cloned().reduce(|common, nodes| &common & &nodes);
+    if common.as_ref().is_some_and(BTreeSet::is_empty) {
+        return Err(scattered_data(state, service, &locations));
     }
+    Ok(common)
+}
+
+fn scattered_data(
+    state: &State,
+    service: &ServiceSpec,
+    locations: &BTreeMap<String, BTreeSet<NodeId>>,
+) -> Fault {
     let place = |(name, nodes): (&String, &BTreeSet<NodeId>)| {
         let hosts: Vec<_> = nodes.iter().map(|node| host_of(state, node)).collect();
         format!("{name} is on {}", hosts.join(" and "))
@@ -217,10 +231,10 @@ fn candidate_nodes(
     let message = format!("no node has all the data of {}: {places}", service.name);
     let hint = "mount them in separate services; or copy the data to one node, remove the other \
                 volume with `jaco volume rm`, and place the service there with `placement: hosts`";
-    Err(Fault::new(ErrorCode::ValidationFailed, message)
+    Fault::new(ErrorCode::ValidationFailed, message)
         .with("reason", "conflict")
         .with("service", &service.name)
-        .with("hint", hint))
+        .with("hint", hint)
 }
 
 /// Returns the nodes that may have a directory, if it has content on a node that can run the
@@ -228,13 +242,17 @@ fn candidate_nodes(
 fn nodes_with_content(
     state: &State,
     service: &ServiceSpec,
-    folder: &str,
+    directory: &str,
     found: &Found<'_>,
 ) -> Option<BTreeSet<NodeId>> {
     let mut admitted = found.iter().filter(|(node, _)| service.placement.admits(node));
-    admitted.find(|(_, it)| it.has_content(folder))?;
+    if !admitted.any(|(_, inventory)| inventory.has_content(directory)) {
+        return None;
+    }
     let lacks = |id: &NodeId| {
-        found.iter().any(|(node, it)| node.id == *id && it.paths.get(folder) == Some(&false))
+        found.iter().any(|(node, inventory)| {
+            node.id == *id && inventory.paths.get(directory) == Some(&false)
+        })
     };
     Some(state.nodes.keys().filter(|id| !lacks(id)).cloned().collect())
 }
@@ -242,29 +260,37 @@ fn nodes_with_content(
 /// Returns true if the service already has a replica that has written to the source of `mount`.
 fn has_started(claim: &Claim<'_>, mount: &DataMount) -> bool {
     let key = (claim.user.spec.name.clone(), claim.user.service.name.clone());
-    let started =
-        claim.state.instances_of_service(&key).filter(|it| it.status.started_at.is_some());
-    let mut mounts =
-        started.filter_map(|it| DataUser::of(claim.state, it)).flat_map(|it| it.mounts());
-    mounts.any(|it| it.source == mount.source)
+    let instances = claim.state.instances_of_service(&key);
+    let started = instances.filter(|instance| instance.status.started_at.is_some());
+    let mut users = started.filter_map(|instance| DataUser::of(claim.state, instance));
+    users.any(|user| mounts_source(user, mount))
+}
+
+fn mounts_source(user: DataUser<'_>, mount: &DataMount) -> bool {
+    user.mounts().iter().any(|own| own.source == mount.source)
 }
 
 /// Returns true if the claim would start to share data only because one project is applied under
 /// two names.
 fn is_second_copy(claim: &Claim<'_>, mount: &DataMount, other: &Instance, directory: &str) -> bool {
-    let (state, DataUser { spec, service, slot }) = (claim.state, claim.user);
+    let state = claim.state;
+    let DataUser { spec, service, slot } = claim.user;
     let shares_already = state.current(&spec.name).is_some_and(|record| {
         let spec = &*record.spec;
-        let mut mounts =
-            spec.services.values().flat_map(|service| DataUser { spec, service, slot }.mounts());
-        mounts.any(|it| it.source == mount.source)
+        spec.services.values().any(|service| mounts_source(DataUser { spec, service, slot }, mount))
     });
-    let origin = state.deployments.get(&other.deployment).map(|it| Path::new(&it.origin.directory));
-    let is_same_directory = !directory.is_empty() && origin == Some(Path::new(directory));
-    let is_project_path = !directory.is_empty() && Path::new(&mount.source).starts_with(directory);
+    if shares_already || directory.is_empty() {
+        return false;
+    }
+    let is_same_directory = state
+        .deployments
+        .get(&other.deployment)
+        .is_some_and(|deployment| Path::new(&deployment.origin.directory) == Path::new(directory));
+    let is_project_path = Path::new(&mount.source).starts_with(directory);
     let is_same_service = other.service == service.name;
-    // The last case is one directory under two names.
-    !shares_already
-        && (is_same_directory && (is_project_path || is_same_service)
-            || is_project_path && is_same_service)
+    if is_same_directory {
+        return is_project_path || is_same_service;
+    }
+    // One directory may have two names.
+    is_project_path && is_same_service
 }

@@ -3,15 +3,13 @@
 //! After a restore the data is not under the name that the manifest gives its volume. A new cluster
 //! would create that volume, and start on it.
 
-use super::adoption::SlotVolume;
-use super::existing_data::Found;
+use super::adoption::{Candidates, SlotVolume};
+use crate::inventory::{Found, LeftVolume};
 use jaco_endpoints::view::VolumeChoice;
-use jaco_inspect::LeftVolume;
 use jaco_model::entity::Node;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, name};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 /// A copy whose marker does not say that it was replaced, and its node.
 type Current<'a> = (&'a Node, &'a LeftVolume);
@@ -20,7 +18,7 @@ type Current<'a> = (&'a Node, &'a LeftVolume);
 /// gets a copy is no longer one of the `candidates`.
 pub(super) fn adopt(
     spec: &mut DeploymentSpec,
-    candidates: &mut BTreeMap<String, Vec<String>>,
+    candidates: &mut Candidates,
     found: &Found<'_>,
     choice: Option<VolumeChoice>,
 ) -> Result<(), Fault> {

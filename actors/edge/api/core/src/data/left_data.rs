@@ -9,9 +9,8 @@
 //!
 //! These are no errors, because a new name is also the usual way to start afresh.
 
-use super::existing_data::Found;
+use crate::inventory::{Found, Inventory, InventoryRequest, LeftVolume};
 use jaco_endpoints::view::{ProjectFiles, VolumeChoice, Warning};
-use jaco_inspect::{Inventory, InventoryRequest, LeftVolume};
 use jaco_model::data::{DataSource, declared_parts, is_mounted};
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
@@ -157,7 +156,8 @@ impl<'a> DataChange<'a> {
         if self.current.is_some() {
             return Vec::new();
         }
-        let (state, own) = (self.state, &self.spec.name);
+        let state = self.state;
+        let own = &self.spec.name;
         let mut sources = Vec::new();
         for volume in state.volumes.values().filter(|volume| !volume.removing) {
             let has_same_key = matches!(&part.kind, PartKind::Volume(key) if *key == volume.key);
@@ -171,13 +171,13 @@ impl<'a> DataChange<'a> {
             }
         }
         // The paths of a project have a check of their own.
-        let is_of_project = |folder: &str| {
+        let is_of_project = |directory: &str| {
             let mut paths = self.project.paths.keys();
-            paths.any(|path| !path.starts_with('/') && Path::new(folder).ends_with(path))
+            paths.any(|path| !path.starts_with('/') && Path::new(directory).ends_with(path))
         };
-        for (_, folder) in state.directories_of_members() {
-            if folder.deployment == *own && !is_of_project(&folder.path) {
-                sources.push(DataSource::Directory(folder.path.clone()));
+        for (_, directory) in state.directories_of_members() {
+            if directory.deployment == *own && !is_of_project(&directory.path) {
+                sources.push(DataSource::Directory(directory.path.clone()));
             }
         }
         sources.retain(|source| !is_mounted(self.spec, source));
@@ -218,7 +218,7 @@ fn only_in(spec: &DeploymentSpec, other: Option<&DeploymentSpec>) -> Vec<(Part, 
 }
 
 /// Returns true if a node has the volume, or content in the directory.
-pub(super) fn has_data(inventory: &Inventory, source: &DataSource) -> bool {
+pub(crate) fn has_data(inventory: &Inventory, source: &DataSource) -> bool {
     match source {
         DataSource::Volume { name, .. } => inventory.volumes.contains_key(name),
         DataSource::Directory(path) => inventory.has_content(path),
@@ -231,8 +231,8 @@ fn places(found: &Found<'_>, source: &DataSource) -> BTreeSet<String> {
     let (DataSource::Volume { name, .. } | DataSource::Directory(name)) = source else {
         return BTreeSet::new();
     };
-    let holders = found.iter().filter(|(_, inventory)| has_data(inventory, source));
-    holders.map(|(node, _)| format!("{name} on {}", node.name)).collect()
+    let with_data = found.iter().filter(|(_, inventory)| has_data(inventory, source));
+    with_data.map(|(node, _)| format!("{name} on {}", node.name)).collect()
 }
 
 /// Like [`places`], for the volumes that the nodes have listed.

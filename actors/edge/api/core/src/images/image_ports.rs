@@ -1,52 +1,72 @@
 //! Gives each route from labels that name no port the port that follows from its image.
 
-use crate::cluster_handle::Cluster;
-use jaco_endpoints::view::{ProjectFiles, Warning};
-use jaco_images::WantedImage;
+use super::Pins;
+use crate::decision::Findings;
+use crate::facts::{Facts, Need, PortQuery, Undecided};
+use jaco_endpoints::view::Warning;
 use jaco_manifest::ImagePort;
-use jaco_model::command::ApplyDeployment;
-use jaco_model::spec::{Maintenance, RouteSpec};
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::spec::{DeploymentSpec, Maintenance, RouteSpec};
+use jaco_model::{ErrorCode, Fault, Millis, ServiceName};
 use jaco_state::State;
 
-/// Replaces the provisional ports of `routes`. A plan does not fetch images.
-pub(super) async fn resolve(
-    cluster: &Cluster,
-    state: &State,
-    command: &mut ApplyDeployment,
+/// Replaces the provisional ports of `routes`.
+pub(crate) fn resolve_ports(
+    facts: &Facts,
+    spec: &mut DeploymentSpec,
+    pins: &Pins,
     routes: &[ImagePort],
-    (caller, may_fetch): (&ProjectFiles, bool),
-) -> Result<Vec<Warning>, Fault> {
-    let (spec, mut warnings) = (&mut command.spec, Vec::new());
-    let current = state.current(&spec.name);
+    findings: &mut Findings,
+) -> Result<(), Undecided> {
+    let images = pins.by_service();
+    let mut targets = Vec::new();
+    let mut queries = Vec::new();
     for open in routes {
-        let is_it = |it: &RouteSpec| (&it.domain, &it.path) == (&open.domain, &open.path);
-        let Some(route) = spec.routes.iter_mut().find(|it| is_it(it)) else { continue };
-        let Some(name) = route.target.as_ref().map(|it| &it.service) else { continue };
-        let Some((service, pin)) = spec.services.get(name).zip(command.images.get(name)) else {
-            continue;
-        };
-        let deployed =
-            current.and_then(|it| it.spec.routes.iter().find(|it| is_it(it))?.target.as_ref());
-        let deployed = deployed.filter(|it| it.service == *name).map(|it| it.port);
-        let (policy, platform) =
-            (service.container.pull_policy, service.container.platform.clone());
-        let image = WantedImage { pin: pin.clone(), policy, platform };
-        let exposed = match cluster.images.exposed_ports(&spec.name, image, caller, may_fetch).await
-        {
-            Err(fault) if may_fetch && deployed.is_none() => {
-                let hint = format!(
-                    "the route {} needs its EXPOSE, or {}",
-                    open.domain,
-                    open.default.setting()
-                );
-                return Err(fault.with("service", name).with("hint", hint));
-            }
-            exposed => exposed.ok().flatten(),
-        };
-        warnings.extend(settle(route, open, exposed.as_deref(), deployed));
+        let route = spec.routes.iter().find(|route| is_meant(open, route));
+        let Some(target) = route.and_then(|route| route.target.as_ref()) else { continue };
+        let Some(service) = spec.services.get(&target.service) else { continue };
+        let Some(pin) = images.get(&target.service) else { continue };
+        targets.push((open, target.service.clone()));
+        queries.push(PortQuery {
+            pin: pin.clone(),
+            policy: service.container.pull_policy,
+            platform: service.container.platform.clone(),
+        });
     }
-    Ok(warnings)
+    let answers = facts.exposed_ports.get_all(&queries, Need::ExposedPorts)?;
+    for ((open, service), answer) in targets.into_iter().zip(answers) {
+        let deployed = deployed_port(&facts.state, spec, open, &service);
+        let exposed = match answer {
+            Ok(exposed) => exposed.as_deref(),
+            Err(_) if deployed.is_some() => None,
+            Err(fault) => return Err(unreadable_image(fault.clone(), open, &service).into()),
+        };
+        if let Some(route) = spec.routes.iter_mut().find(|route| is_meant(open, route)) {
+            findings.warn(settle(route, open, exposed, deployed));
+        }
+    }
+    Ok(())
+}
+
+fn is_meant(open: &ImagePort, route: &RouteSpec) -> bool {
+    route.domain == open.domain && route.path == open.path
+}
+
+/// Returns the port that the route has in the current revision, if it leads to the same service.
+fn deployed_port(
+    state: &State,
+    spec: &DeploymentSpec,
+    open: &ImagePort,
+    service: &ServiceName,
+) -> Option<u16> {
+    let route =
+        state.current(&spec.name)?.spec.routes.iter().find(|route| is_meant(open, route))?;
+    let target = route.target.as_ref()?;
+    if target.service == *service { Some(target.port) } else { None }
+}
+
+fn unreadable_image(fault: Fault, open: &ImagePort, service: &ServiceName) -> Fault {
+    let hint = format!("the route {} needs its EXPOSE, or {}", open.domain, open.default.setting());
+    fault.with("service", service).with("hint", hint)
 }
 
 /// Sets the port of one route. `exposed` is `None` if the image could not be read.
@@ -71,9 +91,9 @@ fn settle(
             return None;
         }
         (Some(None), _) => {
-            let (retry_after, allow) = (Millis::secs(300), Vec::new());
+            let retry_after = Millis::secs(300);
             route.options.maintenance =
-                Some(Maintenance { status: 503, retry_after, body: None, allow });
+                Some(Maintenance { status: 503, retry_after, body: None, allow: Vec::new() });
             route.target = None;
             "responds with 503, because neither the service nor its image exposes a port".to_owned()
         }
@@ -82,7 +102,8 @@ fn settle(
             format!("is given port {} until its image is on a node", target.port)
         }
     };
-    let (ImagePort { domain, path, .. }, setting) = (open, open.default.setting());
+    let ImagePort { domain, path, default } = open;
+    let setting = default.setting();
     let message = format!("services.{service}: the route {domain}{path} {problem}; set {setting}");
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("service", service))
 }
@@ -113,8 +134,8 @@ mod tests {
             let mut route =
                 RouteSpec { target, ..jaco_fixtures::route("a.example", "", TlsMode::Off) };
             let open = ImagePort { domain: route.domain.clone(), path: String::new(), default };
-            let said = settle(&mut route, &open, exposed, deployed).map(|it| it.message);
-            assert_eq!(route.target.map(|it| it.port), port, "{open:?} {exposed:?}");
+            let said = settle(&mut route, &open, exposed, deployed).map(|warning| warning.message);
+            assert_eq!(route.target.map(|target| target.port), port, "{open:?} {exposed:?}");
             assert_eq!(route.options.maintenance.is_some(), port.is_none());
             assert_eq!(said.is_none(), warning.is_empty(), "{said:?}");
             assert!(said.unwrap_or_default().contains(warning));

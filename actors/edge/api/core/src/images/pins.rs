@@ -1,7 +1,9 @@
 //! Pins the images of an apply to digests, and selects those that other nodes will need.
 
+use super::platform;
+use crate::facts::{Facts, FoundImage, ImageQuery, Need, Undecided};
 use jaco_endpoints::view::{EngineImage, ProjectFiles, ResolveImage, Warning};
-use jaco_images::{Lookup, ResolvedImage};
+use jaco_model::access::Rights;
 use jaco_model::entity::ImagePin;
 use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName, level};
@@ -9,108 +11,148 @@ use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The image of each service.
+#[derive(Clone, Debug)]
+pub struct Pins {
+    found: BTreeMap<ServiceName, FoundImage>,
+    /// The caller's images and credentials.
+    pub caller: Arc<ProjectFiles>,
+}
+
+/// Resolves the image of each service, and checks that a caller with `rights` may use it.
+pub fn pin(
+    facts: &Facts,
+    rights: &Rights,
+    spec: &DeploymentSpec,
+    caller: &Arc<ProjectFiles>,
+    when: ResolveImage,
+) -> Result<Pins, Undecided> {
+    let state = &*facts.state;
+    let lookups = lookups(state, spec, when, caller);
+    let mut answers = Vec::new();
+    for (index, (service, query)) in lookups.iter().enumerate() {
+        let Some(answer) = facts.images.get(query) else {
+            let open = lookups[index..].iter().map(|(_, query)| query.clone());
+            return Err(Need::Images(open.collect()).into());
+        };
+        let image = answer.clone().map_err(|fault| fault.with("service", service))?;
+        answers.push((query.clone(), image));
+    }
+    let pins = Pins::new(state, spec, when, answers, caller.clone());
+    // A build is checked by the state machine, once it is stored.
+    let mut pulled = pins.by_service();
+    pulled.retain(|_, pin| !pin.local);
+    state.check_pins(rights, &spec.name, &pulled)?;
+    Ok(pins)
+}
+
 /// Returns each reference that has to be resolved, once, with the first service that needs it.
-pub(super) fn lookups<'a>(
+fn lookups<'a>(
     state: &State,
     spec: &'a DeploymentSpec,
     when: ResolveImage,
     caller: &ProjectFiles,
-) -> Vec<(&'a ServiceName, Lookup)> {
+) -> Vec<(&'a ServiceName, ImageQuery)> {
     let mut lookups = Vec::new();
     for (name, service) in &spec.services {
-        let lookup = lookup(state, spec, service, when);
-        if kept(&lookup, when, caller).is_none()
-            && !lookups.iter().any(|(_, it)| is_same(it, &lookup))
-        {
-            lookups.push((name, lookup));
+        let query = query(state, spec, service, when);
+        let is_listed = lookups.iter().any(|(_, listed)| is_same(listed, &query));
+        if kept(&query, when, caller).is_none() && !is_listed {
+            lookups.push((name, query));
         }
     }
     lookups
 }
 
-fn lookup(
+fn query(
     state: &State,
     spec: &DeploymentSpec,
     service: &ServiceSpec,
     when: ResolveImage,
-) -> Lookup {
+) -> ImageQuery {
     let container = &service.container;
     let current = state.current(&spec.name).and_then(|record| record.images.get(&service.name));
-    Lookup {
+    ImageQuery {
         reference: container.image.clone(),
         policy: if when == ResolveImage::Never { PullPolicy::Never } else { container.pull_policy },
         platform: container.platform.clone(),
         current: current.filter(|pin| pin.reference == container.image).cloned(),
-        logins: Vec::new(),
     }
 }
 
 /// Returns the current pin if it stays without a look-up.
-fn kept<'a>(lookup: &'a Lookup, when: ResolveImage, caller: &ProjectFiles) -> Option<&'a ImagePin> {
-    let is_built = caller.images.get(&lookup.reference).is_some_and(|it| it.built);
-    lookup.current.as_ref().filter(|_| when != ResolveImage::Always && !is_built)
+fn kept<'a>(
+    query: &'a ImageQuery,
+    when: ResolveImage,
+    caller: &ProjectFiles,
+) -> Option<&'a ImagePin> {
+    let is_built = caller.images.get(&query.reference).is_some_and(|image| image.built);
+    if when == ResolveImage::Always || is_built {
+        return None;
+    }
+    query.current.as_ref()
 }
 
-fn is_same(a: &Lookup, b: &Lookup) -> bool {
-    (&a.reference, a.policy, &a.platform) == (&b.reference, b.policy, &b.platform)
-}
-
-/// The image of each service.
-pub(super) struct Pins {
-    found: BTreeMap<ServiceName, ResolvedImage>,
-    pub(super) caller: Arc<ProjectFiles>,
+fn is_same(one: &ImageQuery, other: &ImageQuery) -> bool {
+    one.reference == other.reference && one.policy == other.policy && one.platform == other.platform
 }
 
 impl Pins {
     /// Gives each service its image from the `answers` to [`lookups`].
-    pub(super) fn new(
+    fn new(
         state: &State,
         spec: &DeploymentSpec,
         when: ResolveImage,
-        mut answers: Vec<(Lookup, ResolvedImage)>,
+        mut answers: Vec<(ImageQuery, FoundImage)>,
         caller: Arc<ProjectFiles>,
     ) -> Pins {
         let mut found = BTreeMap::new();
         for (name, service) in &spec.services {
-            let lookup = lookup(state, spec, service, when);
-            if let Some(pin) = kept(&lookup, when, &caller) {
+            let query = query(state, spec, service, when);
+            if let Some(pin) = kept(&query, when, &caller) {
                 found.insert(name.clone(), pin.clone().into());
-            } else if let Some((_, answer)) = answers.iter_mut().find(|it| is_same(&it.0, &lookup))
-            {
-                // Only the first service carries the warning and the credential.
-                let mut image = std::mem::replace(answer, answer.pin.clone().into());
-                let pin = &mut image.pin;
-                if pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
-                    let built = built_variants(&caller, pin);
-                    pin.variants = built.map(|(_, it)| (it.arch.clone(), it.id.clone())).collect();
-                    if pin.variants.is_empty() {
-                        pin.variants = known_variants(state, lookup.current.as_ref(), &pin.digest);
-                    }
-                }
-                found.insert(name.clone(), image);
+                continue;
             }
+            let answer = answers.iter_mut().find(|(asked, _)| is_same(asked, &query));
+            let Some((_, answer)) = answer else { continue };
+            // Only the first service carries the warning and the credential.
+            let mut image = std::mem::replace(answer, answer.pin.clone().into());
+            if image.pin.local && state.feature_level() >= level::IMAGE_VARIANTS {
+                image.pin.variants = variants(state, &caller, &image.pin, query.current.as_ref());
+            }
+            found.insert(name.clone(), image);
         }
         Pins { found, caller }
     }
 
-    pub(super) fn by_service(&self) -> BTreeMap<ServiceName, ImagePin> {
-        self.found.iter().map(|(name, it)| (name.clone(), it.pin.clone())).collect()
+    pub fn by_service(&self) -> BTreeMap<ServiceName, ImagePin> {
+        self.found.iter().map(|(name, image)| (name.clone(), image.pin.clone())).collect()
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = Warning> {
+    /// Rejects a built image that none of its service's nodes can run.
+    pub fn check_platforms(&self, state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
+        platform::check(state, spec, &self.by_service(), &self.caller)
+    }
+
+    /// Warns of the images that are not those of their registries.
+    pub fn warnings(&self) -> impl Iterator<Item = Warning> {
         self.found
             .iter()
-            .filter_map(|(name, it)| Some(warning(name, &it.pin, it.warning.as_ref()?)))
+            .filter_map(|(name, image)| Some(warning(name, &image.pin, image.warning.as_ref()?)))
     }
 
     /// Returns the images that other nodes may need, each with a service that has its placement.
-    pub(super) fn to_share<'a>(
+    pub fn to_share<'a>(
         &self,
         level: u32,
         spec: &'a DeploymentSpec,
-    ) -> Vec<(&'a ServiceSpec, ResolvedImage)> {
-        let (mut shared, mut seen) = (Vec::new(), Vec::new());
-        for (name, found) in self.with_variants().filter(|_| level >= level::COMPOSE) {
+    ) -> Vec<(&'a ServiceSpec, FoundImage)> {
+        let mut shared = Vec::new();
+        if level < level::COMPOSE {
+            return shared;
+        }
+        let mut seen = Vec::new();
+        for (name, found) in self.with_variants() {
             // Services that share an image may need it on different nodes.
             let service = &spec.services[name];
             let usage = (found.pin.exact_name(), &service.placement);
@@ -123,7 +165,7 @@ impl Pins {
     }
 
     /// Turns the failure to store an image into a warning, if this node or a registry still has it.
-    pub(super) fn tolerate(
+    pub fn tolerate(
         &self,
         service: &ServiceName,
         pin: &ImagePin,
@@ -136,27 +178,40 @@ impl Pins {
     }
 
     /// Warns of the images that some node cannot use.
-    pub(super) fn availability_warnings(
+    pub fn availability_warnings(
         &self,
         state: &State,
         spec: &DeploymentSpec,
     ) -> impl Iterator<Item = Warning> {
-        self.found.iter().filter_map(|(name, ResolvedImage { pin, .. })| {
+        self.found.iter().filter_map(|(name, FoundImage { pin, .. })| {
             Some(warning(name, pin, &availability_warning(state, &spec.services[name], pin)?))
         })
     }
 
     /// Returns each service's image, followed by the variants that the caller has just built.
-    fn with_variants(&self) -> impl Iterator<Item = (&ServiceName, ResolvedImage)> {
+    fn with_variants(&self) -> impl Iterator<Item = (&ServiceName, FoundImage)> {
         self.found.iter().flat_map(|(name, found)| {
             let variants = built_variants(&self.caller, &found.pin)
                 .filter(|(_, image)| found.pin.variants.get(&image.arch) == Some(&image.id))
                 .map(|(tag, image)| {
                     ImagePin { reference: tag.clone(), ..found.pin.for_arch(&image.arch) }.into()
                 });
-            std::iter::once(found.clone()).chain(variants).map(move |it| (name, it))
+            std::iter::once(found.clone()).chain(variants).map(move |image| (name, image))
         })
     }
+}
+
+/// Returns the ids of a build for other architectures, by architecture.
+fn variants(
+    state: &State,
+    caller: &ProjectFiles,
+    pin: &ImagePin,
+    current: Option<&ImagePin>,
+) -> BTreeMap<String, String> {
+    let built = built_variants(caller, pin);
+    let built: BTreeMap<_, _> =
+        built.map(|(_, image)| (image.arch.clone(), image.id.clone())).collect();
+    if built.is_empty() { known_variants(state, current, &pin.digest) } else { built }
 }
 
 /// Returns the caller's builds of an image for other architectures, each with its reference.
@@ -164,9 +219,8 @@ fn built_variants<'a>(
     caller: &'a ProjectFiles,
     pin: &ImagePin,
 ) -> impl Iterator<Item = (&'a String, &'a EngineImage)> + use<'a> {
-    let references =
-        caller.variants.as_ref().and_then(|it| it.get(&pin.reference)).into_iter().flatten();
-    references.filter_map(|it| caller.images.get_key_value(it))
+    let references = caller.variants.as_ref().and_then(|variants| variants.get(&pin.reference));
+    references.into_iter().flatten().filter_map(|reference| caller.images.get_key_value(reference))
 }
 
 /// Returns the variants that an earlier apply has built with an image. After a rollback, or for a
@@ -176,18 +230,18 @@ fn known_variants(
     current: Option<&ImagePin>,
     digest: &str,
 ) -> BTreeMap<String, String> {
-    let has_them = |pin: &&ImagePin| pin.digest == digest && !pin.variants.is_empty();
-    let kept = state
-        .revisions
-        .values()
-        .filter_map(|it| Some((it.applied_at, it.images.values().find(has_them)?)));
-    let newest = kept.max_by_key(|(at, _)| *at).map(|(_, pin)| pin);
     // The current pin wins even without variants: gaining some would replace its containers.
-    current
-        .filter(|pin| pin.digest == digest)
-        .or(newest)
-        .map(|pin| pin.variants.clone())
-        .unwrap_or_default()
+    if let Some(current) = current
+        && current.digest == digest
+    {
+        return current.variants.clone();
+    }
+    let has_them = |pin: &&ImagePin| pin.digest == digest && !pin.variants.is_empty();
+    let records = state.revisions.values();
+    let dated = records
+        .filter_map(|record| Some((record.applied_at, record.images.values().find(has_them)?)));
+    let newest = dated.max_by_key(|(applied_at, _)| *applied_at);
+    newest.map(|(_, pin)| pin.variants.clone()).unwrap_or_default()
 }
 
 /// Returns a warning if some node cannot use the cluster's copy of an image.
@@ -200,13 +254,13 @@ fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) ->
         ));
     }
     // `platform` already keeps the service off the other nodes.
-    let arch =
-        &state.images.get(&pin.digest).filter(|_| service.container.platform.is_none())?.arch;
-    let node = state
-        .nodes
-        .values()
-        .filter(|it| !pin.variants.contains_key(&it.facts.platform.arch))
-        .find(|it| service.placement.admits(it) && it.facts.platform.arch != *arch)?;
+    if service.container.platform.is_some() {
+        return None;
+    }
+    let arch = &state.images.get(&pin.digest)?.arch;
+    let has_build = |wanted: &String| wanted == arch || pin.variants.contains_key(wanted);
+    let mut admitted = state.nodes.values().filter(|node| service.placement.admits(node));
+    let node = admitted.find(|node| !has_build(&node.facts.platform.arch))?;
     Some(format!(
         "the cluster's copy of {} is for {arch}, and {} is {}; `platform` or a constraint keeps the service away",
         pin.reference, node.name, node.facts.platform.arch
@@ -221,7 +275,7 @@ fn warning(service: &ServiceName, pin: &ImagePin, text: &str) -> Warning {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::TestDaemon;
+    use crate::testing::{cluster, commit};
     use jaco_fixtures as fixtures;
 
     fn spec(images: &[(&str, &str)]) -> DeploymentSpec {
@@ -238,16 +292,16 @@ mod tests {
         let answers =
             lookups(state, spec, when, &ProjectFiles::default()).into_iter().map(|(_, lookup)| {
                 let pin = ImagePin::registry(&lookup.reference, "new");
-                (lookup, ResolvedImage { warning: Some("slow".to_owned()), ..pin.into() })
+                (lookup, FoundImage { warning: Some("slow".to_owned()), ..pin.into() })
             });
         Pins::new(state, spec, when, answers.collect(), Arc::default())
     }
 
     #[test]
     fn each_reference_is_resolved_once_and_an_unchanged_one_only_on_request() {
-        let daemon = TestDaemon::member_of(&["a"]);
-        daemon.commit(fixtures::apply(spec(&[("a", "db"), ("b", "web:1")]))).unwrap();
-        let (state, spec) = (daemon.state(), spec(&[("a", "db"), ("b", "web:2"), ("c", "web:2")]));
+        let mut state = cluster();
+        commit(&mut state, fixtures::apply(spec(&[("a", "db"), ("b", "web:1")])));
+        let spec = spec(&[("a", "db"), ("b", "web:2"), ("c", "web:2")]);
         for (when, asked, policy, digests) in [
             (ResolveImage::Always, "ab", PullPolicy::Missing, ["new", "new", "new"]),
             (ResolveImage::Changed, "b", PullPolicy::Missing, ["sha256:db", "new", "new"]),
@@ -256,9 +310,9 @@ mod tests {
             let lookups = lookups(&state, &spec, when, &ProjectFiles::default());
             let pins = pins(&state, &spec, when);
             assert_eq!(lookups.iter().map(|(name, _)| name.as_str()).collect::<String>(), asked);
-            assert!(lookups.iter().all(|(_, it)| it.policy == policy), "{lookups:?}");
+            assert!(lookups.iter().all(|(_, query)| query.policy == policy), "{lookups:?}");
             assert_eq!(
-                Vec::from_iter(pins.by_service().into_values().map(|it| it.digest)),
+                Vec::from_iter(pins.by_service().into_values().map(|pin| pin.digest)),
                 digests
             );
             assert_eq!(pins.warnings().count(), asked.len());
@@ -275,7 +329,10 @@ mod tests {
         let pins = pins(&State::default(), &spec, ResolveImage::Always);
         for (level, expected) in [(level::COMPOSE, "ac"), (level::COMPOSE - 1, "")] {
             let shared = pins.to_share(level, &spec);
-            assert_eq!(shared.iter().map(|(it, _)| it.name.as_str()).collect::<String>(), expected);
+            assert_eq!(
+                shared.iter().map(|(service, _)| service.name.as_str()).collect::<String>(),
+                expected
+            );
         }
     }
 
@@ -289,7 +346,8 @@ mod tests {
             ("built", ErrorCode::NotFound, false),
             ("uploaded", ErrorCode::StorageLow, false),
         ] {
-            let (pin, fault) = (ImagePin::registry("web", digest), Fault::new(code, "no"));
+            let pin = ImagePin::registry("web", digest);
+            let fault = Fault::new(code, "no");
             assert_eq!(pins.tolerate(&"web".into(), &pin, fault).is_ok(), goes_on, "{digest}");
         }
     }

@@ -17,27 +17,45 @@ pub(super) fn check(
     for (name, pin) in pins.iter().filter(|(_, pin)| pin.local) {
         // A deployed image may be running under emulation.
         let current = state.current(&spec.name).and_then(|record| record.images.get(name));
-        let is_deployed = current.is_some_and(|it| it.digest == pin.digest);
-        let callers = caller.images.get(&pin.reference).filter(|it| it.id == pin.digest);
-        let stored = state.images.get(&pin.digest).map(|it| &it.arch);
-        let arch = callers.map(|it| &it.arch).or(stored);
-        let Some(arch) = arch.filter(|arch| !arch.is_empty() && !is_deployed) else { continue };
-        let eligible = state.nodes.values().filter(|it| spec.services[name].placement.admits(it));
-        let nodes: BTreeSet<_> = eligible.map(|it| it.facts.platform.arch.as_str()).collect();
+        if current.is_some_and(|current| current.digest == pin.digest) {
+            continue;
+        }
+        let Some(arch) = architecture(state, caller, pin) else { continue };
+        let placement = &spec.services[name].placement;
+        let eligible = state.nodes.values().filter(|node| placement.admits(node));
+        let nodes: BTreeSet<_> = eligible.map(|node| node.facts.platform.arch.as_str()).collect();
         let can_run = |node: &&str| runs(node, arch) || pin.variants.contains_key(*node);
-        let Some(first) = nodes.first().filter(|_| !nodes.iter().any(can_run)) else { continue };
-        let (image, all) = (&pin.reference, Vec::from_iter(nodes.iter().copied()).join(" or "));
-        let message = format!(
-            "services.{name}.image: {image} is built for {arch}, but the service's nodes are {all}"
-        );
-        let hint = format!(
-            "`jaco apply --build` builds for the nodes, and so does `docker build --platform \
-             linux/{first}`"
-        );
-        let fault = Fault::new(ErrorCode::ImagePullFailed, message).with("reason", "no_platform");
-        return Err(fault.with("service", name).with("image", image).with("hint", hint));
+        if !nodes.is_empty() && !nodes.iter().any(can_run) {
+            return Err(wrong_architecture(name, &pin.reference, arch, &Vec::from_iter(nodes)));
+        }
     }
     Ok(())
+}
+
+/// Returns the architecture of a built image, if it is known.
+fn architecture<'a>(state: &'a State, caller: &'a ProjectFiles, pin: &ImagePin) -> Option<&'a str> {
+    let arch = match caller.images.get(&pin.reference) {
+        Some(image) if image.id == pin.digest => &image.arch,
+        Some(_) | None => &state.images.get(&pin.digest)?.arch,
+    };
+    if arch.is_empty() { None } else { Some(arch) }
+}
+
+/// `nodes` has the architectures of the service's nodes, of which there is at least one.
+fn wrong_architecture(service: &ServiceName, image: &str, arch: &str, nodes: &[&str]) -> Fault {
+    let message = format!(
+        "services.{service}.image: {image} is built for {arch}, but the service's nodes are {}",
+        nodes.join(" or ")
+    );
+    let hint = format!(
+        "`jaco apply --build` builds for the nodes, and so does `docker build --platform linux/{}`",
+        nodes[0]
+    );
+    Fault::new(ErrorCode::ImagePullFailed, message)
+        .with("reason", "no_platform")
+        .with("service", service)
+        .with("image", image)
+        .with("hint", hint)
 }
 
 /// Returns true if a node runs an image without emulation, or has not reported its architecture.
@@ -69,7 +87,7 @@ mod tests {
             ("riscv64", None, &["gone"], true),
         ] {
             let mut service = fixtures::service("web", &[]);
-            service.placement.hosts = hosts.iter().map(|it| (*it).into()).collect();
+            service.placement.hosts = hosts.iter().map(|host| (*host).into()).collect();
             let mut pin = ImagePin { local: true, ..ImagePin::registry("app", "1") };
             pin.variants.extend(variant.map(|arch: &str| (arch.to_owned(), "2".to_owned())));
             let image = EngineImage { id: "1".into(), arch: built.into(), ..Default::default() };

@@ -104,6 +104,7 @@ pub(super) const CASES: &[Case] = &[
     ("CompareFiles", Deploy, "$", "", ""),
     ("Plan", Deploy, "", "", DOCUMENTS),
     ("Apply", Deploy, "", "", DOCUMENTS),
+    ("PlanRollback", Observe, "$", "", ""),
     ("Rollback", Deploy, "$", "", ""),
     ("Scale", Deploy, "$", "", r#"{"services": {"web": 0}}"#),
     ("StopServices", Deploy, "$", "", r#"{"services": ["web"]}"#),

@@ -1,0 +1,102 @@
+//! The steps about the backups of volumes.
+//!
+//! | file | job |
+//! |---|---|
+//! | `targets` | warns about the targets that a revision names |
+//! | [`forecast`] | names the backups that a lower `keep` gives up |
+//! | `unused_backups` | keeps a new data group from starting empty beside its backups |
+//! | `first_restores` | selects the restores of `restore_from` |
+//! | `data_presence` | finds the data that these must leave alone |
+//! | `listing`, `restore`, [`restore_node`] | the rules for one restore, which `jaco volume restore` follows too |
+
+mod data_presence;
+mod first_restores;
+pub mod forecast;
+mod listing;
+mod restore;
+pub mod restore_node;
+mod targets;
+mod unused_backups;
+
+use crate::decision::Findings;
+use crate::facts::{BackupQuery, Facts, ListPurpose, Undecided};
+use crate::request::{Request, Requester};
+use jaco_endpoints::view::{VolumeChoice, Warning};
+use jaco_model::command::{ApplyDeployment, Command, NewRestore};
+use jaco_model::data::linked_services;
+use jaco_model::entity::{Role, Slot};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{ErrorCode, Fault, name};
+use jaco_state::{DataGroup, State, host_of};
+
+pub use listing::Listing;
+pub use restore::{check_access, image_warning, omissions};
+pub(crate) use targets::target_warnings;
+pub use targets::{find_target, read_only_warning, same_node_warning};
+
+/// Compares the data groups that `command` adds with their backups. Returns the restores to start.
+pub(crate) fn decide_new_groups(
+    request: &Request,
+    facts: &Facts,
+    command: &ApplyDeployment,
+    findings: &mut Findings,
+) -> Result<Vec<NewRestore>, Undecided> {
+    if request.project.volumes != Some(VolumeChoice::New) {
+        unused_backups::check(request, facts, command, findings)?;
+    }
+    let Some(target) = &request.options.restore_from else { return Ok(Vec::new()) };
+    first_restores::select(&request.requester.rights, facts, command, target, findings)
+}
+
+/// Returns the state that `command` leaves once the objection to lost writes is settled.
+fn state_after(facts: &Facts, command: &ApplyDeployment) -> Result<State, Fault> {
+    let command = ApplyDeployment { discard_writes: true, ..command.clone() };
+    let (state, _) = facts.try_command(&Requester::local(), Command::Apply(Box::new(command)))?;
+    Ok(state)
+}
+
+fn query(group: &DataGroup, target: &str, purpose: ListPurpose) -> BackupQuery {
+    BackupQuery {
+        target: target.to_owned(),
+        group: group.key.clone(),
+        services: group.services.clone(),
+        purpose,
+    }
+}
+
+/// Returns the services of each data group that has no backup.
+pub(crate) fn services_without_backup(spec: &DeploymentSpec) -> Vec<Vec<String>> {
+    let mut groups = Vec::new();
+    for services in linked_services(spec) {
+        if services.iter().all(|service| service.backup.is_none()) {
+            groups.push(services.iter().map(|service| service.name.to_string()).collect());
+        }
+    }
+    groups
+}
+
+/// Warns about each volume with a `name` that a restore has replaced by one with another name.
+pub(crate) fn renamed_volume_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    for copy in state.volume_copies.values().filter(|copy| copy.group.deployment == spec.name) {
+        let name = &copy.key.name;
+        let is_renamed = copy.role == Role::Primary && copy.location() != *name;
+        if !is_renamed || !is_named_by_manifest(spec, name, &copy.group.slot) {
+            continue;
+        }
+        let message = format!(
+            "since a restore, the volume {name} is {} in the engine of {}; anything else that \
+             mounts {name} gets the old data",
+            copy.location(),
+            host_of(state, &copy.key.node)
+        );
+        warnings.push(Fault::new(ErrorCode::ValidationFailed, message));
+    }
+    warnings
+}
+
+fn is_named_by_manifest(spec: &DeploymentSpec, name: &str, slot: &Slot) -> bool {
+    spec.volumes.iter().any(|(key, volume)| {
+        volume.name != name::volume_name(&spec.name, key) && volume.name_for(slot) == name
+    })
+}

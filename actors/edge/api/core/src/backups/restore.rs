@@ -1,0 +1,86 @@
+//! The rules for one restore: who may read the backup, and how it differs from the group.
+
+use jaco_endpoints::view::Warning;
+use jaco_model::access::Rights;
+use jaco_model::entity::{Backup, Contents, DataWork, GroupKey, Part, PartKind};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::{DataGroup, State};
+use std::collections::BTreeSet;
+
+/// Refuses a caller without the privileged right to read the `parts` of a backup, if one is a host
+/// directory or if that caller may not enter the group's containers.
+pub fn check_access(
+    state: &State,
+    rights: &Rights,
+    key: &GroupKey,
+    parts: &[Part],
+) -> Result<(), Fault> {
+    if rights.privileged {
+        return Ok(());
+    }
+    if let Some(part) = parts.iter().find(|part| part.kind == PartKind::Directory) {
+        return Err(host_directory_forbidden(key, part));
+    }
+    let Some(record) = state.current(&key.deployment) else { return Ok(()) };
+    // The key may be that of a replica which is gone, or of a group that has been renamed.
+    let named = BTreeSet::from_iter(parts.iter().map(|part| &part.service).chain([&key.service]));
+    let mut groups = state.groups_of(&key.deployment);
+    groups.retain(|group| group.services.iter().any(|service| named.contains(service)));
+    let mut services = named;
+    services.extend(groups.iter().flat_map(|group| &group.services));
+    let check = |service| state.check_unprivileged_session(&record.spec, service, &BTreeSet::new());
+    services.into_iter().try_for_each(check)
+}
+
+fn host_directory_forbidden(key: &GroupKey, part: &Part) -> Fault {
+    let message =
+        format!("{} of {key} is a host directory, which needs the privileged right", part.target);
+    Fault::new(ErrorCode::Forbidden, message)
+        .with("required", "privileged")
+        .with("hint", "use a token with that right, the node's socket or SSH")
+}
+
+/// Warns about the parts that the group's restore in `state` finds on only one side.
+pub fn omissions(state: &State, group: &DataGroup) -> Vec<Warning> {
+    let key = &group.key;
+    let Some(operation) = state.open_operation(key) else { return Vec::new() };
+    let DataWork::Restore(work) = &operation.work else { return Vec::new() };
+    let name = |part: &Part| format!("{} of {}", part.target, part.service);
+    let warning =
+        |message, hint| Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint);
+    let replaced = operation.replaced_names();
+    let own = group.parts.iter();
+    let own = own.filter(|(part, source)| !replaced.contains(&source.copy_name(part).as_str()));
+    let own = own.map(|(part, _)| {
+        let message = format!("{key} gets nothing for {}, which the backup lacks", name(part));
+        warning(message, "it stays as it is, or starts empty if the node does not have it")
+    });
+    let is_restored = |part: &Part| {
+        work.copies.iter().any(|(saved, _)| saved == part)
+            || work.overwritten.iter().any(|in_place| in_place.saved == *part)
+    };
+    let saved = work.backup.contents.parts.iter().filter(|part| !is_restored(part)).map(|part| {
+        let message = format!("{key} has no place for {}, which the backup has", name(part));
+        warning(message, "`jaco volume restore --output FILE` writes all of it to a file")
+    });
+    own.chain(saved).collect()
+}
+
+/// Warns if the backup was made by another image, which may have another format of its files.
+pub fn image_warning(state: &State, group: &GroupKey, backup: &Backup) -> Option<Warning> {
+    let pin = state.current(&group.deployment)?.images.get(&group.service)?;
+    let Contents { image, image_digest, .. } = &backup.contents;
+    if image.is_empty() || *image_digest == pin.digest {
+        return None;
+    }
+    let difference = if *image != pin.reference {
+        format!("{image}, and {group} has {}", pin.reference)
+    } else if image_digest.is_empty() {
+        return None;
+    } else {
+        format!("{image} ({image_digest:.19}), and {group} has {:.19}", pin.digest)
+    };
+    let message = format!("the backup was made by another image: {difference}");
+    let hint = "if this one cannot read those files, apply that image first";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}

@@ -1,0 +1,75 @@
+//! Warns about backup targets that do not protect the data as the manifest expects.
+
+use jaco_endpoints::view::Warning;
+use jaco_model::entity::BackupTarget;
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
+use jaco_state::{State, host_of};
+use std::collections::BTreeSet;
+
+/// Returns the target `name`, or a fault that suggests a similar one.
+pub fn find_target<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget, Fault> {
+    let known = state.backup_targets.keys().map(String::as_str);
+    state.find_target(name).map_err(|fault| fault.suggesting(name, known))
+}
+
+/// Warns about targets that this cluster cannot write to or that are lost together with the data,
+/// and about groups that leave their backups behind.
+pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
+    let mut warnings = state.renamed_group_warnings(spec);
+    for service in spec.services.values() {
+        let Some(backup) = &service.backup else { continue };
+        let group = format!("{}/{}", spec.name, service.name);
+        let nodes = data_nodes(state, spec, &service.name);
+        warnings.extend(
+            nodes.iter().find_map(|node| same_node_warning(state, &backup.to, &group, node)),
+        );
+
+        let target = state.backup_targets.get(&backup.to);
+        let read_only = read_only_warning(&backup.to);
+        if target.is_some_and(|target| !state.owns_target(target)) && !warnings.contains(&read_only)
+        {
+            warnings.push(read_only);
+        }
+    }
+    warnings
+}
+
+/// Returns the nodes that have the data of a service, or are certain to get it.
+fn data_nodes(state: &State, spec: &DeploymentSpec, service: &ServiceName) -> BTreeSet<NodeId> {
+    let groups = state.groups_of(&spec.name).into_iter();
+    let own = groups.filter(|group| group.services.contains(service));
+    let mut nodes: BTreeSet<NodeId> = own.filter_map(|group| group.node).collect();
+    if state.nodes.len() == 1 {
+        nodes.extend(state.nodes.keys().cloned());
+    }
+    nodes
+}
+
+pub fn read_only_warning(name: &str) -> Warning {
+    let message = format!(
+        "another cluster owns target {name}, or this one before a rescue or restore, so this one \
+         restores from it, but makes no backups until `jaco volume target add` with --take-over"
+    );
+    Fault::new(ErrorCode::TargetNotOwned, message).with("hint", "turn that cluster off first")
+}
+
+/// Warns if the target is a directory on `node`, which has the data of `group`.
+pub fn same_node_warning(
+    state: &State,
+    target: &str,
+    group: &str,
+    node: &NodeId,
+) -> Option<Warning> {
+    let (host, _) =
+        state.backup_targets.get(target)?.url.strip_prefix("dir://")?.split_once('/')?;
+    if host != host_of(state, node) {
+        return None;
+    }
+    let message = format!(
+        "target {target} is on {host}, the same node as the data of {group}; if that host is \
+         lost, so are the backups"
+    );
+    let hint = "use another node, S3 or SFTP, unless the directory is a mounted share";
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}

@@ -1,0 +1,127 @@
+//! [`decide`]: the one function that turns a request and the facts into an apply.
+//!
+//! The steps that change the spec take it as `&mut`, and run in this order:
+//!
+//! | | step | the order matters because |
+//! |---|---|---|
+//! | 1 | name the DNS provider of each route | |
+//! | 2 | pin files to their uploads | |
+//! | 3 | keep the deployed proxies, and the files that differ only in owners | it undoes a part of 2, and later steps compare services with the deployed ones |
+//! | 4 | drop the disabled services beyond the caller's reach | 5 refuses what is left |
+//! | 5 | adopt existing data, and keep services on its nodes | it asks no node before the reach is checked |
+//! | 6 | drop the disabled services that need the privileged right | it judges the volumes that 5 has adopted, and precedes any request to a registry |
+//! | 7 | give new containers the caller's proxies | the pinned images tell which are new |
+//! | 8 | give routes the ports of their images | it needs the pinned images |
+//! | 9 | pause a failed rollout, on request | |
+//! | 10 | keep the deployed spec if only the notes on its constraints differ | it compares the finished spec |
+//!
+//! The backups of new data groups are looked at last, because groups exist only in the state that
+//! the finished command leaves.
+
+use crate::decision::{Decision, Findings};
+use crate::facts::{Facts, Undecided};
+use crate::images::{self, Pins};
+use crate::privilege::Admission;
+use crate::request::Request;
+use crate::{backups, compile, data, disabled, dns_provider, files, kept_files, project, proxies};
+use jaco_model::command::ApplyDeployment;
+use jaco_model::spec::{DeploymentSpec, FailureAction};
+use jaco_model::{DeploymentName, Fault, level};
+use jaco_state::State;
+
+/// Decides an apply. Equal arguments give equal results.
+pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
+    let Request { requester, compiled, project, options } = request;
+    let state = &*facts.state;
+    let rights = &requester.rights;
+    let mut spec = compiled.spec.clone();
+    let mut findings = Findings::default();
+    findings.warn(compiled.warnings.clone());
+
+    dns_provider::resolve(&mut spec, &facts.dns_providers)?;
+    files::pin(state, &mut spec, project)?;
+    compare_routes(request, state, &spec, &mut findings)?;
+    proxies::keep(state, &mut spec);
+    kept_files::keep(facts, &mut spec, project)?;
+    disabled::drop_refused(&mut spec, &mut findings, &|spec| state.check_reach(rights, spec));
+
+    let unsearched = data::adopt(request, facts, &mut spec)?;
+    let admission = Admission::begin(rights, facts, &mut spec, &mut findings)?;
+    let writers = data::inspect(request, facts, &spec, &mut findings)?;
+    findings.warn(unsearched);
+
+    let pins = images::pin_for_apply(request, facts, &spec)?;
+    proxies::renew(state, &mut spec, &pins.by_service(), project);
+    admission.finish(state, &spec, &pins.by_service())?;
+    pins.check_platforms(state, &spec)?;
+    findings.warn(pins.warnings());
+
+    findings.warn(compile::client_address_warnings(state, &spec));
+    findings.warn(jaco_state::budget_warnings(state, &spec, facts.now));
+    findings.warn(backups::target_warnings(state, &spec));
+    findings.warn(backups::forecast::of_revision(facts, &spec)?);
+    let waiting = writers.report(options.share_data, &mut findings);
+
+    images::resolve_ports(facts, &mut spec, &pins, &compiled.image_ports, &mut findings)?;
+    if options.no_rollback {
+        pause_instead_of_rolling_back(&mut spec);
+    }
+    data::settle_constraints(state, &mut spec);
+
+    let given_up = data::given_up(request, state)?;
+    let mut command = command(request, state, spec, &pins);
+    files::check_writes(state, &command, &mut findings);
+    command.restores = backups::decide_new_groups(request, facts, &command, &mut findings)?;
+    findings.warn(data::loss_warnings(state, &given_up));
+
+    let bound_files = project::newly_bound_files(&command.spec, project, facts.home.as_ref());
+    let Findings { warnings, objections } = findings;
+    Ok(Decision { command, warnings, objections, pins, bound_files, given_up, waiting })
+}
+
+/// Finds the routes that would lose a guard, their proxy or their auth service.
+fn compare_routes(
+    request: &Request,
+    state: &State,
+    spec: &DeploymentSpec,
+    findings: &mut Findings,
+) -> Result<(), Fault> {
+    let Some(current) = state.current(&spec.name) else { return Ok(()) };
+    jaco_manifest::check_removed_proxy(&current.spec, spec)?;
+    let guard_warnings = state.guard_warnings(&current.spec, spec);
+    if !request.options.drop_guards {
+        findings.objections.extend(jaco_state::check_guards_kept(&guard_warnings).err());
+    }
+    findings.warn(guard_warnings);
+    let is_visible = |name: &DeploymentName| request.requester.rights.reads(name);
+    findings.warn(state.closed_routes(&current.spec, Some(spec), &is_visible));
+    Ok(())
+}
+
+fn pause_instead_of_rolling_back(spec: &mut DeploymentSpec) {
+    for service in spec.services.values_mut() {
+        if service.update.failure_action == FailureAction::Rollback {
+            service.update.failure_action = FailureAction::Pause;
+        }
+    }
+}
+
+/// Builds the command without the fields that older nodes would drop, which would make their state
+/// hash differ.
+fn command(request: &Request, state: &State, spec: DeploymentSpec, pins: &Pins) -> ApplyDeployment {
+    let Request { compiled, options, .. } = request;
+    let mut origin = options.origin.clone();
+    if state.feature_level() < level::COMPOSE {
+        origin.repository.clear();
+    }
+    ApplyDeployment {
+        spec,
+        documents: compiled.documents.clone(),
+        images: pins.by_service(),
+        expected_revision: options.expected_revision,
+        origin,
+        privileged: compiled.privileged.clone(),
+        discard_writes: options.discard_writes && state.feature_level() >= level::WRITTEN_FILES,
+        restores: Vec::new(),
+    }
+}

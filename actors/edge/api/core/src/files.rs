@@ -1,0 +1,85 @@
+//! The files that a revision mounts: their content, and the writes of containers that it would lose.
+
+use crate::decision::Findings;
+use jaco_endpoints::view::{ProjectFiles, Warning};
+use jaco_model::command::ApplyDeployment;
+use jaco_model::spec::{DeploymentSpec, ObjectKind};
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+/// Pins each mounted file to the uploaded content, or to the newest version of an external object.
+pub(crate) fn pin(
+    state: &State,
+    spec: &mut DeploymentSpec,
+    project: &ProjectFiles,
+) -> Result<(), Fault> {
+    let deployment = spec.name.clone();
+    for file in spec.files_mut() {
+        let content = if let Some(external) = file.source.external() {
+            let object = state.resolve_object(&deployment, external);
+            &object.ok_or_else(|| unknown_object(external.kind, &external.name))?.content
+        } else {
+            let upload = project.content.get(&file.source.to_string());
+            upload.ok_or_else(|| not_sent(&file.source))?
+        };
+        file.content = content.clone();
+    }
+    Ok(())
+}
+
+fn unknown_object(kind: ObjectKind, name: &str) -> Fault {
+    let code = match kind {
+        ObjectKind::Secret => ErrorCode::UnknownSecret,
+        ObjectKind::Config => ErrorCode::UnknownConfig,
+    };
+    Fault::new(code, format!("the cluster has no {kind} \"{name}\""))
+        .with(kind.as_str(), name)
+        .with("hint", format!("jaco {kind} create {name} FILE"))
+}
+
+/// The client recognises this message, and uploads the path.
+fn not_sent(source: &dyn Display) -> Fault {
+    Fault::new(ErrorCode::ValidationFailed, format!("{source} was not sent with the documents"))
+        .with("reason", "required")
+}
+
+/// Objects to the loss of written files, and warns of those that are replaced or no longer mounted.
+pub(crate) fn check_writes(state: &State, command: &ApplyDeployment, findings: &mut Findings) {
+    let spec = &command.spec;
+    let replaced = state.files_replaced_by(spec);
+    if !command.discard_writes
+        && let Some(loss) = state.loss_of(&replaced)
+    {
+        let message = format!("{}; an apply needs --discard-writes", loss.message);
+        findings.warnings.push(Warning { message, ..loss.clone() });
+        findings.objections.push(loss);
+    }
+    let mounted: BTreeSet<_> = spec.files().filter_map(|file| file.copy_name(&spec.name)).collect();
+    for copy in state.written_files().filter(|copy| copy.deployment == spec.name) {
+        let file = state.describe_file(copy);
+        let is_replaced = replaced.contains(&copy);
+        let message = if is_replaced && command.discard_writes {
+            format!(
+                "{file} is replaced; the written version moves to changed-files/ in that node's \
+                 data directory"
+            )
+        } else if !is_replaced && !mounted.contains(&copy.name) {
+            format!(
+                "{file} was written to and is not mounted; it stays there until `jaco volume rm {}`",
+                copy.name
+            )
+        } else {
+            continue;
+        };
+        findings.warnings.push(Fault::new(ErrorCode::InUse, message).with("name", &copy.key));
+    }
+}
+
+/// Returns the project paths that a revision copies to the nodes.
+pub fn uploads(spec: &DeploymentSpec) -> Vec<String> {
+    let files = spec.files().filter(|file| file.source.project_path().is_some());
+    let names: BTreeSet<String> = files.map(|file| file.source.to_string()).collect();
+    names.into_iter().collect()
+}

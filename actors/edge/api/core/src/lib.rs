@@ -1,0 +1,51 @@
+//! Decides an apply or a rollback, and previews the decision. It performs no I/O.
+//!
+//! [`compile`] turns documents into a spec. [`decide`] turns that spec and the [`Facts`] into a
+//! [`Decision`]: the command, the warnings and the objections. The API performs the decision, or
+//! passes it to [`plan`], which runs the state machine and the scheduler on a copy of the state.
+//! [`rollback`] has the same two functions for a rollback.
+//!
+//! Tested by `tests/previews`, and by the scripts in `actors/edge/api/testdata/apply`.
+
+#![forbid(unsafe_code)]
+
+// Inputs and results.
+mod decision;
+mod facts;
+mod inventory;
+mod request;
+
+// The functions that callers run.
+mod compile;
+mod decide;
+mod plan;
+pub mod rollback;
+
+// The steps of `decide`.
+pub mod backups;
+mod data;
+mod disabled;
+mod dns_provider;
+pub mod files;
+pub mod images;
+pub mod kept_files;
+mod privilege;
+mod project;
+mod proxies;
+mod wildcards;
+
+#[cfg(test)]
+mod testing;
+
+pub use compile::{AdmissionRules, Compiled, Rejection, compile, without_credentials};
+pub use decide::decide;
+pub use decision::{Decision, GivenUp};
+pub use facts::{
+    Answers, BackupQuery, Facts, FilePair, FoundImage, ImageQuery, InventoryQuery, ListPurpose,
+    Need, PortQuery, Undecided,
+};
+pub use inventory::{ComposeVolume, Inventories, Inventory, InventoryRequest, LeftVolume, Search};
+pub use plan::{Scenario, plan};
+pub use privilege::drop_host_claim;
+pub use project::{Home, is_on_host};
+pub use request::{Options, Request, Requester};

@@ -1,0 +1,124 @@
+//! [`plan`]: shows a decision, by running the state machine and the scheduler on a copy of the state.
+
+use crate::decision::Decision;
+use crate::{backups, files};
+use jaco_endpoints::view::{ChangeView, PlanView, PreviewView, ReplicaAction};
+use jaco_model::command::{ApplyDeployment, Command, RestartTarget};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{DeploymentName, Fault, NodeName, ServiceName};
+use jaco_scheduler::preview_commands;
+use jaco_state::State;
+use std::collections::BTreeSet;
+
+/// The assumptions of a plan beyond the apply itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scenario {
+    /// Nodes to treat as down.
+    pub without_nodes: BTreeSet<NodeName>,
+    /// The caller then restarts each service of which the apply has kept a container.
+    pub force_recreate: bool,
+}
+
+/// Returns the effect of `decision`, once its objections are settled.
+///
+/// # Errors
+/// Returns the fault with which the state machine would reject the command.
+pub fn plan(state: &State, decision: &Decision, scenario: &Scenario) -> Result<PreviewView, Fault> {
+    let spec = &decision.command.spec;
+    let apply = ApplyDeployment { discard_writes: true, ..decision.command.clone() };
+    let mut commands = vec![Command::Apply(Box::new(apply))];
+    let mut plan = simulate(state, spec, &commands, scenario)?;
+    if scenario.force_recreate {
+        commands.extend(restarts_of_kept_services(&spec.name, &plan));
+        plan = simulate(state, spec, &commands, scenario)?;
+    }
+    add_waits(&mut plan, &decision.waiting);
+    plan.warnings.extend(decision.warnings.iter().cloned());
+    plan.warnings.extend(decision.pins.availability_warnings(state, spec));
+    plan.warnings.extend(backups::renamed_volume_warnings(state, spec));
+    Ok(PreviewView { plan, objections: decision.objections.clone() })
+}
+
+/// Returns the changes that follow from `commands`, which make `spec` the current one.
+pub(crate) fn simulate(
+    state: &State,
+    spec: &DeploymentSpec,
+    commands: &[Command],
+    scenario: &Scenario,
+) -> Result<PlanView, Fault> {
+    let mut plan = preview_commands(state, &spec.name, commands, &scenario.without_nodes)?;
+    if plan.to_revision == plan.from_revision && *scenario == Scenario::default() {
+        omit_unrelated_moves(state, &spec.name, &mut plan)?;
+    }
+    let current = state.current(&spec.name).map(|record| &*record.spec);
+    plan.routes = jaco_state::route_changes(current, spec);
+    plan.uploads = files::uploads(spec);
+    plan.without_backup = backups::services_without_backup(spec);
+    Ok(plan)
+}
+
+/// Shows a replica as kept if the scheduler moves it without any command too, as off a node that is
+/// down or drained.
+fn omit_unrelated_moves(
+    state: &State,
+    name: &DeploymentName,
+    plan: &mut PlanView,
+) -> Result<(), Fault> {
+    if !plan.changes.iter().any(is_move) {
+        return Ok(());
+    }
+    let unprompted = preview_commands(state, name, &[], &BTreeSet::new())?.changes;
+    let moved: BTreeSet<&str> =
+        unprompted.iter().filter(|change| is_move(change)).map(|change| &*change.replica).collect();
+    for change in &mut plan.changes {
+        if is_move(change) && moved.contains(change.replica.as_str()) {
+            *change = kept(change);
+        }
+    }
+    plan.changes
+        .sort_by_key(|change| (change.step, change.service.clone(), change.replica.clone()));
+    if plan.changes.iter().all(|change| change.expected_downtime_seconds.is_some()) {
+        plan.expected_downtime_seconds = Some(0.0);
+    }
+    Ok(())
+}
+
+fn is_move(change: &ChangeView) -> bool {
+    change.action == ReplicaAction::Move
+}
+
+fn is_kept(change: &ChangeView) -> bool {
+    change.action == ReplicaAction::Keep
+}
+
+fn kept(change: &ChangeView) -> ChangeView {
+    ChangeView {
+        action: ReplicaAction::Keep,
+        to_host: None,
+        order: None,
+        step: 0,
+        reasons: Vec::new(),
+        expected_downtime_seconds: Some(0.0),
+        ..change.clone()
+    }
+}
+
+fn restarts_of_kept_services(name: &DeploymentName, plan: &PlanView) -> Vec<Command> {
+    let kept = plan.changes.iter().filter(|change| is_kept(change));
+    let services: BTreeSet<&str> = kept.map(|change| change.service.as_str()).collect();
+    let restart = |service: &str| Command::Restart {
+        target: RestartTarget::Service { deployment: name.clone(), service: service.into() },
+        in_place: false,
+    };
+    services.into_iter().map(restart).collect()
+}
+
+/// Counts the wait for another container as downtime of unknown length.
+fn add_waits(plan: &mut PlanView, waiting: &BTreeSet<ServiceName>) {
+    for change in &mut plan.changes {
+        if !is_kept(change) && waiting.contains(&ServiceName::new(&change.service)) {
+            change.expected_downtime_seconds = None;
+            plan.expected_downtime_seconds = None;
+        }
+    }
+}

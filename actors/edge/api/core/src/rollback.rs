@@ -1,0 +1,130 @@
+//! Decides and previews a rollback.
+//!
+//! Only the state machine chooses the revision to restore. Both functions learn its choice by
+//! applying the command to a copy of the state.
+
+use crate::backups::forecast;
+use crate::facts::{Facts, Undecided};
+use crate::plan::{Scenario, simulate};
+use crate::request::Requester;
+use jaco_endpoints::view::{PreviewView, RollbackRequest, Warning};
+use jaco_model::access::Rights;
+use jaco_model::command::{Command, Reply, Rollback};
+use jaco_model::entity::RevisionRecord;
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, level};
+use jaco_state::{Candidate, State};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The result of [`decide`], with fields like those of [`crate::Decision`].
+#[derive(Clone, Debug)]
+pub struct Decision {
+    pub command: Rollback,
+    pub warnings: Vec<Warning>,
+    pub objections: Vec<Fault>,
+}
+
+impl Decision {
+    /// Fails with the first objection.
+    pub fn check_unopposed(&self) -> Result<(), Fault> {
+        self.objections.first().cloned().map_or(Ok(()), Err)
+    }
+}
+
+/// Decides a rollback.
+///
+/// A command that the state machine rejects here is returned all the same, because this state may
+/// be behind the leader's. A caller who may only read gets the decision for one who may deploy,
+/// but causes no request to a backup target.
+pub fn decide(
+    requester: &Requester,
+    deployment: &DeploymentName,
+    request: &RollbackRequest,
+    facts: &Facts,
+) -> Result<Decision, Undecided> {
+    let state = &*facts.state;
+    let command = Rollback {
+        deployment: deployment.clone(),
+        to: request.to.map(Revision),
+        cause: None,
+        discard_writes: request.discard_writes && state.feature_level() >= level::WRITTEN_FILES,
+        expected_revision: request.expect_revision.map(Revision),
+    };
+    let trial = facts.try_command(&Requester::local(), Command::Rollback(command.clone()));
+    let mut decision = Decision { command, warnings: Vec::new(), objections: Vec::new() };
+    let Ok((after, _)) = trial else { return Ok(decision) };
+    let (Some(current), Some(restored)) = (state.current(deployment), after.current(deployment))
+    else {
+        return Ok(decision);
+    };
+
+    if !request.drop_guards {
+        let guard_warnings = state.guard_warnings(&current.spec, &restored.spec);
+        decision.objections.extend(jaco_state::check_guards_kept(&guard_warnings).err());
+    }
+    decision.warnings.extend(earlier_version_warnings(&after, deployment));
+    decision.warnings.extend(after.rollback_warnings(deployment));
+    if requester.rights.deploys(deployment) {
+        check_privileges(state, &requester.rights, restored)?;
+        decision.warnings.extend(forecast::of_revision(facts, &restored.spec)?);
+    }
+    Ok(decision)
+}
+
+/// Returns the revision that `decision` restores, and its effect.
+///
+/// # Errors
+/// Returns the fault with which the state machine would reject the command.
+pub fn plan(
+    requester: &Requester,
+    decision: &Decision,
+    facts: &Facts,
+) -> Result<(Arc<RevisionRecord>, PreviewView), Fault> {
+    let state = &*facts.state;
+    let deployment = &decision.command.deployment;
+    let command = Command::Rollback(decision.command.clone());
+    let sender = if requester.rights.deploys(deployment) { requester } else { &Requester::local() };
+    let (_, reply) = facts.try_command(sender, command.clone())?;
+    let Reply::Revised { restored: Some(number), .. } = reply else { return Err(no_revision()) };
+    let restored = state.revision(deployment, number).ok_or_else(no_revision)?;
+
+    let mut plan = simulate(state, &restored.spec, &[command], &Scenario::default())?;
+    // Only an apply starts stopped services.
+    plan.started.clear();
+    plan.warnings.extend(decision.warnings.iter().cloned());
+    Ok((restored.clone(), PreviewView { plan, objections: decision.objections.clone() }))
+}
+
+/// Warns of each external secret and config that the current revision has taken back to an earlier
+/// version.
+pub fn earlier_version_warnings(state: &State, deployment: &DeploymentName) -> Vec<Warning> {
+    let Some(current) = state.current(deployment) else { return Vec::new() };
+    let hint =
+        "the next apply mounts the newest; `rotate --revoke` keeps earlier versions from returning";
+    let warning = |version: String| {
+        Fault::new(ErrorCode::ValidationFailed, format!("the rollback restores {version}"))
+            .with("reason", "earlier_version")
+            .with("hint", hint)
+    };
+    state.earlier_versions(current).into_iter().map(warning).collect()
+}
+
+/// Checks the rules that the state machine applies only from a later feature level.
+fn check_privileges(
+    state: &State,
+    rights: &Rights,
+    restored: &RevisionRecord,
+) -> Result<(), Fault> {
+    if rights.privileged {
+        return Ok(());
+    }
+    state.check_unprivileged(Candidate {
+        spec: &restored.spec,
+        images: Some(&restored.images),
+        privileged_volumes: &BTreeSet::new(),
+    })
+}
+
+fn no_revision() -> Fault {
+    Fault::new(ErrorCode::Internal, "the state machine has named no revision to restore")
+}

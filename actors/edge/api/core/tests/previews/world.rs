@@ -1,0 +1,178 @@
+//! A cluster of the real state machine and scheduler, whose nodes converge at once.
+
+use jaco_apply_core::{
+    Compiled, Decision, Facts, Inventory, Need, Options, Request, Requester, Undecided, decide,
+    rollback,
+};
+use jaco_endpoints::view::RollbackRequest;
+use jaco_fixtures as fixtures;
+use jaco_kit_core::{Core, Mono, Now, Wall};
+use jaco_model::command::{Command, Reply, VolumeReport};
+use jaco_model::entity::{Desired, Documents, ImagePin, Instance, InstanceState, Node, NodeStatus};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{DeploymentName, Fault, Millis, NodeId, WallMs, level};
+use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
+use jaco_state::State;
+use std::sync::Arc;
+
+pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
+/// A scheduler that proposes nothing for this many milliseconds has come to rest.
+const REST: u64 = 120_000;
+
+pub(crate) fn shop() -> DeploymentName {
+    "shop".into()
+}
+
+pub(crate) struct World {
+    pub(crate) state: State,
+    /// Milliseconds since the start.
+    elapsed: u64,
+}
+
+impl World {
+    pub(crate) fn new() -> World {
+        let mut world = World { state: State::default(), elapsed: 0 };
+        world.send(fixtures::init("c1", node(NODES[0], 1), None)).unwrap();
+        world.send(Command::raise_level(level::NEWEST)).unwrap();
+        for (name, raft_id) in NODES.into_iter().zip(1..).skip(1) {
+            world.state.nodes.insert(name.into(), Arc::new(node(name, raft_id)));
+        }
+        world
+    }
+
+    fn now(&self) -> WallMs {
+        WallMs(fixtures::START + self.elapsed)
+    }
+
+    pub(crate) fn send(&mut self, command: Command) -> Result<Reply, Fault> {
+        let index = self.state.applied_index + 1;
+        let envelope = fixtures::envelope(index.into(), self.now().0, "local", command);
+        jaco_state::apply(&mut self.state, index, &envelope).result
+    }
+
+    pub(crate) fn facts(&self) -> Facts {
+        let state = Arc::new(self.state.clone());
+        Facts { state, now: self.now(), cluster_time: self.now(), ..Facts::default() }
+    }
+
+    pub(crate) fn decide(&self, spec: &DeploymentSpec, options: Options) -> Decision {
+        let compiled = Compiled::new(spec.clone(), Documents::default());
+        let request =
+            Request { requester: Requester::local(), compiled, project: Arc::default(), options };
+        let mut facts = self.facts();
+        loop {
+            match decide(&request, &facts) {
+                Ok(decision) => return decision,
+                Err(Undecided::Needs(need)) => answer(*need, &mut facts),
+                Err(Undecided::Refused(fault)) => panic!("{fault}"),
+            }
+        }
+    }
+
+    pub(crate) fn decide_rollback(&self, request: &RollbackRequest) -> rollback::Decision {
+        rollback::decide(&Requester::local(), &shop(), request, &self.facts()).unwrap()
+    }
+
+    /// Applies `spec` without options, and waits for its rollout.
+    pub(crate) fn apply(&mut self, spec: &DeploymentSpec) {
+        let command = self.decide(spec, Options::default()).command;
+        self.send(Command::Apply(Box::new(command))).unwrap();
+        self.settle();
+    }
+
+    /// Marks a node as down, or as ready since this moment.
+    pub(crate) fn set_status(&mut self, name: &str, status: NodeStatus) {
+        let since = self.state.cluster_time();
+        let node = Arc::make_mut(self.state.nodes.get_mut(&NodeId::new(name)).unwrap());
+        node.status = status;
+        node.liveness_since = Some(since);
+    }
+
+    /// Lets time pass, and the cluster's clock with it.
+    pub(crate) fn wait(&mut self, time: Millis) {
+        self.elapsed += time.0;
+        self.send(fixtures::schedule(Vec::new())).unwrap();
+    }
+
+    /// Runs a scheduler that makes no moves of its own accord, until it has come to rest.
+    pub(crate) fn settle(&mut self) {
+        let mut scheduler =
+            Scheduler::new(Settings { rebalances: false, ..Settings::default() }, 1);
+        let mut inputs = vec![Input::Leadership(true)];
+        let mut last_change = self.elapsed;
+        while self.elapsed < last_change + REST {
+            let now = Now { mono: Mono(self.elapsed), wall: Wall(self.now().0) };
+            if !inputs.is_empty() {
+                let state = Arc::new(self.state.clone());
+                inputs.push(Input::StateChanged { state, dirty: Dirty::All });
+            }
+            let mut effects = scheduler.step_all(now, std::mem::take(&mut inputs));
+            effects.extend(scheduler.wake(now));
+            for Effect::Propose { op, command } in effects {
+                inputs.push(Input::Proposed { op, result: self.send(command).map(drop) });
+            }
+            self.converge();
+            if inputs.is_empty() {
+                let Some(deadline) = scheduler.deadline() else { return };
+                self.elapsed = deadline.0.clamp(self.elapsed + 1, last_change + REST);
+            } else {
+                last_change = self.elapsed;
+            }
+        }
+    }
+
+    /// Reports each instance of a node that is up in its desired state.
+    fn converge(&mut self) {
+        for instance in self.state.instances.clone().values() {
+            let wanted = match instance.desired {
+                Desired::Run => InstanceState::Running,
+                Desired::Stop => InstanceState::Stopped,
+            };
+            let is_down = self.state.nodes[&instance.node].status == NodeStatus::Down;
+            if instance.status.state == wanted || is_down {
+                continue;
+            }
+            let instances =
+                vec![fixtures::instance_report(instance.id.clone(), wanted, self.now())];
+            let volumes = self.volume_reports(instance);
+            self.send(Command::Report { node: instance.node.clone(), instances, volumes }).unwrap();
+        }
+    }
+
+    fn volume_reports(&self, instance: &Instance) -> Vec<VolumeReport> {
+        let Some((spec, service)) = self.state.specs_of(instance) else { return Vec::new() };
+        let report = |key: &str| VolumeReport {
+            name: spec.volumes[key].name.clone(),
+            deployment: shop(),
+            key: key.to_owned(),
+            driver: "local".to_owned(),
+            present: true,
+        };
+        service.mounted_volumes().map(report).collect()
+    }
+}
+
+fn node(name: &str, raft_id: u64) -> Node {
+    let mut node = fixtures::node(name, name, raft_id);
+    node.facts.version = env!("CARGO_PKG_VERSION").to_owned();
+    node
+}
+
+/// The hosts are empty, and no tag moves.
+fn answer(need: Need, facts: &mut Facts) {
+    match need {
+        Need::Inventories(query) => {
+            let answers = query.nodes.iter().map(|node| (node.clone(), Ok(Inventory::default())));
+            let answers = answers.collect();
+            facts.inventories.insert(*query, answers);
+        }
+        Need::Images(queries) => {
+            for query in queries {
+                let pin =
+                    ImagePin::registry(&query.reference, format!("sha256:{}", query.reference));
+                facts.images.insert(query, Ok(pin.into()));
+            }
+        }
+        other => panic!("no test has these facts: {other:?}"),
+    }
+}

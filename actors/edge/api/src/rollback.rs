@@ -1,0 +1,69 @@
+//! Handlers that perform and preview a rollback, from one [`rollback::decide`].
+
+use crate::apply::compute;
+use crate::apply::gather::{self, Gatherer, Goal};
+use crate::caller::Caller;
+use crate::context::{Api, Handle};
+use crate::deployments::{applied, revision};
+use crate::request::RequestContext;
+use crate::response::ApiResult;
+use crate::target::find_deployment;
+use crate::{files, schedules};
+use jaco_apply_core::{Facts, rollback};
+use jaco_endpoints::view::{AppliedView, RollbackPreviewView, RollbackRequest};
+use jaco_endpoints::{PlanRollback, Rollback};
+use jaco_model::command::Command;
+use std::sync::Arc;
+
+impl Handle for Rollback {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
+        let started_at = api.now();
+        let request = request.with_body(&self.body);
+        let prepare = async {
+            let (_, decision) =
+                decide(&api, &request.caller, &self.name, &self.body, Goal::Act).await?;
+            decision.check_unopposed()?;
+            let deployment = decision.command.deployment.clone();
+            Ok((Command::Rollback(decision.command), (deployment, decision.warnings)))
+        };
+        let (reply, (deployment, warnings)) = api.write(&request, prepare).await?;
+        applied(&api, &deployment, reply, warnings, started_at)
+    }
+}
+
+impl Handle for PlanRollback {
+    async fn handle(
+        self,
+        api: Arc<Api>,
+        request: RequestContext,
+    ) -> ApiResult<RollbackPreviewView> {
+        let (facts, decision) =
+            decide(&api, &request.caller, &self.name, &self.body, Goal::Preview).await?;
+        let state = facts.state.clone();
+        let requester = request.caller.requester();
+        let (restored, mut preview) =
+            compute(move || rollback::plan(&requester, &decision, &facts)).await??;
+        preview.plan.warnings.extend(schedules::removals(&state, &restored.spec));
+        Ok(RollbackPreviewView { restored: revision(&state, &restored), preview })
+    }
+}
+
+async fn decide(
+    api: &Api,
+    caller: &Caller,
+    name: &str,
+    wanted: &RollbackRequest,
+    goal: Goal,
+) -> ApiResult<(Facts, rollback::Decision)> {
+    let deployment = find_deployment(&*api.state()?, name)?;
+    // The collection may propose records, which a caller who only reads must not cause.
+    if caller.rights.deploys(&deployment) {
+        files::collect_writes(api, Some(&deployment)).await;
+    }
+    let mut facts = gather::facts(api, api.states.unfiltered());
+    let requester = caller.requester();
+    let decision = Gatherer::new(api, caller, &deployment, goal)
+        .run(&mut facts, |facts| rollback::decide(&requester, &deployment, wanted, facts))
+        .await?;
+    Ok((facts, decision))
+}
