@@ -26,7 +26,21 @@ pub(crate) struct Built {
     variants: BTreeMap<String, Vec<String>>,
 }
 
+/// The id of an image that a dry run has not built.
+const UNBUILT_ID: &str = "sha256:ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff";
+
 impl Built {
+    /// Returns the results that a dry run assumes: an image that the cluster has never had.
+    pub(crate) fn assumed(checked: &Checked, steps: &[BuildStep]) -> Built {
+        let image =
+            EngineImage { id: UNBUILT_ID.to_owned(), built: true, ..EngineImage::default() };
+        let services = checked.outcome.spec.iter().flat_map(|spec| spec.services.values());
+        let references = services.map(|service| &service.container.image);
+        let built = references.filter(|reference| steps.iter().any(|step| step.makes(reference)));
+        let images = built.map(|reference| (reference.clone(), image.clone())).collect();
+        Built { images, variants: BTreeMap::new() }
+    }
+
     pub(crate) fn add_to(&self, documents: &mut DocumentsRequest) {
         let Some(project) = &mut documents.project else { return };
         project.images.extend(self.images.clone());
@@ -54,11 +68,17 @@ impl Built {
     }
 }
 
+/// Returns the builds of the services with `build`, each after those of its bases.
+pub(crate) fn steps(checked: &Checked) -> Result<Vec<BuildStep>, Failure> {
+    let Some(spec) = &checked.outcome.spec else { return Ok(Vec::new()) };
+    Ok(plan_builds(&checked.loaded, spec, &checked.outcome.builds, &OsFiles)?)
+}
+
 /// Builds the image of each service with `build`, for each platform of the nodes that may run it.
 pub(crate) fn all(globals: &Globals, client: &Client, checked: &Checked) -> Result<Built, Failure> {
     let mut built = Built::default();
     let Some(spec) = &checked.outcome.spec else { return Ok(built) };
-    let steps = plan_builds(&checked.loaded, spec, &checked.outcome.builds, &OsFiles)?;
+    let steps = steps(checked)?;
     if steps.is_empty() {
         return Ok(built);
     }
@@ -198,6 +218,19 @@ services:
     build: {dockerfile_inline: FROM scratch}
     deploy: {placement: {constraints: [node.hostname == amd64]}}
 "#;
+
+    #[test]
+    fn a_dry_run_assumes_a_new_image_for_each_service_that_runs_a_build() {
+        let directory = tempfile::tempdir().unwrap();
+        let compose = format!("{COMPOSE}  worker: {{image: shop-app}}\n  db: {{image: pg}}\n");
+        std::fs::write(directory.path().join("compose.yaml"), compose).unwrap();
+        let path = Some(directory.path().display().to_string());
+        let checked = check(&InputFlags { path, ..Default::default() }, &Rules::default()).unwrap();
+        let assumed = Built::assumed(&checked, &steps(&checked).unwrap());
+        assert_eq!(Vec::from_iter(assumed.images.keys()), ["shop-app", "shop-base"]);
+        assert!(assumed.images.values().all(|image| image.built && image.id == UNBUILT_ID));
+        assert!(Built::assumed(&checked, &[]).images.is_empty());
+    }
 
     #[test]
     fn each_architecture_is_built_on_a_base_of_its_own() {

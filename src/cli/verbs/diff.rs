@@ -132,7 +132,8 @@ fn local_versions(
     checked: &Checked,
     deployed: &[MountedFileView],
 ) -> Result<Vec<MountedFileView>, Failure> {
-    let (mut files, mut local) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut local = Vec::new();
     for file in deployed {
         match (upload::source_of(checked, &file.name), file.newest.clone()) {
             (Some(source), _) => local.push((file, source)),
@@ -144,20 +145,32 @@ fn local_versions(
     let sent = upload::sources(client, checked, local.iter().map(|(_, source)| source))?;
     let mut changed = BTreeMap::new();
     for ((file, source), sent) in local.into_iter().zip(sent) {
-        if let Some(content) = sent.as_ref().ok().filter(|it| **it != file.content) {
-            changed.insert(file.name.clone(), content.clone());
-        }
-        let content = sent.unwrap_or_else(|reason| {
-            notice(globals, &format!("warning: {} is not compared: {reason}", file.name));
-            // A pipeline may compare the files without having the secrets in its environment.
-            let is_variable = matches!(source, UploadSource::Object(ObjectSource::Environment(_)));
-            if is_variable { file.content.clone() } else { "".into() }
-        });
+        let content = match sent {
+            Ok(content) => {
+                if content != file.content {
+                    changed.insert(file.name.clone(), content.clone());
+                }
+                content
+            }
+            Err(reason) => {
+                notice(globals, &format!("warning: {} is not compared: {reason}", file.name));
+                unreadable_content(file, &source)
+            }
+        };
         files.push(MountedFileView { content, ..file.clone() });
     }
     let kept = kept_files(client, checked, changed)?;
     files.retain(|file| !kept.contains(&file.name));
     Ok(files)
+}
+
+/// A pipeline may compare the files without having the secrets in its environment. Any other source
+/// that cannot be read differs.
+fn unreadable_content(deployed: &MountedFileView, source: &UploadSource) -> ContentId {
+    if matches!(source, UploadSource::Object(ObjectSource::Environment(_))) {
+        return deployed.content.clone();
+    }
+    "".into()
 }
 
 /// Returns the names of the uploads in whose place an apply would keep the deployed version.
@@ -166,9 +179,12 @@ fn kept_files(
     checked: &Checked,
     content: BTreeMap<String, ContentId>,
 ) -> Result<Vec<String>, Failure> {
-    let project = checked.documents.project.clone().filter(|_| !content.is_empty());
-    let Some(project) = project else { return Ok(Vec::new()) };
-    let (name, body) = (checked.documents.name.clone(), ProjectFiles { content, ..project });
+    let Some(project) = checked.documents.project.clone() else { return Ok(Vec::new()) };
+    if content.is_empty() {
+        return Ok(Vec::new());
+    }
+    let name = checked.documents.name.clone();
+    let body = ProjectFiles { content, ..project };
     match client.call(CompareFiles { name, body }) {
         Err(failure) if transfer::is_unknown_endpoint(&failure) => Ok(Vec::new()),
         kept => kept,

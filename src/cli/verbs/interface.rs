@@ -107,11 +107,15 @@ fn json_fields_stay() {
 fn list_commands(list: &mut List) {
     list.read("every error", Fill::make::<ErrorBody>);
     list.read("apply", Fill::make::<AppliedView>);
-    list.read("plan", Fill::make::<PlanView>);
+    list.read("plan", preview);
     list.printed("diff", Fill::make::<DiffView>);
     list.printed("validate", Fill::make::<validate::Report>);
     list.read("history", Fill::make::<Vec<RevisionView>>);
     list.read("rollback", Fill::make::<AppliedView>);
+    list.read("rollback --dry-run", |fill| RollbackPreviewView {
+        restored: fill.make(),
+        preview: preview(fill),
+    });
     list.read("delete", Fill::make::<DeletedView>);
     list.read("scale", Fill::make::<ScaledView>);
     list.read("restart", Fill::make::<RestartedView>);
@@ -163,6 +167,10 @@ fn list_commands(list: &mut List) {
     for verb in ["cordon", "uncordon", "drain", "label", "inspect"] {
         list.read(&format!("node {verb}"), Fill::make::<NodeView>);
     }
+}
+
+fn preview(fill: Fill) -> PreviewView {
+    PreviewView { plan: fill.make(), objections: fill.make() }
 }
 
 fn list_resources_and_hosts(list: &mut List) {

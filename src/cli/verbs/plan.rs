@@ -1,15 +1,17 @@
 //! `jaco plan`: previews an apply.
 
+use super::apply::{questions, resolve_image};
 use crate::client::Client;
-use crate::input_flags::{InputFlags, with_input_flags};
-use crate::manifest::{load_valid, warn_from_server};
+use crate::input_flags::with_input_flags;
+use crate::manifest::{Checked, load_valid, warn_from_server};
 use crate::output::{list, show};
-use crate::upload;
-use crate::verbs::apply::resolve_image;
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, guards, overrides, upload};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{ChangeView, PlanRequest, PlanView, RouteChange, ScheduleView};
-use jaco_endpoints::view::{ReplicaAction, RouteAction, VolumeChoice};
+use jaco_endpoints::view::{
+    ChangeView, PlanRequest, PlanView, PreviewView, ReplicaAction, RouteAction, RouteChange,
+    ScheduleView,
+};
+use jaco_model::{ErrorCode, Fault};
 
 with_input_flags! {
     /// show what an apply would do
@@ -45,69 +47,120 @@ pub(super) const EXIT_CHECK_FAILED: u8 = 5;
 
 pub(crate) fn run(globals: &Globals, verb: Plan) -> Outcome {
     let volumes = upload::volume_choice([verb.adopt_volumes, verb.new_volumes, false])?;
-    let plan = request_plan(
-        globals,
-        &verb.input_flags(globals, verb.path.as_ref()),
-        &verb.resolve_image,
-        volumes,
-        verb.without_node,
-    )?;
-    show(globals, &plan, || text(&plan));
-    let is_new = plan.to_revision != plan.from_revision;
-    let changes = plan.changes.iter().any(|change| change.action != ReplicaAction::Keep)
-        || (is_new && !plan.unplaced.is_empty());
-    let downtime = plan.expected_downtime_seconds.is_none_or(|seconds| seconds > 0.0);
-    let check_failed = (verb.exit_code && changes) || (verb.fail_if_downtime && downtime);
-    if check_failed { Err(Failure::Silent(EXIT_CHECK_FAILED)) } else { Ok(()) }
-}
-
-/// Runs `apply --dry-run`.
-pub(crate) fn preview(
-    globals: &Globals,
-    flags: &InputFlags,
-    resolve: &str,
-    volumes: Option<VolumeChoice>,
-) -> Outcome {
-    let plan = request_plan(globals, flags, resolve, volumes, Vec::new())?;
-    show(globals, &plan, || text(&plan));
+    let checked = load_valid(globals, &verb.input_flags(globals, verb.path.as_ref()))?;
+    let client = Client::new(globals)?;
+    let body = PlanRequest {
+        documents: upload::project(&client, &checked, volumes)?,
+        without_nodes: verb.without_node,
+        resolve_image: resolve_image(&verb.resolve_image)?,
+        ..PlanRequest::default()
+    };
+    let preview = request(globals, &client, &checked, body)?;
+    print_notes(globals, &checked, &preview);
+    show(globals, &preview, || text(&preview));
+    let plan = &preview.plan;
+    if verb.exit_code && changes_something(plan) || verb.fail_if_downtime && risks_downtime(plan) {
+        return Err(Failure::Silent(EXIT_CHECK_FAILED));
+    }
     Ok(())
 }
 
-fn request_plan(
-    globals: &Globals,
-    flags: &InputFlags,
-    resolve: &str,
-    volumes: Option<VolumeChoice>,
-    without_nodes: Vec<String>,
-) -> Result<PlanView, Failure> {
-    let checked = load_valid(globals, flags)?;
-    let client = Client::new(globals)?;
-    let mut request = PlanRequest {
-        documents: upload::project(&client, &checked, volumes)?,
-        without_nodes,
-        resolve_image: resolve_image(resolve)?,
-    };
-    let plan: PlanView = loop {
-        match client.call(jaco_endpoints::Plan { body: request.clone() }) {
-            Ok(plan) => break plan,
-            Err(failure) => {
-                upload::missing_path(&client, &checked, &mut request.documents, failure)?
-            }
-        }
-    };
-    if checked.is_strict {
-        crate::guards::check_strict(&plan.warnings)?;
-    }
-    warn_from_server(globals, &checked.outcome.problems, &plan.warnings);
-    crate::overrides::announce(globals, &plan.deployment, &plan.started, &plan.overrides);
-    Ok(plan)
+fn changes_something(plan: &PlanView) -> bool {
+    plan.to_revision != plan.from_revision || !plan.started.is_empty() || changes_replicas(plan)
 }
 
-fn text(plan: &PlanView) -> String {
+fn changes_replicas(plan: &PlanView) -> bool {
+    plan.changes.iter().any(|change| change.action != ReplicaAction::Keep)
+}
+
+fn risks_downtime(plan: &PlanView) -> bool {
+    plan.expected_downtime_seconds.is_none_or(|seconds| seconds > 0.0)
+}
+
+/// Returns the daemon's plan, with the questions that the client itself would ask before an apply.
+pub(super) fn request(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+    mut body: PlanRequest,
+) -> Result<PreviewView, Failure> {
+    let mut ignored_flags = None;
+    let mut preview = loop {
+        let failure = match client.call(jaco_endpoints::Plan { body: body.clone() }) {
+            Ok(preview) => break preview,
+            Err(failure) => failure,
+        };
+        if failure.is(ErrorCode::VersionSkew) && ignored_flags.is_none() {
+            ignored_flags = drop_newer_flags(&mut body);
+            if ignored_flags.is_some() {
+                continue;
+            }
+        }
+        upload::missing_path(client, checked, &mut body.documents, failure)?;
+    };
+    preview.plan.warnings.extend(ignored_flags);
+    if checked.is_strict {
+        guards::check_strict(&preview.plan.warnings)?;
+    }
+    if globals.yes {
+        drop_questions(&mut preview);
+    } else {
+        preview.objections.splice(0..0, questions::all(client, checked));
+    }
+    Ok(preview)
+}
+
+/// Removes the fields that a daemon before 0.7 rejects. Returns a warning if there were any.
+fn drop_newer_flags(body: &mut PlanRequest) -> Option<Fault> {
+    let flags = [
+        ("--expect-revision", body.expect_revision.take().is_some()),
+        ("--no-rollback", std::mem::take(&mut body.no_rollback)),
+        ("--discard-writes", std::mem::take(&mut body.discard_writes)),
+        ("--force-recreate", std::mem::take(&mut body.force_recreate)),
+    ];
+    let given = Vec::from_iter(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| *flag));
+    if given.is_empty() {
+        return None;
+    }
+    let message =
+        format!("the plan ignores {}, which this daemon cannot preview", given.join(", "));
+    Some(Fault::new(ErrorCode::VersionSkew, message))
+}
+
+/// Removes the objections that `--yes` answers.
+pub(super) fn drop_questions(preview: &mut PreviewView) {
+    preview.objections.retain(|objection| !is_question(objection));
+}
+
+fn is_question(objection: &Fault) -> bool {
+    objection.detail("confirm").is_some()
+}
+
+/// Prints the warnings and the overrides of a plan, on standard error.
+pub(super) fn print_notes(globals: &Globals, checked: &Checked, preview: &PreviewView) {
+    let plan = &preview.plan;
+    warn_from_server(globals, &checked.outcome.problems, &plan.warnings);
+    overrides::announce(globals, &plan.deployment, &plan.started, &plan.overrides);
+}
+
+pub(super) fn text(preview: &PreviewView) -> String {
+    let PreviewView { plan, objections } = preview;
     list("Schedules", plan.schedules.iter().map(next_times))
         + &list("Routes", plan.routes.iter().map(route_line))
         + &without_backup(&plan.without_backup)
         + &replica_changes(plan)
+        + &objections.iter().map(objection_line).collect::<String>()
+}
+
+fn objection_line(objection: &Fault) -> String {
+    let message = &objection.message;
+    if is_question(objection) {
+        return format!("Would ask first, or need --yes: {message}\n");
+    }
+    match objection.detail("hint") {
+        Some(hint) => format!("Would be refused: {message} ({hint})\n"),
+        None => format!("Would be refused: {message}\n"),
+    }
 }
 
 /// Names the data groups without a backup in one line.
@@ -140,8 +193,7 @@ fn replica_changes(plan: &PlanView) -> String {
     let count = |action: ReplicaAction| {
         plan.changes.iter().filter(|change| change.action == action).count()
     };
-    let moving = plan.changes.iter().any(|change| change.action != ReplicaAction::Keep);
-    if !moving && plan.unplaced.is_empty() {
+    if !changes_replicas(plan) && plan.unplaced.is_empty() {
         return match plan.to_revision {
             same if same == plan.from_revision => "No changes\n".to_owned(),
             next => format!("No changes to replicas; other settings change in revision {next}\n"),
@@ -223,8 +275,39 @@ mod tests {
         let groups = vec![vec!["db".to_owned()], vec!["web".to_owned(), "worker".to_owned()]];
         let plan = PlanView { without_backup: groups, ..PlanView::default() };
         let line = "Data without a backup: db, web+worker (see x-jaco.backup)";
-        assert_eq!(text(&plan), format!("{line}\nNo changes\n"));
-        assert_eq!(text(&PlanView::default()), "No changes\n");
+        assert_eq!(
+            text(&PreviewView { plan, objections: Vec::new() }),
+            format!("{line}\nNo changes\n")
+        );
+        assert_eq!(text(&PreviewView::default()), "No changes\n");
+    }
+
+    #[test]
+    fn the_last_lines_say_what_would_stop_the_apply() {
+        let fault = |message| Fault::new(ErrorCode::InUse, message).with("hint", "stop it");
+        let objections = vec![fault("a writes"), fault("b writes").with("confirm", "share_data")];
+        let mut preview = PreviewView { objections, ..PreviewView::default() };
+        let refusal = "No changes\nWould be refused: a writes (stop it)\n";
+        assert_eq!(text(&preview), format!("{refusal}Would ask first, or need --yes: b writes\n"));
+        drop_questions(&mut preview);
+        assert_eq!(text(&preview), refusal);
+    }
+
+    #[test]
+    fn a_new_revision_is_a_change_even_if_it_replaces_no_container() {
+        let plan = |to_revision| PlanView { from_revision: 1, to_revision, ..PlanView::default() };
+        assert!(changes_something(&plan(2)));
+        assert!(!changes_something(&plan(1)));
+    }
+
+    #[test]
+    fn an_older_daemon_gets_the_request_without_the_flags_that_it_rejects() {
+        let mut body =
+            PlanRequest { no_rollback: true, expect_revision: Some(1), ..PlanRequest::default() };
+        let warning = drop_newer_flags(&mut body).unwrap();
+        assert!(warning.message.contains("ignores --expect-revision, --no-rollback, which"));
+        assert_eq!(body, PlanRequest::default());
+        assert_eq!(drop_newer_flags(&mut body), None);
     }
 
     #[test]

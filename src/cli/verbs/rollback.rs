@@ -1,14 +1,15 @@
 //! `jaco rollback`: applies an earlier revision as a new one.
 
+use super::apply::{finish, print_warning};
+use super::plan;
 use crate::client::Client;
 use crate::output::show;
 use crate::progress::{notify_stopped, parse_timeout};
-use crate::verbs::apply::{finish, print_warning};
-use crate::{Failure, Globals, Outcome, guards, project};
+use crate::{Failure, Globals, Outcome, guards, project, transfer};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::GetHistory;
-use jaco_endpoints::view::{RevisionView, RollbackRequest};
-use jaco_model::ErrorCode;
+use jaco_endpoints::view::{RevisionState, RevisionView, RollbackRequest};
+use jaco_endpoints::{GetHistory, PlanRollback};
+use jaco_model::{ErrorCode, Fault};
 
 /// restore the previous or a given revision as a new revision
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -20,7 +21,7 @@ pub(crate) struct Rollback {
     /// revision to restore (default: the one before)
     #[argh(option)]
     to: Option<u64>,
-    /// only print which revision would be restored
+    /// show which revision would be restored, and the effect; change nothing
     #[argh(switch)]
     dry_run: bool,
     /// return once the change is committed, without waiting
@@ -42,16 +43,16 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Rollback) -> Outcom
 
 fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) -> Outcome {
     let limit = parse_timeout(&verb.timeout)?;
+    let body = RollbackRequest {
+        to: verb.to,
+        discard_writes: verb.discard_writes,
+        ..RollbackRequest::default()
+    };
     if verb.dry_run {
-        return preview(globals, client, name, verb.to);
+        return preview(globals, client, name, body);
     }
     let send = |drop_guards| {
-        let body = RollbackRequest {
-            to: verb.to,
-            expect_revision: None,
-            discard_writes: verb.discard_writes,
-            drop_guards,
-        };
+        let body = RollbackRequest { drop_guards, ..body.clone() };
         client.call(jaco_endpoints::Rollback { name: name.to_owned(), body })
     };
     let applied = match send(false) {
@@ -61,33 +62,82 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
     let restored = applied.restored_revision.unwrap_or_default();
     let headline =
         format!("Rolled back to revision: {restored} (now revision {})", applied.revision);
-    applied.warnings.iter().for_each(|warning| print_warning(globals, warning));
+    for warning in &applied.warnings {
+        print_warning(globals, warning);
+    }
     let is_stopped = applied.state.is_stopped_or_stopping();
     if is_stopped {
         notify_stopped(globals, &applied.deployment);
     }
-    finish(globals, client, applied, &headline, (!verb.detach && !is_stopped).then_some(limit))
+    let limit = if verb.detach || is_stopped { None } else { Some(limit) };
+    finish(globals, client, applied, &headline, limit)
 }
 
-/// Prints the revision that would be restored, using the same checks as the server.
-fn preview(globals: &Globals, client: &Client, name: &str, to: Option<u64>) -> Outcome {
-    let revisions = client.call(GetHistory { name: name.to_owned() })?;
-    let (wanted, code) = match to {
-        Some(number) => {
-            (revisions.iter().find(|it| it.revision == number), ErrorCode::RevisionNotFound)
+/// Prints the revision that the daemon would restore, and the plan for it.
+fn preview(globals: &Globals, client: &Client, name: &str, body: RollbackRequest) -> Outcome {
+    let to = body.to;
+    let mut view = match client.call(PlanRollback { name: name.to_owned(), body }) {
+        Err(failure) if transfer::is_unknown_endpoint(&failure) => {
+            return preview_from_history(globals, client, name, to);
         }
-        // The history is sorted newest first.
-        None => (revisions.get(1), ErrorCode::NoPreviousRevision),
+        outcome => outcome?,
     };
-    let Some(wanted) = wanted else {
-        let message = format!("deployment \"{name}\" has no such revision");
-        return Err(Failure::from(jaco_model::Fault::new(code, message)));
-    };
-    let RevisionView { revision, applied_at, summary, earlier_versions, .. } = wanted;
-    show(globals, wanted, || {
-        let earlier = earlier_versions.iter().map(|it| format!("Would restore {it}\n"));
-        format!("Would roll back to revision: {revision} ({summary}, applied {applied_at})\n")
-            + &earlier.collect::<String>()
-    });
+    if globals.yes {
+        plan::drop_questions(&mut view.preview);
+    }
+    for warning in &view.preview.plan.warnings {
+        print_warning(globals, warning);
+    }
+    show(globals, &view, || headline(&view.restored) + &plan::text(&view.preview));
     Ok(())
+}
+
+/// Stands in for a daemon before 0.7, which cannot preview a rollback.
+fn preview_from_history(
+    globals: &Globals,
+    client: &Client,
+    name: &str,
+    to: Option<u64>,
+) -> Outcome {
+    let history = client.call(GetHistory { name: name.to_owned() })?;
+    let revision = match to {
+        Some(number) => {
+            let named = history.iter().find(|revision| revision.revision == number);
+            named.ok_or_else(|| no_such_revision(name, ErrorCode::RevisionNotFound))?
+        }
+        None => {
+            let likely = likely_target(&history)
+                .ok_or_else(|| no_such_revision(name, ErrorCode::NoPreviousRevision))?;
+            let message = "this daemon cannot preview a rollback, so the revision is an estimate";
+            let warning = Fault::new(ErrorCode::VersionSkew, message);
+            print_warning(globals, &warning.with("hint", "--to restores exactly the one it names"));
+            likely
+        }
+    };
+    show(globals, revision, || headline(revision));
+    Ok(())
+}
+
+/// Returns the newest earlier revision that has not been rolled back and that the current one has not
+/// restored. The daemon also passes over other revisions with the current content.
+fn likely_target(newest_first: &[RevisionView]) -> Option<&RevisionView> {
+    let (current, earlier) = newest_first.split_first()?;
+    earlier.iter().find(|revision| {
+        revision.status != RevisionState::RolledBack
+            && Some(revision.revision) != current.restored_from
+    })
+}
+
+fn no_such_revision(name: &str, code: ErrorCode) -> Failure {
+    Fault::new(code, format!("deployment \"{name}\" has no such revision")).into()
+}
+
+fn headline(restored: &RevisionView) -> String {
+    let RevisionView { revision, applied_at, summary, earlier_versions, .. } = restored;
+    let mut text =
+        format!("Would roll back to revision: {revision} ({summary}, applied {applied_at})\n");
+    for version in earlier_versions {
+        text += &format!("Would restore {version}\n");
+    }
+    text
 }

@@ -1,0 +1,77 @@
+//! Follows the rollout of a new revision, and prints the result of an apply or a rollback.
+
+use crate::client::Client;
+use crate::output::{eprint_line, notice, print, show};
+use crate::progress::{follow, wait_for};
+use crate::{Failure, Format, Globals, Outcome, guards, overrides};
+use jaco_endpoints::view::{AppliedView, RollbackView, WaitFor};
+use jaco_model::{ErrorCode, Fault, Millis};
+
+/// Prints the result and follows the rollout, unless `limit` is `None` (`--detach`).
+pub(crate) fn finish(
+    globals: &Globals,
+    client: &Client,
+    mut applied: AppliedView,
+    headline: &str,
+    limit: Option<Millis>,
+) -> Outcome {
+    let is_table = globals.output == Format::Table;
+    if is_table {
+        print(&format!("{headline}\n"));
+        overrides::announce(globals, &applied.deployment, &applied.started, &applied.overrides);
+    }
+    let mut code = 0;
+    if let Some(limit) = limit {
+        code = follow_rollout(globals, client, &mut applied, limit)?;
+        if is_table {
+            notice(globals, &format!("Status: {}", applied.status));
+        }
+    }
+    if !is_table {
+        show(globals, &applied, String::new);
+    }
+    if code == 0 { Ok(()) } else { Err(Failure::Silent(code)) }
+}
+
+/// Adds the end of the rollout to `applied`, and returns the exit code.
+fn follow_rollout(
+    globals: &Globals,
+    client: &Client,
+    applied: &mut AppliedView,
+    limit: Millis,
+) -> Result<u8, Failure> {
+    let wanted = wait_for(&applied.deployment, WaitFor::Active, Some(applied.revision), limit);
+    let clock = jaco_kit::Clock::new();
+    let ended = follow(globals, client, &wanted)?;
+    let waited_ms = clock.mono().0 as f64;
+    let code = ended.code();
+    applied.duration_seconds = (applied.duration_seconds * 1_000.0 + waited_ms).round() / 1_000.0;
+    applied.state.clone_from(&ended.status);
+    applied.status = ended.status;
+    applied.services = ended.services;
+    for warning in ended.warnings {
+        // The response to a rollback has some of them, and they are printed already.
+        if !applied.warnings.contains(&warning) {
+            print_warning(globals, &warning);
+            applied.warnings.push(warning);
+        }
+    }
+    let Some(error) = ended.error else { return Ok(code) };
+    if globals.output == Format::Table {
+        return Err(error.into());
+    }
+    // With JSON or YAML, the result document is still printed to standard output.
+    eprint_line(&serde_json::json!({ "error": error }).to_string());
+    if error.code == ErrorCode::RolledBack
+        && let Some(restored_revision) = ended.restored
+    {
+        applied.rollback = Some(RollbackView { restored_revision, reason: error });
+    }
+    Ok(code)
+}
+
+/// Prints a warning with its hint.
+pub(crate) fn print_warning(globals: &Globals, warning: &Fault) {
+    let hint = warning.detail("hint").map(|hint| format!(" ({hint})")).unwrap_or_default();
+    guards::print_warning_line(globals, warning, &format!("warning: {}{hint}", warning.message));
+}

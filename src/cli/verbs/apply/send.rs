@@ -1,0 +1,70 @@
+//! Sends an apply until the daemon has all answers, files and images that it needs.
+
+use super::questions::confirm_sharing;
+use crate::client::Client;
+use crate::docker::{Docker, missing_image};
+use crate::manifest::{Checked, warn_from_server};
+use crate::notices::Notices;
+use crate::{Failure, Globals, guards, upload};
+use jaco_endpoints::Apply;
+use jaco_endpoints::view::{AppliedView, ApplyRequest};
+
+/// Sends the request, and prints the daemon's warnings. Returns the response and a summary line.
+pub(crate) fn send(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+    mut request: ApplyRequest,
+    notices: &mut Notices,
+) -> Result<(AppliedView, String), Failure> {
+    let applied = loop {
+        match client.call(Apply { body: request.clone() }) {
+            Ok(applied) => break applied,
+            Err(failure) => complete(globals, client, checked, &mut request, failure)?,
+        }
+    };
+    if applied.changed
+        && let Some(project) = &request.documents.project
+    {
+        Docker { client, host: None }.note_later_builds(&project.images);
+    }
+    warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
+    if !applied.uploads.is_empty() {
+        notices.print(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
+    }
+    let headline = headline(&request, &applied);
+    Ok((applied, headline))
+}
+
+/// Adds the consent, image or path for whose lack the daemon has rejected the request. Returns
+/// `failure` if it has another cause.
+fn complete(
+    globals: &Globals,
+    client: &Client,
+    checked: &Checked,
+    request: &mut ApplyRequest,
+    failure: Failure,
+) -> Result<(), Failure> {
+    if !request.share_data && confirm_sharing(globals, &failure)? {
+        request.share_data = true;
+    } else if !request.drop_guards && guards::confirm_loss(globals, &failure, checked.is_strict)? {
+        request.drop_guards = true;
+    } else if missing_image(&failure).is_some() {
+        upload::missing_image(globals, client, request.documents.project.as_mut(), failure)?;
+    } else {
+        upload::missing_path(client, checked, &mut request.documents, failure)?;
+    }
+    Ok(())
+}
+
+fn headline(request: &ApplyRequest, applied: &AppliedView) -> String {
+    if applied.changed {
+        format!("Applied revision: {}", applied.revision)
+    } else if !applied.restores.is_empty() {
+        "No changes to the revision".to_owned()
+    } else if request.restore_from.is_some() {
+        "No changes, and nothing was restored: --restore-from replaces no data".to_owned()
+    } else {
+        "No changes".to_owned()
+    }
+}
