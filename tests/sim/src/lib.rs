@@ -30,6 +30,7 @@ mod admin;
 mod backups;
 mod bootstrap;
 mod client;
+mod decisions;
 mod faults;
 mod hopeless;
 mod phase;

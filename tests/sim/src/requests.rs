@@ -8,7 +8,9 @@ use crate::world::World;
 use jaco_model::command::{Command, Envelope, JoinNode, Reply};
 use jaco_model::entity::{Node, NodeFacts};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Identity, NodeId, NodeName, RequestId, WallMs};
+use jaco_state::State;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Timeout of one attempt.
 const ATTEMPT_TIMEOUT: Micros = 3 * SECOND;
@@ -56,6 +58,9 @@ pub(crate) struct Request {
     pub(crate) kind: RequestKind,
     pub(crate) since: Micros,
     request_id: RequestId,
+    /// The command that a daemon has made of `kind`. It stands for the receipt, which keeps a retry
+    /// from being decided anew.
+    decided: Option<Command>,
     attempt: u32,
     /// If set, all attempts go to this host.
     pin: Option<HostId>,
@@ -86,7 +91,8 @@ impl World {
         let id = RequestKey(self.requests.last);
         let request_id = RequestId(self.random.id());
         let since = self.now;
-        let request = Request { owner, kind, since, request_id, attempt: 1, pin, timer: None };
+        let request =
+            Request { owner, kind, since, request_id, decided: None, attempt: 1, pin, timer: None };
         self.requests.open.insert(id, request);
         self.send_attempt(Attempt { request: id, number: 1 });
     }
@@ -138,7 +144,7 @@ impl World {
     /// Handles an attempt at a daemon's API.
     pub(crate) fn request_arrives(&mut self, attempt: Attempt, host: HostId) {
         let Some(request) = self.requests.current(attempt) else { return };
-        let (request_id, kind, owner) = (request.request_id, request.kind.clone(), request.owner);
+        let Request { request_id, kind, owner, .. } = request.clone();
         // The transport refuses a node that follows another lineage.
         if let Owner::Joiner(joiner) = owner
             && let Some(following) = self.host(joiner).following
@@ -151,9 +157,14 @@ impl World {
         let Some(process) = self.process_mut(host) else {
             return self.respond(attempt, reject(ErrorCode::Unreachable, "connection refused"));
         };
-        if process.published.is_none() {
+        let Some(state) = process.published.clone() else {
             return self.respond(attempt, reject(ErrorCode::NoLeader, "catching up"));
-        }
+        };
+        let kind = match self.decide_once(attempt, state, WallMs(now.wall.0), kind) {
+            Ok(kind) => kind,
+            Err(fault) => return self.respond(attempt, Response::Command(Err(fault))),
+        };
+        let Some(process) = self.process_mut(host) else { return };
         let leads = process.leader.as_ref() == Some(&process.me);
         let call_id = process.call_id(Caller::Client(attempt));
         let command = match kind {
@@ -176,24 +187,30 @@ impl World {
                 Command::RejoinNode { node, old_raft_id, raft_id }
             }
         };
-        let is_ours = matches!(
-            command,
-            Command::JoinNode(_) | Command::RejoinNode { .. } | Command::ReportData { .. }
-        );
-        let envelope = Envelope {
-            request_id,
-            at: WallMs(now.wall.0),
-            identity: Identity::from(if is_ours { "system" } else { "local" }),
-            os_user: None,
-            token: None,
-            receipt: None,
-            trace: None,
-            command,
-        };
+        let envelope = envelope(request_id, WallMs(now.wall.0), command);
         let Some(process) = self.process_mut(host) else { return };
         let steps = process.member.submit(now, call_id, &envelope);
         self.run_steps(host, now, steps);
         self.run_daemon(host);
+    }
+
+    /// Replaces a command by the one that the first daemon to receive it has decided on.
+    fn decide_once(
+        &mut self,
+        attempt: Attempt,
+        state: Arc<State>,
+        now: WallMs,
+        kind: RequestKind,
+    ) -> Result<RequestKind, Fault> {
+        let RequestKind::Command(wish) = kind else { return Ok(kind) };
+        if let Some(Request { decided: Some(command), .. }) = self.requests.current(attempt) {
+            return Ok(RequestKind::Command(command.clone()));
+        }
+        let command = self.decide(state, now, wish)?;
+        if let Some(request) = self.requests.current(attempt) {
+            request.decided = Some(command.clone());
+        }
+        Ok(RequestKind::Command(command))
     }
 
     /// Builds the record of a joining node with random IDs, as the leader does.
@@ -300,6 +317,23 @@ impl World {
         let state = self.host(host).running()?.published.clone()?;
         let record = state.current(&name)?;
         Some((record.number.0, crate::client::value_of(&record.documents)))
+    }
+}
+
+fn envelope(request_id: RequestId, at: WallMs, command: Command) -> Envelope {
+    let is_ours = matches!(
+        command,
+        Command::JoinNode(_) | Command::RejoinNode { .. } | Command::ReportData { .. }
+    );
+    Envelope {
+        request_id,
+        at,
+        identity: Identity::from(if is_ours { "system" } else { "local" }),
+        os_user: None,
+        token: None,
+        receipt: None,
+        trace: None,
+        command,
     }
 }
 

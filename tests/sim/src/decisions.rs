@@ -1,0 +1,122 @@
+//! Passes each apply and rollback through the API's decision, with facts from the simulated hosts.
+//!
+//! The facts arrive at once and draw no random number.
+
+use crate::engine::Mode;
+use crate::world::World;
+use jaco_apply_core::backups::Listing;
+use jaco_apply_core::{
+    Compiled, Facts, ImageQuery, Inventory, InventoryRequest, Need, Options, Request, Requester,
+    Undecided, decide, rollback,
+};
+use jaco_endpoints::view::RollbackRequest;
+use jaco_model::catalog::Catalog;
+use jaco_model::command::{ApplyDeployment, Command, Rollback};
+use jaco_model::entity::ImagePin;
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_state::State;
+use std::sync::Arc;
+
+impl World {
+    /// Returns the command that a daemon with this state and clock proposes for a client's `wish`.
+    pub(crate) fn decide(
+        &self,
+        state: Arc<State>,
+        now: WallMs,
+        wish: Command,
+    ) -> Result<Command, Fault> {
+        let cluster_time = state.cluster_time();
+        let facts = Facts { state, now, cluster_time, ..Facts::default() };
+        match wish {
+            Command::Apply(wish) => self.decide_apply(facts, *wish),
+            Command::Rollback(wish) => self.decide_rollback(facts, &wish),
+            other => Ok(other),
+        }
+    }
+
+    /// The spec of `wish` stands for compiled documents.
+    fn decide_apply(&self, facts: Facts, wish: ApplyDeployment) -> Result<Command, Fault> {
+        let request = Request {
+            requester: Requester::local(),
+            compiled: Compiled::new(wish.spec, wish.documents),
+            project: Arc::default(),
+            options: Options { expected_revision: wish.expected_revision, ..Options::default() },
+        };
+        let decision = self.gather(facts, |facts| decide(&request, facts))?;
+        decision.check_unopposed()?;
+        Ok(Command::Apply(Box::new(decision.command)))
+    }
+
+    fn decide_rollback(&self, facts: Facts, wish: &Rollback) -> Result<Command, Fault> {
+        let request = RollbackRequest {
+            to: wish.to.map(|revision| revision.0),
+            ..RollbackRequest::default()
+        };
+        let decision = self.gather(facts, |facts| {
+            rollback::decide(&Requester::local(), &wish.deployment, &request, facts)
+        })?;
+        decision.check_unopposed()?;
+        Ok(Command::Rollback(decision.command))
+    }
+
+    fn gather<T>(
+        &self,
+        mut facts: Facts,
+        decide: impl Fn(&Facts) -> Result<T, Undecided>,
+    ) -> Result<T, Fault> {
+        loop {
+            match decide(&facts) {
+                Ok(decision) => return Ok(decision),
+                Err(Undecided::Refused(fault)) => return Err(fault),
+                Err(Undecided::Needs(need)) => self.answer_need(*need, &mut facts),
+            }
+        }
+    }
+
+    fn answer_need(&self, need: Need, facts: &mut Facts) {
+        match need {
+            Need::Inventories(query) => {
+                let answer = |node: &NodeId| (node.clone(), self.inventory(node, &query.request));
+                let answers = query.nodes.iter().map(answer).collect();
+                facts.inventories.insert(*query, answers);
+            }
+            Need::Images(queries) => {
+                for query in queries {
+                    let image = registry_image(&query).into();
+                    facts.images.insert(query, Ok(image));
+                }
+            }
+            // Each scenario applies its groups once, before their first backup.
+            Need::Backups(queries) => {
+                for query in queries {
+                    let target = query.target.clone();
+                    let group = query.group.clone();
+                    let empty =
+                        Listing::new(&facts.state, facts.now, target, group, Catalog::default());
+                    facts.backups.insert(query, Ok(empty));
+                }
+            }
+            Need::SameFiles(_) | Need::ExposedPorts(_) => {
+                unreachable!("no simulated deployment has files, or routes from labels")
+            }
+        }
+    }
+
+    /// Hosts have no file system, so every path exists on each.
+    fn inventory(&self, node: &NodeId, request: &InventoryRequest) -> Result<Inventory, Fault> {
+        let host = self.host_of(node).map(|host| self.host(host));
+        let host = host.filter(|host| host.running().is_some() && host.engine.mode == Mode::Up);
+        let host = host.ok_or_else(|| Fault::new(ErrorCode::NodeUnreachable, "no answer"))?;
+        let volumes = request.volumes.iter().filter(|name| host.engine.has_volume(name));
+        Ok(Inventory {
+            volumes: volumes.map(|name| (name.clone(), false)).collect(),
+            paths: request.paths.iter().map(|path| (path.clone(), true)).collect(),
+            ..Inventory::default()
+        })
+    }
+}
+
+/// No tag of the simulated registry moves.
+fn registry_image(query: &ImageQuery) -> ImagePin {
+    ImagePin::registry(&query.reference, format!("sha256:{}", query.reference))
+}
