@@ -17,7 +17,7 @@ use crate::timers::VisitTimers;
 use jaco_model::command::{DataStep, Step};
 use jaco_model::entity::{DataPhase, Desired, Instance, RevisionRecord};
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{RestoreHold, State};
+use jaco_state::{RestoreLock, State};
 
 /// Takes the locked slots out of the service's further decisions, and gives them their reason.
 /// Returns their number.
@@ -28,7 +28,7 @@ pub(crate) fn set_locked_slots_aside(
 ) -> usize {
     let Service { record, spec, .. } = *service;
     let mut n_locked = 0;
-    for lock in state.restore_holds(&record.spec.name) {
+    for lock in state.restore_locks(&record.spec.name) {
         let is_locked = |slot: &mut SlotView<'_>| lock.covers_slot(&record.spec, spec, &slot.slot);
         for slot in service.slots.extract_if(.., is_locked) {
             let waiting = Some(lock.reason());
@@ -50,7 +50,7 @@ pub(crate) fn reconcile(
     timers: &mut VisitTimers,
     revisit: &mut Revisit,
 ) {
-    for lock in state.restore_holds(&record.spec.name) {
+    for lock in state.restore_locks(&record.spec.name) {
         let (lost, alive): (Vec<_>, Vec<_>) =
             lock.instances().into_iter().partition(|instance| lock.is_lost(instance));
         stop_in_order(record, &lock, &alive, decisions, revisit);
@@ -72,7 +72,7 @@ pub(crate) fn reconcile(
 
 fn stop_in_order(
     record: &RevisionRecord,
-    lock: &RestoreHold<'_>,
+    lock: &RestoreLock<'_>,
     instances: &[&Instance],
     decisions: &mut Decisions<'_>,
     revisit: &mut Revisit,
@@ -91,7 +91,7 @@ fn stop_in_order(
     }
 }
 
-fn canceled_by(lock: &RestoreHold<'_>) -> Fault {
+fn canceled_by(lock: &RestoreLock<'_>) -> Fault {
     let message = format!("a restore replaces the data of {}", lock.group.key);
     Fault::new(ErrorCode::RunCanceled, message)
 }

@@ -132,7 +132,7 @@ fn checked_pass(world: &mut World) {
         for step in steps {
             match step {
                 Step::Place { replica, node, .. } => {
-                    assert_eq!(before.restore_holding(&replica), None, "{replica} is locked");
+                    assert_eq!(before.restore_locking_slot(&replica), None, "{replica} is locked");
                     check_not_on_retired_data(&before, &replica, &node);
                 }
                 Step::Data { change: DataStep::Switch { operation } } => {

@@ -60,7 +60,7 @@ async fn cancel(
     let prepare = async {
         let state = api.read(true).await?;
         let group = groups::requested(&state, deployment, body)?.key;
-        let operation = state.open_operation(&group).or(state.holding_restore(&group));
+        let operation = state.open_operation(&group).or(state.restore_locking_group(&group));
         let Some(operation) =
             operation.filter(|found| found.replaces_data() == (wanted == OperationKind::Restore))
         else {

@@ -82,9 +82,9 @@ fn auth_links(
 fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) -> Link {
     let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
     let replicas: Vec<Assessment<'_>> = slots.map(|replica| assess(cx.state, replica)).collect();
-    let holds = cx.state.restore_holds(name);
-    if let Some(hold) = holds.iter().find(|it| it.group.services.contains(&service.name)) {
-        return backup::restore_link(cx, hold.operation);
+    let locks = cx.state.restore_locks(name);
+    if let Some(lock) = locks.iter().find(|it| it.group.services.contains(&service.name)) {
+        return backup::restore_link(cx, lock.operation);
     }
     if let Some(failure) = replicas.iter().find_map(|it| job::failure(cx, it.replica, &it.verdict))
     {

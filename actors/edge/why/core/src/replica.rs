@@ -42,7 +42,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let Some(replica) = cx.state.replicas.get(&slot.replica) else { return chain.end("") };
     let instance = slot.instance(cx.state);
     manifest(cx, &mut chain, replica, instance);
-    if let Some(restore) = cx.state.restore_holding(&replica.id) {
+    if let Some(restore) = cx.state.restore_locking_slot(&replica.id) {
         let link = backup::restore_link(cx, restore);
         chain.add_since("restore", "state", Some(restore.changed_at), link);
         return chain.end("");
@@ -65,7 +65,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     if !cx.state.is_finished(instance) {
         cx.node_link(&mut chain, "node", &instance.node);
     }
-    if cx.state.is_held_up_by_node(instance) {
+    if cx.state.is_stranded_by_node(instance) {
         cx.defect_link(&mut chain, "starts", &instance.node, Defect::StartsFailing);
     }
     let (shown, verdict) = assess_instance(cx.state, instance);

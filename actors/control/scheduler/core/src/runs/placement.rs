@@ -38,7 +38,7 @@ pub(super) fn place<'a>(
     let cluster = placer.cluster();
     let mut first_reason = None;
     for slot in slots_to_try(cluster, &selector, asked) {
-        let unlocked = state.check_run_not_held(&record.spec, spec, &slot);
+        let unlocked = state.check_run_not_locked(&record.spec, spec, &slot);
         let found = unlocked
             .and_then(|()| find_node(snapshot, cluster, deployment, &selector, &slot, asked));
         match found {

@@ -95,7 +95,7 @@ pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
 }
 
 fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
-    let found = tx.state.open_operation(key).or(tx.state.holding_restore(key));
+    let found = tx.state.open_operation(key).or(tx.state.restore_locking_group(key));
     let Some(operation) = found.cloned() else {
         let message = format!("no backup or restore of {key} is in progress");
         return Err(Fault::new(ErrorCode::NotFound, message).with("kind", "operation"));
@@ -180,7 +180,7 @@ fn begin(tx: &mut Tx<'_>, group: &GroupKey, target: &str, node: &NodeId, work: D
         n_later += usize::from(old.group == *group);
         let is_old = old.changed_at.0.saturating_add(ENDED_AGE.0) < tx.now.0
             || old.group == *group && n_later > ENDED_KEPT;
-        if is_old && tx.state.holding_restore(&old.group).is_none_or(|it| it.id != old.id) {
+        if is_old && tx.state.restore_locking_group(&old.group).is_none_or(|it| it.id != old.id) {
             tx.state.take::<DataOperation>(&old.id);
         }
     }
@@ -205,7 +205,7 @@ fn fail(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
     end_with(tx, operation, fault);
 }
 
-/// Ends an operation that is no longer wanted. It raises no alert and holds nothing.
+/// Ends an operation that is no longer wanted. It raises no alert and locks nothing.
 fn abandon(tx: &mut Tx<'_>, operation: &DataOperation, cause: Fault) {
     let mut operation = operation.clone();
     if let DataWork::Restore(restore) = &mut operation.work {

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | none | `jaco run`, a time of a schedule, or an instance of a job | pending |
 //! | none | a time whose previous run goes on, or whose deadline has passed | skipped, missed |
-//! | pending | no start before its deadline, or its schedule is held or removed | missed |
+//! | pending | no start before its deadline, or its schedule is suspended or removed | missed |
 //! | pending | its process starts | running |
 //! | pending, running | its process exits, or cannot start | succeeded, failed |
 //! | pending, running | it is canceled or takes too long, and its process has stopped | failed |

@@ -146,7 +146,7 @@ fn place(
     let replica = tx.state.replicas.get(id).cloned().ok_or_else(|| not_found("replica", id))?;
     tx.live_deployment(&replica.deployment)?;
     if tx.state.is_stopped(&replica.deployment, &replica.service)
-        || tx.state.restore_holding(id).is_some()
+        || tx.state.restore_locking_slot(id).is_some()
     {
         return Err(stale(format!("{id} is stopped")));
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 const ONE_OPERATION: u8 = 240;
 const ONE_PRIMARY: u8 = 241;
-const HELD: u8 = 242;
+const LOCKED: u8 = 242;
 
 impl State {
     pub(super) fn check_data(&self) -> Result<(), Violation> {
@@ -39,14 +39,14 @@ impl State {
     fn check_switched(&self) -> Result<(), Violation> {
         let switched = self.open_operations().filter(|it| it.phase == DataPhase::Switched);
         for operation in switched {
-            let mut holds = self.restore_holds(&operation.group.deployment).into_iter();
-            let Some(hold) = holds.find(|it| it.operation.id == operation.id) else { continue };
+            let mut locks = self.restore_locks(&operation.group.deployment).into_iter();
+            let Some(lock) = locks.find(|it| it.operation.id == operation.id) else { continue };
             // A revision since the switch may have added a running service to the group.
             let is_unchanged = self
                 .current(&operation.group.deployment)
                 .is_some_and(|it| it.applied_at < operation.changed_at);
-            let runs = hold.instances().iter().any(|it| it.status.state.has_process());
-            ensure(!(is_unchanged && runs), HELD, || {
+            let runs = lock.instances().iter().any(|it| it.status.state.has_process());
+            ensure(!(is_unchanged && runs), LOCKED, || {
                 format!("{} runs during its switch", operation.group)
             })?;
         }

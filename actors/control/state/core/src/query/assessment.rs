@@ -16,7 +16,7 @@
 //! stopped. A job that was interrupted has failed, and one that a rollback has waived has finished.
 
 use super::instances::{down_node_of, is_up_to_date};
-use super::{RestoreHold, dependency_met, stopped_fault, wanted_count};
+use super::{RestoreLock, dependency_met, stopped_fault, wanted_count};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{
@@ -292,14 +292,14 @@ impl<'a> Assessor<'a> {
 
     /// Judges a slot by the reason why the scheduler places no instance.
     fn waiting(self, replica: &Replica) -> Verdict {
-        // The stored reason follows the start and the end of a hold only with the next pass.
-        if let Some(hold) = self.state.hold_on(&replica.id) {
-            return match hold.makes_progress() {
-                true => Verdict::Progressing(Some(hold.reason())),
-                false => Verdict::Stuck(hold.reason()),
+        // The stored reason follows the start and the end of a lock only with the next pass.
+        if let Some(lock) = self.state.lock_on(&replica.id) {
+            return match lock.makes_progress() {
+                true => Verdict::Progressing(Some(lock.reason())),
+                false => Verdict::Stuck(lock.reason()),
             };
         }
-        let stored = replica.waiting.as_ref().filter(|it| it.detail(RestoreHold::DETAIL).is_none());
+        let stored = replica.waiting.as_ref().filter(|it| it.detail(RestoreLock::DETAIL).is_none());
         let reason = stored.map(with_node_reasons);
         reason.map_or(Verdict::Progressing(None), |fault| self.delayed(replica, &fault))
     }

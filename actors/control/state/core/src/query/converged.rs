@@ -54,19 +54,19 @@ pub(super) fn is_service_converged(
         wanted_ones.partition(|(_, instance)| down_node_of(state, instance).is_some());
     let rollout = state.rollouts.get(&key);
     let is_rolled = rollout.is_some_and(|rollout| rollout.to == revision);
-    let is_held = |(slot, _): &&(&Arc<Replica>, &Arc<Instance>)| {
+    let is_stranded = |(slot, _): &&(&Arc<Replica>, &Arc<Instance>)| {
         let is_numbered = matches!(slot.slot, Slot::Index(_));
         let has_another = running.iter().any(|(other, _)| other.id == slot.id);
         is_rolled && is_numbered && slot.waiting.is_some() && !has_another
     };
-    let held = lost.iter().filter(is_held).count();
+    let stranded = lost.iter().filter(is_stranded).count();
     let good = |(slot, instance): &(&Arc<Replica>, &Arc<Instance>)| {
         let restarted = instance.status.in_place_done >= instance.in_place;
         assess_instance(state, instance).1.is_available()
             && restarted
             && is_up_to_date(state, slot, instance)
     };
-    running.len() + held == wanted
+    running.len() + stranded == wanted
         && !lost.iter().any(|(_, instance)| state.is_running_job(instance))
         && running.iter().all(good)
         && !rollout.is_some_and(|rollout| blocks_convergence(rollout, revision))

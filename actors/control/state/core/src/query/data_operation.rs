@@ -1,4 +1,4 @@
-//! Backups and restores in progress, and the slots that a restore holds stopped.
+//! Backups and restores in progress, and the slots that a restore locks.
 
 use super::data_group::DataGroup;
 use super::{assess_instance, host_of};
@@ -16,7 +16,7 @@ pub const OUTPUT_DETAIL: &str = "output";
 
 /// A restore or promotion that keeps the users of its group's data from running.
 #[derive(Clone, Debug)]
-pub struct RestoreHold<'a> {
+pub struct RestoreLock<'a> {
     state: &'a State,
     pub operation: &'a DataOperation,
     pub group: DataGroup,
@@ -47,60 +47,60 @@ impl State {
         self.data_operations.values().map(AsRef::as_ref).filter(|it| !it.phase.has_ended())
     }
 
-    /// Returns the restore that holds a group. A first restore does so even after it has failed.
-    pub fn holding_restore(&self, key: &GroupKey) -> Option<&DataOperation> {
-        self.data_operations.values().map(AsRef::as_ref).find(|it| it.group == *key && holds(it))
+    /// Returns the restore that locks a group. A first restore does so even after it has failed.
+    pub fn restore_locking_group(&self, key: &GroupKey) -> Option<&DataOperation> {
+        self.data_operations.values().map(AsRef::as_ref).find(|it| it.group == *key && locks(it))
     }
 
-    /// Returns the holds on the groups of a deployment.
-    pub fn restore_holds(&self, name: &DeploymentName) -> Vec<RestoreHold<'_>> {
+    /// Returns the locks on the groups of a deployment.
+    pub fn restore_locks(&self, name: &DeploymentName) -> Vec<RestoreLock<'_>> {
         let all = self.data_operations.values().map(AsRef::as_ref);
-        let holding = all.filter(|it: &&DataOperation| it.group.deployment == *name && holds(it));
-        holding
+        let locking = all.filter(|it: &&DataOperation| it.group.deployment == *name && locks(it));
+        locking
             .filter_map(|operation| {
-                Some(RestoreHold { state: self, operation, group: self.group(&operation.group)? })
+                Some(RestoreLock { state: self, operation, group: self.group(&operation.group)? })
             })
             .collect()
     }
 
     /// Returns the restore that keeps a slot stopped.
-    pub fn restore_holding(&self, slot: &ReplicaId) -> Option<&DataOperation> {
-        self.hold_on(slot).map(|it| it.operation)
+    pub fn restore_locking_slot(&self, slot: &ReplicaId) -> Option<&DataOperation> {
+        self.lock_on(slot).map(|it| it.operation)
     }
 
-    pub(super) fn hold_on(&self, slot: &ReplicaId) -> Option<RestoreHold<'_>> {
+    pub(super) fn lock_on(&self, slot: &ReplicaId) -> Option<RestoreLock<'_>> {
         let replica = self.replicas.get(slot)?;
-        let mut holds = self.restore_holds(&replica.deployment).into_iter().peekable();
-        holds.peek()?;
+        let mut locks = self.restore_locks(&replica.deployment).into_iter().peekable();
+        locks.peek()?;
         let spec = self.live_spec(&replica.deployment)?;
         let service = spec.services.get(&replica.service)?;
-        holds.find(|it| it.covers_slot(spec, service, &replica.slot))
+        locks.find(|it| it.covers_slot(spec, service, &replica.slot))
     }
 
     /// Returns true if a restore waits for the end of an instance, whose service may be gone.
     pub(crate) fn is_stopped_by_restore(&self, instance: &Instance) -> bool {
-        let holds = self.restore_holds(&instance.deployment);
-        holds.iter().flat_map(RestoreHold::instances).any(|it| it.id == instance.id)
+        let locks = self.restore_locks(&instance.deployment);
+        locks.iter().flat_map(RestoreLock::instances).any(|it| it.id == instance.id)
     }
 
-    /// Fails with the reason to wait if a restore holds data that a run would mount.
-    pub fn check_run_not_held(
+    /// Fails with the reason to wait if a restore locks data that a run would mount.
+    pub fn check_run_not_locked(
         &self,
         spec: &DeploymentSpec,
         service: &ServiceSpec,
         slot: &Slot,
     ) -> Result<(), Fault> {
-        let mut holds = self.restore_holds(&spec.name).into_iter();
-        let hold = holds.find(|it| self.uses_group(&it.group, spec, service, slot, None));
-        hold.map_or(Ok(()), |it| Err(it.reason()))
+        let mut locks = self.restore_locks(&spec.name).into_iter();
+        let lock = locks.find(|it| self.uses_group(&it.group, spec, service, slot, None));
+        lock.map_or(Ok(()), |it| Err(it.reason()))
     }
 }
 
-impl<'a> RestoreHold<'a> {
+impl<'a> RestoreLock<'a> {
     /// The detail of a waiting reason that has the id of the restore.
     pub(super) const DETAIL: &'static str = "restore";
 
-    /// Returns true if it holds a slot of the current revision, which need not exist yet.
+    /// Returns true if it locks a slot of the current revision, which need not exist yet.
     pub fn covers_slot(&self, spec: &DeploymentSpec, service: &ServiceSpec, slot: &Slot) -> bool {
         let home = self.state.home_of(&spec.name, &service.name, slot);
         self.state.uses_group(&self.group, spec, service, slot, home)
@@ -122,13 +122,13 @@ impl<'a> RestoreHold<'a> {
                 || assess_instance(self.state, instance).0 == InstanceState::Lost)
     }
 
-    /// Returns true if the hold ends without a user's action or the return of a node.
+    /// Returns true if the lock ends without a user's action or the return of a node.
     pub(super) fn makes_progress(&self) -> bool {
         let node = self.state.nodes.get(&self.operation.node);
         !self.operation.phase.has_ended() && node.is_some_and(|it| it.status != NodeStatus::Down)
     }
 
-    /// Returns the waiting reason of the held slots.
+    /// Returns the waiting reason of the locked slots.
     pub fn reason(&self) -> Fault {
         let DataOperation { id, group, node, target, fault, .. } = self.operation;
         let host = host_of(self.state, node);
@@ -156,11 +156,11 @@ impl<'a> RestoreHold<'a> {
                 Fault::new(ErrorCode::VolumeWaiting, message)
             }
         };
-        reason.with("host", host).with(RestoreHold::DETAIL, id)
+        reason.with("host", host).with(RestoreLock::DETAIL, id)
     }
 }
 
-fn holds(operation: &DataOperation) -> bool {
+fn locks(operation: &DataOperation) -> bool {
     match operation.phase {
         DataPhase::Stopping | DataPhase::Switched => operation.replaces_data(),
         DataPhase::Succeeded => false,

@@ -68,7 +68,7 @@ impl State {
         self.instances_in(&group.key.deployment).map(AsRef::as_ref).filter(is_user).collect()
     }
 
-    /// Returns true while a rollout replaces instances of the group. That of a stopped or held
+    /// Returns true while a rollout replaces instances of the group. That of a stopped or locked
     /// service makes no progress, and does not count.
     pub fn is_group_rolling_out(&self, group: &DataGroup) -> bool {
         let name = &group.key.deployment;
@@ -79,6 +79,6 @@ impl State {
                     matches!(rollout.state, RolloutState::InProgress | RolloutState::Aborted)
                 })
         };
-        group.services.iter().any(is_rolling) && self.holding_restore(&group.key).is_none()
+        group.services.iter().any(is_rolling) && self.restore_locking_group(&group.key).is_none()
     }
 }

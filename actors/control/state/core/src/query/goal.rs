@@ -83,7 +83,7 @@ impl Goal<'_> {
                     self.condition == WaitFor::Completed && it.state == InstanceState::Completed;
                 matches!(it.verdict, Verdict::Failed(_)) && !is_goal
             });
-            if let Some(fault) = replicas.iter().find_map(|it| held_by_restore(state, it)) {
+            if let Some(fault) = replicas.iter().find_map(|it| locked_by_restore(state, it)) {
                 return Some(fault);
             }
             if self.awaits_rollout(state, service, &replicas) {
@@ -95,7 +95,7 @@ impl Goal<'_> {
                 return described(state, failed, "has failed");
             }
             failure = failure.or_else(|| described(state, failed?, "has failed"));
-            failure = failure.or_else(|| replicas.iter().find_map(|it| held_by_stop(state, it)));
+            failure = failure.or_else(|| replicas.iter().find_map(|it| blocked_by_stop(state, it)));
         }
         let restored = || {
             let failing = failing_replica(state, self.deployment, self.service)?;
@@ -194,13 +194,13 @@ impl Goal<'_> {
 }
 
 /// Returns the error for a replica that waits for a stopped service, directly or through others.
-fn held_by_stop(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
+fn blocked_by_stop(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
     assessed.obstacle()?.detail("stopped")?;
     Some(Fault { code: ErrorCode::Stopped, ..described(state, assessed, "is stuck")? })
 }
 
 /// Returns the error of a replica whose first restore has failed.
-fn held_by_restore(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
+fn locked_by_restore(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
     assessed.obstacle().filter(|it| it.code == ErrorCode::RestoreFailed)?;
     described(state, assessed, "cannot start")
 }

@@ -70,7 +70,7 @@ pub use certificate_status::{CertificateAlarm, CertificateStatus, custom_certifi
 pub use converged::is_converged;
 pub use data_group::DataGroup;
 pub use data_operation::command_for;
-pub use data_operation::{OUTPUT_DETAIL, RestoreHold};
+pub use data_operation::{OUTPUT_DETAIL, RestoreLock};
 pub(crate) use data_operation::{kind_of, restore_of};
 pub use dependency::dependency_met;
 pub use deployment_status::{

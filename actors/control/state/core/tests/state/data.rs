@@ -346,7 +346,7 @@ fn a_snapshot_keeps_all_of_it() {
         (read.hash(), &read.volume_copies),
         (world.state().hash(), &world.state().volume_copies)
     );
-    assert_eq!(read.restore_holding(&"shop-db-0".into()).map(|it| it.id), Some(1));
+    assert_eq!(read.restore_locking_slot(&"shop-db-0".into()).map(|it| it.id), Some(1));
 }
 
 #[test]

@@ -21,11 +21,11 @@ impl Search<'_> {
     /// Must follow [`Search::deployment`].
     pub(super) fn data_groups(&mut self, deployment: &Deployment) {
         let (cx, name) = (self.cx, &deployment.name);
-        for hold in cx.state.restore_holds(name).iter().filter(|it| it.operation.fault.is_some()) {
-            let link = backup::restore_link(cx, hold.operation);
-            self.add_for_group(ProblemKind::RestoreFailed, &hold.group.key, link);
+        for lock in cx.state.restore_locks(name).iter().filter(|it| it.operation.fault.is_some()) {
+            let link = backup::restore_link(cx, lock.operation);
+            self.add_for_group(ProblemKind::RestoreFailed, &lock.group.key, link);
             // These would only repeat its sentence.
-            for service in &hold.group.services {
+            for service in &lock.group.services {
                 for kind in [ProblemKind::ServiceDown, ProblemKind::JobOverdue] {
                     self.found.remove(&(kind, format!("{name}/{service}")));
                 }
@@ -65,9 +65,9 @@ pub(super) fn outcome(
     let record = state.data_groups.get(&group.key);
     match problem.kind {
         ProblemKind::RestoreFailed => {
-            let holds = state.restore_holds(&deployment.name);
-            let is_held = holds.iter().any(|it| it.group.key == group.key);
-            (!is_held).then_some("no longer waits for a restore")
+            let locks = state.restore_locks(&deployment.name);
+            let is_locked = locks.iter().any(|it| it.group.key == group.key);
+            (!is_locked).then_some("no longer waits for a restore")
         }
         _ if group.backup.is_none() => Some("is no longer backed up"),
         ProblemKind::BackupOverdue => Some("is no longer late with its backups"),

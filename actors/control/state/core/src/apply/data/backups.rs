@@ -55,7 +55,8 @@ fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
         return Err(fault.with("kind", "backup").with("name", key).with("hint", hint));
     };
     state.check_target_writable(&backup.to)?;
-    let Some(node) = group.node.as_ref().filter(|_| state.holding_restore(key).is_none()) else {
+    let Some(node) = group.node.as_ref().filter(|_| state.restore_locking_group(key).is_none())
+    else {
         let message = format!("{key} has not started yet, so no node has its data");
         return Err(Fault::new(ErrorCode::BackupFailed, message));
     };

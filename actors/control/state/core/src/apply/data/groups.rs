@@ -30,16 +30,16 @@ pub(super) fn new_record(key: &GroupKey, now: WallMs) -> GroupRecord {
 
 /// Checks the backups of a spec that is about to be applied.
 pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
-    let holds = state.restore_holds(&spec.name);
-    if holds.is_empty() && !has_backup(spec) {
+    let locks = state.restore_locks(&spec.name);
+    if locks.is_empty() && !has_backup(spec) {
         return Ok(());
     }
     let groups = linked_services(spec);
     groups.iter().try_for_each(|services| check_backup(state, services))?;
     // Under another name, a group that waits for its first restore would start empty.
-    let first = holds
+    let first = locks
         .iter()
-        .map(|hold| hold.operation)
+        .map(|lock| lock.operation)
         .filter(|operation| restore_of(operation).is_some_and(|restore| restore.is_first));
     let mut keys = first.map(|operation| &operation.group);
     match keys.find(|key| groups.iter().all(|group| group[0].name != key.service)) {

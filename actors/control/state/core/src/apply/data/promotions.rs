@@ -23,7 +23,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
         state.check_unprivileged_restore(&group)?;
     }
     let lost = lost_backup(&state, key)?;
-    check_not_held(&state, key)?;
+    check_not_locked(&state, key)?;
     let set = state.find_retired_set(&group, new.number, new.node.as_ref())?;
     check_available(&state, key, &set)?;
     check_whole(&state, &group, &set)?;
@@ -48,8 +48,8 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
 }
 
 /// Rejects a group that waits for a restore. A failed promotion would let it start without data.
-fn check_not_held(state: &State, key: &GroupKey) -> Result<(), Fault> {
-    if state.holding_restore(key).is_none() {
+fn check_not_locked(state: &State, key: &GroupKey) -> Result<(), Fault> {
+    if state.restore_locking_group(key).is_none() {
         return Ok(());
     }
     let message = format!("{key} waits for a restore that has failed");

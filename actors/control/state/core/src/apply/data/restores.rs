@@ -67,7 +67,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
     let lost = lost_backup(tx.state, key)?;
     let destinations = destinations::of(tx.state, &group, &new.backup, node)?;
 
-    let failed_first = tx.state.holding_restore(key).cloned();
+    let failed_first = tx.state.restore_locking_group(key).cloned();
     for earlier in lost.iter().chain(&failed_first) {
         abandon(tx, earlier, Fault::new(ErrorCode::RunCanceled, "a restore has taken its place"));
     }

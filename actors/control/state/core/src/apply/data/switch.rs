@@ -23,18 +23,18 @@ use std::sync::Arc;
 
 pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), Fault> {
     let (before, key) = (tx.state.clone(), &operation.group);
-    let hold =
-        before.restore_holds(&key.deployment).into_iter().find(|hold| hold.operation == operation);
-    let hold = hold.filter(|hold| hold.instances().iter().all(|instance| hold.is_lost(instance)));
-    let (Some(hold), DataPhase::Stopping) = (hold, operation.phase) else {
+    let lock =
+        before.restore_locks(&key.deployment).into_iter().find(|lock| lock.operation == operation);
+    let lock = lock.filter(|lock| lock.instances().iter().all(|instance| lock.is_lost(instance)));
+    let (Some(lock), DataPhase::Stopping) = (lock, operation.phase) else {
         return Err(stale(format!("the services of {key} have not stopped for a restore")));
     };
     if let Err(fault) = restores::check_again(&before, operation) {
         fail(tx, operation, fault);
         return Ok(());
     }
-    let (group, node) = (&hold.group, &operation.node);
-    for instance in hold.instances() {
+    let (group, node) = (&lock.group, &operation.node);
+    for instance in lock.instances() {
         end_lost(tx, instance);
     }
     restores::request_start(tx, group);
@@ -44,7 +44,7 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
     move_volumes(tx, group, &operation.replaced_names(), node);
     move_slots(tx, &before, group, node);
     let mut switched = operation.clone();
-    // An overwrite leaves no data to go back to, so its failure must hold the services.
+    // An overwrite leaves no data to go back to, so its failure must lock the services.
     if let DataWork::Restore(restore) = &mut switched.work {
         restore.is_first |= !restore.overwritten.is_empty();
     }
@@ -253,7 +253,7 @@ fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId)
     let old = group.node.as_ref().unwrap_or(node);
     for (service, slot) in before.group_slots(group) {
         let home = before.home_of(name, &service.name, &slot);
-        // Any other slot was held only because it has no node, and may get one of its own.
+        // Any other slot was locked only because it has no node, and may get one of its own.
         let is_bound = slot == group.key.slot || home.is_some() && home == group.node.as_ref();
         if !is_bound || matches!(slot, Slot::Node(_)) {
             continue;

@@ -89,7 +89,7 @@ fn pause(tx: &mut Tx<'_>, keys: &[ScheduleKey], paused: bool) -> Result<Reply, F
         let Some(old) = old.map(|it| ScheduleRecord::clone(it)) else { continue };
         let since = if paused { old.done_until } else { tx.now };
         schedules::advance(tx, ScheduleRecord { paused, ..old }, since);
-        schedules::miss_held(tx, &key.deployment);
+        schedules::miss_suspended(tx, &key.deployment);
         let kind = if paused { AuditType::CronPause } else { AuditType::CronResume };
         tx.audit(
             kind,

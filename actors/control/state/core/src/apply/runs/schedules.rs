@@ -49,7 +49,7 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
             advance(tx, ScheduleRecord { stopped, ..old }, since);
         }
     }
-    miss_held(tx, name);
+    miss_suspended(tx, name);
     follow_revision(tx, current);
     for run in tx.state.clone().active_runs_of(name) {
         let was_started = run.schedule().and_then(|key| before.schedules.get(&key));
@@ -61,12 +61,12 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
 }
 
 /// Ends the runs that wait for a node although their schedule is paused, stopped or removed.
-pub(super) fn miss_held(tx: &mut Tx<'_>, name: &DeploymentName) {
+pub(super) fn miss_suspended(tx: &mut Tx<'_>, name: &DeploymentName) {
     let before = tx.state.clone();
     for run in before.active_runs_of(name).filter(|it| it.instance.is_none()) {
         let schedule = run.schedule().and_then(|key| before.schedules.get(&key));
-        let is_held = schedule.is_none_or(|it| it.paused || it.stopped);
-        if is_held && matches!(run.trigger, Trigger::Schedule { time: Some(_), .. }) {
+        let is_suspended = schedule.is_none_or(|it| it.paused || it.stopped);
+        if is_suspended && matches!(run.trigger, Trigger::Schedule { time: Some(_), .. }) {
             let message = "its schedule was paused, stopped or removed before it could start";
             stop(tx, run, Fault::new(ErrorCode::RunMissed, message));
         }
@@ -131,9 +131,9 @@ pub(super) fn record(
 ) -> Result<(), Fault> {
     let progress =
         tx.state.schedules.get(key).cloned().ok_or_else(|| not_found("schedule", key))?;
-    let is_held = progress.paused || progress.stopped || tx.state.is_paused();
+    let is_suspended = progress.paused || progress.stopped || tx.state.is_paused();
     let is_done = time <= progress.done_until || progress.started.contains(&time);
-    if is_held || is_done || time > tx.now {
+    if is_suspended || is_done || time > tx.now {
         return Err(stale(format!("{key} is not due at {time}")));
     }
     let revision = revision_of(tx, key)?;

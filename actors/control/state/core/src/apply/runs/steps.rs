@@ -58,7 +58,7 @@ fn place(tx: &mut Tx<'_>, run: Run, node: &NodeId, slot: &Slot) -> Result<(), Fa
     let scopes = spec.scopes_of(&service);
     let blocks = (tx.state)
         .check_second_server(&spec, declared, &run.options, run.schedule_name() == Some(""))
-        .and_then(|()| tx.state.check_run_not_held(&spec, declared, slot))
+        .and_then(|()| tx.state.check_run_not_locked(&spec, declared, slot))
         .and_then(|()| address::reserve(tx, &scopes, node))
         .inspect_err(|fault| store(tx, Run { fault: Some(fault.clone()), ..run.clone() }))?;
     address::commit_blocks(tx, blocks, &scopes, node);
