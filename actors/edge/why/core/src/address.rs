@@ -78,12 +78,16 @@ fn open_on_own_node(
     at: Ipv4Addr,
     port: &Port,
 ) -> bool {
-    let (node, number) = (source.node(), port.number);
+    let node = source.node();
+    let number = port.number;
     let is_gateway = cx.state.blocks_on(node).any(|(_, block)| block.gateway() == at);
     let is_own = node_at(cx, at, Some(node)).is_some_and(|owner| owner.id == *node)
         || (is_gateway && number != DNS_PORT);
+    if !is_own {
+        return false;
+    }
     let table = cx.facts(node).and_then(|facts| facts.filter.table.as_ref());
-    let Some(table) = table.filter(|_| is_own) else { return false };
+    let Some(table) = table else { return false };
     let published =
         if port.protocol == "udp" { &table.published_udp } else { &table.published_tcp };
     let host = cx.host(node);
@@ -134,7 +138,8 @@ fn stale(detail: String) -> BrokenLink {
 
 /// A gateway serves DNS and ping, and only to the containers on its own bridge.
 fn gateway(cx: Context<'_>, source: &Endpoint<'_>, block: &Block, port: Option<u16>) -> Link {
-    let (scope, host) = (&block.scope, cx.host(&block.node));
+    let scope = &block.scope;
+    let host = cx.host(&block.node);
     let is_own = source.networks.contains_key(scope) && *source.node() == block.node;
     let what = format!("{} is the gateway of {scope} on {host}", block.gateway());
     match port {

@@ -12,10 +12,11 @@ use jaco_state::DataGroup;
 /// Adds the last backup of a group that has `backup`, or each problem with its backups.
 pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
     let Some(spec) = &group.backup else { return };
-    let (key, target) = (&group.key, &spec.to);
+    let key = &group.key;
+    let target = &spec.to;
     let findings = findings(cx, group);
     if findings.is_empty() {
-        let last = cx.state.data_groups.get(key).and_then(|it| it.last_backup.as_ref());
+        let last = cx.state.data_groups.get(key).and_then(|record| record.last_backup.as_ref());
         let detail = match last {
             Some(last) => format!("the last backup of {key} to {target} is of {}", last.time),
             None => format!("{key} has no backup in {target} from this cluster yet"),
@@ -29,8 +30,10 @@ pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, group: &DataGroup) {
 
 /// Returns the problems with the backups of a group.
 pub(crate) fn findings(cx: Context<'_>, group: &DataGroup) -> Vec<(ProblemKind, BrokenLink)> {
-    let record = cx.state.data_groups.get(&group.key).filter(|_| group.backup.is_some());
-    let Some(record) = record else { return Vec::new() };
+    if group.backup.is_none() {
+        return Vec::new();
+    }
+    let Some(record) = cx.state.data_groups.get(&group.key) else { return Vec::new() };
     let back_up = command(cx, "backup", &group.key);
     let all = [
         (ProblemKind::BackupFailed, read_only(cx, group).or_else(|| failed(record, &back_up))),
@@ -69,11 +72,12 @@ fn overdue(
     if cx.observed.now < cx.state.backup_overdue_at(group)? {
         return None;
     }
-    let (key, schedule) = (&group.key, &group.backup.as_ref()?.schedule);
-    let since = record.last_backup.as_ref().map_or(record.since, |it| it.time);
+    let key = &group.key;
+    let schedule = &group.backup.as_ref()?.schedule;
+    let since = record.last_backup.as_ref().map_or(record.since, |backup| backup.time);
     let detail = format!("{key} has had no good backup since {since}; its schedule is {schedule}");
-    let node = group.node.as_ref().and_then(|it| cx.state.nodes.get(it));
-    let fix = match (node.filter(|it| is_down(it)), cx.state.open_operation(key)) {
+    let node = group.node.as_ref().and_then(|id| cx.state.nodes.get(id));
+    let fix = match (node.filter(|node| is_down(node)), cx.state.open_operation(key)) {
         (Some(node), _) => format!(
             "bring back {}, which has the data, or run `{} --node NODE` to go on from the last backup",
             node.name,
@@ -91,7 +95,9 @@ fn overdue(
 }
 
 fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
-    let (key, before, last) = (&record.key, record.shrank_from?, record.last_backup.as_ref()?.size);
+    let key = &record.key;
+    let before = record.shrank_from?;
+    let last = record.last_backup.as_ref()?.size;
     let detail = format!(
         "the backups of {key} have shrunk from {before} bytes to less than half, and the last has \
          {last}; no backup is forgotten meanwhile"
@@ -105,7 +111,8 @@ fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<Broken
 }
 
 fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
-    let (key, fault) = (&record.key, record.maintenance_fault.as_ref()?);
+    let key = &record.key;
+    let fault = record.maintenance_fault.as_ref()?;
     let (lead, fix) = match fault.code {
         ErrorCode::HookFailed => (
             format!("the backup of {key} is stored, but"),
@@ -121,14 +128,17 @@ fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
              the repository",
         ),
     };
-    let (detail, fix) = (format!("{lead} {}", fault.message), fault.detail("hint").unwrap_or(fix));
+    let detail = format!("{lead} {}", fault.message);
+    let fix = fault.detail("hint").unwrap_or(fix);
     let fix = format!("{fix}; `{back_up}` then tries again");
     Some(BrokenLink::new(ProblemKind::BackupMaintenanceFailed.as_str(), detail, fix))
 }
 
 /// Explains a restore that keeps services stopped. The link is never intact.
 pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
-    let (key, target, host) = (&restore.group, &restore.target, cx.host(&restore.node));
+    let key = &restore.group;
+    let target = &restore.target;
+    let host = cx.host(&restore.node);
     let again = command(cx, "restore", key);
     if let Some(fault) = &restore.fault {
         let detail = format!(
@@ -156,8 +166,10 @@ pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
         _ => target.clone(),
     };
     let detail = format!("{key} is being restored from {source}: {doing}");
-    let cancel = cancel.map(|it| format!("; `{it} --cancel` ends the restore")).unwrap_or_default();
-    if cx.state.nodes.get(&restore.node).is_none_or(|it| is_down(it)) {
+    let cancel = cancel
+        .map(|command| format!("; `{command} --cancel` ends the restore"))
+        .unwrap_or_default();
+    if cx.state.nodes.get(&restore.node).is_none_or(|node| is_down(node)) {
         let fix = format!("bring {host} back{cancel}");
         return broken(ErrorCode::NodeLost, format!("{detail}, but {host} is down"), fix);
     }
@@ -190,7 +202,7 @@ fn remedy(fault: &Fault) -> &str {
 fn command(cx: Context<'_>, verb: &str, key: &GroupKey) -> String {
     let is_one_of_several = || {
         let groups = cx.state.groups_of(&key.deployment);
-        groups.iter().any(|it| it.key.service == key.service && it.key != *key)
+        groups.iter().any(|other| other.key.service == key.service && other.key != *key)
     };
     let replica = match &key.slot {
         Slot::Index(0) if !is_one_of_several() => String::new(),

@@ -83,7 +83,8 @@ fn wildcard_links(
     domain: &str,
     owner: &DeploymentName,
 ) -> bool {
-    let (state, now) = (cx.state, cx.observed.now);
+    let state = cx.state;
+    let now = cx.observed.now;
     let wildcards = Wildcards::of(state);
     let Some(found) = wildcards.serving_or_pending(state, domain, owner, now) else { return false };
     let parent = found.domain;
@@ -138,7 +139,8 @@ fn expiry_link(alarm: Option<CertificateAlarm>, detail: String, fix: impl Into<S
 }
 
 fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
-    let (state, now) = (cx.state, cx.observed.now);
+    let state = cx.state;
+    let now = cx.observed.now;
     if !acme_domains(state).contains_key(domain) {
         let detail = format!("{domain} cannot have an automatic certificate");
         let fix = "a wildcard needs the dns-01 challenge or your own certificate";
@@ -178,11 +180,10 @@ pub(crate) fn issued_link(row: &CertificateRow, now: WallMs) -> Link {
     let end = row.not_after.map(|end| end.to_string()).unwrap_or_default();
     let by = row.environment.unwrap_or("unknown");
     let detail = format!("issued by the {by} CA, valid until {end}");
-    let fix = match row.last_error.is_some() {
-        true => "correct the cause of the failed renewal; the current certificate is still served",
-        false => {
-            "the leader renews it; if this persists, run `jaco audit --type certificate_failed`"
-        }
+    let fix = if row.last_error.is_some() {
+        "correct the cause of the failed renewal; the current certificate is still served"
+    } else {
+        "the leader renews it; if this persists, run `jaco audit --type certificate_failed`"
     };
     expiry_link(row.alarm(now), detail, fix)
 }
@@ -198,12 +199,13 @@ fn acme_disabled_link(cx: Context<'_>, chain: &mut Chain) {
     if off.is_empty() {
         return;
     }
-    let detail = match off.len() == settings.len() {
-        true => "`acme_enabled` is false: no certificate is ordered or renewed".to_owned(),
-        false => format!(
+    let detail = if off.len() == settings.len() {
+        "`acme_enabled` is false: no certificate is ordered or renewed".to_owned()
+    } else {
+        format!(
             "`acme_enabled` is false on {}: no certificate is ordered while it is the leader",
             off.join(", ")
-        ),
+        )
     };
     let fix = "set `acme_enabled: true` in jacod.yaml of all nodes and restart them; or serve the \
                route with a certificate of your own, or with `tls: off`";
@@ -213,7 +215,8 @@ fn acme_disabled_link(cx: Context<'_>, chain: &mut Chain) {
 /// Adds the order in progress.
 fn order_link(chain: &mut Chain, row: &CertificateRow) {
     let Some(kind) = row.order else { return };
-    let (kind, step) = (kind.as_str(), row.state);
+    let kind = kind.as_str();
+    let step = row.state;
     let attempt = row.attempts + 1;
     let detail = format!("attempt {attempt} at the {kind} CA is {step}");
     let link = match row.not_after {
@@ -262,7 +265,8 @@ fn accounts(cx: Context<'_>, domain: &str) -> BTreeSet<(String, String)> {
 /// Adds everything that delays new orders: rate limits of the CA, clock skew, and JACO's own
 /// budget, which stays below the CA's limits.
 fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
-    let (state, now) = (cx.state, cx.observed.now);
+    let state = cx.state;
+    let now = cx.observed.now;
     if let Some(until) = state.domain_held_until(domain).filter(|until| *until > now) {
         let detail = format!("its registered domain is rate limited until {until}");
         let fix = fix_for("rate_limited", domain);

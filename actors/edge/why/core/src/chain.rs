@@ -26,7 +26,9 @@ impl BrokenLink {
         detail: impl Into<String>,
         fix: impl Into<String>,
     ) -> BrokenLink {
-        let (code, detail, fix) = (code.to_string(), detail.into(), fix.into());
+        let code = code.to_string();
+        let detail = detail.into();
+        let fix = fix.into();
         BrokenLink { code, detail, fix, is_in_progress: false }
     }
 
@@ -91,7 +93,8 @@ impl Chain {
         };
         // Zero means that the time was never recorded.
         let ts = since.filter(|at| at.0 > 0).map(|at| at.to_string());
-        let (step, source) = (step.to_owned(), source.to_owned());
+        let step = step.to_owned();
+        let source = source.to_owned();
         self.view.chain.push(WhyStep { step, ok, ts, code, detail, source });
         ok
     }

@@ -87,13 +87,12 @@ impl<'a> Context<'a> {
         }
         if is_down(member) {
             let detail = format!("{host} is down: neither the leader nor other nodes can reach it");
-            let fix = match self.state.is_absent(member) {
-                true => format!(
+            let fix = if self.state.is_absent(member) {
+                format!(
                     "{host} has not followed the rescue; if it runs, see `jaco cluster status` there"
-                ),
-                false => format!(
-                    "bring {host} back: check its network, and `systemctl status jaco` there"
-                ),
+                )
+            } else {
+                format!("bring {host} back: check its network, and `systemctl status jaco` there")
             };
             return broken("node_down", detail, fix);
         }
@@ -196,7 +195,9 @@ impl<'a> Context<'a> {
     }
 
     fn mesh(&self, node: &NodeId, facts: &Facts, other: &NodeId) -> Link {
-        let (host, there, mesh) = (self.host(node), self.host(other), &facts.mesh);
+        let host = self.host(node);
+        let there = self.host(other);
+        let mesh = &facts.mesh;
         let log = daemon_log_fix(&host);
         self.tunnel(node, facts)?;
         let Some(peer) = mesh.peer.as_ref() else {
@@ -235,7 +236,8 @@ impl<'a> Context<'a> {
 
     /// Checks that a node's tunnel is up and that the pool is routed into it.
     pub(crate) fn tunnel(&self, node: &NodeId, facts: &Facts) -> Result<(), BrokenLink> {
-        let (host, mesh) = (self.host(node), &facts.mesh);
+        let host = self.host(node);
+        let mesh = &facts.mesh;
         let log = daemon_log_fix(&host);
         let because = mesh.fault.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         if mesh.kind.is_empty() {
@@ -259,7 +261,8 @@ impl<'a> Context<'a> {
         let (Some(facts), Some(record)) = (self.facts(node), self.state.scope(scope)) else {
             return;
         };
-        let (host, bridge) = (self.host(node), &record.bridge);
+        let host = self.host(node);
+        let bridge = &record.bridge;
         let fix = format!(
             "it is recreated for the next container; run `docker network inspect {}` on {host}",
             record.engine_name

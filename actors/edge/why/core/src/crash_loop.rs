@@ -23,7 +23,7 @@ pub(crate) fn exits(instance: &Instance) -> impl Iterator<Item = WallMs> {
     let is_exit = |step: &&Transition| {
         step.from.has_process()
             && !step.to.has_process()
-            && step.fault.as_ref().is_some_and(|it| it.code == ErrorCode::ContainerExited)
+            && step.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::ContainerExited)
     };
     instance.status.history.iter().rev().filter(is_exit).map(|step| step.ts)
 }

@@ -31,8 +31,9 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
         return chain.end("");
     }
     auth_links(cx, &mut chain, &record.spec, &summary.services);
-    let has_replicas = |it: &&ServiceCount| {
-        it.running > 0 || !record.spec.services.get(&it.name).is_some_and(ServiceSpec::is_scheduled)
+    let has_replicas = |count: &&ServiceCount| {
+        count.running > 0
+            || !record.spec.services.get(&count.name).is_some_and(ServiceSpec::is_scheduled)
     };
     let services = summary.services.iter().filter(has_replicas);
     let mut links: Vec<_> =
@@ -40,7 +41,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     // The first broken link becomes the summary, so causes must precede the services that wait.
     links.sort_by_key(|(_, link)| {
         let broken = link.as_ref().err();
-        broken.map(|it| (it.is_in_progress, it.code == ErrorCode::DependsOnUnmet.as_str()))
+        broken.map(|link| (link.is_in_progress, link.code == ErrorCode::DependsOnUnmet.as_str()))
     });
     for (service, link) in links {
         chain.add(service.name.as_str(), "state", link);
@@ -51,10 +52,13 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     for group in cx.state.groups_of(name) {
         backup::links(cx, &mut chain, &group);
     }
-    let (status, running, wanted) = (summary.status.as_str(), summary.running, summary.wanted);
-    let done = match summary.services.iter().any(|it| cx.state.is_waived(name, &it.name)) {
-        true => "are running, have completed or were left out by a rollback or restore",
-        false => "are running or have completed",
+    let status = summary.status.as_str();
+    let running = summary.running;
+    let wanted = summary.wanted;
+    let done = if summary.services.iter().any(|service| cx.state.is_waived(name, &service.name)) {
+        "are running, have completed or were left out by a rollback or restore"
+    } else {
+        "are running or have completed"
     };
     chain.end(format!("{status}, {running} of {wanted} replicas {done}"))
 }
@@ -70,7 +74,7 @@ fn auth_links(
     for auth in spec.routes.iter().filter_map(|route| route.options.forward_auth.as_ref()) {
         let service = (&auth.deployment, &auth.service);
         // The link of an own service says why its replicas are missing.
-        let is_wanted = |it: &ServiceCount| it.name == auth.service && it.wanted > 0;
+        let is_wanted = |count: &ServiceCount| count.name == auth.service && count.wanted > 0;
         let has_link = auth.deployment.is_none() && services.iter().any(is_wanted);
         if !has_link && !asked.contains(&service) && cx.state.lacks_auth_service(spec, auth) {
             asked.push(service);
@@ -83,15 +87,17 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
     let replicas: Vec<Assessment<'_>> = slots.map(|replica| assess(cx.state, replica)).collect();
     let locks = cx.state.restore_locks(name);
-    if let Some(lock) = locks.iter().find(|it| it.group.services.contains(&service.name)) {
+    if let Some(lock) = locks.iter().find(|lock| lock.group.services.contains(&service.name)) {
         return backup::restore_link(cx, lock.operation);
     }
-    if let Some(failure) = replicas.iter().find_map(|it| job::failure(cx, it.replica, &it.verdict))
+    if let Some(failure) =
+        replicas.iter().find_map(|assessed| job::failure(cx, assessed.replica, &assessed.verdict))
     {
         return Err(failure);
     }
     let count = format!("{} of {} available", service.running, service.wanted);
-    if let Some((id, fault)) = replicas.iter().find_map(|it| Some((&it.replica.id, it.obstacle()?)))
+    if let Some((id, fault)) =
+        replicas.iter().find_map(|assessed| Some((&assessed.replica.id, assessed.obstacle()?)))
     {
         return Err(broken_by(fault, format!("{count}; {id}: {}", fault.message), id));
     }
@@ -99,12 +105,14 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
         return Err(stopped(&stopped_fault(name, Some(&service.name))));
     }
     // A run that goes on matters more than one that has ended.
-    let first = replicas.iter().min_by_key(|it| it.state.has_ended());
-    if let Some(link) = first.and_then(|it| job::settled(cx, it.replica, &it.verdict)) {
+    let first = replicas.iter().min_by_key(|assessed| assessed.state.has_ended());
+    if let Some(link) =
+        first.and_then(|assessed| job::settled(cx, assessed.replica, &assessed.verdict))
+    {
         return link;
     }
     if service.running < service.wanted {
-        let awaited = replicas.iter().find_map(|it| it.verdict.reason());
+        let awaited = replicas.iter().find_map(|assessed| assessed.verdict.reason());
         let is_job = cx.state.job(name, &service.name).is_some();
         let doing = if is_job { "the job has not ended" } else { "the others are starting" };
         let doing = awaited.map_or(doing, |fault| &fault.message);

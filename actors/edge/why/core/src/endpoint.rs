@@ -20,7 +20,8 @@ pub(crate) struct Endpoint<'s> {
 impl<'s> Endpoint<'s> {
     pub(crate) fn of(state: &'s State, instance: &'s Instance) -> Endpoint<'s> {
         let Some((spec, service)) = state.specs_of(instance) else {
-            let (mode, networks) = (NetworkMode::default(), BTreeMap::new());
+            let mode = NetworkMode::default();
+            let networks = BTreeMap::new();
             return Endpoint { instance, mode, networks };
         };
         let mode = service.container.network_mode.clone();

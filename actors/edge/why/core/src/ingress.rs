@@ -101,7 +101,8 @@ pub(crate) fn listener_link(host: &str, ingress: &IngressFacts, tls: Option<&Tls
     };
     let matters = |key: &&String| tls.is_none() || (key.starts_with("http") && !has_ipv4(key));
     if let Some(key) = ingress.closed.keys().find(matters) {
-        let (why, port) = (&ingress.closed[key], key.rsplit(':').next().unwrap_or_default());
+        let why = &ingress.closed[key];
+        let port = key.rsplit(':').next().unwrap_or_default();
         let detail = format!("{host} cannot listen on {key}: {why}");
         let fix = format!(
             "`ss -ltnp 'sport = :{port}'` on {host} shows the process; stop it or set \

@@ -53,7 +53,8 @@ pub(crate) fn schedule_links(
     service: &ServiceSpec,
 ) {
     for schedule in &service.schedules {
-        let (deployment, name) = (deployment.clone(), schedule.name.clone());
+        let deployment = deployment.clone();
+        let name = schedule.name.clone();
         let key = ScheduleKey { deployment, service: service.name.clone(), name };
         chain.add("schedule", "state", schedule_link(cx, &key, schedule));
     }
@@ -61,7 +62,7 @@ pub(crate) fn schedule_links(
 
 pub(crate) fn schedule_link(cx: Context<'_>, key: &ScheduleKey, schedule: &Schedule) -> Link {
     let times = format!("{key} ({}, {})", schedule.expression, schedule.timezone);
-    let rest = if cx.state.schedules.get(key).is_some_and(|it| it.paused) {
+    let rest = if cx.state.schedules.get(key).is_some_and(|record| record.paused) {
         format!("; paused until `jaco cron resume {key}`")
     } else if cx.state.is_stopped(&key.deployment, &key.service) {
         "; stopped until `jaco start`".to_owned()
@@ -84,7 +85,7 @@ pub(crate) fn schedule_link(cx: Context<'_>, key: &ScheduleKey, schedule: &Sched
 /// Returns the link for the slot of a job that a rollback has waived, or that has failed for good.
 pub(crate) fn settled(cx: Context<'_>, replica: &Replica, verdict: &Verdict) -> Option<Link> {
     let waiver = cx.state.waiver(&replica.deployment, &replica.service);
-    let Some(waiver) = waiver.filter(|_| *verdict == Verdict::Finished) else {
+    let (Some(waiver), Verdict::Finished) = (waiver, verdict) else {
         return failure(cx, replica, verdict).map(Err);
     };
     let last = last_run(cx, replica).map(|run| format!("; {}", describe(cx, run)));
@@ -97,7 +98,7 @@ pub(crate) fn failure(cx: Context<'_>, replica: &Replica, verdict: &Verdict) -> 
     let run = last_run(cx, replica).filter(|run| run.state == RunState::Failed)?;
     let mut link = run_link(cx, run).err()?;
     let rollout = cx.state.rollouts.get(&(replica.deployment.clone(), replica.service.clone()));
-    if let Some(hint) = rollout.and_then(|it| it.reason.as_ref()?.detail("hint")) {
+    if let Some(hint) = rollout.and_then(|rollout| rollout.reason.as_ref()?.detail("hint")) {
         link.fix = format!("{}; {hint}", link.fix);
     }
     Some(link)
@@ -113,7 +114,8 @@ fn last_run<'a>(cx: Context<'a>, replica: &Replica) -> Option<&'a Run> {
 }
 
 fn run_link(cx: Context<'_>, run: &Run) -> Link {
-    let (detail, fix) = (describe(cx, run), fix_for(cx, run));
+    let detail = describe(cx, run);
+    let fix = fix_for(cx, run);
     match cx.state.shown_run(run) {
         (RunState::Succeeded | RunState::Running, _) => Ok(detail),
         (_, Some(fault)) => broken(fault.code, format!("{detail}: {}", fault.message), fix),
@@ -146,7 +148,9 @@ fn describe(cx: Context<'_>, run: &Run) -> String {
         RunState::Pending | RunState::Running | RunState::Unknown => "is ",
     };
     let host = run.host.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
-    let code = run.exit_code.filter(|_| shown == RunState::Failed);
-    let code = code.map(|code| format!(" with exit code {code}")).unwrap_or_default();
+    let code = match run.exit_code {
+        Some(code) if shown == RunState::Failed => format!(" with exit code {code}"),
+        _ => String::new(),
+    };
     format!("{} {verb}{}{host}{code}", run.id, shown.as_str())
 }

@@ -124,8 +124,8 @@ impl Diagnosis {
         match &self.subject {
             Subject::Replica(slot) => {
                 let replica = self.state.replicas.get(&slot.replica);
-                let failure =
-                    replica.map(|it| jaco_state::last_failure(&self.state, &it.deployment));
+                let failure = replica
+                    .map(|replica| jaco_state::last_failure(&self.state, &replica.deployment));
                 WhyView { failure: failure.unwrap_or_default(), ..replica::explain(cx, slot) }
             }
             Subject::Deployment(name) => {

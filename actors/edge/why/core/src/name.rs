@@ -91,9 +91,10 @@ fn known_networks(cx: Context<'_>, endpoint: &Endpoint<'_>) -> Link {
                 .keys()
                 .filter_map(|scope| Some(cx.block(scope, endpoint.node())?.gateway().to_string()))
                 .collect();
-            return Ok(match gateways.is_empty() {
-                true => detail,
-                false => format!("{detail}; queries {}", list(gateways)),
+            return Ok(if gateways.is_empty() {
+                detail
+            } else {
+                format!("{detail}; queries {}", list(gateways))
             });
         }
     };
@@ -143,8 +144,10 @@ fn shared_network_link(
     named: &ServiceMatch<'_>,
     name: &str,
 ) -> Link {
-    let (valid_in, all) = (named.scopes(name), scopes(named.spec, named.service));
-    let (service, owner) = (&named.service.name, &named.spec.name);
+    let valid_in = named.scopes(name);
+    let all = scopes(named.spec, named.service);
+    let service = &named.service.name;
+    let owner = &named.spec.name;
     let shared: Vec<&Scope> =
         valid_in.iter().filter(|s| endpoint.networks.contains_key(*s)).collect();
     if !shared.is_empty() {
@@ -186,7 +189,8 @@ fn replicas(cx: Context<'_>, endpoint: &Endpoint<'_>, named: &ServiceMatch<'_>) 
     let mut slots: Vec<&Replica> = cx.state.replicas_of(&key).map(AsRef::as_ref).collect();
     slots.sort_by(|a, b| a.slot.cmp(&b.slot));
     let mut listed = Vec::new();
-    let (mut good, mut first_bad) = (0_usize, None);
+    let mut good = 0_usize;
+    let mut first_bad = None;
     let rank = |one: &Instance| rank(cx, endpoint, one, named.by == NameKind::Tasks);
     let best = slots.iter().filter_map(|slot| rank(shown_instance(cx.state, slot)?)).max();
     for slot in &slots {
@@ -232,8 +236,11 @@ fn rank(
 ) -> Option<Preference> {
     let state = instance.status.state;
     let is_good = if any_running { state.has_process() } else { state.is_ready() };
+    if !is_good {
+        return None;
+    }
     let suspects = cx.suspects_of(endpoint.node());
-    cx.state.preference(&instance.node, endpoint.node(), suspects).filter(|_| is_good)
+    cx.state.preference(&instance.node, endpoint.node(), suspects)
 }
 
 /// Returns true if the client's node considers the node of `instance` to be down.
@@ -254,7 +261,8 @@ fn describe_replica(
         let why = slot.waiting.as_ref().map(|fault| format!(": {}", fault.code));
         return format!("{} is not scheduled{}", slot.id, why.unwrap_or_default());
     };
-    let (host, status) = (cx.host(&instance.node), &instance.status);
+    let host = cx.host(&instance.node);
+    let status = &instance.status;
     if !serves && is_on_down_node(cx, endpoint, instance) {
         return format!("{} was on {host}, which appears to be down", slot.id);
     }
@@ -342,9 +350,10 @@ fn answer_link(
     let behind = facts.index.saturating_add(1) < cx.state.applied_index;
     let stale_fix = || {
         let (theirs, ours) = (facts.index, cx.state.applied_index);
-        match behind {
-            true => format!("{host} is lagging: it is at log index {theirs}, this node at {ours}"),
-            false => format!("try again in a second, then {}", daemon_log_fix(&host)),
+        if behind {
+            format!("{host} is lagging: it is at log index {theirs}, this node at {ours}")
+        } else {
+            format!("try again in a second, then {}", daemon_log_fix(&host))
         }
     };
     let is_outside = matches!(target, NameTarget::External | NameTarget::Reverse);
@@ -380,9 +389,12 @@ fn answer_link(
 }
 
 fn forwarded(host: &str, upstreams: &[UpstreamResolver]) -> Link {
-    let resolvers = upstreams.iter().map(|one| match one.is_failing {
-        true => format!("{} (failing)", one.address),
-        false => one.address.to_string(),
+    let resolvers = upstreams.iter().map(|upstream| {
+        if upstream.is_failing {
+            format!("{} (failing)", upstream.address)
+        } else {
+            upstream.address.to_string()
+        }
     });
     let resolvers = list(resolvers);
     if upstreams.is_empty() {

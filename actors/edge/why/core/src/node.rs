@@ -118,8 +118,8 @@ pub(crate) fn disk_link(node: &Node) -> Option<Link> {
 
 /// Returns the link of a node that has a backup schedule.
 pub(crate) fn backup_link(cx: Context<'_>, node: &Node) -> Option<Link> {
-    let (host, BackupSchedule { cron, succeeded_at, failure }) =
-        (&node.name, node.backups.as_ref()?);
+    let host = &node.name;
+    let BackupSchedule { cron, succeeded_at, failure } = node.backups.as_ref()?;
     if let Some(failure) = failure {
         let detail = format!("the scheduled backup of {host} has failed: {failure}");
         let fix =
@@ -128,8 +128,8 @@ pub(crate) fn backup_link(cx: Context<'_>, node: &Node) -> Option<Link> {
     }
     let Some(last) = *succeeded_at else { return Some(Ok(format!("none yet ({cron})"))) };
     // A backup's schedule admits expressions that that of a job does not. They count as monthly.
-    let next = Timetable::parse(cron, "UTC").ok().and_then(|it| it.next_after(last));
-    let next = next.map_or(last.0.saturating_add(MONTH.0), |it| it.0);
+    let next = Timetable::parse(cron, "UTC").ok().and_then(|timetable| timetable.next_after(last));
+    let next = next.map_or(last.0.saturating_add(MONTH.0), |time| time.0);
     if cx.observed.now.0 < next.saturating_add(BACKUP_GRACE.0) || cx.state.is_paused() {
         return Some(Ok(format!("the last one succeeded at {last} ({cron})")));
     }
@@ -183,7 +183,8 @@ fn engine(node: &Node) -> Link {
 
 fn mesh(cx: Context<'_>, id: &NodeId, facts: &Facts) -> Link {
     cx.tunnel(id, facts)?;
-    let (mesh, host) = (&facts.mesh, cx.host(id));
+    let mesh = &facts.mesh;
+    let host = cx.host(id);
     let paths = || mesh.paths.iter().filter(|(_, condition)| *condition != "ok");
     let failing: Vec<String> =
         paths().map(|(node, condition)| format!("{} ({condition})", cx.host(node))).collect();
@@ -198,7 +199,8 @@ fn mesh(cx: Context<'_>, id: &NodeId, facts: &Facts) -> Link {
         let fix = daemon_log_fix(&host);
         return broken("mesh_down", fault.clone(), fix);
     }
-    let (kind, mtu) = (&mesh.kind, mesh.mtu);
+    let kind = &mesh.kind;
+    let mtu = mesh.mtu;
     Ok(format!("{kind} tunnel with MTU {mtu}, probes pass both ways to every other node"))
 }
 

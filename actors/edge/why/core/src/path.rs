@@ -200,7 +200,9 @@ pub(crate) fn container_link(cx: Context<'_>, chain: &mut Chain, step: &str, slo
 /// Formats a container as `shop-web-0.g1 of shop/web on node-1, running`.
 pub(crate) fn describe(cx: Context<'_>, endpoint: &Endpoint<'_>) -> String {
     let instance = endpoint.instance;
-    let (name, host, state) = (endpoint.name(), cx.host(&instance.node), instance.status.state);
+    let name = endpoint.name();
+    let host = cx.host(&instance.node);
+    let state = instance.status.state;
     let service = format!("{}/{}", instance.deployment, instance.service);
     format!("{name} of {service} on {host}, {}", state.as_str())
 }
@@ -253,7 +255,8 @@ pub(crate) fn engine_link(cx: Context<'_>, chain: &mut Chain, step: &str, endpoi
     let Some(found) = cx.facts(endpoint.node()).and_then(|facts| facts.container.as_ref()) else {
         return;
     };
-    let (host, name) = (cx.host(endpoint.node()), endpoint.name());
+    let host = cx.host(endpoint.node());
+    let name = endpoint.name();
     let link = match (&found.unread, found.state.as_deref()) {
         (Some(why), _) => {
             let detail = format!("the engine of {host} cannot inspect {name}: {why}");
@@ -303,9 +306,10 @@ fn network(cx: Context<'_>, path: &ContainerPath<'_>) -> Link {
         format!("{} is in {}", endpoint.instance.id.replica, list(endpoint.networks.keys()))
     };
     let both = format!("{}, {}", of(&path.source), of(&path.target));
-    let what = match source.deployment == target.deployment {
-        true => "no network in common",
-        false => "deployments are isolated",
+    let what = if source.deployment == target.deployment {
+        "no network in common"
+    } else {
+        "deployments are isolated"
     };
     let here = (&source.deployment, &source.service);
     let there = (&target.deployment, &target.service);

@@ -34,7 +34,9 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     }
     // A paused cluster starts and renews nothing, on purpose.
     if !state.is_paused() {
-        for deployment in state.deployments.values().filter(|it| it.deleting.is_none()) {
+        for deployment in
+            state.deployments.values().filter(|deployment| deployment.deleting.is_none())
+        {
             search.deployment(deployment);
             search.data_groups(deployment);
         }
@@ -62,7 +64,7 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
 /// Returns the problem of a node without a leader, which is not in the state. `suspects` are the
 /// nodes that it is known not to reach.
 pub fn no_leader(state: &State, host: &str, suspects: &BTreeSet<NodeId>) -> Problem {
-    let missing = list(suspects.iter().map(|it| jaco_state::host_of(state, it)));
+    let missing = list(suspects.iter().map(|suspect| jaco_state::host_of(state, suspect)));
     let cause = if missing.is_empty() { "" } else { ": it cannot reach " };
     Problem {
         kind: ProblemKind::NoLeader,
@@ -97,7 +99,8 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn node(&mut self, node: &Node) {
-        let (cx, host) = (self.cx, node.name.as_str());
+        let cx = self.cx;
+        let host = node.name.as_str();
         let mut add = |kind, view| self.add(kind, (host, None), &format!("node {host}"), view);
         // The last report of a down node is outdated. A drained one is out of service on purpose.
         if node.status == NodeStatus::Down {
@@ -125,7 +128,7 @@ impl Search<'_> {
             add(ProblemKind::DiskFull, conclude("", link));
         }
         if let Some(link @ Err(_)) = node::backup_link(cx, node) {
-            let has_failed = node.backups.as_ref().is_some_and(|it| it.failure.is_some());
+            let has_failed = node.backups.as_ref().is_some_and(|backups| backups.failure.is_some());
             let kind =
                 if has_failed { ProblemKind::BackupFailed } else { ProblemKind::BackupOverdue };
             add(kind, conclude("", link));
@@ -133,15 +136,17 @@ impl Search<'_> {
     }
 
     fn automatic_certificates(&mut self) {
-        let (state, now) = (self.cx.state, self.cx.observed.now);
+        let state = self.cx.state;
+        let now = self.cx.observed.now;
         let mut rows = certificates(state);
         rows.retain(|row| row.alarm(now).is_some());
         if rows.is_empty() {
             return;
         }
-        let (wanted, wildcards) = (acme_domains(state), Wildcards::of(state));
+        let wanted = acme_domains(state);
+        let wildcards = Wildcards::of(state);
         for row in &rows {
-            let Some(owner) = wanted.get(&row.domain).map(|it| &it.owner) else { continue };
+            let Some(owner) = wanted.get(&row.domain).map(|claim| &claim.owner) else { continue };
             if wildcards.serving(state, &row.domain, owner).is_none() {
                 self.certificate(&row.domain, owner, cert::issued_link(row, now));
             }
@@ -153,7 +158,7 @@ impl Search<'_> {
         for spec in routed_specs(self.cx.state) {
             for route in &spec.routes {
                 let TlsMode::Own(secret) = &route.tls else { continue };
-                let bundle = spec.secrets.get(secret).map(|it| PemBundle::read(it.reveal()));
+                let bundle = spec.secrets.get(secret).map(|pem| PemBundle::read(pem.reveal()));
                 let Some(Ok(PemBundle { leaf, .. })) = bundle else { continue };
                 // A short-lived certificate is always within 30 days of its end.
                 let life = leaf.not_after.0.saturating_sub(leaf.not_before.0);
@@ -167,7 +172,7 @@ impl Search<'_> {
 
     fn certificate(&mut self, domain: &str, owner: &DeploymentName, link: Link) {
         // The dashboard's domain belongs to no deployment.
-        let owner = Some(owner).filter(|it| self.cx.state.deployments.contains_key(*it));
+        let owner = Some(owner).filter(|name| self.cx.state.deployments.contains_key(*name));
         let quote = if domain.contains('*') { "'" } else { "" };
         let question = format!("cert {quote}{domain}{quote}");
         let view = conclude(&format!("the certificate of {domain} must be renewed: "), link);
@@ -203,8 +208,11 @@ fn conclude(lead: &str, link: Link) -> WhyView {
 /// Replaces the `broken at <step>: ` of a summary by `lead`, which names the subject if the finding
 /// does not. The reader of a problem has no chain before them.
 fn sentence(lead: &str, view: WhyView) -> WhyView {
-    let finding = view.summary.split_once(": ").filter(|_| !view.ok);
-    let summary = format!("{lead}{}", finding.map_or(view.summary.as_str(), |it| it.1));
+    let finding = match view.summary.split_once(": ") {
+        Some((_, finding)) if !view.ok => finding,
+        _ => view.summary.as_str(),
+    };
+    let summary = format!("{lead}{finding}");
     WhyView { summary, ..view }
 }
 

@@ -48,8 +48,9 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
         return chain.end("");
     }
     let assessed = assess(cx.state, replica);
-    let is_current = instance.is_none_or(|it| assessed.instance.is_some_and(|own| own.id == it.id));
-    if let Some(link) = job::settled(cx, replica, &assessed.verdict).filter(|_| is_current) {
+    let is_current =
+        instance.is_none_or(|asked| assessed.instance.is_some_and(|own| own.id == asked.id));
+    if is_current && let Some(link) = job::settled(cx, replica, &assessed.verdict) {
         let summary = link.as_ref().ok().cloned().unwrap_or_default();
         chain.add("job", "state", link);
         return chain.end(summary);
@@ -58,7 +59,8 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
         chain.add("scheduling", "state", Err(waiting(replica, &assessed.verdict)));
         return chain.end("");
     };
-    let (host, id) = (cx.host(&instance.node), &instance.id);
+    let host = cx.host(&instance.node);
+    let id = &instance.id;
     let placed = format!("{id} was placed on {host}");
     chain.add_since("scheduling", "state", Some(instance.created_at), Ok(placed));
     // A finished one-shot needs its node no longer.
@@ -70,12 +72,15 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     }
     let (shown, verdict) = assess_instance(cx.state, instance);
     let container = cx.facts(&instance.node).and_then(|facts| facts.container.as_ref());
-    let is_engine_silent = container.is_some_and(|it| it.unread.is_some()) && !shown.has_ended();
+    let is_engine_silent =
+        container.is_some_and(|container| container.unread.is_some()) && !shown.has_ended();
     let endpoint = Endpoint::of(cx.state, instance);
     if is_engine_silent {
         engine_link(cx, &mut chain, "engine", &endpoint);
     }
-    if let Some(fault) = verdict.obstacle().filter(|_| shown == InstanceState::Lost) {
+    if shown == InstanceState::Lost
+        && let Some(fault) = verdict.obstacle()
+    {
         let step = if fault.code == ErrorCode::DockerError { "engine" } else { "failover" };
         if step != "engine" || !is_engine_silent {
             chain.add(step, "state", Err(broken_by(fault, fault.message.clone(), &replica.id)));
@@ -88,10 +93,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let pull = container.and_then(|container| container.pull.as_deref());
     stages(cx, &mut chain, instance, &verdict, pull);
     if verdict.obstacle().is_none() && is_crash_looping(instance, cx.observed.now) {
-        let detail =
-            format!("it keeps exiting, and was restarted {} times", instance.status.restarts);
-        let fix = fix_for(ErrorCode::ContainerExited, &replica.id);
-        chain.add_overriding("restarts", "state", broken("crash_loop", detail, fix));
+        chain.add_overriding("restarts", "state", crash_loop_link(replica, instance));
     }
     if shown.has_process() {
         engine_link(cx, &mut chain, "container", &endpoint);
@@ -102,14 +104,20 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
         chain.add("update", "state", Err(broken_by(fault, detail, &replica.id)));
     }
     let current = cx.state.current(&replica.deployment);
-    if let Some(service) = current.and_then(|it| it.spec.services.get(&replica.service)) {
+    if let Some(service) = current.and_then(|record| record.spec.services.get(&replica.service)) {
         job::schedule_links(cx, &mut chain, &replica.deployment, service);
     }
     chain.end(format!("{id} is {} on {host}", shown.as_str()))
 }
 
+fn crash_loop_link(replica: &Replica, instance: &Instance) -> Link {
+    let detail = format!("it keeps exiting, and was restarted {} times", instance.status.restarts);
+    broken("crash_loop", detail, fix_for(ErrorCode::ContainerExited, &replica.id))
+}
+
 fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Option<&Instance>) {
-    let (deployment, service) = (&replica.deployment, &replica.service);
+    let deployment = &replica.deployment;
+    let service = &replica.service;
     let record = match instance {
         Some(instance) => cx.state.revision(deployment, instance.revision),
         None => cx.state.current(deployment),
@@ -118,7 +126,8 @@ fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Opt
     let link = match record {
         Some(record) if record.spec.services.contains_key(service) => {
             let image = record.images.get(service).map_or("?", |pin| pin.reference.as_str());
-            let (number, who) = (record.number, &record.identity);
+            let number = record.number;
+            let who = &record.identity;
             Ok(format!(
                 "service {service} of {deployment}, revision {number} by {who}: image {image}"
             ))
@@ -221,7 +230,8 @@ fn stages(
     pull: Option<&str>,
 ) {
     let current = current_stage(cx, instance, verdict, pull);
-    for stage in Stage::ALL.into_iter().filter(|it| current.as_ref().is_none_or(|(at, _)| it < at))
+    for stage in
+        Stage::ALL.into_iter().filter(|stage| current.as_ref().is_none_or(|(at, _)| stage < at))
     {
         if let Some((since, detail)) = passed(cx, stage, instance) {
             chain.add_since(stage.name(), "state", since, Ok(detail));
@@ -239,7 +249,8 @@ fn current_stage(
     verdict: &Verdict,
     pull: Option<&str>,
 ) -> Option<(Stage, BrokenLink)> {
-    let (status, replica) = (&instance.status, &instance.id.replica);
+    let status = &instance.status;
+    let replica = &instance.id.replica;
     let waits = |code: &str, detail: String| in_progress(code, detail, &instance.deployment);
     let state = status.state.as_str();
     Some(match verdict {
@@ -250,9 +261,10 @@ fn current_stage(
                 n => format!(", restarted {n} times"),
             };
             let detail = format!("{state}: {}{restarts}", fault.message);
-            let fix = match status.state.has_ended() {
-                true => fix_for(ErrorCode::RestartExhausted, replica),
-                false => fix_of(fault, replica),
+            let fix = if status.state.has_ended() {
+                fix_for(ErrorCode::RestartExhausted, replica)
+            } else {
+                fix_of(fault, replica)
             };
             (Stage::of(fault), BrokenLink::of(fault, detail, fix))
         }
@@ -315,7 +327,8 @@ fn network(cx: Context<'_>, chain: &mut Chain, endpoint: &Endpoint<'_>) {
     if endpoint.networks.is_empty() {
         return;
     }
-    let (node, host) = (endpoint.node(), cx.host(endpoint.node()));
+    let node = endpoint.node();
+    let host = cx.host(endpoint.node());
     chain.add("addresses", "state", addresses(cx, endpoint));
     if let Some(at) = endpoint.any_address() {
         cx.flow_allowed_link(chain, "filter", node, Flow { from: at, to: at });

@@ -16,8 +16,10 @@ pub(crate) struct Failure {
 
 /// Returns the failure that a user has yet to act on.
 pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure> {
-    let record = failed_revision(state, deployment)
-        .filter(|_| deployment.deleting.is_none() && !state.is_stopped_entirely(deployment))?;
+    let record = failed_revision(state, deployment)?;
+    if deployment.deleting.is_some() || state.is_stopped_entirely(deployment) {
+        return None;
+    }
     let (fate, hint) = match record.status {
         RevisionStatus::RolledBack => ("was rolled back", "correct the cause and apply again"),
         _ => ("is paused", "correct the cause and apply again, or run `jaco rollback`"),
@@ -34,7 +36,7 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
 /// Puts a failed rollout before the conclusion about a deployment. `ok` describes the replicas that
 /// run now, and stays.
 pub(crate) fn lead_with_failure(state: &State, name: &DeploymentName, view: &mut WhyView) {
-    let failed = state.deployments.get(name).and_then(|it| failure(state, it));
+    let failed = state.deployments.get(name).and_then(|deployment| failure(state, deployment));
     let Some(Failure { outcome, cause, hint }) = failed else { return };
     // A broken link has a cause of its own, and the CLI reads its verdict before the first colon.
     let cause = if view.ok { cause.as_str() } else { "" };
@@ -48,8 +50,14 @@ pub(crate) fn failed_revision<'a>(
     state: &'a State,
     deployment: &Deployment,
 ) -> Option<&'a RevisionRecord> {
-    let current = state.current(&deployment.name).filter(|it| it.status == RevisionStatus::Failed);
+    let current =
+        state.current(&deployment.name).filter(|record| record.status == RevisionStatus::Failed);
+    if let Some(failed) = current {
+        return Some(failed.as_ref());
+    }
     // At lower levels, an apply of the restored files leaves no trace.
-    let undone = state.unacknowledged_rollback(deployment);
-    current.map(AsRef::as_ref).or(undone.filter(|_| state.feature_level() >= level::INCIDENTS))
+    if state.feature_level() < level::INCIDENTS {
+        return None;
+    }
+    state.unacknowledged_rollback(deployment)
 }

@@ -120,10 +120,7 @@ fn route<'a>(
         chain.add("route", "state", Err(unknown(cx, host)));
         return None;
     };
-    let via = match first.domain == host {
-        true => String::new(),
-        false => format!(" under {}", first.domain),
-    };
+    let via = if first.domain == host { String::new() } else { format!(" under {}", first.domain) };
     let Some((spec, route)) = route_of_path(routes, path) else {
         let paths = list(routes.iter().map(|(_, route)| route.path.as_str()));
         let detail = format!("no route of {host}{via} matches {path}; its routes cover {paths}");
@@ -135,14 +132,14 @@ fn route<'a>(
         let mut own = routes.iter().filter(|(spec, _)| spec.name == owner.name);
         own.any(|(_, route)| route.shared_with.contains(name))
     };
-    let link = match spec.name == owner.name || shares(&spec.name) {
-        true => Ok(describe_route(spec, route, &via, routes.len())),
-        false => {
-            let (owner, name) = (&owner.name, &spec.name);
-            let detail = format!("{host} belongs to {owner}, so the route of {name} is not served");
-            let fix = format!("list {name} under `shared_with` of a route of {owner}, and apply");
-            broken(ErrorCode::HostClaimed, detail, fix)
-        }
+    let link = if spec.name == owner.name || shares(&spec.name) {
+        Ok(describe_route(spec, route, &via, routes.len()))
+    } else {
+        let owner = &owner.name;
+        let name = &spec.name;
+        let detail = format!("{host} belongs to {owner}, so the route of {name} is not served");
+        let fix = format!("list {name} under `shared_with` of a route of {owner}, and apply");
+        broken(ErrorCode::HostClaimed, detail, fix)
     };
     chain.add("route", "state", link).then_some((spec, route))
 }
@@ -153,9 +150,10 @@ fn describe_route(spec: &DeploymentSpec, route: &RouteSpec, via: &str, routes: u
         "" => "every path",
         path => path,
     };
-    let guards = match route.options.has_guards() {
-        true => format!(", behind {}", list(route.options.guards())),
-        false => String::new(),
+    let guards = if route.options.has_guards() {
+        format!(", behind {}", list(route.options.guards()))
+    } else {
+        String::new()
     };
     let way = match &route.target {
         Some(_) if spec.is_dashboard() => format!("{path} goes to the dashboard"),
@@ -238,7 +236,8 @@ fn no_ready_replica(cx: Context<'_>, slot: &Replica, total: usize) -> BrokenLink
 /// Describes a replica that is not ready, and returns its error code.
 fn describe_not_ready(cx: Context<'_>, slot: &Replica) -> (String, Option<ErrorCode>) {
     let assessed = assess(cx.state, slot);
-    let (instance, fault) = (assessed.instance, assessed.verdict.reason());
+    let instance = assessed.instance;
+    let fault = assessed.verdict.reason();
     let state = assessed.state.as_str();
     let at = instance.map(|one| format!(" on {}", cx.host(&one.node))).unwrap_or_default();
     let because = fault.map(|fault| format!(" ({}: {})", fault.code, fault.message));

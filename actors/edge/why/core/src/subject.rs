@@ -151,8 +151,12 @@ fn split_port(text: &str) -> Result<(&str, Option<Port>), Fault> {
 /// Interprets `text` as a replica, a run, a node, a domain or a deployment, in that order. A
 /// service stands for a replica that is held up, if it has one.
 fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
-    let held_up = replicas_of(state, text).find(|it| assess(state, it).obstacle().is_some());
-    if let Some(slot) = held_up.map(|it| slot_of(state, it)).or_else(|| find_slot(state, text)) {
+    let held_up =
+        replicas_of(state, text).find(|replica| assess(state, replica).obstacle().is_some());
+    if let Some(replica) = held_up {
+        return Ok(Subject::Replica(slot_of(state, replica)));
+    }
+    if let Some(slot) = find_slot(state, text) {
         return Ok(Subject::Replica(slot));
     }
     if let Some(subject) = find_work(state, text) {
@@ -177,15 +181,17 @@ fn find_subject(state: &State, text: &str) -> Result<Subject, Fault> {
 
 /// Finds a run by its id or that of its instance, or a scheduled or disabled service.
 fn find_work(state: &State, text: &str) -> Option<Subject> {
-    let run = text.strip_prefix("job/").filter(|_| !state.deployments.contains_key("job"));
-    let run = run.unwrap_or(text);
+    let run = match text.strip_prefix("job/") {
+        Some(run) if !state.deployments.contains_key("job") => run,
+        _ => text,
+    };
     let instance = run.parse::<InstanceId>().ok();
     if let Some(run) = state.runs.get(instance.as_ref().map_or(run, |id| id.replica.as_str())) {
         return Some(Subject::Run(run.id.clone()));
     }
     let (deployment, service) = text.split_once('/')?;
     let spec = &state.current(&deployment.into())?.spec;
-    let scheduled = spec.services.get(service).filter(|it| it.is_scheduled());
+    let scheduled = spec.services.get(service).filter(|service| service.is_scheduled());
     let service = scheduled.or(spec.disabled.get(service))?;
     Some(Subject::Service(spec.name.clone(), service.name.clone()))
 }
@@ -223,7 +229,7 @@ fn find_slot(state: &State, text: &str) -> Option<Slot> {
     }
     if let Ok(id) = text.parse::<InstanceId>() {
         let replica = id.replica.clone();
-        let is_replica = state.instances.get(&id).is_some_and(|it| it.run.is_none());
+        let is_replica = state.instances.get(&id).is_some_and(|instance| instance.run.is_none());
         return is_replica.then_some(Slot { replica, instance: Some(id) });
     }
     let rank = |replica: &&Replica| {

@@ -13,17 +13,19 @@ use jaco_state::{State, Verdict, Wildcards, assess, is_converged, routed_specs};
 /// `None` while the outcome is open: the service is starting, the job or rollout is being repeated.
 pub fn ending(state: &State, problem: &Problem) -> Option<String> {
     let subject = problem.subject.as_str();
-    let deployment = problem.deployment.as_deref().and_then(|it| state.deployments.get(it));
-    let deployment = deployment.filter(|it| it.deleting.is_none());
+    let deployment = problem.deployment.as_deref().and_then(|name| state.deployments.get(name));
+    let deployment = deployment.filter(|deployment| deployment.deleting.is_none());
     let outcome = match (problem.kind, deployment) {
         (ProblemKind::NoLeader, _) => "has a leader again",
         (ProblemKind::CertificateExpiring, _) => of_certificate(state, subject)?,
         // These include the cluster's own backup, which a node takes.
         _ if problem.deployment.is_none() => of_node(state, problem)?,
         (_, None) => "was deleted",
-        (ProblemKind::RolloutFailed, Some(it)) => of_rollout(state, it)?,
-        (kind, Some(it)) if volumes::KINDS.contains(&kind) => volumes::outcome(state, it, problem)?,
-        (_, Some(it)) => of_service(state, it, problem)?,
+        (ProblemKind::RolloutFailed, Some(deployment)) => of_rollout(state, deployment)?,
+        (kind, Some(deployment)) if volumes::KINDS.contains(&kind) => {
+            volumes::outcome(state, deployment, problem)?
+        }
+        (_, Some(deployment)) => of_service(state, deployment, problem)?,
     };
     Some(format!("{subject} {outcome}"))
 }
@@ -32,13 +34,15 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
 /// serves a leader that has not seen the end itself.
 pub fn ended_at(state: &State, problem: &Problem) -> Option<WallMs> {
     if problem.kind == ProblemKind::NodeLost {
-        return state.nodes.values().find(|it| it.name.as_str() == problem.subject)?.liveness_since;
+        let node = state.nodes.values().find(|node| node.name.as_str() == problem.subject)?;
+        return node.liveness_since;
     }
     if volumes::KINDS.contains(&problem.kind) {
         return None;
     }
     let mut parts = problem.subject.splitn(3, '/');
-    let (deployment, service) = (parts.next()?.into(), parts.next()?.into());
+    let deployment = parts.next()?.into();
+    let service = parts.next()?.into();
     let key =
         ScheduleKey { deployment, service, name: parts.next().unwrap_or_default().to_owned() };
     if problem.kind != ProblemKind::ServiceDown && state.schedules.get(&key).is_some() {
@@ -46,14 +50,15 @@ pub fn ended_at(state: &State, problem: &Problem) -> Option<WallMs> {
         return ended.take_while(|run| run.state == RunState::Succeeded).last()?.finished_at;
     }
     let service = (key.deployment, key.service);
-    let instances = state.replicas_of(&service).filter_map(|it| assess(state, it).instance);
-    let node_since = |it: &Instance| state.nodes.get(&it.node)?.liveness_since;
-    instances.map(|it| node_since(it).max(Some(it.status.since))).max()?
+    let instances =
+        state.replicas_of(&service).filter_map(|replica| assess(state, replica).instance);
+    let node_since = |instance: &Instance| state.nodes.get(&instance.node)?.liveness_since;
+    instances.map(|instance| node_since(instance).max(Some(instance.status.since))).max()?
 }
 
 fn of_node(state: &State, problem: &Problem) -> Option<&'static str> {
-    let node = state.nodes.values().find(|it| it.name.as_str() == problem.subject);
-    let Some(node) = node.filter(|it| it.leaving != Some(Leaving::Force)) else {
+    let node = state.nodes.values().find(|node| node.name.as_str() == problem.subject);
+    let Some(node) = node.filter(|node| node.leaving != Some(Leaving::Force)) else {
         return Some("was removed from the cluster");
     };
     match (problem.kind, &node.backups) {
@@ -73,13 +78,14 @@ fn of_node(state: &State, problem: &Problem) -> Option<&'static str> {
 
 fn of_certificate(state: &State, domain: &str) -> Option<&'static str> {
     let mut routes =
-        routed_specs(state).flat_map(|spec| spec.routes.iter().map(move |it| (spec, it)));
-    let Some((spec, route)) = routes.find(|(_, it)| it.domain == domain && it.tls != TlsMode::Off)
+        routed_specs(state).flat_map(|spec| spec.routes.iter().map(move |route| (spec, route)));
+    let Some((spec, route)) =
+        routes.find(|(_, route)| route.domain == domain && route.tls != TlsMode::Off)
     else {
         return Some("is no longer served over TLS");
     };
     let has_certificate = route.tls != TlsMode::Auto
-        || state.certificates.get(domain).is_some_and(|it| it.issued.is_some())
+        || state.certificates.get(domain).is_some_and(|certificate| certificate.issued.is_some())
         || Wildcards::of(state).serving(state, domain, &spec.name).is_some();
     has_certificate.then_some("has a new certificate")
 }
@@ -95,7 +101,8 @@ fn of_rollout(state: &State, deployment: &Deployment) -> Option<&'static str> {
 
 fn of_service(state: &State, deployment: &Deployment, problem: &Problem) -> Option<&'static str> {
     let mut parts = problem.subject.splitn(3, '/').skip(1);
-    let (service, entry) = (parts.next()?, parts.next().unwrap_or_default());
+    let service = parts.next()?;
+    let entry = parts.next().unwrap_or_default();
     let name = &deployment.name;
     let Some(spec) = state.current(name)?.spec.services.get(service) else {
         return Some("was removed");
@@ -103,7 +110,8 @@ fn of_service(state: &State, deployment: &Deployment, problem: &Problem) -> Opti
     if deployment.stopped.contains(&spec.name) {
         return Some("was stopped");
     }
-    let (deployment_name, service) = (name.clone(), spec.name.clone());
+    let deployment_name = name.clone();
+    let service = spec.name.clone();
     let key = ScheduleKey { deployment: deployment_name, service, name: entry.to_owned() };
     match state.schedules.get(&key) {
         Some(schedule) if schedule.paused => return Some("was paused"),
@@ -112,7 +120,7 @@ fn of_service(state: &State, deployment: &Deployment, problem: &Problem) -> Opti
         _ => {}
     }
     let slots = state.replicas_of(&(key.deployment, key.service));
-    let verdicts: Vec<Verdict> = slots.map(|it| assess(state, it).verdict).collect();
+    let verdicts: Vec<Verdict> = slots.map(|replica| assess(state, replica).verdict).collect();
     if verdicts.is_empty() || state.wanted_replicas(deployment, spec) == Some(0) {
         Some("has no replicas any more")
     } else if state.is_waived(name, &spec.name) {

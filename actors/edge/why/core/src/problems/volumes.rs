@@ -20,8 +20,10 @@ pub(super) const KINDS: [ProblemKind; 5] = [
 impl Search<'_> {
     /// Must follow [`Search::deployment`].
     pub(super) fn data_groups(&mut self, deployment: &Deployment) {
-        let (cx, name) = (self.cx, &deployment.name);
-        for lock in cx.state.restore_locks(name).iter().filter(|it| it.operation.fault.is_some()) {
+        let cx = self.cx;
+        let name = &deployment.name;
+        let locks = cx.state.restore_locks(name);
+        for lock in locks.iter().filter(|lock| lock.operation.fault.is_some()) {
             let link = backup::restore_link(cx, lock.operation);
             self.add_for_group(ProblemKind::RestoreFailed, &lock.group.key, link);
             // These would only repeat its sentence.
@@ -59,14 +61,14 @@ pub(super) fn outcome(
         return None;
     }
     let groups = state.groups_of(&deployment.name);
-    let Some(group) = groups.iter().find(|it| it.key.to_string() == problem.subject) else {
+    let Some(group) = groups.iter().find(|group| group.key.to_string() == problem.subject) else {
         return Some("is no longer a data group");
     };
     let record = state.data_groups.get(&group.key);
     match problem.kind {
         ProblemKind::RestoreFailed => {
             let locks = state.restore_locks(&deployment.name);
-            let is_locked = locks.iter().any(|it| it.group.key == group.key);
+            let is_locked = locks.iter().any(|lock| lock.group.key == group.key);
             (!is_locked).then_some("no longer waits for a restore")
         }
         _ if group.backup.is_none() => Some("is no longer backed up"),
@@ -74,7 +76,9 @@ pub(super) fn outcome(
         // A target that was only read raises it without a failure.
         ProblemKind::BackupFailed if is_taken_over(state, group) => Some("can be backed up again"),
         // Only a change of the target ends the others without a backup.
-        _ if record.is_none_or(|it| it.last_backup.is_none()) => Some("has another backup target"),
+        _ if record.is_none_or(|record| record.last_backup.is_none()) => {
+            Some("has another backup target")
+        }
         ProblemKind::BackupShrank => Some("has its smaller backups acknowledged"),
         ProblemKind::BackupMaintenanceFailed => Some("has a backup without an error again"),
         _ => Some("has a good backup again"),

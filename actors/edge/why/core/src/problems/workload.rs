@@ -16,21 +16,23 @@ const PENDING_MAX: Millis = Millis::secs(15 * 60);
 
 impl Search<'_> {
     pub(super) fn deployment(&mut self, deployment: &Deployment) {
-        let (state, name) = (self.cx.state, &deployment.name);
+        let state = self.cx.state;
+        let name = &deployment.name;
         let Some(record) = state.current(name) else { return };
         if let Some(Failure { outcome, cause, hint }) = rollout::failure(state, deployment) {
-            let (summary, hint) = (outcome + &cause, Some(hint.to_owned()));
+            let summary = outcome + &cause;
+            let hint = Some(hint.to_owned());
             let view = WhyView { summary, hint, ..WhyView::default() };
             self.add(ProblemKind::RolloutFailed, (name.as_str(), Some(name)), name.as_str(), view);
         }
         let services = record.spec.services.values();
-        for service in services.filter(|it| !deployment.stopped.contains(&it.name)) {
+        for service in services.filter(|service| !deployment.stopped.contains(&service.name)) {
             if state.wanted_replicas(deployment, service) != Some(0) {
                 self.service(deployment, service);
             }
         }
         self.closed_routes(deployment, &record.spec);
-        for record in state.schedules_of(name).filter(|it| !it.paused && !it.stopped) {
+        for record in state.schedules_of(name).filter(|record| !record.paused && !record.stopped) {
             if let Some(schedule) = state.schedule_spec(&record.key) {
                 self.schedule(&record.key, schedule);
             }
@@ -40,13 +42,16 @@ impl Search<'_> {
     /// Adds the services whose auth service is gone or no longer shared. One that is merely down has
     /// a problem of its own.
     fn closed_routes(&mut self, deployment: &Deployment, spec: &DeploymentSpec) {
-        let (state, name) = (self.cx.state, &deployment.name);
+        let state = self.cx.state;
+        let name = &deployment.name;
         for route in &spec.routes {
             let auth =
-                route.options.forward_auth.as_ref().filter(|it| !state.hides_auth_service(it));
+                route.options.forward_auth.as_ref().filter(|auth| !state.hides_auth_service(auth));
             let fault = auth.and_then(|auth| state.check_auth_service(spec, auth).err());
-            let target =
-                route.target.as_ref().filter(|it| !deployment.stopped.contains(&it.service));
+            let target = route
+                .target
+                .as_ref()
+                .filter(|target| !deployment.stopped.contains(&target.service));
             if let Some((fault, target)) = fault.zip(target) {
                 let summary = format!("{}{} gets 503: {}", route.domain, route.path, fault.message);
                 let hint = fault.detail("hint").map(str::to_owned);
@@ -59,7 +64,7 @@ impl Search<'_> {
 
     /// Notes that an overdue job waits for another service, if `fault` says so.
     fn note_wait(&mut self, subject: &str, deployment: &DeploymentName, fault: Option<&Fault>) {
-        if let Some(other) = fault.and_then(|it| it.detail("depends_on")) {
+        if let Some(other) = fault.and_then(|fault| fault.detail("depends_on")) {
             self.waits.push((subject.to_owned(), format!("{deployment}/{other}")));
         }
     }
@@ -73,34 +78,48 @@ impl Search<'_> {
     }
 
     fn service(&mut self, deployment: &Deployment, service: &ServiceSpec) {
-        let (cx, name) = (self.cx, &deployment.name);
+        let cx = self.cx;
+        let name = &deployment.name;
         let slots = cx.state.replicas_of(&(name.clone(), service.name.clone()));
-        let replicas: Vec<Assessment<'_>> = slots.map(|it| assess(cx.state, it)).collect();
-        let is_looping = |it: &Assessment<'_>| {
-            it.instance.is_some_and(|it| is_crash_looping(it, cx.observed.now))
+        let replicas: Vec<Assessment<'_>> =
+            slots.map(|replica| assess(cx.state, replica)).collect();
+        let is_looping = |assessed: &Assessment<'_>| {
+            assessed.instance.is_some_and(|instance| is_crash_looping(instance, cx.observed.now))
         };
-        let serving = replicas.iter().filter(|it| it.verdict.is_available() && !is_looping(it));
+        let serving = replicas
+            .iter()
+            .filter(|assessed| assessed.verdict.is_available() && !is_looping(assessed));
         let serving = serving.count();
-        let held_up = replicas.iter().find(|it| it.verdict.obstacle().is_some());
-        let held_up = held_up.or_else(|| replicas.iter().find(|it| is_looping(it)));
+        let held_up = replicas.iter().find(|assessed| assessed.verdict.obstacle().is_some());
+        let held_up = held_up.or_else(|| replicas.iter().find(|assessed| is_looping(assessed)));
         let (kind, culprit) = if cx.state.job(name, &service.name).is_some() {
-            let has_failed = |it: &&Assessment<'_>| matches!(&it.verdict, Verdict::Failed(cause) if cause.code != ErrorCode::RunCanceled);
-            let is_stuck = |it: &&Assessment<'_>| matches!(it.verdict, Verdict::Stuck(_));
+            let has_failed = |assessed: &&Assessment<'_>| match &assessed.verdict {
+                Verdict::Failed(cause) => cause.code != ErrorCode::RunCanceled,
+                _ => false,
+            };
+            let is_stuck =
+                |assessed: &&Assessment<'_>| matches!(assessed.verdict, Verdict::Stuck(_));
             match replicas.iter().find(has_failed) {
                 Some(failed) => (ProblemKind::JobFailed, Some(failed)),
                 None => (ProblemKind::JobOverdue, replicas.iter().find(is_stuck)),
             }
         } else if serving == 0 {
-            let recovering = || replicas.iter().find(|it| is_recovering(cx.state, it));
+            let recovering = || replicas.iter().find(|assessed| is_recovering(cx.state, assessed));
             (ProblemKind::ServiceDown, held_up.or_else(recovering))
         } else {
             // A global service is not wanted on a node that is down.
             let is_short = serving < wanted_count(cx.state, deployment, service) as usize;
-            (ProblemKind::ServiceDegraded, held_up.filter(|_| is_short))
+            if !is_short {
+                return;
+            }
+            (ProblemKind::ServiceDegraded, held_up)
         };
         let Some(culprit) = culprit else { return };
         let id = &culprit.replica.id;
-        let slot = Slot { replica: id.clone(), instance: culprit.instance.map(|it| it.id.clone()) };
+        let slot = Slot {
+            replica: id.clone(),
+            instance: culprit.instance.map(|instance| instance.id.clone()),
+        };
         let subject = format!("{name}/{}", service.name);
         let lead = match kind {
             ProblemKind::JobFailed => format!("the job {subject} has failed: "),
@@ -118,9 +137,11 @@ impl Search<'_> {
     }
 
     fn schedule(&mut self, key: &ScheduleKey, schedule: &Schedule) {
-        let (cx, owner) = (self.cx, Some(&key.deployment));
-        let fault = cx.state.schedule_problem(key).filter(|it| it.code != ErrorCode::RunCanceled);
-        if let Some(run) = fault.and_then(|it| cx.state.runs.get(it.detail("run")?)) {
+        let cx = self.cx;
+        let owner = Some(&key.deployment);
+        let fault =
+            cx.state.schedule_problem(key).filter(|fault| fault.code != ErrorCode::RunCanceled);
+        if let Some(run) = fault.and_then(|fault| cx.state.runs.get(fault.detail("run")?)) {
             let kind = match run.state {
                 RunState::Missed | RunState::Skipped => ProblemKind::JobOverdue,
                 _ => ProblemKind::JobFailed,
@@ -138,7 +159,7 @@ impl Search<'_> {
             self.add(ProblemKind::JobOverdue, (&key.to_string(), owner), run.id.as_str(), view);
         }
         // A pending run also causes the next ones to be skipped.
-        for run in cx.state.runs_of_schedule(key).filter(|it| it.state == RunState::Pending) {
+        for run in cx.state.runs_of_schedule(key).filter(|run| run.state == RunState::Pending) {
             self.note_wait(&key.to_string(), &key.deployment, cx.state.shown_run(run).1.as_ref());
         }
     }
@@ -147,10 +168,10 @@ impl Search<'_> {
 /// Returns true if a replica is starting because it has crashed or lost its node, and not because a
 /// user has asked for that.
 fn is_recovering(state: &State, assessed: &Assessment<'_>) -> bool {
-    let is_lost = |it: &Instance| shown_state(state, it) == InstanceState::Lost;
-    let last_exit = assessed.instance.and_then(|it| exits(it).next());
+    let is_lost = |instance: &Instance| shown_state(state, instance) == InstanceState::Lost;
+    let last_exit = assessed.instance.and_then(|instance| exits(instance).next());
     let is_restarting = last_exit.zip(assessed.instance).is_some_and(|(exit, instance)| {
         !instance.status.history.iter().any(|step| step.ts > exit && step.to.is_ready())
     });
-    is_restarting || state.instances_of(&assessed.replica.id).any(|it| is_lost(it))
+    is_restarting || state.instances_of(&assessed.replica.id).any(|instance| is_lost(instance))
 }

@@ -40,11 +40,10 @@ fn run_script(text: &str) -> String {
             }
         }
         let separator = if result.is_empty() { "" } else { "\n" };
-        match output.is_empty() {
-            true => writeln!(result, "{separator}{commands}").unwrap(),
-            false => {
-                writeln!(result, "{separator}{commands}\n----\n{}", output.trim_end()).unwrap()
-            }
+        if output.is_empty() {
+            writeln!(result, "{separator}{commands}").unwrap()
+        } else {
+            writeln!(result, "{separator}{commands}\n----\n{}", output.trim_end()).unwrap()
         }
     }
     result

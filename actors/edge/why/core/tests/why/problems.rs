@@ -24,7 +24,9 @@ impl World {
             writeln!(text, "{kind:?} {subject}: {summary}\n  {hint}\n  $ {command}").unwrap();
         }
         open.retain(|old| {
-            !found.iter().any(|it| (it.kind, &it.subject) == (old.kind, &old.subject))
+            !found
+                .iter()
+                .any(|problem| (problem.kind, &problem.subject) == (old.kind, &old.subject))
         });
         open.retain(|old| {
             let ending = jaco_why::ending(&self.state, old);
@@ -53,9 +55,10 @@ impl World {
             }
             // The age of the last success in hours, or `failed`.
             ["backups", node, age] => {
-                let succeeded_at = age.parse().ok().map(|it: u64| WallMs(now.0 - it * 3_600_000));
+                let succeeded_at =
+                    age.parse().ok().map(|hours: u64| WallMs(now.0 - hours * 3_600_000));
                 let failure = (age == "failed").then(|| "no space left".to_owned());
-                let hour = succeeded_at.map_or(0, |it| it.0 % DAY / 3_600_000);
+                let hour = succeeded_at.map_or(0, |time| time.0 % DAY / 3_600_000);
                 let cron = format!("0 {hour} * * *");
                 let schedule = BackupSchedule { cron, succeeded_at, failure };
                 self.change(node, |node| node.backups = Some(schedule));
@@ -65,7 +68,9 @@ impl World {
             ["custom", domain, "from", begin, "to", end] => self.custom(domain, [begin, end]),
             ["automatic", domain] => self.change_revision("shop", |record| {
                 let routes = Arc::make_mut(&mut record.spec).routes.iter_mut();
-                routes.filter(|it| it.domain == domain).for_each(|it| it.tls = TlsMode::Auto);
+                routes
+                    .filter(|route| route.domain == domain)
+                    .for_each(|route| route.tls = TlsMode::Auto);
             }),
             _ => return false,
         }
@@ -104,7 +109,7 @@ impl World {
     fn fail_rollout(&mut self, name: &str) {
         self.apply_again(name, "2");
         let cause = Fault::new(ErrorCode::Unhealthy, "its healthcheck fails: password=secret");
-        self.change_revision(name, |it| it.failure = Some(cause.clone()));
+        self.change_revision(name, |record| record.failure = Some(cause.clone()));
         self.send(Command::Rollback(Rollback {
             deployment: name.into(),
             to: None,
@@ -132,7 +137,7 @@ impl World {
         self.change_revision("shop", |record| {
             let spec = Arc::make_mut(&mut record.spec);
             spec.secrets.insert(domain.to_owned(), SecretText::new(bundle));
-            spec.routes.retain(|it| it.domain != domain);
+            spec.routes.retain(|route| route.domain != domain);
             spec.routes.push(fixtures::route(domain, "", TlsMode::Own(domain.to_owned())));
         });
     }
