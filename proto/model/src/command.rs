@@ -66,9 +66,16 @@ pub struct Envelope {
 impl Envelope {
     /// Wraps a command that an administrator applies to a stored state, outside any log.
     pub fn offline(at: WallMs, command: Command) -> Envelope {
-        let (request_id, identity) = (RequestId(0), Identity::from("local"));
-        let (os_user, token, receipt, trace) = (None, None, None, None);
-        Envelope { request_id, at, identity, os_user, token, receipt, trace, command }
+        Envelope {
+            request_id: RequestId(0),
+            at,
+            identity: Identity::from("local"),
+            os_user: None,
+            token: None,
+            receipt: None,
+            trace: None,
+            command,
+        }
     }
 }
 

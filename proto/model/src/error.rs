@@ -241,7 +241,7 @@ mod tests {
             let cells = format!("| {} | {} | {retry} |", code.http_status(), code.exit_code());
             let row = manual.lines().find(|line| line.starts_with(&cells));
             assert!(
-                row.is_some_and(|it| it.contains(&format!("`{code}`"))),
+                row.is_some_and(|row| row.contains(&format!("`{code}`"))),
                 "{cells} lacks {code}"
             );
         }

@@ -30,7 +30,7 @@ pub fn canonical_reference(reference: &str) -> String {
 pub fn familiar(canonical: &str) -> &str {
     canonical
         .strip_prefix("docker.io/")
-        .map_or(canonical, |it| it.strip_prefix("library/").unwrap_or(it))
+        .map_or(canonical, |path| path.strip_prefix("library/").unwrap_or(path))
 }
 
 /// Normalises a registry address to `host[:port][/namespace…]`.
@@ -41,7 +41,7 @@ pub fn registry_key(address: &str) -> String {
         .next()
         .unwrap_or_default()
         .split('/')
-        .filter(|it| !it.is_empty())
+        .filter(|segment| !segment.is_empty())
         .collect();
     // A lone `/v1` or `/v2` is the API version, not a namespace.
     if let [_, "v1" | "v2"] = parts[..] {

@@ -241,30 +241,42 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     let services = || spec.services.values();
     let options = || spec.routes.iter().map(|route| &route.options);
     let has_variants = apply.images.values().any(|pin| !pin.variants.is_empty());
-    let names_data =
-        services().flat_map(|it| &it.placement.constraints).any(|it| !it.data.is_empty());
+    let names_data = services()
+        .flat_map(|service| &service.placement.constraints)
+        .any(|constraint| !constraint.data.is_empty());
     let shares_port = services().flat_map(|service| &service.ports).any(|port| port.is_shared());
     let has_cloud_dns = spec.acme_dns.values().any(|provider| {
         matches!(provider.method, DnsMethod::Cloudflare { .. } | DnsMethod::Route53 { .. })
     });
-    let matches_characters = options().any(|it| it.matches_characters);
-    let has_preflights = options().flat_map(|it| &it.basic_auth).any(|it| it.forward_preflights);
-    let has_legacy_hash = options().flat_map(|it| &it.basic_auth).any(BasicAuth::has_legacy_hash);
-    let has_rate = options().any(|it| it.timeouts.min_rate != RouteTimeouts::default().min_rate);
+    let matches_characters = options().any(|options| options.matches_characters);
+    let has_preflights =
+        options().flat_map(|options| &options.basic_auth).any(|auth| auth.forward_preflights);
+    let has_legacy_hash =
+        options().flat_map(|options| &options.basic_auth).any(BasicAuth::has_legacy_hash);
+    let has_rate =
+        options().any(|options| options.timeouts.min_rate != RouteTimeouts::default().min_rate);
     // Ordered by descending level, so the first match is the strictest.
     let features = [
         (
-            services().any(|it| it.container.expands_mounts),
+            services().any(|service| service.container.expands_mounts),
             MOUNT_TEMPLATES,
             "a template in a mount",
         ),
-        (services().any(|it| it.backup.is_some()), VOLUME_BACKUPS, "a backup of volumes"),
+        (services().any(|service| service.backup.is_some()), VOLUME_BACKUPS, "a backup of volumes"),
         (!apply.restores.is_empty(), VOLUME_BACKUPS, "a restore of volumes"),
-        (services().any(|it| !it.schedules.is_empty()), JOBS, "a schedule"),
-        (services().any(|it| it.job.is_some()), JOBS, "a job"),
-        (options().any(|it| it.forward_auth.is_some()), FORWARD_AUTH, "forward_auth of a route"),
+        (services().any(|service| !service.schedules.is_empty()), JOBS, "a schedule"),
+        (services().any(|service| service.job.is_some()), JOBS, "a job"),
+        (
+            options().any(|options| options.forward_auth.is_some()),
+            FORWARD_AUTH,
+            "forward_auth of a route",
+        ),
         (!spec.disabled.is_empty(), JOBS, "storing the services of disabled profiles"),
-        (options().any(|it| it.matches_exactly), EXACT_PATHS, "a route with an exact path"),
+        (
+            options().any(|options| options.matches_exactly),
+            EXACT_PATHS,
+            "a route with an exact path",
+        ),
         (has_preflights, PREFLIGHTS, "basic_auth.forward_preflights of a route"),
         (has_legacy_hash, LEGACY_HASHES, "an apr1 or SHA-1 password hash"),
         (names_data, DATA_CONSTRAINTS, "a constraint for data"),
@@ -273,8 +285,8 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
         (matches_characters, COMPOSE, "a route whose path matches by characters"),
         (has_cloud_dns, COMPOSE, "a DNS provider of type cloudflare or route53"),
         (spec.cluster_networks().next().is_some(), COMPOSE, "a network of the cluster"),
-        (services().any(|it| it.partition_grace.is_some()), LEASES, "partition: stop"),
-        (spec.volumes.values().any(|it| it.shared), SHARED_VOLUMES, "a shared volume"),
+        (services().any(|service| service.partition_grace.is_some()), LEASES, "partition: stop"),
+        (spec.volumes.values().any(|volume| volume.shared), SHARED_VOLUMES, "a shared volume"),
         (has_rate, MIN_RATE, "timeouts.min_rate of a route"),
     ];
     features

@@ -266,7 +266,10 @@ fn is_issued_by(signed: &X509Certificate<'_>, signer: &X509Certificate<'_>) -> b
 /// Returns `None` if the key omits it.
 fn public_part(key: &[u8]) -> Option<&[u8]> {
     let (tag, inside, _) = split_der(key)?;
-    let (_, _, rest) = split_der(inside).filter(|_| tag == SEQUENCE)?;
+    if tag != SEQUENCE {
+        return None;
+    }
+    let (_, _, rest) = split_der(inside)?;
     match split_der(rest)? {
         // PKCS#8: the algorithm, then the key itself.
         (SEQUENCE, _, rest) => public_part(split_der(rest)?.1),

@@ -60,8 +60,9 @@ pub enum Expression<'a> {
 pub fn expand(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
     let (actions, tail) = parse(text);
     // Quoted braces among another program's actions are that program's.
-    let is_own = actions.iter().all(|it| it.expression != Expression::Other);
-    let (mut expanded, mut trims) = (String::new(), false);
+    let is_own = actions.iter().all(|action| action.expression != Expression::Other);
+    let mut expanded = String::new();
+    let mut trims = false;
     for action in actions {
         let before = if trims { action.before.trim_start() } else { action.before };
         let replacement = match action.expression {
@@ -118,12 +119,13 @@ fn parse(mut rest: &str) -> (Vec<Action<'_>>, &str) {
 
 /// Parses the action at the start of `open`, unless it is [`Expression::Other`].
 fn supported<'a>(before: &'a str, open: &'a str) -> Option<Action<'a>> {
-    let trimmed = open[2..].strip_prefix('-').filter(|it| it.starts_with(char::is_whitespace));
+    let trimmed = open[2..].strip_prefix('-').filter(|rest| rest.starts_with(char::is_whitespace));
     let (expression, rest) = expression(trimmed.unwrap_or(&open[2..]).trim_start())?;
     let rest = rest.trim_start();
     let after = rest.strip_prefix('-').unwrap_or(rest).strip_prefix("}}")?;
     let text = &open[..open.len() - after.len()];
-    let (trims_before, trims_after) = (trimmed.is_some(), rest.starts_with('-'));
+    let trims_before = trimmed.is_some();
+    let trims_after = rest.starts_with('-');
     Some(Action { text, expression, before, trims_before, trims_after })
 }
 

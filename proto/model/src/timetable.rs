@@ -167,7 +167,8 @@ fn find_zone(name: &str) -> Result<TimeZone, String> {
     // Decoding a zone takes far longer than finding a time in it.
     static DECODED: Mutex<Vec<TimeZone>> = Mutex::new(Vec::new());
     let mut decoded = DECODED.lock().unwrap_or_else(PoisonError::into_inner);
-    let has_name = |it: &&TimeZone| it.iana_name().is_some_and(|it| it.eq_ignore_ascii_case(name));
+    let has_name =
+        |zone: &&TimeZone| zone.iana_name().is_some_and(|iana| iana.eq_ignore_ascii_case(name));
     if let Some(zone) = decoded.iter().find(has_name) {
         return Ok(zone.clone());
     }
@@ -178,11 +179,12 @@ fn find_zone(name: &str) -> Result<TimeZone, String> {
 
 fn unknown_zone(name: &str) -> String {
     let names: Vec<String> =
-        TimeZoneDatabase::bundled().available().map(|it| it.as_str().to_owned()).collect();
+        TimeZoneDatabase::bundled().available().map(|zone| zone.as_str().to_owned()).collect();
     let names = || names.iter().map(String::as_str);
-    let is_city = |it: &&str| it.rsplit('/').next().is_some_and(|it| it.eq_ignore_ascii_case(name));
+    let is_city =
+        |zone: &&str| zone.rsplit('/').next().is_some_and(|city| city.eq_ignore_ascii_case(name));
     // The neighbours of an abbreviation or an offset are unrelated zones.
-    let closest = || suggest::closest(name, names()).filter(|_| name.contains('/'));
+    let closest = || if name.contains('/') { suggest::closest(name, names()) } else { None };
     match names().find(is_city).or_else(closest) {
         Some(other) => format!("unknown time zone \"{name}\"; did you mean {other}?"),
         None => format!("unknown time zone \"{name}\"; use UTC or a name such as Europe/Berlin"),

@@ -20,10 +20,14 @@ impl TraceContext {
         let mut fields = text.split('-');
         let mut next = |digits: usize| {
             let is_hex = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-            let field = fields.next().filter(|it| it.len() == digits && it.bytes().all(is_hex))?;
+            let field =
+                fields.next().filter(|field| field.len() == digits && field.bytes().all(is_hex))?;
             u128::from_str_radix(field, 16).ok()
         };
-        let (version, trace_id, span_id, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let version = next(2)?;
+        let trace_id = next(32)?;
+        let span_id = next(16)?;
+        let flags = next(2)?;
         // Later versions may append fields.
         let is_complete = version != 0 || fields.next().is_none();
         (is_complete && version != 0xff && trace_id != 0 && span_id != 0).then_some(TraceContext {
@@ -36,7 +40,8 @@ impl TraceContext {
 
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (trace, span) = (u128::from_be_bytes(self.trace_id), u64::from_be_bytes(self.span_id));
+        let trace = u128::from_be_bytes(self.trace_id);
+        let span = u64::from_be_bytes(self.span_id);
         write!(f, "00-{trace:032x}-{span:016x}-0{}", u8::from(self.is_sampled))
     }
 }

@@ -88,8 +88,8 @@ impl DeploymentSpec {
     /// table. A VPN client does so and can then reach only its own bridge, not slot addresses.
     pub fn manages_routes(&self, service: &ServiceSpec) -> bool {
         let shares = |other: &&ServiceSpec| matches!(&other.container.network_mode, NetworkMode::Service(host) if *host == service.name);
-        self.services.values().filter(shares).chain([service]).any(|it| {
-            let security = &it.container.security;
+        self.services.values().filter(shares).chain([service]).any(|member| {
+            let security = &member.container.security;
             security.privileged
                 || security.cap_add.iter().any(|name| name == "NET_ADMIN" || name == "ALL")
         })
@@ -242,7 +242,8 @@ impl Ipam {
             let fault = Fault::new(ErrorCode::ValidationFailed, message);
             Err(fault.with("field", field).with("reason", reason))
         };
-        let (pool, (low, high)) = (self.pool, Ipam::POOL_PREFIXES);
+        let pool = self.pool;
+        let (low, high) = Ipam::POOL_PREFIXES;
         if !(low..=high).contains(&pool.prefix_len()) {
             let message = format!("the pool {pool} must have a prefix between /{low} and /{high}");
             return invalid("ipam_pool", "range", message);

@@ -66,7 +66,8 @@ impl FromStr for EventId {
         let parse = || {
             let (epoch, rest) = text.split_once('-')?;
             let (index, ordinal) = rest.split_once('-')?;
-            let (epoch, index) = (epoch.parse().ok()?, index.parse().ok()?);
+            let epoch = epoch.parse().ok()?;
+            let index = index.parse().ok()?;
             Some(EventId { epoch, index, ordinal: ordinal.parse().ok()? })
         };
         parse().ok_or_else(|| format!("{text:?} is not the id of an event, such as 1-4711-0"))

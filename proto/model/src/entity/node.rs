@@ -291,11 +291,11 @@ impl Node {
 
     /// Returns the time at which the node went down, if it is down and the time was recorded.
     pub fn down_since(&self) -> Option<WallMs> {
-        self.liveness_since.filter(|_| self.status == NodeStatus::Down)
+        if self.status == NodeStatus::Down { self.liveness_since } else { None }
     }
 
     pub fn has_condition(&self, condition: &str) -> bool {
-        self.facts.conditions.iter().any(|it| it == condition)
+        self.facts.conditions.iter().any(|reported| reported == condition)
     }
 
     /// Returns the conditions that the node reports, and its defects.
@@ -331,7 +331,7 @@ impl Node {
     /// Returns the time at which the engine was reported unavailable, if it still is and the time
     /// was recorded.
     pub fn engine_down_since(&self) -> Option<WallMs> {
-        self.engine_since.filter(|_| self.lacks_engine())
+        if self.lacks_engine() { self.engine_since } else { None }
     }
 
     /// Returns a label's value, or the empty string. Operator labels override configured labels.

@@ -60,7 +60,8 @@ impl LogOutline {
     /// one leader, so two logs that have such entries agree up to the earlier one (Raft §5.3).
     pub fn common_index(&self, other: &LogOutline) -> u64 {
         let shared = self.terms.iter().filter_map(|(term, index)| {
-            other.terms.iter().find(|(it, _)| it == term).map(|(_, theirs)| *index.min(theirs))
+            let (_, theirs) = other.terms.iter().find(|(other_term, _)| other_term == term)?;
+            Some(*index.min(theirs))
         });
         shared.fold(self.commit.min(other.commit), u64::max)
     }

@@ -41,9 +41,10 @@ impl Object {
 
     /// Returns the number of the version with this content.
     pub fn version_of(&self, content: &ContentId) -> u32 {
-        match *content == self.content {
-            true => self.version,
-            false => self.earlier.get(content).copied().unwrap_or(Object::UNKNOWN_VERSION),
+        if *content == self.content {
+            self.version
+        } else {
+            self.earlier.get(content).copied().unwrap_or(Object::UNKNOWN_VERSION)
         }
     }
 }

@@ -135,7 +135,7 @@ pub struct ServiceSpec {
 impl ServiceSpec {
     /// Returns the services that must start before this one, and stop after it.
     pub fn prerequisites(&self) -> impl Iterator<Item = &ServiceName> {
-        self.depends_on.iter().map(|it| &it.service).chain(self.namespace_owners())
+        self.depends_on.iter().map(|dependency| &dependency.service).chain(self.namespace_owners())
     }
 
     /// Returns the services whose network, IPC or PID namespace this service joins. Its replicas must
@@ -232,13 +232,14 @@ impl Placement {
     pub fn admits(&self, node: &crate::entity::Node) -> bool {
         let pinned = self.policy == PlacementPolicy::Hosts || !self.hosts.is_empty();
         (!pinned || self.hosts.contains(&node.name))
-            && self.constraints.iter().all(|it| node.satisfies(it))
+            && self.constraints.iter().all(|constraint| node.satisfies(constraint))
     }
 
     /// Returns true if there is the constraint `node.hostname == name`, or with `!=` unless `equal`.
     pub fn has_hostname(&self, name: &NodeName, equal: bool) -> bool {
-        let mut all = self.constraints.iter().filter(|it| it.key == ConstraintKey::Hostname);
-        all.any(|it| it.equal == equal && it.names(name.as_str()))
+        let mut all =
+            self.constraints.iter().filter(|constraint| constraint.key == ConstraintKey::Hostname);
+        all.any(|constraint| constraint.equal == equal && constraint.names(name.as_str()))
     }
 }
 
@@ -277,7 +278,8 @@ pub struct Constraint {
 impl Constraint {
     /// Keeps a service on the node that has `data`, or unless `equal` off a node that lacks it.
     pub fn for_data(node: &NodeName, equal: bool, data: BTreeSet<String>) -> Constraint {
-        let (key, value) = (ConstraintKey::Hostname, node.to_string());
+        let key = ConstraintKey::Hostname;
+        let value = node.to_string();
         Constraint { key, equal, value, data, ignores_case: false }
     }
 

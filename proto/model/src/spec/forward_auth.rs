@@ -26,7 +26,9 @@ impl ForwardAuth {
     /// Returns the patterns of `copy_headers` whose values a service cannot verify. Credentials are
     /// left out, because clients have to send their own.
     pub fn vouched_headers(&self) -> impl Iterator<Item = &String> {
-        self.copy_headers.iter().filter(|it| !matches!(it.as_str(), "authorization" | "cookie"))
+        self.copy_headers
+            .iter()
+            .filter(|header| !matches!(header.as_str(), "authorization" | "cookie"))
     }
 }
 
@@ -55,7 +57,7 @@ impl DeploymentSpec {
             })
         };
         service.container.network_mode == NetworkMode::Networks
-            && service.container.networks.iter().any(|it| is_open(&it.network))
+            && service.container.networks.iter().any(|attachment| is_open(&attachment.network))
     }
 }
 

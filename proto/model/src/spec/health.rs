@@ -121,8 +121,8 @@ pub fn default_start_limit(healthcheck: Option<&Healthcheck>, probe: Option<&Pro
     let active = healthcheck.filter(|check| check.test != HealthcheckTest::Disabled);
     let docker = active.map(|check| check_limit(check.start_period, check.interval, check.retries));
     let readiness = probe.and_then(|probe| probe.readiness.as_ref());
-    let native = readiness.map(|it| {
-        check_limit(Some(it.start_period), Some(it.interval), Some(it.failure_threshold))
+    let native = readiness.map(|probe| {
+        check_limit(Some(probe.start_period), Some(probe.interval), Some(probe.failure_threshold))
     });
     [docker, native].into_iter().flatten().fold(Millis::secs(60), Millis::max)
 }

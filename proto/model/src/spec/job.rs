@@ -100,9 +100,9 @@ impl DeploymentSpec {
     /// for with `service_completed_successfully`.
     pub fn job(&self, service: &ServiceSpec) -> Option<JobSpec> {
         let is_awaited = || {
-            self.services.values().flat_map(|other| &other.depends_on).any(|it| {
-                it.service == service.name
-                    && it.condition == Condition::ServiceCompletedSuccessfully
+            self.services.values().flat_map(|other| &other.depends_on).any(|dependency| {
+                dependency.service == service.name
+                    && dependency.condition == Condition::ServiceCompletedSuccessfully
             })
         };
         service.job.or_else(|| is_awaited().then(JobSpec::default))
@@ -121,14 +121,17 @@ impl DeploymentSpec {
     /// Returns an enabled service that has the image and the platform of `service`.
     pub fn with_image_of(&self, service: &ServiceSpec) -> Option<&ServiceSpec> {
         let wanted = (&service.container.image, &service.container.platform);
-        self.services.values().find(|it| (&it.container.image, &it.container.platform) == wanted)
+        self.services
+            .values()
+            .find(|other| (&other.container.image, &other.container.platform) == wanted)
     }
 
     /// Removes a service of a disabled profile, and the implicit network if no other one joins it.
     pub fn remove_disabled(&mut self, service: &str) {
         const IMPLICIT: &str = "_default";
-        let joins =
-            |it: &ServiceSpec| it.container.networks.iter().any(|it| it.network == IMPLICIT);
+        let joins = |service: &ServiceSpec| {
+            service.container.networks.iter().any(|attachment| attachment.network == IMPLICIT)
+        };
         if self.disabled.remove(service).as_ref().is_some_and(joins)
             && !self.services.values().chain(self.disabled.values()).any(joins)
         {
@@ -145,7 +148,7 @@ impl ServiceSpec {
 
     /// Returns the schedule with this [name](Schedule::name).
     pub fn schedule(&self, name: &str) -> Option<&Schedule> {
-        self.schedules.iter().find(|it| it.name == name)
+        self.schedules.iter().find(|schedule| schedule.name == name)
     }
 
     /// Returns the spec of a run beside the replicas. It has no port, alias or check, and only the

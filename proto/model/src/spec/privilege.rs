@@ -135,13 +135,17 @@ impl ContainerSpec {
             (post_start.iter().all(is_safe_hook), "post_start.privileged"),
             (pre_stop.iter().all(is_safe_hook), "pre_stop.privileged"),
             (LOG_DRIVERS.contains(&driver.as_str()), "logging.driver"),
-            (options.keys().all(|it| LOG_OPTIONS.contains(&it.as_str())), "logging.options"),
+            (
+                options.keys().all(|option| LOG_OPTIONS.contains(&option.as_str())),
+                "logging.options",
+            ),
             (runtime.is_none(), "runtime"),
-            (storage_opt.keys().all(|it| it == "size"), "storage_opt"),
+            (storage_opt.keys().all(|option| option == "size"), "storage_opt"),
         ]);
         fields.extend(security.privileged_fields());
         fields.extend(privileged_resources(resources));
-        fields.extend(mounts.iter().filter_map(|it| privileged_mount(it, volumes, is_allowed)));
+        fields
+            .extend(mounts.iter().filter_map(|mount| privileged_mount(mount, volumes, is_allowed)));
         fields
     }
 }
@@ -157,9 +161,12 @@ impl Security {
         let options = ["no-new-privileges", "no-new-privileges:true", "no-new-privileges=true"];
         unsafe_fields(&[
             (!privileged, "privileged"),
-            (cap_add.iter().all(|it| CAPABILITIES.contains(&it.as_str())), "cap_add"),
-            (security_opt.iter().all(|it| options.contains(&it.as_str())), "security_opt"),
-            (sysctls.keys().all(|it| is_namespaced(it)), "sysctls"),
+            (
+                cap_add.iter().all(|capability| CAPABILITIES.contains(&capability.as_str())),
+                "cap_add",
+            ),
+            (security_opt.iter().all(|option| options.contains(&option.as_str())), "security_opt"),
+            (sysctls.keys().all(|sysctl| is_namespaced(sysctl)), "sysctls"),
             (is_isolated(ipc), "ipc"),
             (is_isolated(pid), "pid"),
             (!uts_host, "uts"),
@@ -218,7 +225,7 @@ fn privileged_resources(resources: &Resources) -> BTreeSet<String> {
 fn is_gpu(request: &DeviceRequest) -> bool {
     let DeviceRequest { driver, capabilities, options, count: _, device_ids: _ } = request;
     matches!(driver.as_deref(), None | Some("nvidia" | "amd"))
-        && capabilities.iter().all(|it| GPU_CAPABILITIES.contains(&it.as_str()))
+        && capabilities.iter().all(|capability| GPU_CAPABILITIES.contains(&capability.as_str()))
         && options.is_empty()
 }
 
@@ -231,7 +238,9 @@ fn privileged_mount(
     match kind {
         MountKind::Bind { source, propagation, recursive, selinux, create_host_path: _ } => {
             let is_safe = is_plain_path(source)
-                && propagation.as_ref().is_none_or(|it| it.ends_with("private") || it.ends_with("slave"))
+                && propagation
+                    .as_ref()
+                    .is_none_or(|mode| mode.ends_with("private") || mode.ends_with("slave"))
                 && !(*read_only && recursive.as_deref() == Some("writable"))
                 // Relabelling changes the host's files, even through a read-only mount.
                 && !(selinux.is_some() && is_under_any(source, &READ_ONLY_PATHS));
@@ -251,7 +260,7 @@ fn privileged_mount(
             field.map(|field| format!("volumes.{key}.{field}"))
         }
         MountKind::Tmpfs { options, size: _, mode: _ } => {
-            (!options.iter().all(|it| is_tmpfs_option(it))).then(|| "tmpfs".to_owned())
+            (!options.iter().all(|option| is_tmpfs_option(option))).then(|| "tmpfs".to_owned())
         }
         MountKind::Anonymous | MountKind::Image { image: _, subpath: _ } => None,
     }
@@ -277,12 +286,12 @@ fn is_tmpfs_option(option: &str) -> bool {
     let name = option.split('=').next().unwrap_or_default();
     let known = [&TMPFS_DEFAULTS[..], &TMPFS_OPTIONS, &["size", "mode"]];
     // A template could expand to a further option.
-    known.iter().any(|it| it.contains(&name)) && !option.contains([',', '{'])
+    known.iter().any(|names| names.contains(&name)) && !option.contains([',', '{'])
 }
 
 /// Returns true if the path has no `..`, and none of its templates can add one.
 fn is_plain_path(path: &str) -> bool {
-    let is_name = |it: &template::Action<'_>| match &it.expression {
+    let is_name = |action: &template::Action<'_>| match &action.expression {
         Expression::Placeholder(name) => NAME_PLACEHOLDERS.contains(&name.as_str()),
         Expression::Braces(_) | Expression::Other => false,
     };

@@ -38,8 +38,9 @@ pub struct RouteSpec {
 pub fn hidden_wildcard(own: &[&RouteSpec], wildcard: &[&RouteSpec]) -> Option<String> {
     let is_served = |other: &RouteSpec| {
         let is_as_wide =
-            |it: &RouteSpec| other.options.matches_exactly || !it.options.matches_exactly;
-        own.iter().any(|it| is_as_wide(it) && it.options.covers(&it.path, &other.path))
+            |route: &RouteSpec| other.options.matches_exactly || !route.options.matches_exactly;
+        let covers = |route: &RouteSpec| route.options.covers(&route.path, &other.path);
+        own.iter().any(|route| is_as_wide(route) && covers(route))
     };
     let host = &own.first()?.domain;
     let RouteSpec { domain, path, .. } = wildcard.iter().find(|other| !is_served(other))?;

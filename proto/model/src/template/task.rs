@@ -64,9 +64,10 @@ impl<'a> Task<'a> {
 
     /// Expands a path of a mount, or an option or label of a volume.
     pub fn storage_text(&self, text: &str) -> String {
-        match self.service.container.expands_mounts {
-            true => expand(text, |name| self.value(name)),
-            false => text.to_owned(),
+        if self.service.container.expands_mounts {
+            expand(text, |name| self.value(name))
+        } else {
+            text.to_owned()
         }
     }
 
@@ -90,6 +91,7 @@ pub fn storage_texts(service: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpe
     let paths = mounts.iter_mut().flat_map(|mount| mount.paths_mut()).map(|path| &*path);
     let targets = service.container.files.iter().map(|file| &file.target);
     let mounted = service.mounted_volumes().filter_map(|key| volumes.get(key));
-    let options = mounted.flat_map(|it| it.driver_opts.values().chain(it.labels.values()));
+    let options =
+        mounted.flat_map(|volume| volume.driver_opts.values().chain(volume.labels.values()));
     paths.chain(targets).chain(options).filter(|text| text.contains("{{")).cloned().collect()
 }

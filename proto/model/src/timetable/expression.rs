@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Rule, String> {
         [_, _, _, _, _, word, ..] if is_command(word) => {
             return Err(format!("\"{word}\" is no part of a schedule; move it to the key command"));
         }
-        [second, _, _, _, _, _] if !second.parse::<u8>().is_ok_and(|it| it < 60) => {
+        [second, _, _, _, _, _] if !second.parse::<u8>().is_ok_and(|second| second < 60) => {
             return Err(format!(
                 "the first of six fields must be one second (0 to 59), got \"{second}\"; a \
                  schedule runs at most once a minute"
@@ -53,8 +53,8 @@ pub(super) fn parse(text: &str) -> Result<Rule, String> {
 
 fn read(words: &[&str]) -> Option<Cron> {
     let is_standard = |value: &str| {
-        let is_number = !value.is_empty() && value.bytes().all(|it| it.is_ascii_digit());
-        let is_name = value.len() == 3 && value.bytes().all(|it| it.is_ascii_alphabetic());
+        let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
+        let is_name = value.len() == 3 && value.bytes().all(|byte| byte.is_ascii_alphabetic());
         is_number || is_name || value == "*" || MACROS.contains(&value)
     };
     let mut values = words.iter().flat_map(|word| word.split([',', '-', '/']));
@@ -72,14 +72,15 @@ fn is_valid(index: usize, field: &str) -> bool {
 
 /// Returns true if a sixth word is the command of a crontab line rather than a weekday.
 fn is_command(word: &str) -> bool {
-    word.starts_with(|it: char| it.is_alphabetic() || matches!(it, '/' | '.'))
+    word.starts_with(|character: char| character.is_alphabetic() || matches!(character, '/' | '.'))
         && !is_valid(FIELDS.len() - 1, word.get(..3).unwrap_or(word))
 }
 
 /// Refuses a step such as `*/90`, which would start again with each hour.
 fn check_steps(words: &[&str]) -> Result<(), String> {
     for (field, (name, size)) in words.iter().rev().zip(FIELDS.into_iter().rev()) {
-        let mut steps = field.split(',').filter_map(|it| it.split_once('/')?.1.parse::<u32>().ok());
+        let mut steps =
+            field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
         if steps.any(|step| step > size) {
             return Err(format!(
                 "the step of \"{field}\" is too large for the {name}; write an interval such as \
@@ -98,7 +99,7 @@ fn invalid_field(words: &[&str]) -> String {
             continue;
         }
         let is_range = |from: &str, to: &str| is_valid(index, &format!("{from}-{to}"));
-        let mut ranges = field.split([',', '/']).filter_map(|it| it.split_once('-'));
+        let mut ranges = field.split([',', '/']).filter_map(|part| part.split_once('-'));
         let hint = if *field == "?" {
             "; write *"
         } else if ranges.any(|(from, to)| !is_range(from, to) && is_range(to, from)) {

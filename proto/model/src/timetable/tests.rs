@@ -123,7 +123,7 @@ fn both_searches_agree_with_a_running_clock() {
         ("America/Havana", ["2024-03-08", "2024-11-01"]),
     ] {
         for (day, (expression, is_fixed, matches)) in
-            days.into_iter().flat_map(|day| expressions.map(|it| (day, it)))
+            days.into_iter().flat_map(|day| expressions.map(|expression| (day, expression)))
         {
             let timetable = Timetable::parse(expression, zone).unwrap();
             let start = seconds(at(&format!("{day}T00:00:00Z")));
@@ -134,13 +134,13 @@ fn both_searches_agree_with_a_running_clock() {
             let fires = |time: &i64| {
                 let first = if is_fixed { highest + STEP } else { local(*time) };
                 highest = highest.max(local(*time));
-                let mut passed = (first / STEP..=local(*time) / STEP).map(|it| it * STEP);
-                passed.any(|it| matches(it / 3_600 % 24, it / 60 % 60))
+                let mut passed = (first / STEP..=local(*time) / STEP).map(|step| step * STEP);
+                passed.any(|seconds| matches(seconds / 3_600 % 24, seconds / 60 % 60))
             };
             let times: Vec<i64> = moments.filter(fires).collect();
             assert!(times.len() >= 3);
             for (last, next) in times.iter().zip(&times[1..]) {
-                let between = (*last..*next).step_by(900).map(|it| wall(it).unwrap());
+                let between = (*last..*next).step_by(900).map(|instant| wall(instant).unwrap());
                 for now in between.chain([WallMs(wall(*next).unwrap().0 - 1)]) {
                     let found = (timetable.last_until(now), timetable.next_after(now));
                     assert_eq!(found, (wall(*last), wall(*next)), "{expression} {zone} {now}");
