@@ -135,7 +135,8 @@ pub(crate) fn summary(state: &State) -> String {
     for token in state.challenge_tokens.values() {
         let ended = if token.expires_at.is_some() { "ended" } else { "live" };
         let record = token.record.as_ref();
-        let record = record.map_or(String::new(), |it| format!(" {} by {}", it.value, it.provider));
+        let record = record
+            .map_or(String::new(), |record| format!(" {} by {}", record.value, record.provider));
         text.push_str(&format!("{} of {} {ended}{record}\n", token.token, token.domain));
     }
     for directory_state in state.acme_directories.values() {

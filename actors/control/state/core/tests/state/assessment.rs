@@ -115,7 +115,7 @@ fn a_server_that_exited_with_0_is_off_and_a_job_has_finished() {
     shop.report("web", Completed, |report| report.listening = vec![80]);
     assert_eq!(shop.status(), (DeploymentStatus::Degraded, 0));
     for goal in [WaitFor::Active, WaitFor::Healthy] {
-        assert_eq!(shop.wait(goal).map_err(|it| it.code), Err(ErrorCode::ContainerExited));
+        assert_eq!(shop.wait(goal).map_err(|fault| fault.code), Err(ErrorCode::ContainerExited));
     }
     assert_eq!(shop.wait(WaitFor::Completed), Ok(true));
 
@@ -182,7 +182,9 @@ fn a_dependent_makes_progress_only_while_its_dependency_does() {
 
     let sick = Fault::new(ErrorCode::Unhealthy, "its healthcheck fails: no curl");
     shop.report("db", Starting, |report| report.fault = Some(sick));
-    assert!(matches!(shop.verdict("web"), Verdict::Stuck(it) if it.message.ends_with("no curl")));
+    assert!(
+        matches!(shop.verdict("web"), Verdict::Stuck(fault) if fault.message.ends_with("no curl"))
+    );
     shop.report("db", Failed, |_| {});
     assert!(matches!(shop.verdict("web"), Verdict::Failed(_)));
     shop.report("db", Running, |_| {});
@@ -210,9 +212,9 @@ fn without_a_leader_only_reachable_replicas_that_need_no_majority_are_running() 
     shop.report("single", Running, |report| report.leased = true);
     shop.report("web", Running, |_| {});
     let states = |suspects: &[&str]| {
-        let suspects = suspects.iter().map(|it| NodeId::from(*it)).collect();
+        let suspects = suspects.iter().map(|suspect| NodeId::from(*suspect)).collect();
         let shown = shop.0.without_leader(&shop.0.quorum_lost(&suspects), &suspects);
-        shown.replicas.values().map(|it| assess(&shown, it).state).collect::<Vec<_>>()
+        shown.replicas.values().map(|replica| assess(&shown, replica).state).collect::<Vec<_>>()
     };
     assert_eq!(states(&[]), [Lost, Lost, Running]);
     assert_eq!(states(&["n1"]), [Lost; 3]);

@@ -70,13 +70,14 @@ fn commands_keep_their_names_and_deduplication() {
     let deduplicated =
         "init_cluster apply rollback delete scale restart issue_join_token remove_node";
     let golden = level_1();
-    let commands: Vec<_> = golden.lines().filter_map(|it| it.strip_prefix("Command ")).collect();
+    let commands: Vec<_> =
+        golden.lines().filter_map(|line| line.strip_prefix("Command ")).collect();
     assert!(commands.len() >= 20, "commands are missing");
     for text in commands {
         let command: Command = serde_json::from_str(text).unwrap();
         let Description { name, is_deduplicated, needs, .. } = command.describe();
         assert!(text.starts_with(&format!(r#"{{"type":"{name}""#)), "{name}: {text}");
-        assert_eq!(is_deduplicated, deduplicated.split(' ').any(|it| it == name), "{name}");
+        assert_eq!(is_deduplicated, deduplicated.split(' ').any(|listed| listed == name), "{name}");
         assert_eq!(needs, None, "{name}");
     }
 }

@@ -45,7 +45,9 @@ pub(crate) fn with(
 
 /// Builds a deployment whose `db` has one mount and a backup.
 pub(crate) fn backed_up(name: &str, mount: Mount, target: &str) -> DeploymentSpec {
-    with(spec(name, &[("db", vec![mount])]), "db", |it| it.backup = Some(backup_spec(target)))
+    with(spec(name, &[("db", vec![mount])]), "db", |service| {
+        service.backup = Some(backup_spec(target))
+    })
 }
 
 /// A cluster with the targets `offsite` and `other`.
@@ -102,12 +104,12 @@ impl World {
         let mut envelope = fixture::envelope(u64::MAX, self.0.clock, command);
         (envelope.token, envelope.identity) = (state.tokens.keys().next().cloned(), "ci".into());
         let index = state.applied_index + 1;
-        jaco_state::apply(&mut state, index, &envelope).result.map(drop).map_err(|it| it.code)
+        jaco_state::apply(&mut state, index, &envelope).result.map(drop).map_err(|error| error.code)
     }
 
     pub(crate) fn backup(&self, deployment: &str) -> Backup {
         let parts = self.state().group(&group_key(deployment, "db", 0)).unwrap().parts;
-        data::backup(WallMs(START + self.0.clock), parts.into_iter().map(|it| it.0).collect())
+        data::backup(WallMs(START + self.0.clock), parts.into_iter().map(|part| part.0).collect())
     }
 
     pub(crate) fn new_restore(&self, from: &str, target: &str) -> NewRestore {
@@ -145,7 +147,10 @@ impl World {
 }
 
 fn rights(scope: &str) -> Rights {
-    Rights { scopes: scope.split(',').map(|it| it.parse().unwrap()).collect(), privileged: false }
+    Rights {
+        scopes: scope.split(',').map(|deployment| deployment.parse().unwrap()).collect(),
+        privileged: false,
+    }
 }
 
 pub(crate) fn back_up(deployment: &str) -> Command {
@@ -197,20 +202,25 @@ fn host_directories_and_privileged_services_need_the_right() {
     let mut world = World::running(bind("/srv/shop"), "deploy");
     let directory = |target| backed_up("shop", bind("/srv/shop"), target);
     let change_backup = |change: fn(&mut jaco_model::spec::BackupSpec)| {
-        fixtures::apply(with(directory("offsite"), "db", |it| change(it.backup.as_mut().unwrap())))
+        fixtures::apply(with(directory("offsite"), "db", |service| {
+            change(service.backup.as_mut().unwrap())
+        }))
     };
     assert_eq!(world.token(back_up("shop")), REFUSED);
     assert_eq!(world.token(world.restore("shop", "offsite")), REFUSED);
     assert_eq!(world.token(fixtures::apply(directory("other"))), REFUSED);
-    assert_eq!(world.token(change_backup(|it| it.before = Some(vec!["sh".into()]))), REFUSED);
-    assert_eq!(world.token(change_backup(|it| it.keep.daily = 30)), Ok(()));
+    assert_eq!(
+        world.token(change_backup(|backup| backup.before = Some(vec!["sh".into()]))),
+        REFUSED
+    );
+    assert_eq!(world.token(change_backup(|backup| backup.keep.daily = 30)), Ok(()));
 
     // An unprivileged service would have the directory of its neighbour backed up.
     let read = Mount { read_only: true, ..mount("data") };
     let linked =
         spec("shop", &[("app", vec![read]), ("db", vec![bind("/srv/shop"), mount("data")])]);
     world.local(fixtures::apply(linked.clone()));
-    let linked = with(linked, "app", |it| it.backup = Some(backup_spec("offsite")));
+    let linked = with(linked, "app", |service| service.backup = Some(backup_spec("offsite")));
     assert_eq!(world.token(fixtures::apply(linked)), REFUSED);
 
     let socket = vec![mount("data"), bind("/var/run/docker.sock")];
@@ -346,7 +356,10 @@ fn a_snapshot_keeps_all_of_it() {
         (read.hash(), &read.volume_copies),
         (world.state().hash(), &world.state().volume_copies)
     );
-    assert_eq!(read.restore_locking_slot(&"shop-db-0".into()).map(|it| it.id), Some(1));
+    assert_eq!(
+        read.restore_locking_slot(&"shop-db-0".into()).map(|operation| operation.id),
+        Some(1)
+    );
 }
 
 #[test]

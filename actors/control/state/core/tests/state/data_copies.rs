@@ -37,24 +37,24 @@ impl World {
 
     fn restored(spec: DeploymentSpec) -> World {
         let mut world = World::switched(spec);
-        for it in world.state().volume_copies.clone().values() {
-            world.report(DataReport::Marked { copy: it.key.clone(), role: it.role });
+        for copy in world.state().volume_copies.clone().values() {
+            world.report(DataReport::Marked { copy: copy.key.clone(), role: copy.role });
         }
         world
     }
 
     fn roles(&self) -> Vec<(u32, Role)> {
-        self.state().volume_copies.values().map(|it| (it.key.number, it.role)).collect()
+        self.state().volume_copies.values().map(|copy| (copy.key.number, copy.role)).collect()
     }
 
     fn key(&self, number: u32) -> CopyKey {
         let mut keys = self.state().volume_copies.keys();
-        keys.find(|it| it.number == number).expect("such a copy").clone()
+        keys.find(|key| key.number == number).expect("such a copy").clone()
     }
 
     fn remove_copy(&mut self, number: u32) -> Result<(), ErrorCode> {
         let command = change(DataChange::RemoveCopy(self.key(number)));
-        self.0.run(command).map(drop).map_err(|it| it.code)
+        self.0.run(command).map(drop).map_err(|error| error.code)
     }
 
     fn delete(&mut self, volumes: bool) {

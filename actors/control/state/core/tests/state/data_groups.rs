@@ -31,7 +31,7 @@ fn groups(spec: DeploymentSpec) -> Vec<String> {
 fn scaled(replicas: u32, change: fn(&mut jaco_model::spec::VolumeSpec)) -> DeploymentSpec {
     let mut spec = spec("shop", &[("db", vec![mount("data")])]);
     change(spec.volumes.get_mut("data").unwrap());
-    with(spec, "db", |it| it.mode = ServiceMode::Replicated { replicas })
+    with(spec, "db", |service| service.mode = ServiceMode::Replicated { replicas })
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn data_links_services_also_through_a_third_one() {
             ("proxy", vec![reader]),
         ],
     );
-    let spec = with(spec, "db", |it| it.backup = Some(backup_spec("offsite")));
+    let spec = with(spec, "db", |service| service.backup = Some(backup_spec("offsite")));
     let all = [
         "shop/db: db app proxy: jaco_shop_data /srv/shop/files",
         "shop/cache: cache: jaco_shop_cache",
@@ -60,9 +60,9 @@ fn data_links_services_also_through_a_third_one() {
 fn replicas_are_one_group_only_if_they_share_their_data() {
     let one = ["shop/db: db: jaco_shop_data"];
     assert_eq!(groups(scaled(0, |_| {})), one);
-    assert_eq!(groups(scaled(2, |it| it.shared = true)), one);
+    assert_eq!(groups(scaled(2, |volume| volume.shared = true)), one);
     let own = ["shop/db: db: jaco_shop_data_0", "shop/db@1: db: jaco_shop_data_1"];
-    assert_eq!(groups(scaled(2, |it| it.per_replica = true)), own);
+    assert_eq!(groups(scaled(2, |volume| volume.per_replica = true)), own);
 }
 
 #[test]
@@ -87,16 +87,17 @@ fn only_data_on_the_nodes_disks_is_a_part() {
     fn set(volume: &mut jaco_model::spec::VolumeSpec, options: &[(&str, &str)]) {
         volume.driver_opts = options.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
     }
-    assert!(groups(scaled(1, |it| set(it, &[("type", "nfs")]))).is_empty());
-    assert!(groups(scaled(1, |it| set(it, &[("type", "tmpfs")]))).is_empty());
-    let bound = scaled(1, |it| set(it, &[("o", "bind"), ("device", "/srv/db/")]));
+    assert!(groups(scaled(1, |volume| set(volume, &[("type", "nfs")]))).is_empty());
+    assert!(groups(scaled(1, |volume| set(volume, &[("type", "tmpfs")]))).is_empty());
+    let bound = scaled(1, |volume| set(volume, &[("o", "bind"), ("device", "/srv/db/")]));
     assert_eq!(groups(bound), ["shop/db: db: /srv/db"]);
 }
 
 #[test]
 fn a_group_has_one_backup() {
     let spec = spec("shop", &[("app", vec![mount("data")]), ("db", vec![mount("data")])]);
-    let back_up = |it: &mut jaco_model::spec::ServiceSpec| it.backup = Some(backup_spec("offsite"));
+    let back_up =
+        |service: &mut jaco_model::spec::ServiceSpec| service.backup = Some(backup_spec("offsite"));
     let spec = with(with(spec, "app", back_up), "db", back_up);
     let fault = World::new().0.run(fixtures::apply(spec)).unwrap_err();
     assert_eq!((fault.code, fault.detail("service")), (ErrorCode::ValidationFailed, Some("db")));

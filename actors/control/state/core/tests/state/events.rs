@@ -45,12 +45,12 @@ fn a_condition_of_a_node_has_one_event_at_its_start_and_one_at_its_end() {
     let mut harness = with_shop(level::EVENTS);
     let known = harness.state.events.len();
     for conditions in [&["disk_pressure"][..], &["disk_pressure"], &[]] {
-        let conditions = conditions.iter().map(|it| (*it).to_owned()).collect();
+        let conditions = conditions.iter().map(|condition| (*condition).to_owned()).collect();
         let facts = Box::new(NodeFacts { conditions, ..node("n1", "alpha").facts });
         let status = NodeStatus::Ready;
         harness.run(Command::ReportNode { node: "n1".into(), status, facts }).unwrap();
     }
-    let messages = harness.state.events.values().skip(known).map(|it| it.message.as_str());
+    let messages = harness.state.events.values().skip(known).map(|event| event.message.as_str());
     assert_eq!(
         Vec::from_iter(messages),
         ["reports disk_pressure", "no longer reports disk_pressure"]

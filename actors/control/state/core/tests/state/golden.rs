@@ -137,9 +137,8 @@ fn summary(state: &State) -> String {
             .map(|(service, scale)| format!(" {service}:{}->{}", scale.file, scale.replicas))
             .collect();
         let previous = deployment.previous.map_or("-".to_owned(), |number| number.to_string());
-        let deleting = deployment.deleting.map_or("", |volumes| match volumes {
-            true => " deleting with volumes",
-            false => " deleting",
+        let deleting = deployment.deleting.map_or("", |with_volumes| {
+            if with_volumes { " deleting with volumes" } else { " deleting" }
         });
         let (name, revision) = (&deployment.name, deployment.revision);
         writeln!(text, "{name} r{revision} before {previous}{scale}{deleting}")

@@ -99,7 +99,10 @@ fn with_errors(level: u32) -> State {
 /// Returns the hash after `from` is replaced by `to` in one section of the state's snapshot.
 fn hash_after(state: &State, section: &str, (from, to): (&str, &str)) -> [u8; 32] {
     let mut sections = state.to_sections();
-    let section = sections.iter_mut().find(|it| it.name == section).expect("the section exists");
+    let section = sections
+        .iter_mut()
+        .find(|candidate| candidate.name == section)
+        .expect("the section exists");
     let text = std::str::from_utf8(&section.bytes).expect("sections are text");
     assert!(text.contains(from), "{} has no {from}", section.name);
     section.bytes = text.replace(from, to).into_bytes();

@@ -35,7 +35,7 @@ fn change(harness: &mut Harness, changes: &[IncidentChange]) -> Vec<Incident> {
     harness
         .run(Command::ChangeIncidents { changes: changes.to_vec() })
         .expect("the command is valid");
-    harness.state.incidents.values().map(|it| Incident::clone(it)).collect()
+    harness.state.incidents.values().map(|incident| Incident::clone(incident)).collect()
 }
 
 #[test]

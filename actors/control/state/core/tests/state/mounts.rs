@@ -43,7 +43,7 @@ fn content_keeps_its_time_and_other_content_gets_a_later_second() {
 fn times_are_stored_from_their_level_on_and_do_not_change_then() {
     let mut harness = at_level(level::FILE_TIMES - 1);
     let first = apply_file(&mut harness, 1, "v1");
-    assert!(harness.state.revisions.values().all(|it| it.file_times.is_empty()));
+    assert!(harness.state.revisions.values().all(|record| record.file_times.is_empty()));
     raise_level(&mut harness, level::FILE_TIMES);
     assert_eq!(apply_file(&mut harness, 2, "v1"), first);
 }
@@ -53,7 +53,8 @@ fn apply_volume(harness: &mut Harness, device: Option<&str>) -> Result<(), Fault
     let kind = MountKind::Volume { volume: "store".into(), no_copy: false, subpath: None };
     web.container.mounts.push(Mount { kind, target: "/store".into(), read_only: false });
     let mut request = fixture::apply_request("shop", vec![web]);
-    let driver_opts = device.map(|it| ("device".to_owned(), it.to_owned())).into_iter().collect();
+    let driver_opts =
+        device.map(|path| ("device".to_owned(), path.to_owned())).into_iter().collect();
     let (name, driver) = ("jaco_shop_store".to_owned(), "local".to_owned());
     let volume = VolumeSpec { name, driver, driver_opts, ..VolumeSpec::default() };
     request.spec.volumes.insert("store".into(), volume);

@@ -45,14 +45,17 @@ fn access(
 ) -> Option<Access> {
     let state = &harness.state;
     let spec = &*state.current(&deployment.into()).expect("the test set it up").spec;
-    let service =
-        spec.services.values().find(|it| it.name.as_str() == name).expect("the test set it up");
+    let service = spec
+        .services
+        .values()
+        .find(|service| service.name.as_str() == name)
+        .expect("the test set it up");
     let user = DataUser { spec, service, slot: &Slot::Index(0) };
     let (started_at, exited_at) = run.map(|(from, to)| (WallMs(from), WallMs(to))).unzip();
     let container = Writer { mounts: user.mounts(), started_at, exited_at, ..Writer::default() };
     let node = &NodeId::from("n1");
     let claim = Claim { state, node, user, current: Some(spec), container: &container };
-    claim.overlaps(&[other]).first().map(|it| it.access)
+    claim.overlaps(&[other]).first().map(|overlap| overlap.access)
 }
 
 fn old_db(harness: &Harness) -> Writer {
@@ -242,7 +245,7 @@ fn the_first_report_of_a_container_records_its_directory() {
         let instances = vec![InstanceReport { container_id, ..report }];
         harness.run(Command::Report { node: "n1".into(), instances, volumes: Vec::new() }).unwrap();
         let directories = &harness.state.nodes[&NodeId::from("n1")].directories;
-        directories.iter().map(|it| it.path.clone()).collect::<Vec<_>>()
+        directories.iter().map(|directory| directory.path.clone()).collect::<Vec<_>>()
     };
     assert_eq!(recorded_after(None), [""; 0]);
     assert_eq!(recorded_after(Some("c1".to_owned())), ["/srv/pg"]);

@@ -29,40 +29,46 @@ type Change = fn(&mut DeploymentSpec);
 type Feature = (Option<&'static str>, Change);
 
 const FEATURES: [Feature; 24] = [
-    (None, |it| volume(it, "data", |_| {})),
-    (None, |it| _ = it.networks.insert("back".into(), NetworkSpec::default())),
-    (None, |it| _ = it.services.insert("db".into(), fixture::service("db", 1))),
-    (None, |it| web(it).ports.push(fixtures::port(9000, None))),
-    (None, |it| container(it).files.push(secret("own", "own-1"))),
-    (None, |it| container(it).files.push(fixtures::project_file("conf", "upload"))),
-    (None, |it| container(it).networks[0].aliases.push("api.example.com".into())),
-    (None, |it| container(it).mounts.push(read_only("/etc/localtime"))),
-    (Some("volume theirs"), |it| {
-        volume(it, "a", |it| (it.name, it.external) = ("theirs".into(), true));
+    (None, |spec| volume(spec, "data", |_| {})),
+    (None, |spec| _ = spec.networks.insert("back".into(), NetworkSpec::default())),
+    (None, |spec| _ = spec.services.insert("db".into(), fixture::service("db", 1))),
+    (None, |spec| web(spec).ports.push(fixtures::port(9000, None))),
+    (None, |spec| container(spec).files.push(secret("own", "own-1"))),
+    (None, |spec| container(spec).files.push(fixtures::project_file("conf", "upload"))),
+    (None, |spec| container(spec).networks[0].aliases.push("api.example.com".into())),
+    (None, |spec| container(spec).mounts.push(read_only("/etc/localtime"))),
+    (Some("volume theirs"), |spec| {
+        volume(spec, "a", |volume| (volume.name, volume.external) = ("theirs".into(), true));
     }),
-    (Some("volume named"), |it| volume(it, "b", |it| it.name = "named".into())),
-    (Some("volume jaco_shop_c"), |it| volume(it, "c", |it| it.adopted_from = vec!["n1".into()])),
-    (Some("volume jaco_shop_old_data"), |it| volume(it, "old_data", |_| {})),
-    (Some("volume jaco_shop_old-web-0_ab"), |it| volume(it, "old-web-0_ab", |_| {})),
-    (Some("volume jaco_shop_old"), |it| volume(it, "old", |it| it.per_replica = true)),
-    (Some("network shop/old_back"), |it| {
-        it.networks.insert("old_back".into(), NetworkSpec::default());
+    (Some("volume named"), |spec| volume(spec, "b", |volume| volume.name = "named".into())),
+    (Some("volume jaco_shop_c"), |spec| {
+        volume(spec, "c", |volume| volume.adopted_from = vec!["n1".into()])
     }),
-    (Some("network jaco/edge"), |it| _ = it.networks.insert("edge".into(), external("jaco/edge"))),
-    (Some("replica name shop-test-db"), |it| {
-        it.services.insert("test-db".into(), fixture::service("test-db", 1));
+    (Some("volume jaco_shop_old_data"), |spec| volume(spec, "old_data", |_| {})),
+    (Some("volume jaco_shop_old-web-0_ab"), |spec| volume(spec, "old-web-0_ab", |_| {})),
+    (Some("volume jaco_shop_old"), |spec| volume(spec, "old", |volume| volume.per_replica = true)),
+    (Some("network shop/old_back"), |spec| {
+        spec.networks.insert("old_back".into(), NetworkSpec::default());
     }),
-    (Some("secret shared"), |it| container(it).files.push(secret("shared", "shared-1"))),
-    (Some("published port 8080/tcp"), |it| web(it).ports.push(fixtures::port(80, Some(8080)))),
-    (Some("domain a.example.com"), |it| it.routes.push(route("a.example.com", ""))),
-    (Some("DNS provider hook"), |it| webhook(it, "https://example.com/a")),
-    (Some("image mount blog:1"), |it| {
+    (Some("network jaco/edge"), |spec| {
+        _ = spec.networks.insert("edge".into(), external("jaco/edge"))
+    }),
+    (Some("replica name shop-test-db"), |spec| {
+        spec.services.insert("test-db".into(), fixture::service("test-db", 1));
+    }),
+    (Some("secret shared"), |spec| container(spec).files.push(secret("shared", "shared-1"))),
+    (Some("published port 8080/tcp"), |spec| web(spec).ports.push(fixtures::port(80, Some(8080)))),
+    (Some("domain a.example.com"), |spec| spec.routes.push(route("a.example.com", ""))),
+    (Some("DNS provider hook"), |spec| webhook(spec, "https://example.com/a")),
+    (Some("image mount blog:1"), |spec| {
         let kind = MountKind::Image { image: "blog:1".into(), subpath: None };
-        container(it).mounts.push(Mount { kind, target: "/image".into(), read_only: true });
+        container(spec).mounts.push(Mount { kind, target: "/image".into(), read_only: true });
     }),
-    (Some("host path /srv/blog/data"), |it| container(it).mounts.push(read_only("/srv/blog/data"))),
-    (Some("host path /srv/{{.Task.Slot}}"), |it| {
-        container(it).mounts.push(read_only("/srv/{{.Task.Slot}}"));
+    (Some("host path /srv/blog/data"), |spec| {
+        container(spec).mounts.push(read_only("/srv/blog/data"))
+    }),
+    (Some("host path /srv/{{.Task.Slot}}"), |spec| {
+        container(spec).mounts.push(read_only("/srv/{{.Task.Slot}}"));
     }),
 ];
 
@@ -174,7 +180,7 @@ impl World {
             ttl: None,
         })));
         let binds = ["/srv/blog", "/etc/localtime", "/"].map(read_only);
-        world.local(apply("blog", |it| container(it).mounts.extend(binds)));
+        world.local(apply("blog", |spec| container(spec).mounts.extend(binds)));
         world.local(apply("shop_old", |_| {}));
         world.local(apply("shop-test", |_| {}));
         world.local(create(key("shared", None), "shared-1"));
@@ -227,16 +233,17 @@ proptest! {
             };
             let command = match restored {
                 Some(index) => rollback(index as u64 + 1),
-                None => apply("shop", |spec| features(wanted).for_each(|(_, it)| it.1(spec))),
+                None => apply("shop", |spec| features(wanted).for_each(|(_, (_, add))| add(spec))),
             };
             if is_local {
                 world.local(command);
             } else {
-                let expected: BTreeSet<_> = features(wanted & !current).filter_map(|(_, it)| it.0).collect();
+                let added = features(wanted & !current);
+                let expected: BTreeSet<_> = added.filter_map(|(_, feature)| feature.0).collect();
                 let refused = world.additions(command);
                 prop_assert_eq!(refused.split_terminator(", ").collect::<BTreeSet<_>>(), expected);
             }
-            let number = world.0.state.current(&"shop".into()).map_or(0, |it| it.number.0);
+            let number = world.0.state.current(&"shop".into()).map_or(0, |record| record.number.0);
             revisions.resize(number as usize, wanted);
         }
     }
@@ -257,21 +264,21 @@ fn a_change_to_a_kept_item_is_an_addition() {
     let mut world = World::new();
     let held = |spec: &mut DeploymentSpec| {
         webhook(spec, "https://example.com/a");
-        volume(spec, "a", |it| (it.name, it.external) = ("theirs".into(), true));
+        volume(spec, "a", |volume| (volume.name, volume.external) = ("theirs".into(), true));
         spec.routes.push(route("a.example.com", ""));
     };
     world.local(apply("shop", held));
     let changes: [(&str, Change); 5] = [
-        ("DNS provider hook", |it| webhook(it, "https://example.com/secret")),
-        ("volume theirs", |it| volume(it, "a", |it| it.name = "theirs".into())),
-        ("DNS provider zone", |it| it.routes[0].challenge = Challenge::Dns("zone".into())),
-        ("domain a.example.com shared with blog", |it| {
-            it.routes[0].shared_with = ["blog".into()].into()
+        ("DNS provider hook", |spec| webhook(spec, "https://example.com/secret")),
+        ("volume theirs", |spec| volume(spec, "a", |volume| volume.name = "theirs".into())),
+        ("DNS provider zone", |spec| spec.routes[0].challenge = Challenge::Dns("zone".into())),
+        ("domain a.example.com shared with blog", |spec| {
+            spec.routes[0].shared_with = ["blog".into()].into()
         }),
-        ("", |it| it.routes.push(route("a.example.com", "/api"))),
+        ("", |spec| spec.routes.push(route("a.example.com", "/api"))),
     ];
     for (item, change) in changes {
-        assert_eq!(world.additions(apply("shop", |it| (held(it), change(it)).0)), item);
+        assert_eq!(world.additions(apply("shop", |spec| (held(spec), change(spec)).0)), item);
     }
 }
 
@@ -281,11 +288,12 @@ fn an_auth_service_of_another_deployment_needs_consent_and_is_reach() {
         let auth = ForwardAuth { path: path.to_owned(), ..fixtures::forward_auth(owner, "web") };
         let mut route = route("a.example.com", "");
         route.options.forward_auth = Some(Box::new(auth));
-        apply("shop", |it| it.routes.push(route))
+        apply("shop", |spec| spec.routes.push(route))
     };
     let shared = |guest: &str| {
         let shared = Sharing::Deployments([guest.into()].into());
-        apply("sso", |it| join(it, "auth", NetworkSpec { shared, ..Default::default() }, "auth"))
+        let network = NetworkSpec { shared, ..Default::default() };
+        apply("sso", |spec| join(spec, "auth", network, "auth"))
     };
     let mut world = World::new();
     let refusal = |world: &mut World| world.0.run(guarded("sso", "/")).unwrap_err().code;
@@ -299,7 +307,7 @@ fn an_auth_service_of_another_deployment_needs_consent_and_is_reach() {
     world.local(guarded("sso", "/"));
     assert_eq!(world.additions(guarded("sso", "/")), "");
     assert_eq!(world.additions(guarded("sso", "/secrets")), "auth service sso/web");
-    world.local(apply("sso", |it| join(it, "edge", external("jaco/edge"), "auth")));
+    world.local(apply("sso", |spec| join(spec, "edge", external("jaco/edge"), "auth")));
     world.local(guarded("sso", "/other"));
 }
 
@@ -307,9 +315,9 @@ fn an_auth_service_of_another_deployment_needs_consent_and_is_reach() {
 fn a_shared_domain_gets_no_new_path() {
     let mut world = World::new();
     let shared = RouteSpec { shared_with: ["shop".into()].into(), ..route("example.com", "") };
-    world.local(apply("blog", |it| it.routes.push(shared)));
-    world.local(apply("shop", |it| it.routes.push(route("example.com", "/shop"))));
-    let login = apply("shop", |it| it.routes.push(route("example.com", "/login")));
+    world.local(apply("blog", |spec| spec.routes.push(shared)));
+    world.local(apply("shop", |spec| spec.routes.push(route("example.com", "/shop"))));
+    let login = apply("shop", |spec| spec.routes.push(route("example.com", "/login")));
     assert_eq!(world.additions(login), "route example.com/login");
 }
 
@@ -317,11 +325,11 @@ fn a_shared_domain_gets_no_new_path() {
 fn a_shared_network_gets_no_name_of_another_service_or_of_a_public_host() {
     let mut world = World::new();
     let open = || NetworkSpec { shared: Sharing::Everybody, ..NetworkSpec::default() };
-    world.local(apply("shop", |it| join(it, "front", open(), "store")));
-    world.local(apply("blog", |it| join(it, "front", open(), "posts")));
-    world.local(apply("proxy", |it| {
-        join(it, "a", external("shop/front"), "door");
-        join(it, "b", external("blog/front"), "door");
+    world.local(apply("shop", |spec| join(spec, "front", open(), "store")));
+    world.local(apply("blog", |spec| join(spec, "front", open(), "posts")));
+    world.local(apply("proxy", |spec| {
+        join(spec, "a", external("shop/front"), "door");
+        join(spec, "b", external("blog/front"), "door");
     }));
     for (alias, item) in [
         ("Posts", "DNS name Posts in shop/front"),
@@ -330,13 +338,14 @@ fn a_shared_network_gets_no_name_of_another_service_or_of_a_public_host() {
         ("example.com", "DNS name example.com in shop/front"),
         ("cart", ""),
     ] {
-        assert_eq!(world.additions(apply("shop", |it| join(it, "front", open(), alias))), item);
+        assert_eq!(world.additions(apply("shop", |spec| join(spec, "front", open(), alias))), item);
     }
 }
 
 #[test]
 fn a_secret_that_shadows_the_clusters_does_not_lead_to_it() {
-    let mount = |content| apply("shop", |it| container(it).files.push(secret("shared", content)));
+    let mount =
+        |content| apply("shop", |spec| container(spec).files.push(secret("shared", content)));
     let own = || key("shared", Some("shop"));
     let remove = || ResourceChange::RemoveObject { key: own(), force: true }.into();
     let mut world = World::new();
@@ -353,10 +362,10 @@ fn a_secret_that_shadows_the_clusters_does_not_lead_to_it() {
 fn only_the_deployments_own_files_and_objects_are_its_content() {
     let mut world = World::new();
     let files = [secret("shared", "shared-1"), fixtures::project_file("conf", "upload")];
-    world.local(apply("shop", |it| container(it).files.extend(files)));
+    world.local(apply("shop", |spec| container(spec).files.extend(files)));
     let shop = "shop".into();
     let own = world.0.state.own_content(&shop);
-    assert_eq!(Vec::from_iter(own.iter().map(|it| it.as_str())), ["own-1", "upload"]);
+    assert_eq!(Vec::from_iter(own.iter().map(|content| content.as_str())), ["own-1", "upload"]);
 }
 
 #[test]
@@ -425,7 +434,7 @@ fn a_rollback_does_not_regain_a_stored_credential() {
 #[test]
 fn a_deleted_deployment_starts_without_reach() {
     let mut world = World::new();
-    let routed = || apply("shop", |it| it.routes.push(route("example.com", "")));
+    let routed = || apply("shop", |spec| spec.routes.push(route("example.com", "")));
     world.local(routed());
     world.token(Command::Delete { deployment: "shop".into(), volumes: false }).unwrap();
     world.local(fixture::schedule(vec![Step::Purge { deployment: "shop".into() }]));
@@ -435,10 +444,10 @@ fn a_deleted_deployment_starts_without_reach() {
 #[test]
 fn disabled_services_and_runs_add_nothing_to_the_reach() {
     let mut world = World::new();
-    let with_tool = |it: &mut DeploymentSpec| {
+    let with_tool = |spec: &mut DeploymentSpec| {
         let mut tool = fixture::service("tool", 1);
         tool.container.files.push(secret("shared", "shared-1"));
-        it.disabled.insert(tool.name.clone(), tool);
+        spec.disabled.insert(tool.name.clone(), tool);
     };
     assert_eq!(world.additions(apply("shop", with_tool)), "secret shared");
 
@@ -456,28 +465,26 @@ fn disabled_services_and_runs_add_nothing_to_the_reach() {
     assert_eq!(world.token(cancel).unwrap_err().code, ErrorCode::Forbidden);
     let rights = &world.0.state.tokens.values().next().unwrap().rights;
     let view = std::sync::Arc::new(world.0.state.clone()).visible_to(rights);
-    assert_eq!(Vec::from_iter(view.active_runs().map(|it| it.id.as_str())), ["shop-web.run2"]);
+    assert_eq!(Vec::from_iter(view.active_runs().map(|run| run.id.as_str())), ["shop-web.run2"]);
 }
 
 #[test]
 fn a_new_command_for_a_privileged_service_needs_the_right() {
     let mut world = World::new();
-    let privileged = |it: &mut DeploymentSpec| {
-        container(it).security.privileged = true;
-        runs::set(web(it), "cron", "tidy");
+    let privileged = |spec: &mut DeploymentSpec| {
+        container(spec).security.privileged = true;
+        runs::set(web(spec), "cron", "tidy");
     };
     world.local(apply("shop", privileged));
+    let add_disabled_copy: Change = |spec| {
+        let tool = ServiceSpec { name: "tool".into(), ..web(spec).clone() };
+        spec.disabled.insert(tool.name.clone(), tool);
+    };
     let changes: [(Change, bool); 4] = [
-        (|it| web(it).schedules.clear(), true),
-        (|it| web(it).schedules[0].command = Some(vec!["sh".into()]), false),
-        (|it| web(it).schedules[0].user = Some("root".into()), false),
-        (
-            |it| {
-                let tool = ServiceSpec { name: "tool".into(), ..web(it).clone() };
-                it.disabled.insert(tool.name.clone(), tool);
-            },
-            false,
-        ),
+        (|spec| web(spec).schedules.clear(), true),
+        (|spec| web(spec).schedules[0].command = Some(vec!["sh".into()]), false),
+        (|spec| web(spec).schedules[0].user = Some("root".into()), false),
+        (add_disabled_copy, false),
     ];
     for (index, (change, is_allowed)) in changes.into_iter().enumerate() {
         let mut spec = request("shop", privileged).spec;

@@ -88,7 +88,7 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
     let mut harness = with_one_of_each();
     let summaries = |harness: &Harness| {
         ["shop", "blog"]
-            .map(|it| harness.state.current(&DeploymentName::from(it)).unwrap().summary.clone())
+            .map(|name| harness.state.current(&DeploymentName::from(name)).unwrap().summary.clone())
     };
     for (roll, expected) in [(false, "create"), (true, "change web"), (true, "change web")] {
         change(
@@ -117,7 +117,7 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
             .state
             .live_content()
             .iter()
-            .map(|it| it.as_str())
+            .map(|content| content.as_str())
             .eq(["archive", "new", "old", "own", "password"])
     );
 }
@@ -152,10 +152,10 @@ fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
 
     let state = rotate_and_roll_back("newest", true);
     assert_eq!(seen(&state), (vec![3], Vec::new()));
-    let live = state.live_content().into_iter().map(|it| it.as_str());
+    let live = state.live_content().into_iter().map(|content| content.as_str());
     assert_eq!(Vec::from_iter(live), ["archive", "newest", "own", "password"]);
-    let shop = state.revisions.values().filter(|it| it.spec.name.as_str() == "shop");
-    assert_eq!(BTreeSet::from_iter(shop.map(|it| &it.hashes)).len(), 1);
+    let shop = state.revisions.values().filter(|record| record.spec.name.as_str() == "shop");
+    assert_eq!(BTreeSet::from_iter(shop.map(|record| &record.hashes)).len(), 1);
 }
 
 fn store_image(harness: &mut Harness, digest: &str) {

@@ -87,9 +87,9 @@ pub(crate) fn command(state: &State, line: &Line<'_>) -> Command {
             step(RunStep::Abort { run: run(), cause: Fault::new(named(line.word(3)), "aborted") })
         }
         "exec" => {
-            let exit_code = line.option("exit").map(|it| it.parse().unwrap());
+            let exit_code = line.option("exit").map(|code| code.parse().unwrap());
             let created =
-                line.option("created").map(|it| ExecReport::Created { exec_id: it.into() });
+                line.option("created").map(|id| ExecReport::Created { exec_id: id.into() });
             let report = created.unwrap_or(ExecReport::Ended { exit_code, fault: None });
             Command::ReportExec { node: "n1".into(), run: run(), report }
         }
@@ -117,9 +117,12 @@ pub(crate) fn new_run(state: &State, service: &str, command: Option<&str>) -> Ne
     NewRun {
         deployment: "shop".into(),
         service: service.into(),
-        revision: state.current(&"shop".into()).map_or(Revision(0), |it| it.number),
+        revision: state.current(&"shop".into()).map_or(Revision(0), |record| record.number),
         image: None,
-        options: RunOptions { command: command.map(|it| vec![it.into()]), ..RunOptions::default() },
+        options: RunOptions {
+            command: command.map(|program| vec![program.into()]),
+            ..RunOptions::default()
+        },
         node: None,
         active_deadline: None,
     }
@@ -152,7 +155,7 @@ fn rescue() -> Command {
 pub(crate) fn summary(state: &State) -> String {
     let seconds = |time: &WallMs| (time.0 - START) / 1_000;
     let mut runs = Vec::from_iter(state.runs.values());
-    runs.sort_by_key(|it| it.number);
+    runs.sort_by_key(|run| run.number);
     let mut text = String::new();
     for run in runs {
         let (shown, fault) = state.shown_run(run);
@@ -160,17 +163,17 @@ pub(crate) fn summary(state: &State) -> String {
         if let Trigger::Schedule { time: Some(time), .. } = &run.trigger {
             write!(text, " for {}", seconds(time)).unwrap();
         }
-        if let Some(instance) = run.instance.as_ref().and_then(|it| state.instances.get(it)) {
+        if let Some(instance) = run.instance.as_ref().and_then(|id| state.instances.get(id)) {
             write!(text, " in {} ({:?})", instance.id, instance.desired).unwrap();
         }
-        writeln!(text, "{}", fault.map(|it| format!(": {it}")).unwrap_or_default()).unwrap();
+        writeln!(text, "{}", fault.map(|fault| format!(": {fault}")).unwrap_or_default()).unwrap();
     }
     for (key, record) in &state.schedules {
         let early = Vec::from_iter(
-            record.started.iter().filter(|it| **it > record.done_until).map(seconds),
+            record.started.iter().filter(|time| **time > record.done_until).map(seconds),
         );
         let paused = if record.paused { " paused" } else { "" };
-        let problem = state.schedule_problem(key).map(|it| format!(": {}", it.message));
+        let problem = state.schedule_problem(key).map(|fault| format!(": {}", fault.message));
         let (done, problem) = (seconds(&record.done_until), problem.unwrap_or_default());
         writeln!(text, "{key}{paused} done until {done} and {early:?}{problem}").unwrap();
     }
@@ -209,11 +212,12 @@ fn start(harness: &mut Harness, new: NewRun) -> String {
 /// Returns the container for which an instance waits on its node.
 fn blocker(state: &State, id: &str) -> Option<String> {
     let instance = &state.instances[&fixture::instance(id)];
-    let writers = Vec::from_iter(state.instances.values().filter_map(|it| Writer::of(state, it)));
+    let writers =
+        Vec::from_iter(state.instances.values().filter_map(|instance| Writer::of(state, instance)));
     let (user, container) = (DataUser::of(state, instance)?, &Writer::of(state, instance)?);
     let claim =
         Claim { state, node: &instance.node, user, current: user.current(state), container };
-    claim.blocker(&writers).map(|it| it.detail("by").unwrap().to_owned())
+    claim.blocker(&writers).map(|fault| fault.detail("by").unwrap().to_owned())
 }
 
 #[test]
@@ -251,14 +255,15 @@ fn a_run_has_no_slot_address_and_its_environment_stays_in_its_instance() {
     new.options.environment.insert("PASSWORD".into(), "hunter2".into());
     let run = start(&mut harness, new);
     let state = &harness.state;
-    let [replica, run] = ["shop-db-0.g1", &run].map(|it| &state.instances[&fixture::instance(it)]);
+    let [replica, run] = ["shop-db-0.g1", &run].map(|id| &state.instances[&fixture::instance(id)]);
     let scope = &state.scopes_of(run)[0];
     assert!(
         state.slot_address(replica, scope).is_some() && state.slot_address(run, scope).is_none()
     );
     let sections = state.to_sections().into_iter();
-    let with_secret = sections.filter(|it| String::from_utf8_lossy(&it.bytes).contains("hunter2"));
-    assert_eq!(Vec::from_iter(with_secret.map(|it| it.name)), ["instances"]);
+    let with_secret =
+        sections.filter(|section| String::from_utf8_lossy(&section.bytes).contains("hunter2"));
+    assert_eq!(Vec::from_iter(with_secret.map(|section| section.name)), ["instances"]);
 }
 
 #[test]
@@ -337,7 +342,9 @@ fn active_runs_and_the_history_of_removed_services_are_bounded() {
         }
     }
     assert_eq!(harness.state.runs.len(), 100 + 20);
-    assert!(harness.state.runs.values().all(|it| it.state == RunState::Failed && it.number > 20));
+    assert!(
+        harness.state.runs.values().all(|run| run.state == RunState::Failed && run.number > 20)
+    );
 }
 
 #[test]

@@ -126,7 +126,7 @@ fn format_6_is_unchanged() {
         (2, &same.slot_addresses)
     );
     let outline = |state: &State| {
-        Vec::from_iter(state.to_sections().into_iter().map(|it| (it.name, it.count)))
+        Vec::from_iter(state.to_sections().into_iter().map(|section| (section.name, section.count)))
     };
     assert_eq!(outline(&restored), outline(&same));
 }

@@ -50,7 +50,7 @@ fn a_revision_is_rejected_if_containers_would_see_other_content() {
         .spec
         .services
         .values_mut()
-        .for_each(|it| it.placement.bound_paths = [(String::new(), at.clone())].into());
+        .for_each(|service| service.placement.bound_paths = [(String::new(), at.clone())].into());
     for (request, expected) in [
         (request(&[project_file("users", "v3")]), Err(ErrorCode::InUse)),
         (

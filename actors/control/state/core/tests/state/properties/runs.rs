@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 fn command(choice: Choice, state: &State) -> Command {
     let version = level::first_version(level::NEWEST);
-    if state.nodes.values().any(|it| it.facts.version != version) {
+    if state.nodes.values().any(|node| node.facts.version != version) {
         let facts = Box::new(NodeFacts { version, ..fixture::node("n1", "alpha").facts });
         return Command::ReportNode { node: "n1".into(), status: NodeStatus::Ready, facts };
     }
@@ -38,7 +38,7 @@ fn of_run(choice: Choice, state: &State) -> Option<Command> {
     let (deployment, service) = choice.subject(state);
     let schedule =
         || Vec::from_iter(state.schedules.keys()).into_iter().cycle().nth(choice.a.into()).cloned();
-    let active = Vec::from_iter(state.active_runs().map(|it| it.id.clone()));
+    let active = Vec::from_iter(state.active_runs().map(|run| run.id.clone()));
     let run = active.iter().cycle().nth(choice.a.into()).cloned().unwrap_or(RunId::from("none"));
     let time = WallMs(START + u64::from(choice.a) * 1_000);
     Some(match choice.kind {
@@ -86,7 +86,7 @@ fn histories_with_runs_keep_the_invariants_and_survive_a_snapshot() {
         let restored = State::from_sections(&state.to_sections()).unwrap();
         assert_eq!((state.hash(), &state.runs), (restored.hash(), &restored.runs));
         restored.check().unwrap();
-        seen.extend(state.runs.values().map(|it| it.state.as_str()));
+        seen.extend(state.runs.values().map(|run| run.state.as_str()));
     }
     use RunState::{Failed, Missed, Pending, Running, Skipped, Succeeded};
     for state in [Pending, Running, Succeeded, Failed, Skipped, Missed] {
