@@ -247,8 +247,10 @@ pub enum Frame {
 pub fn encode_frame(frame: Frame) -> Result<Vec<u8>, Error> {
     let message = pb::PeerFrame { body: Some(to_pb(frame)) };
     let len = message.encoded_len();
-    let header = u32::try_from(len).ok().filter(|_| len <= FRAME_MAX);
-    let Some(header) = header else { return Err(Error::FrameSize { found: len }) };
+    let header = match u32::try_from(len) {
+        Ok(header) if len <= FRAME_MAX => header,
+        _ => return Err(Error::FrameSize { found: len }),
+    };
     let mut bytes = Vec::with_capacity(FRAME_HEADER + len);
     bytes.extend_from_slice(&header.to_be_bytes());
     message.encode_raw(&mut bytes);
