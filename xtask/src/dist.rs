@@ -90,7 +90,8 @@ impl Dist {
             None if binaries.is_empty() => Processor::ALL.to_vec(),
             None => binaries.iter().map(|binary| binary.processor).collect(),
         };
-        let is_repeated = |it| processors.iter().filter(|other| **other == it).count() > 1;
+        let is_repeated =
+            |processor| processors.iter().filter(|other| **other == processor).count() > 1;
         ensure!(!Processor::ALL.into_iter().any(is_repeated), "--binary: two for one processor");
         ensure_programs(&PROGRAMS)?;
         let key = self.key.as_deref().map_or_else(SigningKey::of_user, SigningKey::open)?;
@@ -109,7 +110,7 @@ impl Dist {
 }
 
 fn processor(name: &str) -> Result<Processor, String> {
-    let found = Processor::ALL.into_iter().find(|it| it.as_str() == name);
+    let found = Processor::ALL.into_iter().find(|processor| processor.as_str() == name);
     found.ok_or_else(|| "expected amd64 or arm64".to_owned())
 }
 
@@ -119,7 +120,10 @@ fn build(toolchains: &[Toolchain], key: &SigningKey) -> Result<Vec<Binary>> {
     thread::scope(|scope| {
         let start = |toolchain| scope.spawn(move || Binary::build(toolchain, source, Some(key)));
         let builds: Vec<_> = toolchains.iter().map(start).collect();
-        builds.into_iter().map(|it| it.join().map_err(|_| anyhow!("a build panicked"))?).collect()
+        builds
+            .into_iter()
+            .map(|build| build.join().map_err(|_| anyhow!("a build panicked"))?)
+            .collect()
     })
 }
 
