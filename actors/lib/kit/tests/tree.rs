@@ -190,7 +190,15 @@ async fn a_flood_is_dropped_and_an_overflow_restarts_the_core() {
     let supervisor = Supervisor::new(Clock::new());
     let echo = Probe::restarting(&supervisor, "echo");
     let mailbox = echo.mailbox.clone();
-    let flood = move || (0..3 * INBOX_CAPACITY).filter(|_| mailbox.try_send(Input::Sample)).count();
+    let flood = move || {
+        let mut accepted = 0;
+        for _ in 0..3 * INBOX_CAPACITY {
+            if mailbox.try_send(Input::Sample) {
+                accepted += 1;
+            }
+        }
+        accepted
+    };
     assert_eq!(std::thread::spawn(flood).join().unwrap(), INBOX_CAPACITY);
     assert_eq!(echo.next().await, (0, vec![Input::Sample; INBOX_CAPACITY]));
 

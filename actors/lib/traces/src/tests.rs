@@ -92,7 +92,13 @@ fn a_child_names_its_parent_and_a_failure_its_code() {
 fn the_configured_share_is_sampled() {
     let sampled = |share| {
         let tracer = Tracer::new(share, 0x5eed);
-        (0..10_000).filter(|_| tracer.samples()).count()
+        let mut count = 0;
+        for _ in 0..10_000 {
+            if tracer.samples() {
+                count += 1;
+            }
+        }
+        count
     };
     assert_eq!((sampled(0.0), sampled(1.0)), (0, 10_000));
     assert!((900..1_100).contains(&sampled(0.1)));

@@ -96,8 +96,15 @@ mod tests {
     #[test]
     fn a_burst_is_followed_by_the_rate() {
         let mut rates = RateLimiter::default();
-        let mut admitted =
-            |at, queries: u64| (0..queries).filter(|_| rates.admit(Mono(at), WEB)).count();
+        let mut admitted = |at, queries: u64| {
+            let mut count = 0;
+            for _ in 0..queries {
+                if rates.admit(Mono(at), WEB) {
+                    count += 1;
+                }
+            }
+            count
+        };
         assert_eq!(admitted(0, 5_000), 2_000);
         assert_eq!(admitted(100, 5_000), 100);
         assert_eq!(admitted(1_100, 5_000), 1_000);

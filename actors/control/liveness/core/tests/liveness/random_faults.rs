@@ -9,8 +9,13 @@ use std::collections::BTreeSet;
 /// Picks the healthy nodes, which include a majority of the voters and the leader.
 fn healthy(count: usize, rng: &mut Rng) -> BTreeSet<usize> {
     let needed = voters(count) / 2 + 1;
-    let spare = (needed..count).filter(|_| rng.below(3) == 0);
-    (0..needed).chain(spare.collect::<Vec<_>>()).collect()
+    let mut healthy: BTreeSet<usize> = (0..needed).collect();
+    for spare in needed..count {
+        if rng.below(3) == 0 {
+            healthy.insert(spare);
+        }
+    }
+    healthy
 }
 
 /// Injects one fault that spares the healthy nodes and the links between them.

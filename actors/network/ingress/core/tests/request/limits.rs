@@ -63,8 +63,17 @@ fn an_exhausted_budget_still_retries_unsent_requests() {
     let budget = RetryBudget::default();
     let lb = LoadBalancing::default();
     let again = |tried| Retries::new(true, NOW).should_retry(&lb, tried, &budget, NOW);
-    assert_eq!((0..50).filter(|_| again(AttemptOutcome::Lost)).count(), 3);
-    assert_eq!((0..50).filter(|_| again(AttemptOutcome::Unsent)).count(), 50);
+    let retries_of_fifty = |outcome| {
+        let mut retries = 0;
+        for _ in 0..50 {
+            if again(outcome) {
+                retries += 1;
+            }
+        }
+        retries
+    };
+    assert_eq!(retries_of_fifty(AttemptOutcome::Lost), 3);
+    assert_eq!(retries_of_fifty(AttemptOutcome::Unsent), 50);
     assert!(!again(AttemptOutcome::Lost));
 }
 

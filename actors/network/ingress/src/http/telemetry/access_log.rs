@@ -270,7 +270,12 @@ mod tests {
     fn a_flood_of_lines_is_sampled_second_by_second() {
         let sampler = Sampler::default();
         let second = Mono::default().plus(Duration::from_secs(7));
-        let admitted = (0..20_000).filter(|_| sampler.admits(second)).count();
+        let mut admitted = 0;
+        for _ in 0..20_000 {
+            if sampler.admits(second) {
+                admitted += 1;
+            }
+        }
         assert_eq!(admitted, 10_000 + 100);
         assert!(sampler.admits(second.plus(Duration::from_secs(1))));
     }
