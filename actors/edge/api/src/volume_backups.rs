@@ -35,6 +35,7 @@ use jaco_endpoints::{
     ListVolumeBackups,
 };
 use jaco_model::command::{Command, DataChange};
+use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::{ErrorCode, Fault};
 use source::{Source, backup_view};
 use std::sync::Arc;
@@ -45,13 +46,15 @@ impl Handle for BackUpVolumes {
         let prepare = async {
             let state = api.state()?;
             let group = groups::requested(&state, &self.name, &self.body)?;
-            let target = &group.backup.as_ref().ok_or_else(|| groups::no_backup(&group.key))?.to;
+            let Some(backup) = &group.backup else {
+                return Err(groups::no_backup(&group.key).into());
+            };
             let whole = api.states.unfiltered();
-            let warning = group
-                .node
-                .as_ref()
-                .and_then(|node| same_node_warning(&whole, target, &group.key.to_string(), node));
-            let mut warnings = Vec::from_iter(warning);
+            let mut warnings = Vec::new();
+            if let Some(node) = &group.node {
+                let key = group.key.to_string();
+                warnings.extend(same_node_warning(&whole, &backup.to, &key, node));
+            }
             if whole.lacks_backup_container(&group) {
                 warnings.extend(operations::omission(&group));
             }
@@ -67,7 +70,8 @@ impl Handle for AcknowledgeBackups {
         let prepare = async {
             let state = api.read(true).await?;
             let group = groups::requested(&state, &self.name, &self.body)?;
-            let shrank_from = state.data_groups.get(&group.key).and_then(|it| it.shrank_from);
+            let shrank_from =
+                state.data_groups.get(&group.key).and_then(|record| record.shrank_from);
             let mut warnings = Vec::new();
             if shrank_from.is_some() {
                 let gatherer =
@@ -79,7 +83,8 @@ impl Handle for AcknowledgeBackups {
             let view = AcknowledgedView { group: group.key.to_string(), shrank_from, warnings };
             Ok((command(DataChange::Acknowledge { group: group.key }), view))
         };
-        Ok(api.write(&request.with_body(&self.body), prepare).await?.1)
+        let (_, view) = api.write(&request.with_body(&self.body), prepare).await?;
+        Ok(view)
     }
 }
 
@@ -104,7 +109,8 @@ async fn list(
     deployment: &str,
     query: &BackupsQuery,
 ) -> ApiResult<Listing> {
-    let (replica, target) = (query.replica.as_deref(), query.target.as_deref());
+    let replica = query.replica.as_deref();
+    let target = query.target.as_deref();
     let source = Source::named(api, deployment, &query.service, replica, target)?;
     let found = source.list(api, &request.caller, &deployment.into(), None).await?;
     found.check_name()?;
@@ -119,10 +125,11 @@ fn list_view(api: &Api, found: &Listing) -> VolumeBackupsView {
         kept: reasons.next(),
         ..backup_view(backup)
     });
-    let mut warnings = Vec::from_iter(catalog.damage().map(|cause| {
+    let mut warnings = Vec::new();
+    if let Some(cause) = catalog.damage() {
         let hint = format!("`jaco volume backup {group}` stores again what the volumes still have");
-        Fault::new(ErrorCode::BackupInvalid, cause).with("hint", hint)
-    }));
+        warnings.push(Fault::new(ErrorCode::BackupInvalid, cause).with("hint", hint));
+    }
     if let Some(latest) = found.latest() {
         warnings.extend(found.shrunk(latest));
         warnings.extend(found.passed_over(latest));
@@ -138,21 +145,23 @@ impl Handle for ExportVolumeBackup {
         request: RequestContext,
     ) -> ApiResult<Downloading<ExportView>> {
         let ExportVolumeBackup { name, query } = self;
-        let (replica, target) = (query.replica.as_deref(), query.target.as_deref());
+        let replica = query.replica.as_deref();
+        let target = query.target.as_deref();
         let source = Source::named(&api, &name, &query.service, replica, target)?;
         let found = source.list(&api, &request.caller, &name.as_str().into(), None).await?;
         let backup = found.select(query.backup.as_deref(), query.at)?;
-        let (group, contents) = (&found.group, &backup.contents);
+        let group = &found.group;
+        let contents = &backup.contents;
         check_access(&api.states.unfiltered(), &request.caller.rights, group, &contents.parts)?;
         if query.dump && contents.dump.is_none() {
-            let message = format!("backup {:.8} of {group} has no dump", backup.id);
-            let hint = "without --dump you get its files as a tar";
-            return Err(not_found("dump", &backup.id, message).with("hint", hint).into());
+            return Err(no_dump(group, backup).into());
         }
         let dump = contents.dump.is_some() && (query.dump || contents.parts.is_empty());
         let bytes = api.backend.export_backup(&found.target, group, &backup.id, dump).await?;
-        let (group, target) = (group.to_string(), found.target.clone());
-        let warnings = found.doubts(backup, query.backup.is_none() && query.at.is_none());
+        let group = group.to_string();
+        let target = found.target.clone();
+        let is_default = query.backup.is_none() && query.at.is_none();
+        let warnings = found.doubts(backup, is_default);
         let view = ExportView {
             group: group.clone(),
             target,
@@ -166,6 +175,11 @@ impl Handle for ExportVolumeBackup {
         });
         Ok((view, bytes.boxed_local()))
     }
+}
+
+fn no_dump(group: &GroupKey, backup: &Backup) -> Fault {
+    let message = format!("backup {:.8} of {group} has no dump", backup.id);
+    not_found("dump", &backup.id, message).with("hint", "without --dump you get its files as a tar")
 }
 
 pub(crate) fn command(change: DataChange) -> Command {

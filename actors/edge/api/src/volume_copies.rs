@@ -22,30 +22,35 @@ pub(crate) fn listed(
         rows.push(VolumeView { last_backup, ..view });
     }
     for copy in state.volume_copies.values() {
-        let CopyKey { name, node, .. } = &copy.key;
-        if copy.role != Role::Primary || !state.volumes.contains_key(&(name.clone(), node.clone()))
-        {
-            let after = rows.iter().rposition(|it| it.name == *name);
-            rows.insert(after.map_or(rows.len(), |at| at + 1), view(state, copy));
+        let is_listed = copy.role == Role::Primary && has_volume_record(state, &copy.key);
+        if !is_listed {
+            let last_of_name = rows.iter().rposition(|row| row.name == copy.key.name);
+            let position = last_of_name.map_or(rows.len(), |index| index + 1);
+            rows.insert(position, view(state, copy));
         }
     }
     rows
+}
+
+fn has_volume_record(state: &State, key: &CopyKey) -> bool {
+    state.volumes.contains_key(&(key.name.clone(), key.node.clone()))
 }
 
 /// Returns the time of the last backup of each named volume, by its name and node.
 fn last_backups(state: &State) -> BTreeMap<(String, NodeId), WallMs> {
     let mut times = BTreeMap::new();
     for record in state.data_groups.values() {
-        let Some((backup, group)) = record.last_backup.as_ref().zip(state.group(&record.key))
-        else {
-            continue;
-        };
+        let Some(backup) = &record.last_backup else { continue };
+        let Some(group) = state.group(&record.key) else { continue };
+        let Some(node) = &group.node else { continue };
         // A volume that was added since then is not in the backup. A dump stands for all.
         let parts = &backup.contents.parts;
-        let is_held = |part: &Part| parts.is_empty() || parts.iter().any(|it| it.kind == part.kind);
-        let held = group.parts.into_iter().filter(|(part, _)| is_held(part));
-        for (_, source) in held {
-            if let (DataSource::Volume { name, .. }, Some(node)) = (source, &group.node) {
+        let is_saved =
+            |part: &Part| parts.is_empty() || parts.iter().any(|saved| saved.kind == part.kind);
+        for (part, source) in group.parts {
+            if is_saved(&part)
+                && let DataSource::Volume { name, .. } = source
+            {
                 times.insert((name, node.clone()), backup.time);
             }
         }
@@ -54,7 +59,12 @@ fn last_backups(state: &State) -> BTreeMap<(String, NodeId), WallMs> {
 }
 
 fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
-    let record = state.data_groups.get(&copy.group).filter(|_| copy.role == Role::Primary);
+    let record = state.data_groups.get(&copy.group);
+    let last_backup = if copy.role == Role::Primary {
+        record.and_then(|record| record.last_backup.as_ref())
+    } else {
+        None
+    };
     let view = VolumeView {
         name: copy.key.name.clone(),
         deployment: copy.group.deployment.to_string(),
@@ -62,7 +72,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
         driver: if copy.is_directory() { PATH_DRIVER } else { "local" }.to_owned(),
         lost: !state.nodes.contains_key(&copy.key.node),
         unsaved: state.unsaved_files_of(copy).map(UnsavedFiles::from),
-        last_backup: record.and_then(|it| Some(it.last_backup.as_ref()?.time.to_string())),
+        last_backup: last_backup.map(|backup| backup.time.to_string()),
         ..VolumeView::default()
     };
     with_copy(view, copy)
@@ -73,7 +83,7 @@ pub(crate) fn with_copy(view: VolumeView, copy: &VolumeCopy) -> VolumeView {
     VolumeView {
         copy: copy.key.number,
         role: copy.role.into(),
-        location: Some(copy.location()).filter(|it| *it != copy.key.name),
+        location: Some(copy.location()).filter(|location| *location != copy.key.name),
         data_as_of: Some(copy.data_as_of.to_string()),
         ..view
     }
@@ -86,8 +96,8 @@ pub(crate) fn removal(
     number: u32,
     host: Option<&str>,
 ) -> Result<(Command, RemovedVolumeView), Fault> {
-    let copies = state.volume_copies.values().filter(|it| it.key.number == number);
-    let copies = copies.map(|it| (it.key.node.clone(), view(state, it)));
+    let copies = state.volume_copies.values().filter(|copy| copy.key.number == number);
+    let copies = copies.map(|copy| (copy.key.node.clone(), view(state, copy)));
     let (node, view) = select(copies, name, host, "node").map_err(|fault| match fault.code {
         ErrorCode::NotFound => Fault {
             message: format!("{} with a retired copy {number}", fault.message),
@@ -104,12 +114,16 @@ pub(crate) fn removal(
 /// Returns the number of a missing primary that no record of a volume stands for, as with an
 /// anonymous one. Its replica's error names only the volume.
 pub(crate) fn missing(state: &State, name: &str, host: Option<&str>) -> Option<u32> {
-    let copies = state.copies_named(name).filter(|it| state.is_copy_missing(it));
-    let mut keys = copies.map(|it| &it.key).filter(|CopyKey { name, node, .. }| {
-        !state.volumes.contains_key(&(name.clone(), node.clone()))
-            && host.is_none_or(|it| it == host_of(state, node))
-    });
-    keys.next().map(|it| it.number)
+    let mut copies = copies_on(state, name, host).into_iter();
+    let missing =
+        copies.find(|copy| state.is_copy_missing(copy) && !has_volume_record(state, &copy.key))?;
+    Some(missing.key.number)
+}
+
+/// Returns the copies of this name, on `host` if given.
+fn copies_on<'a>(state: &'a State, name: &str, host: Option<&str>) -> Vec<&'a VolumeCopy> {
+    let is_on_host = |node: &NodeId| host.is_none_or(|host| host == host_of(state, node));
+    state.copies_named(name).filter(|copy| is_on_host(&copy.key.node)).collect()
 }
 
 /// Returns the number of a host directory's primary, for a name that no volume has. If the name has
@@ -120,27 +134,25 @@ pub(crate) fn directory(
     host: Option<&str>,
     unknown: Fault,
 ) -> Result<u32, Fault> {
-    let copies = || {
-        let all = state.copies_named(name);
-        all.filter(|it| host.is_none_or(|host| host == host_of(state, &it.key.node)))
-    };
-    let primaries = copies().filter(|it| it.is_directory() && it.role == Role::Primary);
-    match select(primaries.map(|it| (it.key.node.clone(), view(state, it))), name, host, "node") {
-        Err(fault) if fault.code == ErrorCode::NotFound => {}
-        selected => return selected.map(|(_, view)| view.copy),
+    let copies = copies_on(state, name, host);
+    let primaries = copies.iter().filter(|copy| copy.is_directory() && copy.role == Role::Primary);
+    let primaries = primaries.map(|copy| (copy.key.node.clone(), view(state, copy)));
+    match select(primaries, name, host, "node") {
+        Ok((_, view)) => return Ok(view.copy),
+        Err(fault) if fault.code != ErrorCode::NotFound => return Err(fault),
+        Err(_) => {}
     }
-    let listed = copies().map(|it| format!("{} ({})", it.key.number, it.role.as_str()));
-    Err(match Vec::from_iter(listed).join(", ") {
-        numbers if numbers.is_empty() => unknown,
-        numbers => {
-            Fault { message: format!("\"{name}\" has only the copies {numbers}"), ..unknown }
-                .with("hint", "--copy N removes one")
-        }
-    })
+    if copies.is_empty() {
+        return Err(unknown);
+    }
+    let numbers = copies.iter().map(|copy| format!("{} ({})", copy.key.number, copy.role.as_str()));
+    let numbers = Vec::from_iter(numbers).join(", ");
+    let message = format!("\"{name}\" has only the copies {numbers}");
+    Err(Fault { message, ..unknown }.with("hint", "--copy N removes one"))
 }
 
 /// Returns the engine's names, or the paths, of the retired copies on a node.
 pub(crate) fn retired_on(state: &State, node: &NodeId) -> Vec<String> {
-    let copies = state.volume_copies.values().filter(|it| it.key.node == *node);
-    copies.filter(|it| it.role == Role::Retired).map(|it| it.location()).collect()
+    let copies = state.volume_copies.values().filter(|copy| copy.key.node == *node);
+    copies.filter(|copy| copy.role == Role::Retired).map(|copy| copy.location()).collect()
 }

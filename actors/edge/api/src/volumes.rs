@@ -58,7 +58,7 @@ impl Handle for AdoptVolume {
             let command = Command::AdoptVolume { name: view.name.clone(), from, to: to.id.clone() };
             let after = api.preview(&command)?;
             let record = after.volumes.get(&(view.name.clone(), to.id.clone()));
-            let adopted = record.is_some_and(|it| after.is_adopted(it));
+            let adopted = record.is_some_and(|volume| after.is_adopted(volume));
             Ok((command, VolumeView { host: to.name.to_string(), lost: false, adopted, ..view }))
         };
         let (_, view) = api.write(&request.with_body(&self.body), prepare).await?;
@@ -69,11 +69,17 @@ impl Handle for AdoptVolume {
 /// Rejects a node without the data, on which the replica would start empty. A path that the node
 /// cannot see is taken on the caller's word.
 async fn check_present(api: &Api, node: &Node, view: &VolumeView) -> Result<(), Fault> {
-    let (name, mut request) = (&view.name, InventoryRequest::default());
+    let name = &view.name;
+    let mut request = InventoryRequest::default();
     let is_path = view.driver == PATH_DRIVER;
-    if is_path { &mut request.paths } else { &mut request.volumes }.insert(name.clone());
+    if is_path {
+        request.paths.insert(name.clone());
+    } else {
+        request.volumes.insert(name.clone());
+    }
     let found = api.backend.inventory(&node.id, &request).await?;
-    if found.volumes.contains_key(name) || is_path && found.paths.get(name) != Some(&false) {
+    let may_have_path = is_path && found.paths.get(name) != Some(&false);
+    if found.volumes.contains_key(name) || may_have_path {
         return Ok(());
     }
     let fault = not_found("volume", name, format!("{} does not have {name}", node.name));
@@ -86,7 +92,7 @@ pub(crate) const PATH_DRIVER: &str = "bind";
 
 /// Describes each volume and lost host path, with the id of its node.
 fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
-    let volumes = state.volumes.values().map(|it| (it.node.clone(), view(state, it)));
+    let volumes = state.volumes.values().map(|volume| (volume.node.clone(), view(state, volume)));
     let paths = state.lost_data().into_iter().filter(LostData::is_path).map(|lost| {
         let view = VolumeView {
             name: lost.name,
@@ -103,7 +109,8 @@ fn all(state: &State) -> impl Iterator<Item = (NodeId, VolumeView)> {
 }
 
 pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
-    let users = state.instances_on(&volume.node).filter(|i| mounts(state, i, &volume.name));
+    let users =
+        state.instances_on(&volume.node).filter(|instance| mounts(state, instance, &volume.name));
     let users = users.filter(|instance| instance.deployment == volume.deployment);
     let users = users.map(AsRef::as_ref).chain(state.users_of_file(volume));
     let stopped = state.stopped_users(volume).map(|last| last.id.replica.to_string());
@@ -155,13 +162,13 @@ pub(crate) fn select(
     field: &str,
 ) -> Result<(NodeId, VolumeView), Fault> {
     let named =
-        volumes.filter(|(_, it)| it.name == name && host.is_none_or(|host| it.host == host));
+        volumes.filter(|(_, view)| view.name == name && host.is_none_or(|host| view.host == host));
     let mut named: Vec<_> = named.collect();
     // A host that has returned can have a record under each of its ids. The old one goes first.
-    named.sort_by(|(_, a), (_, b)| (&a.host, b.lost).cmp(&(&b.host, a.lost)));
-    named.dedup_by(|(_, a), (_, b)| a.host == b.host);
+    named.sort_by_key(|(_, view)| (view.host.clone(), !view.lost));
+    named.dedup_by_key(|(_, view)| view.host.clone());
     if named.len() > 1 {
-        let hosts = Vec::from_iter(named.iter().map(|(_, it)| it.host.as_str())).join(", ");
+        let hosts = Vec::from_iter(named.iter().map(|(_, view)| view.host.as_str())).join(", ");
         let message = format!("volume \"{name}\" is on {hosts}; say which one is meant");
         let fault = invalid_field(field, "required", message).with("hosts", hosts);
         return Err(fault.with("hint", format!("--{field} HOST")));

@@ -25,7 +25,7 @@ pub(super) fn find(
     let deployment = find_deployment(state, deployment)?;
     let is_other_kind = |word: &str| {
         state.deployments.contains_key(word)
-            || state.volumes.values().any(|it| it.name == word || it.key == word)
+            || state.volumes.values().any(|volume| volume.name == word || volume.key == word)
     };
     let service = find_service(state, &deployment, service).map_err(|mut fault| {
         if is_other_kind(service) {

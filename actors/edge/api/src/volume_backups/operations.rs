@@ -9,7 +9,7 @@ use crate::response::{ApiResult, not_found, rfc3339, unexpected_reply};
 use jaco_endpoints::view::{ForgottenView, GroupRequest, OperationKind, OperationView, Warning};
 use jaco_endpoints::{CancelRestore, CancelVolumeBackup, GetOperation};
 use jaco_model::command::{DataChange, Reply};
-use jaco_model::entity::{Backup, DataOperation, DataWork, GroupRecord};
+use jaco_model::entity::{Backup, DataOperation, DataWork, GroupKey, GroupRecord};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, OUTPUT_DETAIL, State, host_of};
@@ -23,7 +23,9 @@ impl Handle for GetOperation {
         let state = api.read(is_unknown).await?;
         let operation = state.data_operations.get(&id).ok_or_else(|| unknown(&self.id))?;
         // A node that is cut off would show the same phase forever.
-        if let Some(fault) = api.missing_leader().filter(|_| !operation.phase.has_ended()) {
+        if !operation.phase.has_ended()
+            && let Some(fault) = api.missing_leader()
+        {
             return Err(fault.into());
         }
         let mut view = view(&state, operation);
@@ -61,17 +63,19 @@ async fn cancel(
         let state = api.read(true).await?;
         let group = groups::requested(&state, deployment, body)?.key;
         let operation = state.open_operation(&group).or(state.restore_locking_group(&group));
-        let Some(operation) =
-            operation.filter(|found| found.replaces_data() == (wanted == OperationKind::Restore))
-        else {
+        let is_wanted = |operation: &DataOperation| {
+            operation.replaces_data() == (wanted == OperationKind::Restore)
+        };
+        let Some(operation) = operation.filter(|operation| is_wanted(operation)) else {
             let message = format!("no {wanted} of {group} is in progress");
             return Err(not_found("operation", &group.to_string(), message).into());
         };
-        let warning = is_first(operation).then(|| {
+        let mut warnings = Vec::new();
+        if is_first(operation) {
             let message = format!("the services of {group} no longer wait for their data");
-            Fault::new(ErrorCode::Canceled, message)
-        });
-        Ok((command(DataChange::Cancel { group }), Vec::from_iter(warning)))
+            warnings.push(Fault::new(ErrorCode::Canceled, message));
+        }
+        Ok((command(DataChange::Cancel { group }), warnings))
     };
     let (reply, warnings) = api.write(&request.with_body(body), prepare).await?;
     replied(api, &reply, warnings)
@@ -121,7 +125,10 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
 fn record_after<'a>(state: &'a State, operation: &DataOperation) -> Option<&'a GroupRecord> {
     let DataWork::Backup(Some(backup)) = &operation.work else { return None };
     let record = state.data_groups.get(&operation.group)?;
-    (record.last_backup.as_ref() == Some(backup)).then_some(&**record)
+    if record.last_backup.as_ref() != Some(backup) {
+        return None;
+    }
+    Some(&**record)
 }
 
 /// Says what a backup leaves out if its service does not run.
@@ -141,22 +148,8 @@ pub(super) fn omission(group: &DataGroup) -> Option<Warning> {
 fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> Vec<Warning> {
     let group = &operation.group;
     let Some(record) = record_after(state, operation) else { return Vec::new() };
-    let shrank = record.shrank_from.map(|before| {
-        let message = format!(
-            "the backups of {group} have shrunk from {before} to {} bytes; no old one is forgotten \
-             until that is accepted",
-            backup.size
-        );
-        let hint = format!("jaco volume backup {group} --acknowledge");
-        Fault::new(ErrorCode::BackupIncomplete, message).with("hint", hint)
-    });
-    let untidy = record.maintenance_fault.clone().map(|fault| {
-        let lead = match fault.code {
-            ErrorCode::HookFailed | ErrorCode::BackupInvalid => "the backup is stored, but",
-            _ => "forgetting or checking old backups has failed:",
-        };
-        Fault { message: format!("{lead} {}", fault.message), ..fault }
-    });
+    let shrank = record.shrank_from.map(|before| shrink_warning(group, before, backup));
+    let untidy = record.maintenance_fault.clone().map(maintenance_warning);
     // The service may have stopped only after the request.
     let lacks_dump = |group: &DataGroup| {
         backup.contents.dump.is_none()
@@ -164,6 +157,24 @@ fn warnings_after(state: &State, operation: &DataOperation, backup: &Backup) -> 
     };
     let omitted = state.group(group).filter(lacks_dump).and_then(|group| omission(&group));
     shrank.into_iter().chain(untidy).chain(omitted).collect()
+}
+
+fn shrink_warning(group: &GroupKey, size_before: u64, backup: &Backup) -> Warning {
+    let message = format!(
+        "the backups of {group} have shrunk from {size_before} to {} bytes; no old one is \
+         forgotten until that is accepted",
+        backup.size
+    );
+    let hint = format!("jaco volume backup {group} --acknowledge");
+    Fault::new(ErrorCode::BackupIncomplete, message).with("hint", hint)
+}
+
+fn maintenance_warning(fault: Fault) -> Warning {
+    let lead = match fault.code {
+        ErrorCode::HookFailed | ErrorCode::BackupInvalid => "the backup is stored, but",
+        _ => "forgetting or checking old backups has failed:",
+    };
+    Fault { message: format!("{lead} {}", fault.message), ..fault }
 }
 
 /// Returns true for a restore that fills a group before its first start.

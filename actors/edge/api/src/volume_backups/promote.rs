@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 impl Handle for PlanPromotion {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PromotionPlanView> {
-        Ok(plan(&api, &request.caller, &self.name, &self.body).await?.1)
+        let (_, view) = plan(&api, &request.caller, &self.name, &self.body).await?;
+        Ok(view)
     }
 }
 
@@ -79,8 +80,10 @@ fn unreplaced_parts(group: &DataGroup, set: &RetiredSet<'_>) -> Vec<Warning> {
 
 /// Warns if nothing can stop the services on the present data.
 fn lost_node_warning(state: &State, group: &DataGroup) -> Option<Warning> {
-    let node =
-        state.nodes.get(group.node.as_ref()?).filter(|node| node.status == NodeStatus::Down)?;
+    let node = state.nodes.get(group.node.as_ref()?)?;
+    if node.status != NodeStatus::Down {
+        return None;
+    }
     let message = format!(
         "{} is down, and may still run {}; the writes since the copy was retired stay only there",
         node.name, group.key

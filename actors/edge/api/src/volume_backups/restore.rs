@@ -19,7 +19,8 @@ use std::sync::Arc;
 
 impl Handle for PlanRestore {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RestorePlanView> {
-        Ok(plan(&api, &request.caller, &self.name, &self.body).await?.1)
+        let (_, view) = plan(&api, &request.caller, &self.name, &self.body).await?;
+        Ok(view)
     }
 }
 
@@ -108,7 +109,10 @@ fn source(
     caller.require(&TokenScope::DeployOne(deployment.into()))?;
     let source = Source::named(api, deployment, service, replica, target);
     // A source that is no longer deployed is most likely where the group's own backups go.
-    if let (Err(_), None, Some(own)) = (&source, target, &group.backup) {
+    if source.is_err()
+        && target.is_none()
+        && let Some(own) = &group.backup
+    {
         return Source::named(api, deployment, service, replica, Some(&own.to));
     }
     source
@@ -117,8 +121,10 @@ fn source(
 /// Warns if the target's newest backup is not the group's last one.
 fn age_warning(state: &State, found: &Listing, newest: &Backup) -> Option<Warning> {
     let Listing { target, group, .. } = found;
-    let last = state.data_groups.get(group)?.last_backup.as_ref();
-    let time = last.filter(|last| last.time > newest.time)?.time;
+    let time = state.data_groups.get(group)?.last_backup.as_ref()?.time;
+    if time <= newest.time {
+        return None;
+    }
     let message = format!("target {target} lacks the last backup of {group}, which is of {time}");
     let hint = "this one is older; --target NAME reads another target";
     Some(Fault::new(ErrorCode::NotFound, message).with("hint", hint))

@@ -75,16 +75,20 @@ impl Source {
             [deployment, &self.key.deployment],
             &self.target,
         )?;
-        match self.last_backup(&state).filter(|it| Some(&*it.id) == wanted) {
-            Some(last) => {
-                Ok(listing(cluster, self.target, self.key, Catalog::of(vec![last.clone()])))
-            }
-            None => self.read(cluster).await,
+        if let Some(last) = self.last_backup(&state)
+            && wanted == Some(&*last.id)
+        {
+            let catalog = Catalog::of(vec![last.clone()]);
+            return Ok(listing(cluster, self.target, self.key, catalog));
         }
+        self.read(cluster).await
     }
 
     fn last_backup<'a>(&self, state: &'a State) -> Option<&'a Backup> {
-        state.group(&self.key)?.backup.filter(|it| it.to == self.target)?;
+        let backup = state.group(&self.key)?.backup?;
+        if backup.to != self.target {
+            return None;
+        }
         state.data_groups.get(&self.key)?.last_backup.as_ref()
     }
 
@@ -97,14 +101,21 @@ impl Source {
                 return Ok(listing(cluster, target, group, catalog));
             }
         }
-        let (state, own) = (cluster.states.unfiltered(), key.to_string());
-        let mut seen = state.repositories_of(&target, &key.deployment);
-        seen.retain(|(path, _)| *path != own);
-        let is_gone = |service: &str| !has_groups(&state, key.deployment.as_str(), service);
-        let may_be_misnamed = seen.iter().any(|it| is_gone(it.1) || is_gone(key.service.as_str()));
-        let others = seen.iter().map(|it| it.0.to_owned()).collect();
-        Ok(Listing { others, may_be_misnamed, ..listing(cluster, target, key, Catalog::default()) })
+        Ok(empty_listing(cluster, target, key))
     }
+}
+
+/// Returns the listing of a group without backups, with the deployment's other repositories.
+fn empty_listing(cluster: &Cluster, target: String, key: GroupKey) -> Listing {
+    let state = cluster.states.unfiltered();
+    let own_path = key.to_string();
+    let mut repositories = state.repositories_of(&target, &key.deployment);
+    repositories.retain(|(path, _)| *path != own_path);
+    let is_gone = |service: &str| !has_groups(&state, key.deployment.as_str(), service);
+    let may_be_misnamed =
+        repositories.iter().any(|&(_, service)| is_gone(service) || is_gone(key.service.as_str()));
+    let others = repositories.iter().map(|&(path, _)| path.to_owned()).collect();
+    Listing { others, may_be_misnamed, ..listing(cluster, target, key, Catalog::default()) }
 }
 
 fn listing(cluster: &Cluster, target: String, group: GroupKey, catalog: Catalog) -> Listing {
@@ -114,7 +125,7 @@ fn listing(cluster: &Cluster, target: String, group: GroupKey, catalog: Catalog)
 
 fn has_groups(state: &State, deployment: &str, service: &str) -> bool {
     let groups = state.groups_of(&deployment.into());
-    groups.iter().any(|group| group.services.iter().any(|it| it.as_str() == service))
+    groups.iter().any(|group| group.services.iter().any(|member| member.as_str() == service))
 }
 
 fn with_target_hint(fault: Fault) -> Fault {
@@ -128,7 +139,7 @@ pub(super) fn backup_view(backup: &Backup) -> VolumeBackupView {
         time: rfc3339(backup.time),
         size: backup.size,
         added: backup.added,
-        paused_ms: backup.paused.map(|it| it.0),
+        paused_ms: backup.paused.map(|pause| pause.0),
         capture: contents.capture.as_str().into(),
         revision: contents.revision,
         verified: backup.is_verified,

@@ -19,15 +19,16 @@ const NAME_MAX_BYTES: usize = 63;
 
 impl Handle for ListBackupTargets {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<TargetView>> {
-        let (visible, whole) = (api.state()?, api.states.unfiltered());
+        let visible = api.state()?;
+        let whole = api.states.unfiltered();
         let is_admin = request.caller.rights.is_admin();
         let view = |target: &Arc<BackupTarget>| TargetView {
             name: target.name.clone(),
-            url: is_admin.then(|| target.url.clone()),
+            url: if is_admin { Some(target.url.clone()) } else { None },
             owned: whole.owns_target(target),
             prune: target.prune,
-            host_key: target.host_key.clone().filter(|_| is_admin),
-            used_by: users(&visible, &target.name).map(|it| it.key.to_string()).collect(),
+            host_key: if is_admin { target.host_key.clone() } else { None },
+            used_by: users(&visible, &target.name).map(|group| group.key.to_string()).collect(),
         };
         Ok(whole.backup_targets.values().map(view).collect())
     }
@@ -55,8 +56,12 @@ impl Handle for AddBackupTarget {
             let opened = api.backend.open_target(self.body.clone(), new_password.clone(), nodes);
             let (target, is_new) = opened.await?;
             let owned = state.owns_target(&target);
-            warnings.extend((!owned).then(|| read_only_warning(name)));
-            warnings.extend((*prune && !target.prune).then(|| append_only_warning(name)));
+            if !owned {
+                warnings.push(read_only_warning(name));
+            }
+            if *prune && !target.prune {
+                warnings.push(append_only_warning(name));
+            }
             let BackupTarget { name, url, prune, host_key, .. } = target.clone();
             let view =
                 AddedTargetView { name, url, owned, prune, host_key, password: None, warnings };
@@ -85,7 +90,7 @@ fn append_only_warning(name: &str) -> Warning {
 
 fn users<'a>(state: &'a State, target: &'a str) -> impl Iterator<Item = DataGroup> + 'a {
     let groups = state.deployments.keys().flat_map(|name| state.groups_of(name));
-    groups.filter(move |group| group.backup.as_ref().is_some_and(|it| it.to == target))
+    groups.filter(move |group| group.backup.as_ref().is_some_and(|backup| backup.to == target))
 }
 
 /// Refuses a name that no manifest could use, and what the state machine would refuse.
@@ -116,13 +121,16 @@ fn check_new(api: &Api, request: &AddTargetRequest) -> ApiResult<()> {
 /// Returns the nodes that have or may get data for the target, and a warning for each that is down.
 fn nodes_to_probe(state: &State, target: &str) -> (Vec<NodeId>, Vec<Warning>) {
     let holders = Vec::from_iter(users(state, target).filter_map(|group| group.node));
-    let nodes = state.nodes.values().filter(|it| it.schedulable || holders.contains(&it.id));
-    let (ready, absent): (Vec<_>, Vec<_>) = nodes.partition(|it| it.status == NodeStatus::Ready);
+    let nodes = state.nodes.values().filter(|node| node.schedulable || holders.contains(&node.id));
+    let (ready, absent): (Vec<_>, Vec<_>) =
+        nodes.partition(|node| node.status == NodeStatus::Ready);
     let warning = |node: &Arc<Node>| {
         let message = format!("the target was not tried from {}, which is not ready", node.name);
         Fault::new(ErrorCode::NodeUnreachable, message)
     };
-    (ready.iter().map(|it| it.id.clone()).collect(), absent.into_iter().map(warning).collect())
+    let ids = ready.iter().map(|node| node.id.clone()).collect();
+    let warnings = absent.into_iter().map(warning).collect();
+    (ids, warnings)
 }
 
 /// Returns the password for a new target. A retry on any node derives the same one, also if the first
