@@ -82,7 +82,8 @@ impl Authenticator {
         });
         let weak = Rc::downgrade(&authenticator);
         actix_web::rt::spawn(task::operation(async move {
-            while weak.upgrade().map(|it| it.lasting_leader_loss()).is_some() {
+            while weak.upgrade().map(|authenticator| authenticator.lasting_leader_loss()).is_some()
+            {
                 sleep(Duration::from_secs(1)).await;
             }
         }));
@@ -92,7 +93,7 @@ impl Authenticator {
     /// Returns the caller of a request. Reads only its headers.
     async fn caller(self: &Rc<Self>, route: Route, http: &HttpRequest) -> Result<Caller, Fault> {
         let visitor = http.extensions().get::<Visitor>().cloned();
-        let login_ends = visitor.as_ref().and_then(|it| Some(it.0.as_ref()?.expires_at));
+        let login_ends = visitor.as_ref().and_then(|visitor| Some(visitor.0.as_ref()?.expires_at));
         let token = match (visitor, http.headers().get(AUTHORIZATION)) {
             (Some(Visitor(login)), _) => self.find_by_cookie(login).await.map_err(offer_login),
             (None, Some(header)) => {
@@ -131,12 +132,12 @@ impl Authenticator {
     async fn find_by_secret(&self, sent: Result<BearerToken, Fault>) -> Result<Arc<Token>, Fault> {
         let hash = secret_hash(&sent?.secret);
         let is_proven =
-            |it: &Token, _: &State| it.secret_hash.as_bytes().ct_eq(hash.as_bytes()).into();
+            |token: &Token, _: &State| token.secret_hash.as_bytes().ct_eq(hash.as_bytes()).into();
         self.find(&Token::id_of(&hash), &is_proven).await
     }
 
     async fn find_by_cookie(&self, login: Option<Login>) -> Result<Arc<Token>, Fault> {
-        let login = login.filter(|it| it.expires_at > self.cluster.backend.cluster_time());
+        let login = login.filter(|login| login.expires_at > self.cluster.backend.cluster_time());
         let login = login.ok_or_else(|| Token::invalid("missing", "log in with a token"))?;
         self.find(&login.token, &|token, state| login.is_of(token, state)).await
     }
@@ -156,7 +157,7 @@ impl Authenticator {
             })?;
             token = self.stored(id)?;
         }
-        let token = token.filter(|it| is_proven(it, &self.cluster.states.unfiltered()));
+        let token = token.filter(|token| is_proven(token, &self.cluster.states.unfiltered()));
         let token = token.ok_or_else(Token::unknown)?;
         token.check_live(self.cluster.backend.cluster_time())?;
         Ok(token)
@@ -192,7 +193,10 @@ impl Authenticator {
 
     fn check_leader(&self, route: Route) -> Result<(), Fault> {
         let is_exempt = route.access == Access::Public || DIAGNOSTIC.contains(&route);
-        let Some(cause) = self.lasting_leader_loss().filter(|_| !is_exempt) else { return Ok(()) };
+        let Some(cause) = self.lasting_leader_loss() else { return Ok(()) };
+        if is_exempt {
+            return Ok(());
+        }
         let message = "this node has no leader and may have missed a revocation, so it answers \
                        tokens only for status, the overview, why, logs and metrics";
         Err(Fault::new(cause.code, message).with("hint", "use another server, or SSH"))
@@ -204,7 +208,9 @@ impl Authenticator {
         if cause.is_none() && self.cluster.require_member().is_ok() {
             self.leader_seen.set(Some(Instant::now()));
         }
-        cause.filter(|_| self.leader_seen.get().is_none_or(|at| at.elapsed() >= LEADERLESS_MAX))
+        let was_seen_lately =
+            self.leader_seen.get().is_some_and(|at| at.elapsed() < LEADERLESS_MAX);
+        if was_seen_lately { None } else { cause }
     }
 
     /// Records the first use of the day. The request does not wait for it.
@@ -214,7 +220,9 @@ impl Authenticator {
         {
             return;
         }
-        let (this, id, caller) = (self.clone(), token.id(), Caller::of_token(token));
+        let this = self.clone();
+        let id = token.id();
+        let caller = Caller::of_token(token);
         actix_web::rt::spawn(task::isolated("token-use", async move {
             if let Ok(request) = RequestContext::new(caller) {
                 // After a failure, a later request tries again.

@@ -43,7 +43,7 @@ pub(crate) fn check_subject(
         Subject::Token(_) => return caller.require(&TokenScope::Admin),
         Subject::Object(None) => {
             let hint = "for a secret or config of one deployment, add --deployment NAME";
-            return caller.require(&TokenScope::Admin).map_err(|it| it.with("hint", hint));
+            return caller.require(&TokenScope::Admin).map_err(|fault| fault.with("hint", hint));
         }
         Subject::Object(Some(name)) => name.clone(),
         Subject::Deployment(name) => name.into(),
@@ -51,14 +51,16 @@ pub(crate) fn check_subject(
             let state = states.current();
             let target = Target::parse(&state, text).ok();
             // The handler reports an unknown target, unless the request is a retry.
-            let Some(name) = target.and_then(|it| it.deployment(&state)) else { return Ok(()) };
+            let Some(name) = target.and_then(|target| target.deployment(&state)) else {
+                return Ok(());
+            };
             name
         }
     };
-    match access == Access::Read && caller.rights.reads_all() {
-        true => Ok(()),
-        false => caller.require(&TokenScope::DeployOne(deployment)),
+    if access == Access::Read && caller.rights.reads_all() {
+        return Ok(());
     }
+    caller.require(&TokenScope::DeployOne(deployment))
 }
 
 /// Adapts an error for a caller who sees only some deployments.

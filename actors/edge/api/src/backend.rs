@@ -53,7 +53,7 @@ impl Membership {
     /// Returns true if this node is the leader or has contact with one. A node that does not vote
     /// keeps the name of an unreachable leader indefinitely.
     pub fn has_leader(&self, suspects: &BTreeSet<NodeId>) -> bool {
-        matches!(self, Membership::Member { leader: Some(it), .. } if !suspects.contains(it))
+        matches!(self, Membership::Member { leader: Some(leader), .. } if !suspects.contains(leader))
     }
 }
 

@@ -32,8 +32,12 @@ impl Caller {
     }
 
     pub(crate) fn of_token(token: &Token) -> Caller {
-        let (identity, rights) = (token.identity.clone(), token.rights.clone());
-        Caller { os_user: None, token: Some(token.id()), identity, rights }
+        Caller {
+            os_user: None,
+            token: Some(token.id()),
+            identity: token.identity.clone(),
+            rights: token.rights.clone(),
+        }
     }
 
     /// Returns a caller without a token on a TCP port, which grants these scopes to all.
@@ -67,7 +71,8 @@ fn describe_user(uid: u32) -> String {
 fn name_of(passwd: &str, uid: u32) -> Option<String> {
     passwd.lines().find_map(|line| {
         let mut fields = line.split(':');
-        let (name, id) = (fields.next()?, fields.nth(1)?);
+        let name = fields.next()?;
+        let id = fields.nth(1)?;
         (id.parse() == Ok(uid)).then(|| name.to_owned())
     })
 }

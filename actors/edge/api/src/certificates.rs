@@ -26,7 +26,8 @@ impl Handle for ListCertificates {
 impl Handle for GetCertificate {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<CertificateView> {
         api.require_member()?;
-        let (rows, domain) = (visible_rows(&api, None), self.domain);
+        let rows = visible_rows(&api, None);
+        let domain = self.domain;
         if let Some(row) = rows.iter().find(|row| row.domain == domain) {
             return Ok(row.clone());
         }
@@ -125,7 +126,7 @@ fn auto(
     let known = state.certificates.get(&row.domain).filter(|known| known.issued.is_some());
     let issued = known.and_then(|known| known.issued.as_ref());
     let leaf = known.and_then(|known| cache.automatic(known).ok());
-    let kind = row.order.filter(|_| issued.is_none()).or(issued.map(|one| one.environment));
+    let kind = issued.map(|issued| issued.environment).or(row.order);
     CertificateView {
         domain: row.domain.clone(),
         environment: kind.map_or(CaEnvironment::Unknown, CaEnvironment::from),

@@ -23,7 +23,7 @@ impl Handle for GetChanges {
             Some(record) => Ok(Fields::of(record)),
             None => Err(no_revision(&state, deployment, number)),
         };
-        let from = self.query.from.map(|it| fields(Revision(it))).transpose()?;
+        let from = self.query.from.map(|number| fields(Revision(number))).transpose()?;
         let to = fields(self.query.to.map_or(deployment.revision, Revision))?;
         Ok(from.unwrap_or_default().changes_to(&to))
     }
@@ -57,7 +57,7 @@ fn disclosure(path: &[&str]) -> Disclosure {
         | [.., "routes", ITEM] => Disclosure::Parts,
         [.., "routes", ITEM, "domain" | "path" | "port" | "service" | "tls"] => Disclosure::Value,
         ["services", _, key] | ["services", _, "deploy" | "healthcheck", key]
-            if OF_SERVICE.split(' ').any(|it| it == *key) =>
+            if OF_SERVICE.split(' ').any(|known| known == *key) =>
         {
             Disclosure::Value
         }
@@ -139,7 +139,8 @@ fn flow(node: &Node) -> String {
         Value::Scalar { text, .. } => text.clone(),
         Value::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(flow)).join(", ")),
         Value::Map(entries) => {
-            let pairs = entries.iter().map(|it| format!("{}: {}", it.key, flow(&it.value)));
+            let pairs =
+                entries.iter().map(|entry| format!("{}: {}", entry.key, flow(&entry.value)));
             let mut pairs = Vec::from_iter(pairs);
             pairs.sort();
             format!("{{{}}}", pairs.join(", "))

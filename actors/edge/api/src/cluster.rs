@@ -70,7 +70,8 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
     let voting = || state.nodes.values().filter(|node| node.voter);
     let is_healthy = |node: &&Arc<Node>| node.is_healthy() && !contacts.suspects.contains(&node.id);
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-    let (voters, healthy) = (count(voting().count()), count(voting().filter(is_healthy).count()));
+    let voters = count(voting().count());
+    let healthy = count(voting().filter(is_healthy).count());
     ClusterView {
         initialized: true,
         leader: leader.map(|node| jaco_state::host_of(&state, node)),
@@ -94,21 +95,26 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         children: api.backend.children(),
         features: Some(features(&state, api.config.auto_feature_level)),
         paused: state.is_paused(),
-        last_backup: state.cluster.as_ref().and_then(|it| it.backed_up_at).map(rfc3339),
+        last_backup: state.cluster.as_ref().and_then(|cluster| cluster.backed_up_at).map(rfc3339),
         backups: crate::recovery::backup_rows(api, &state, caller),
         warnings: api.missing_leader().into_iter().collect(),
     }
 }
 
 fn features(state: &State, rises_by_default: bool) -> FeatureView {
-    let shared = state.cluster.as_ref().and_then(|it| it.settings.get("auto_feature_level"));
+    let shared =
+        state.cluster.as_ref().and_then(|cluster| cluster.settings.get("auto_feature_level"));
     let rises = shared.map_or(rises_by_default, |value| value == "true");
-    let (level, newest) = (state.feature_level(), level::NEWEST);
-    let old = state.members_below(newest).filter(|_| level < newest);
+    let level = state.feature_level();
+    let newest = level::NEWEST;
+    let mut waits_for = Vec::new();
+    if level < newest {
+        waits_for.extend(state.members_below(newest).map(|node| node.name.to_string()));
+    }
     FeatureView {
         level,
         newest,
-        waits_for: old.map(|node| node.name.to_string()).collect(),
-        rises_at: state.level_rises_at().filter(|_| rises).map(rfc3339),
+        waits_for,
+        rises_at: if rises { state.level_rises_at().map(rfc3339) } else { None },
     }
 }

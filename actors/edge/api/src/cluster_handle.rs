@@ -92,10 +92,10 @@ impl Cluster {
             return None;
         }
         let state = self.states.unfiltered();
-        Some(match state.reaches_majority(&suspects) {
-            true => Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"),
-            false => state.quorum_lost(&suspects),
-        })
+        if state.reaches_majority(&suspects) {
+            return Some(Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"));
+        }
+        Some(state.quorum_lost(&suspects))
     }
 
     /// Returns `state` as it may be shown to users, and the reason if it may be out of date.

@@ -49,7 +49,8 @@ pub fn serve_dashboard(cluster: Cluster, listener: TcpListener) -> Result<Server
 
 pub(crate) fn add_routes(config: &mut ServiceConfig, cluster: Cluster) {
     let authenticator = Authenticator::start(cluster.clone());
-    let (api, caller) = (Arc::new(Api::new(cluster.clone())), Caller::anonymous(&[]));
+    let api = Arc::new(Api::new(cluster.clone()));
+    let caller = Caller::anonymous(&[]);
     config.app_data(authenticator.clone());
     let site = Rc::new(Site { cluster, authenticator, requests: Rc::default() });
     let reads = web::scope("")
@@ -66,7 +67,7 @@ impl Site {
         api: Next<BoxBody>,
     ) -> actix_web::Result<ServiceResponse> {
         // The ingress sets this header, whatever the client sends.
-        let client = text(request.headers(), "x-real-ip").and_then(|it| it.parse().ok());
+        let client = text(request.headers(), "x-real-ip").and_then(|address| address.parse().ok());
         let connection = self.requests.admit(client.unwrap_or(Ipv4Addr::LOCALHOST.into()));
         request.extensions_mut().insert(connection.clone());
         tokio::select! {
@@ -81,7 +82,7 @@ impl Site {
         api: Next<BoxBody>,
     ) -> actix_web::Result<ServiceResponse> {
         let mut response = match self.answer(&mut request).await.transpose() {
-            Some(own) => request.into_response(own.unwrap_or_else(|it| it.error_response())),
+            Some(own) => request.into_response(own.unwrap_or_else(|error| error.error_response())),
             None => api.call(request).await?,
         };
         let headers = response.headers_mut();
@@ -98,12 +99,18 @@ impl Site {
     async fn answer(&self, request: &mut ServiceRequest) -> ApiResult<Option<HttpResponse>> {
         let (http, payload) = request.parts_mut();
         let origin = self.origin(http.headers())?;
-        let (method, path, headers) = (http.method().as_str(), http.path(), http.headers());
+        let method = http.method().as_str();
+        let path = http.path();
+        let headers = http.headers();
         if let Some(response) = page(http) {
             return Ok(Some(response));
         }
-        let (marker, fetch_site) = (text(headers, MARKER), text(headers, "sec-fetch-site"));
-        Provenance { marker, origin: text(headers, "origin"), fetch_site }.check(&origin)?;
+        let provenance = Provenance {
+            marker: text(headers, MARKER),
+            origin: text(headers, "origin"),
+            fetch_site: text(headers, "sec-fetch-site"),
+        };
+        provenance.check(&origin)?;
         match (method, path) {
             ("GET", "/login") => Ok(Some(login::reply(None))),
             ("POST", "/login") => login::log_in(self, http, payload).await.map(Some),
@@ -118,7 +125,8 @@ impl Site {
 
     /// Returns the page's origin, if the request is for the dashboard's domain.
     fn origin(&self, headers: &HeaderMap) -> Result<String, Fault> {
-        let (state, host) = (self.cluster.states.unfiltered(), text(headers, "host"));
+        let state = self.cluster.states.unfiltered();
+        let host = text(headers, "host");
         // The ingress can listen on any port.
         let name = host.and_then(|host| host.split(':').next());
         check_host(name, state.dashboard_domain().as_slice())?;
@@ -128,16 +136,18 @@ impl Site {
 
 /// Returns the file of the page that a request asks for. The files hold nothing about the cluster.
 fn page(http: &HttpRequest) -> Option<HttpResponse> {
-    let file =
-        file(http.path()).filter(|_| matches!(*http.method(), Method::GET | Method::HEAD))?;
+    if !matches!(*http.method(), Method::GET | Method::HEAD) {
+        return None;
+    }
+    let file = file(http.path())?;
     let is_cached = file.is_cached(text(http.headers(), "if-none-match"));
     let mut response = if is_cached { HttpResponse::NotModified() } else { HttpResponse::Ok() };
     response.insert_header((header::ETAG, file.etag));
     response.insert_header((header::CACHE_CONTROL, FILE_CACHING));
-    Some(match is_cached {
-        true => response.finish(),
-        false => response.content_type(file.media_type).body(file.bytes),
-    })
+    if is_cached {
+        return Some(response.finish());
+    }
+    Some(response.content_type(file.media_type).body(file.bytes))
 }
 
 /// Returns the value of a header. One that is not text counts as empty, and not as absent.

@@ -117,20 +117,23 @@ impl Handle for DeleteDeployment {
         let prepare = async {
             let state = api.state()?;
             // A retry without a receipt is recognised by its command, even if the deployment is gone.
-            let deployment = match state.requests.contains_key(&request.id) {
-                true => DeploymentName::new(name.as_str()),
-                false => find_deployment(&state, &name)?,
+            let deployment = if state.requests.contains_key(&request.id) {
+                DeploymentName::new(name.as_str())
+            } else {
+                find_deployment(&state, &name)?
             };
-            let held =
-                state.volumes.values().filter(|it| query.volumes && it.deployment == deployment);
+            let held = state
+                .volumes
+                .values()
+                .filter(|volume| query.volumes && volume.deployment == deployment);
             let (kept, removed): (Vec<_>, Vec<_>) =
-                held.map(|it| volumes::view(&state, it)).partition(|it| it.adopted);
+                held.map(|volume| volumes::view(&state, volume)).partition(|volume| volume.adopted);
             let current = state.current(&deployment);
-            let closed = current.map(|it| state.closed_routes(&it.spec, None, &|_| true));
+            let closed = current.map(|record| state.closed_routes(&record.spec, None, &|_| true));
             let view = DeletedView {
                 deployment: deployment.to_string(),
                 deleted: true,
-                volumes_removed: removed.into_iter().map(|it| it.name).collect(),
+                volumes_removed: removed.into_iter().map(|volume| volume.name).collect(),
                 volumes_kept: kept,
                 warnings: closed.unwrap_or_default(),
             };
@@ -270,11 +273,11 @@ pub(crate) fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
 fn audited_user(state: &State, record: &RevisionRecord) -> Option<String> {
     let is_cause = |event: &&AuditEvent| match event.kind {
         AuditType::Apply | AuditType::Rollback => {
-            event.payload.get("deployment").is_some_and(|it| it == record.spec.name.as_str())
+            event.payload.get("deployment").is_some_and(|name| name == record.spec.name.as_str())
         }
         AuditType::SecretWrite | AuditType::ConfigWrite => true,
         _ => false,
     };
-    let events = state.audit().filter(|it| it.ts == record.applied_at);
+    let events = state.audit().filter(|event| event.ts == record.applied_at);
     events.filter(is_cause).find_map(|event| event.payload.get("os_user").cloned())
 }

@@ -47,9 +47,11 @@ impl Router<'_> {
             Method::Post => web::post(),
             Method::Delete => web::delete(),
         };
-        let (api, caller) = (self.api.clone(), self.caller.clone());
+        let api = self.api.clone();
+        let caller = self.caller.clone();
         let handler = move |http: HttpRequest, payload| {
-            let (api, caller) = (api.clone(), caller.clone());
+            let api = api.clone();
+            let caller = caller.clone();
             let timing = Timing::start(route);
             async move {
                 let (request, context) = accept(route, caller, &http, payload).await?;
@@ -69,9 +71,11 @@ fn dispatch<E: Handle>(
     http: HttpRequest,
 ) -> LocalBoxFuture<'static, Response> {
     Box::pin(async move {
-        let (call, rights) = (E::decode(request)?, context.caller.rights.clone());
+        let call = E::decode(request)?;
+        let rights = context.caller.rights.clone();
         check_subject(&context.caller, E::ROUTE.access, call.subject(), &api.states)?;
-        let output = call.handle(api, context).await.map_err(|it| confine_error(&rights, it))?;
+        let output =
+            call.handle(api, context).await.map_err(|error| confine_error(&rights, error))?;
         Ok(E::Reply::respond(output, E::ROUTE, &http))
     })
 }
@@ -90,9 +94,10 @@ async fn accept(
     check_class(&caller, route)?;
     let context = RequestContext::of(caller, route, http)?;
     let read = async {
-        match route.is_session {
-            true => read_first_line(payload, http).await,
-            false => read_body(payload, BODY_MAX).await,
+        if route.is_session {
+            read_first_line(payload, http).await
+        } else {
+            read_body(payload, BODY_MAX).await
         }
     };
     let body = match route.method {

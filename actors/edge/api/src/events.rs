@@ -46,7 +46,8 @@ impl Handle for ListEvents {
 }
 
 fn require_level(state: &State) -> Result<(), Fault> {
-    let (needed, level) = (level::EVENTS, state.feature_level());
+    let needed = level::EVENTS;
+    let level = state.feature_level();
     if level >= needed {
         return Ok(());
     }
@@ -70,7 +71,8 @@ impl Reader {
     fn new(query: EventsQuery, rights: Rights) -> Result<Reader, Fault> {
         let after = query.after.as_deref().map(str::parse).transpose();
         let after = after.map_err(|message: String| Fault::new(ErrorCode::Usage, message))?;
-        let kinds = query.kinds.iter().flat_map(|it| it.split(',')).filter(|it| !it.is_empty());
+        let kinds =
+            query.kinds.iter().flat_map(|list| list.split(',')).filter(|kind| !kind.is_empty());
         let kinds = kinds.map(parse_type).collect::<Result<_, _>>()?;
         Ok(Reader { rights, target: query.target, kinds, since: query.since.map(WallMs), after })
     }
@@ -80,7 +82,7 @@ impl Reader {
         let state = api.states.unfiltered();
         let Some(after) = self.after else {
             let is_known = state.events.values().any(|event| self.concerns(event));
-            if let Some(target) = self.target.as_ref().filter(|_| !is_known) {
+            if !is_known && let Some(target) = &self.target {
                 Target::parse(&*api.state()?, target)?;
             }
             return Ok(());
@@ -98,12 +100,15 @@ impl Reader {
 
     /// Returns the next page of the whole state, and advances.
     fn read(&mut self, state: &State, stale: Option<Fault>) -> EventPage {
-        let (gap, after) = (self.gap(state), self.after.unwrap_or_default());
+        let gap = self.gap(state);
+        let after = self.after.unwrap_or_default();
         // Later pages are not filtered by time, because the caller's clock may be ahead.
         let since = self.since.take().unwrap_or_default();
-        let later = state.events.range((Excluded(after), Unbounded)).map(|(_, it)| it.as_ref());
-        let events = later.filter(|it| it.ts >= since && self.concerns(it));
-        let events = events.filter(|it| self.kinds.is_empty() || self.kinds.contains(&it.kind));
+        let later =
+            state.events.range((Excluded(after), Unbounded)).map(|(_, event)| event.as_ref());
+        let events = later.filter(|event| event.ts >= since && self.concerns(event));
+        let events =
+            events.filter(|event| self.kinds.is_empty() || self.kinds.contains(&event.kind));
         let events = events.map(|event| EventView::from(&state.shown_event(&self.rights, event)));
         let events = events.collect();
         let position = self.after.insert(after.max(newest(state))).to_string();
@@ -118,12 +123,15 @@ impl Reader {
         let is_target = |target: &str| match target.split_once('/') {
             Some((name, service)) => {
                 deployment.as_str() == name
-                    && event.service.as_ref().is_some_and(|it| it.as_str() == service)
+                    && event.service.as_ref().is_some_and(|name| name.as_str() == service)
             }
             None => {
                 deployment.as_str() == target
-                    || event.replica.as_ref().is_some_and(|it| it.as_str() == target)
-                    || event.instance.as_ref().is_some_and(|it| it.to_string() == target)
+                    || event.replica.as_ref().is_some_and(|replica| replica.as_str() == target)
+                    || event
+                        .instance
+                        .as_ref()
+                        .is_some_and(|instance| instance.to_string() == target)
             }
         };
         self.rights.reads(deployment) && self.target.as_deref().is_none_or(is_target)

@@ -18,8 +18,9 @@ pub(crate) async fn collect_writes(cluster: &Cluster, deployment: Option<&Deploy
 /// Returns the files, secrets and configs that a revision mounts.
 pub(crate) fn mounted(state: &State, spec: &DeploymentSpec) -> Vec<MountedFileView> {
     let views = spec.files().map(|file| {
-        let object = file.source.external().and_then(|it| state.resolve_object(&spec.name, it));
-        let (name, newest) = (file.source.to_string(), object.map(|it| it.content.clone()));
+        let object = file.source.external().and_then(|name| state.resolve_object(&spec.name, name));
+        let name = file.source.to_string();
+        let newest = object.map(|object| object.content.clone());
         (name.clone(), MountedFileView { name, content: file.content.clone(), newest })
     });
     views.collect::<BTreeMap<_, _>>().into_values().collect()
@@ -27,12 +28,12 @@ pub(crate) fn mounted(state: &State, spec: &DeploymentSpec) -> Vec<MountedFileVi
 
 /// Returns the written files of one deployment, or of all that exist.
 pub(crate) fn written(state: &State, of: Option<&DeploymentName>) -> Vec<WrittenFileRow> {
-    let copies = state.written_files().filter(|it| {
-        of.map_or(state.deployments.contains_key(&it.deployment), |name| it.deployment == *name)
+    let copies = state.written_files().filter(|copy| {
+        of.map_or(state.deployments.contains_key(&copy.deployment), |name| copy.deployment == *name)
     });
     let rows = copies.map(|copy| {
         let users = state.users_of_file(copy).chain(state.stopped_users(copy));
-        let users = users.map(|it| it.id.replica.to_string());
+        let users = users.map(|instance| instance.id.replica.to_string());
         WrittenFileRow {
             deployment: copy.deployment.to_string(),
             path: copy.key.clone(),

@@ -22,9 +22,10 @@ impl Handle for GetHealth {
 impl Handle for GetReadiness {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Bytes> {
         // Anyone may ask, so every cause has the same answer.
-        match api.require_member().is_ok() && api.missing_leader().is_none() {
-            true => Ok(HEALTHY.into()),
-            false => Err(Fault::new(ErrorCode::NoLeader, "this node is not ready").into()),
+        if api.require_member().is_ok() && api.missing_leader().is_none() {
+            Ok(HEALTHY.into())
+        } else {
+            Err(Fault::new(ErrorCode::NoLeader, "this node is not ready").into())
         }
     }
 }

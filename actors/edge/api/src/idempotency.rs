@@ -53,7 +53,7 @@ impl Cluster {
             let (command, response) = prepare.await?;
             // Older members would drop the receipt, and their state hash would differ.
             let is_stored = self.state()?.feature_level() >= level::RECEIPTS;
-            let receipt = receipt(request, &response).filter(|_| is_stored);
+            let receipt = if is_stored { receipt(request, &response) } else { None };
             let envelope = Envelope { receipt, ..self.envelope(request, command) };
             Ok((self.commit(request.trace, envelope).await?, response))
         };
@@ -76,7 +76,8 @@ impl Cluster {
 
     fn simulate(&self, command: &Command) -> ApiResult<(State, Result<Reply, Fault>)> {
         let mut state = State::clone(&*self.unfiltered().state()?);
-        let (index, request) = (state.applied_index + 1, RequestContext::new(Caller::local())?);
+        let index = state.applied_index + 1;
+        let request = RequestContext::new(Caller::local())?;
         let envelope = self.envelope(&request, command.clone());
         let result = jaco_state::apply(&mut state, index, &envelope).result;
         Ok((state, result))
@@ -88,8 +89,10 @@ impl Cluster {
     ) -> ApiResult<Option<(Reply, T)>> {
         let state = self.state()?;
         // The state drops old records only when it applies the next command.
-        let record = state.requests.get(&request.id).filter(|it| it.is_kept(self.now()));
-        let Some((record, first)) = record.and_then(|it| Some((it, it.receipt.as_ref()?))) else {
+        let record = state.requests.get(&request.id).filter(|record| record.is_kept(self.now()));
+        let Some((record, first)) =
+            record.and_then(|record| Some((record, record.receipt.as_ref()?)))
+        else {
             return Ok(None);
         };
         let response = recorded(request, first)?;

@@ -20,7 +20,7 @@ impl Handle for ListImages {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<ImageView>> {
         let state = api.state()?;
         let mut rows = stream::iter(state.images.values())
-            .map(|it| views(&api, it))
+            .map(|image| views(&api, image))
             .buffered(AT_ONCE)
             .try_concat()
             .await?;
@@ -34,7 +34,8 @@ impl Handle for PushImage {
         api.require_member()?;
         let request = request.with_body(&self.body);
         let prepare = async {
-            let (images, mut rows) = (&api.images, Vec::new());
+            let images = &api.images;
+            let mut rows = Vec::new();
             let stored = match self.body {
                 PushRequest::Engine { reference, id } => {
                     vec![images.push(&reference, id.as_deref()).await?]
@@ -61,7 +62,8 @@ impl Handle for PushImage {
 
 impl Handle for RemoveImage {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PrunedView> {
-        let (state, name) = (api.state()?, self.name);
+        let state = api.state()?;
+        let name = self.name;
         let prepare = async {
             let Some(image) = state.image_by_reference(&name) else {
                 let message = format!("the cluster stores no image {name}");
@@ -78,7 +80,8 @@ impl Handle for RemoveImage {
 
 impl Handle for PruneImages {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<PrunedView> {
-        let (state, params) = (api.state()?, self.body);
+        let state = api.state()?;
+        let params = self.body;
         let unused =
             state.unused_images(WallMs(params.before.unwrap_or(u64::MAX)), params.all_unused);
         let view = pruned(&state, unused.clone());
@@ -93,24 +96,25 @@ impl Handle for PruneImages {
 
 fn pruned(before: &State, removed: Vec<String>) -> PrunedView {
     let images = removed.iter().filter_map(|digest| before.images.get(digest));
-    PrunedView { freed_bytes: images.map(|it| it.size).sum(), removed }
+    PrunedView { freed_bytes: images.map(|image| image.size).sum(), removed }
 }
 
 /// Lets the nodes free the space of removed images soon, and responds.
 async fn release(api: &Api, before: &State, view: PrunedView) -> ApiResult<PrunedView> {
     let images = view.removed.iter().filter_map(|digest| before.images.get(digest));
-    api.images.release(images.map(|it| it.content.clone()).collect()).await;
+    api.images.release(images.map(|image| image.content.clone()).collect()).await;
     Ok(view)
 }
 
 async fn views(api: &Api, image: &StoredImage) -> ApiResult<Vec<ImageView>> {
-    let (state, holders) = (api.state()?, api.content.holders(&image.content).await);
-    let mut nodes: Vec<_> = holders.iter().map(|it| jaco_state::host_of(&state, it)).collect();
+    let state = api.state()?;
+    let holders = api.content.holders(&image.content).await;
+    let mut nodes: Vec<_> = holders.iter().map(|node| jaco_state::host_of(&state, node)).collect();
     nodes.sort();
     let names = image
         .references
         .iter()
-        .map(|it| familiar(it))
+        .map(|reference| familiar(reference))
         .chain(image.references.is_empty().then_some("<none>"));
     let view = |name: &str| ImageView {
         reference: name.to_owned(),

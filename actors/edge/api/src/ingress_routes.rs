@@ -26,7 +26,8 @@ impl Handle for ListRoutes {
 
 impl Handle for GetRoute {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<RouteView> {
-        let (state, domain) = (api.state()?, self.domain);
+        let state = api.state()?;
+        let domain = self.domain;
         let mut all = routed(&state, None);
         all.retain(|(_, route)| route.domain == domain);
         if all.is_empty() {
@@ -60,34 +61,42 @@ pub(crate) fn rows(state: &State, of: Option<&DeploymentName>) -> Vec<RouteRow> 
 fn routed<'a>(state: &'a State, of: Option<&DeploymentName>) -> Vec<DeploymentRoute<'a>> {
     let names = state.deployments.keys().filter(|name| of.is_none_or(|of| of == *name));
     let specs = names.filter_map(|name| state.current(name)).map(|record| &*record.spec);
-    let specs = specs.chain(state.dashboard().filter(|_| of.is_none()));
+    let dashboard = if of.is_none() { state.dashboard() } else { None };
+    let specs = specs.chain(dashboard);
     let mut all: Vec<_> =
         specs.flat_map(|spec| spec.routes.iter().map(move |route| (spec, route))).collect();
     all.sort_by(|(_, a), (_, b)| (&a.domain, &a.path).cmp(&(&b.domain, &b.path)));
     all
 }
 
+/// Counts the nodes that serve the dashboard. Each one serves it itself.
+fn dashboard_servers(state: &State) -> usize {
+    if dashboard_setting(state) == Some(false) {
+        return 0;
+    }
+    state.nodes.values().filter(|node| node.status != NodeStatus::Down).count()
+}
+
 fn row(state: &State, spec: &DeploymentSpec, route: &RouteSpec) -> RouteRow {
     let upstreams = upstreams(state, spec, route);
-    let is_ready = |one: &&&Instance| jaco_state::assess_instance(state, one).0.is_ready();
+    let is_ready =
+        |instance: &&&Instance| jaco_state::assess_instance(state, instance).0.is_ready();
     let auth = route.options.forward_auth.as_deref();
-    let (ready, total) = match spec.is_dashboard() {
-        true if dashboard_setting(state) == Some(false) => (0, state.nodes.len()),
-        // Each node serves the dashboard itself.
-        true => {
-            let up = state.nodes.values().filter(|node| node.status != NodeStatus::Down);
-            (up.count(), state.nodes.len())
-        }
-        false if auth.is_some_and(|it| state.lacks_auth_service(spec, it)) => (0, upstreams.len()),
-        false => (upstreams.iter().filter(is_ready).count(), upstreams.len()),
+    let (ready, total) = if spec.is_dashboard() {
+        (dashboard_servers(state), state.nodes.len())
+    } else if auth.is_some_and(|auth| state.lacks_auth_service(spec, auth)) {
+        (0, upstreams.len())
+    } else {
+        (upstreams.iter().filter(is_ready).count(), upstreams.len())
     };
+    let port = route.target.as_ref().map(|target| target.port);
     RouteRow {
         domain: route.domain.clone(),
         path: route.path.clone(),
         path_match: PathMatch::from(&route.options),
         deployment: spec.name.to_string(),
         service: route.target.as_ref().map(|target| target.service.to_string()).unwrap_or_default(),
-        port: route.target.as_ref().map(|target| target.port).filter(|_| !spec.is_dashboard()),
+        port: if spec.is_dashboard() { None } else { port },
         tls: tls(&route.tls).to_owned(),
         strip_path: route.options.strip_path,
         guards: route.options.guards().map(str::to_owned).collect(),

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 impl Handle for ResetKeys {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ResetKeysView> {
-        let (state, store) = (api.read(true).await?, &api.content);
+        let state = api.read(true).await?;
+        let store = &api.content;
         let view = ResetKeysView {
             reset: !self.body.dry_run,
             lost: Vec::from_iter(state.content_names(|_| true)),

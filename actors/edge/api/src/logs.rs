@@ -44,8 +44,10 @@ impl Handle for GetLogs {
         let items = futures_util::stream::unfold(Some(items), move |items| async move {
             let mut items = items?;
             let item = items.next().await?;
-            let is_refused =
-                matches!(&item, LogItem::Failed(it) if it.error.code == ErrorCode::TooManyRequests);
+            let is_refused = match &item {
+                LogItem::Failed(failure) => failure.error.code == ErrorCode::TooManyRequests,
+                _ => false,
+            };
             Some((item, (!(follow && is_refused)).then_some(items)))
         });
         Ok(items.boxed_local())
@@ -91,10 +93,12 @@ async fn open(
     };
     let may_wait = request.follow && (roster.is_resumed || !roster.is_exhausted());
     if !may_wait && !roster.has_container(&state) {
-        let what = match (request.previous, roster.has_only_ended_runs(&state)) {
-            (true, _) => "no ended container",
-            (false, true) => "no log, because it was never started",
-            (false, false) => "no container yet",
+        let what = if request.previous {
+            "no ended container"
+        } else if roster.has_only_ended_runs(&state) {
+            "no log, because it was never started"
+        } else {
+            "no container yet"
         };
         let name = request.targets.join(", ");
         return Err(not_found("container", &name, format!("{name} has {what}")).into());

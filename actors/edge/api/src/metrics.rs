@@ -19,7 +19,8 @@ static SCRAPES: Semaphore = Semaphore::const_new(1);
 
 impl Handle for GetMetrics {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Bytes> {
-        let (backend, permit) = (api.backend.clone(), SCRAPES.acquire().await);
+        let backend = api.backend.clone();
+        let permit = SCRAPES.acquire().await;
         let (text, _) = web::block(move || (backend.metrics(), permit)).await.map_err(|_| {
             Fault::new(ErrorCode::Internal, "the scrape has hit a bug; see the daemon's log")
         })?;
@@ -27,9 +28,10 @@ impl Handle for GetMetrics {
             Fault::new(ErrorCode::NotFound, "metrics are switched off (`metrics.enabled`)")
                 .with("kind", "call")
         })?;
-        Ok(match request.caller.rights.reads_all() {
-            true => text.into(),
-            false => series_of(&api.states.current(), &text).into(),
+        Ok(if request.caller.rights.reads_all() {
+            text.into()
+        } else {
+            series_of(&api.states.current(), &text).into()
         })
     }
 }
@@ -42,7 +44,8 @@ pub(crate) fn series_of(state: &State, text: &str) -> String {
     let is_kept = |line: &&str| match deployment_of(line) {
         Some(name) => state.deployments.contains_key(name),
         None => {
-            line.starts_with('#') || label(line, "domain").is_some_and(|it| domains.contains(it))
+            line.starts_with('#')
+                || label(line, "domain").is_some_and(|domain| domains.contains(domain))
         }
     };
     text.split_inclusive('\n').filter(is_kept).collect()
@@ -71,7 +74,8 @@ impl Timing {
     pub(crate) fn record(self, response: &ApiResult<HttpResponse>) {
         let Timing(route, stopwatch) = self;
         let method = format!("{} {}", route.method.as_str(), route.path);
-        let status = response.as_ref().map_or_else(|it| it.status_code(), HttpResponse::status);
+        let status =
+            response.as_ref().map_or_else(|error| error.status_code(), HttpResponse::status);
         let labels = [("method", method), ("code", status.as_str().to_owned())];
         metrics::histogram!("jaco_rpc_seconds", &labels).record(stopwatch.elapsed());
     }

@@ -52,7 +52,8 @@ impl Handle for CreateClusterNetwork {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ClusterNetworkView> {
         let prepare = async {
             let command = ResourceChange::CreateNetwork(self.body.clone()).into();
-            let view = views(&api.preview(&command)?).find(|it| it.name == self.body.name);
+            let view =
+                views(&api.preview(&command)?).find(|network| network.name == self.body.name);
             Ok((command, view))
         };
         let (_, view) = api.write(&request.with_body(&self.body), prepare).await?;

@@ -60,9 +60,10 @@ impl Handle for IssueJoinToken {
             return Err(invalid_field("ttl", "range", message).into());
         }
         // Without a receipt, a retry cannot find the first token, and gets a new one.
-        let request = match api.state()?.feature_level() >= level::RECEIPTS {
-            true => request.with_body(&self.body),
-            false => RequestContext::new(request.caller)?,
+        let request = if api.state()?.feature_level() >= level::RECEIPTS {
+            request.with_body(&self.body)
+        } else {
+            RequestContext::new(request.caller)?
         };
         let prepare = async {
             let seed = random_id()?;
@@ -98,10 +99,11 @@ impl Handle for RemoveNode {
             }
             // Receipts of earlier releases have `null` here.
             let copies = Some(crate::volume_copies::retired_on(&*api.state()?, &node));
-            Ok((Command::RemoveNode { node, leaving }, copies.filter(|it| !it.is_empty())))
+            Ok((Command::RemoveNode { node, leaving }, copies.filter(|copies| !copies.is_empty())))
         };
         let (_, copies) = api.write(&request.with_body(&self.body), prepare).await?;
-        let (host, abandoned_copies) = (self.name, copies.unwrap_or_default());
+        let host = self.name;
+        let abandoned_copies = copies.unwrap_or_default();
         Ok(RemovedNodeView { hostname: host.clone(), host, removed: false, abandoned_copies })
     }
 }
@@ -172,7 +174,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
     let mut labels = facts.labels.clone();
     labels.extend(node.labels.clone());
     let flapping_until = node.steadiness.damped_until(state.cluster_time());
-    let replicas = state.unfinished_on(&node.id).filter(|it| it.run.is_none());
+    let replicas = state.unfinished_on(&node.id).filter(|instance| instance.run.is_none());
     let mesh_ip = node.mesh_address.map(|address| address.to_string()).unwrap_or_default();
     NodeView {
         host: node.name.to_string(),

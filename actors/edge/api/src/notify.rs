@@ -15,7 +15,8 @@ const SETUP_HINT: &str =
 
 impl Handle for TestChannels {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ChannelTestView> {
-        let (state, only) = (api.state()?, self.body.channel.as_deref());
+        let state = api.state()?;
+        let only = self.body.channel.as_deref();
         let Membership::Member { node: me, .. } = api.membership.borrow().clone() else {
             return Err(catching_up());
         };
@@ -63,7 +64,9 @@ fn differences<'a>(
         match (own.get(name), theirs.get(name)) {
             (_, None) => Some(format!("lacks channel {name}")),
             (None, _) => Some(format!("has the additional channel {name}")),
-            (_, Some(it)) if it.is_empty() => Some(format!("cannot read a file of channel {name}")),
+            (_, Some(text)) if text.is_empty() => {
+                Some(format!("cannot read a file of channel {name}"))
+            }
             // The test itself reports a file that this node cannot read.
             (Some(own), Some(theirs)) if own.is_empty() || own == theirs => None,
             _ => Some(format!("has other settings for channel {name}")),

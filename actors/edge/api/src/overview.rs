@@ -83,7 +83,8 @@ struct Watch {
 
 impl Watch {
     fn new(api: Arc<Api>) -> Watch {
-        let (states, contact) = (api.states.clone(), contact(&api));
+        let states = api.states.clone();
+        let contact = contact(&api);
         Watch { api, states, contact, sent: Bytes::new(), sent_at: Instant::now() }
     }
 
@@ -133,18 +134,19 @@ fn overview(api: &Api, state: Arc<State>) -> OverviewView {
         jaco_why::problems(&api.with_own_defects(state.clone()), api.backend.cluster_time());
     let (state, stale) = api.shown(state);
     let (me, leader) = match api.membership.borrow().clone() {
-        Membership::Member { node, leader } => (Some(node), leader.filter(|_| stale.is_none())),
+        Membership::Member { node, leader } if stale.is_none() => (Some(node), leader),
+        Membership::Member { node, .. } => (Some(node), None),
         _ => (None, None),
     };
     let host = me.map(|me| jaco_state::host_of(&state, &me)).unwrap_or_default();
     let contacts = api.backend.peer_reachability();
-    if stale.as_ref().is_some_and(|it| it.code == ErrorCode::QuorumLost) {
+    if stale.as_ref().is_some_and(|fault| fault.code == ErrorCode::QuorumLost) {
         problems.insert(0, jaco_why::no_leader(&state, &host, &contacts.suspects));
     }
     let mut nodes = Vec::new();
     for node in state.nodes.values() {
         let name = node.name.to_string();
-        let at = nodes.partition_point(|it: &OverviewNode| it.name < name);
+        let at = nodes.partition_point(|node: &OverviewNode| node.name < name);
         let is_leader = leader.as_ref() == Some(&node.id);
         let mut conditions = nodes::conditions(&state, node, &contacts);
         if !node.schedulable && node.drain.is_none() {
@@ -153,18 +155,20 @@ fn overview(api: &Api, state: Arc<State>) -> OverviewView {
         nodes.insert(at, OverviewNode { name, status: node.status.into(), is_leader, conditions });
     }
     OverviewView {
-        cluster: state.cluster.as_ref().map(|it| it.name.clone()).unwrap_or_default(),
+        cluster: state.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),
         node: host,
         warnings: Vec::from_iter(stale),
         problems,
-        deployments: state.deployments.values().map(|it| deployment(&state, it)).collect(),
+        deployments: state.deployments.values().map(|stored| deployment(&state, stored)).collect(),
         nodes,
     }
 }
 
 fn deployment(state: &State, deployment: &Deployment) -> OverviewDeployment {
-    let specs =
-        state.current(&deployment.name).into_iter().flat_map(|it| it.spec.services.values());
+    let specs = state
+        .current(&deployment.name)
+        .into_iter()
+        .flat_map(|record| record.spec.services.values());
     let mut services = Vec::from_iter(specs.map(|spec| OverviewService {
         name: spec.name.to_string(),
         image: spec.container.image.clone(),
@@ -172,9 +176,9 @@ fn deployment(state: &State, deployment: &Deployment) -> OverviewDeployment {
         replicas: Vec::new(),
     }));
     for row in replicas::rows(state, Some(&Target::Deployment(deployment.name.clone())), false) {
-        let at = services.partition_point(|it| it.name < row.service);
+        let at = services.partition_point(|service| service.name < row.service);
         // A service that the current revision lacks is shown until its replicas are gone.
-        if services.get(at).is_none_or(|it| it.name != row.service) {
+        if services.get(at).is_none_or(|service| service.name != row.service) {
             let removed = OverviewService {
                 name: row.service,
                 image: row.image,
@@ -193,12 +197,16 @@ fn deployment(state: &State, deployment: &Deployment) -> OverviewDeployment {
             code: row.code,
         });
     }
-    let data = state.groups_of(&deployment.name).iter().map(|it| group(state, it)).collect();
+    let data = state
+        .groups_of(&deployment.name)
+        .iter()
+        .map(|data_group| group(state, data_group))
+        .collect();
     OverviewDeployment { status: deployment_row(state, deployment), services, data }
 }
 
 fn group(state: &State, group: &DataGroup) -> OverviewGroup {
-    let last = state.data_groups.get(&group.key).and_then(|it| it.last_backup.as_ref());
+    let last = state.data_groups.get(&group.key).and_then(|record| record.last_backup.as_ref());
     let operation = state.open_operation(&group.key);
     let parts = group.parts.iter().map(|(part, _)| match &part.kind {
         PartKind::Volume(key) => key.clone(),
@@ -207,10 +215,10 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
     OverviewGroup {
         name: group.key.to_string(),
         parts: parts.collect(),
-        target: group.backup.as_ref().map(|it| it.to.clone()),
-        last_backup: last.map(|it| it.time.to_string()),
-        last_size: last.map(|it| it.size),
-        next_backup: state.next_backup(group).map(|it| it.to_string()),
+        target: group.backup.as_ref().map(|backup| backup.to.clone()),
+        last_backup: last.map(|backup| backup.time.to_string()),
+        last_size: last.map(|backup| backup.size),
+        next_backup: state.next_backup(group).map(|time| time.to_string()),
         operation: operation.map(|operation| OperationKind::from(&operation.work)),
         phase: operation.map(|operation| operation.phase.into()),
     }

@@ -18,7 +18,8 @@ pub(crate) fn service_progress(
 ) -> Vec<ServiceProgress> {
     let Some(deployment) = state.deployments.get(goal.deployment) else { return Vec::new() };
     let progress = |service: &ServiceSpec| {
-        let (name, wanted) = (service.name.to_string(), wanted_count(state, deployment, service));
+        let name = service.name.to_string();
+        let wanted = wanted_count(state, deployment, service);
         let mut view = ServiceProgress { name, wanted, ..ServiceProgress::default() };
         let mut doing: BTreeMap<String, u32> = BTreeMap::new();
         let replicas = goal.replicas(state, service);
@@ -28,7 +29,9 @@ pub(crate) fn service_progress(
         view.doing.extend(waiver.or(is_scheduled.then_some("scheduled")).map(str::to_owned));
         view.completed = waiver.is_none()
             && !replicas.is_empty()
-            && replicas.iter().all(|it| it.is_done() && it.verdict == Verdict::Finished);
+            && replicas
+                .iter()
+                .all(|replica| replica.is_done() && replica.verdict == Verdict::Finished);
         for replica in replicas {
             if waiver.is_some() && replica.is_done() && !replica.state.has_ended() {
                 *doing.entry(activity(api, state, &replica)).or_default() += 1;
@@ -57,7 +60,8 @@ fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
         }
         Some(instance) => instance,
     };
-    let successor = state.instances_of(&shown.id.replica).last().filter(|it| it.id > shown.id);
+    let successor =
+        state.instances_of(&shown.id.replica).last().filter(|instance| instance.id > shown.id);
     let instance = match (successor, &assessed.replacement) {
         (Some(successor), Some(_)) => successor,
         (None, Some(next)) if assessed.verdict.is_available() || next.obstacle().is_some() => {

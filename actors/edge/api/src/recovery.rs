@@ -31,7 +31,8 @@ impl Handle for TakeBackup {
         let (view, parts) = api.backend.backup(self.body).await?;
         // An error ends the response, so only a whole backup gets here.
         let record = stream::iter([view.clone()]).filter_map(move |view| {
-            let (api, request) = (api.clone(), request.clone());
+            let api = api.clone();
+            let request = request.clone();
             async move {
                 record(&api, &request, &view).await;
                 None
@@ -52,9 +53,13 @@ impl Handle for UploadBackup {
 
 /// Audits a whole backup, if the cluster can write. The backup is valid without the event.
 async fn record(api: &Api, request: &RequestContext, view: &BackupView) {
-    let is_known = api.state().is_ok_and(|it| it.feature_level() >= level::RECOVERY);
-    let Some(node) = own_node(api).filter(|_| is_known && !view.stale) else { return };
-    let (encrypted, complete) = (!view.recipients.is_empty(), view.missing_count == 0);
+    let is_known = api.state().is_ok_and(|state| state.feature_level() >= level::RECOVERY);
+    if !is_known || view.stale {
+        return;
+    }
+    let Some(node) = own_node(api) else { return };
+    let encrypted = !view.recipients.is_empty();
+    let complete = view.missing_count == 0;
     let command = Command::RecordBackup { node, index: view.snapshot_index, encrypted, complete };
     let _ = tokio::time::timeout(RECORD_TIMEOUT, api.propose_extra(request, command)).await;
 }
@@ -87,11 +92,14 @@ pub(crate) fn backup_rows(api: &Api, state: &State, caller: &Caller) -> Vec<Back
     let row = |node: &Arc<Node>| {
         let is_own = me.as_ref() == Some(&node.id);
         let schedule = if is_own { api.backend.backup_schedule() } else { node.backups.clone() }?;
-        let (host, last_success) = (node.name.to_string(), schedule.succeeded_at.map(rfc3339));
+        let host = node.name.to_string();
+        let last_success = schedule.succeeded_at.map(rfc3339);
         Some(BackupRow { host, schedule: schedule.cron, last_success, error: schedule.failure })
     };
-    let mut rows =
-        Vec::from_iter(state.nodes.values().filter(|_| caller.rights.reads_all()).filter_map(row));
+    if !caller.rights.reads_all() {
+        return Vec::new();
+    }
+    let mut rows = Vec::from_iter(state.nodes.values().filter_map(row));
     rows.sort_by(|a, b| a.host.cmp(&b.host));
     rows
 }

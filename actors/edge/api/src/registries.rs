@@ -16,14 +16,15 @@ const LOGIN_MAX: usize = 64 << 10;
 
 impl Handle for ListCredentials {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<CredentialView>> {
-        Ok(api.state()?.credentials.values().map(|it| view(it)).collect())
+        Ok(api.state()?.credentials.values().map(|credential| view(credential)).collect())
     }
 }
 
 impl Handle for StoreCredential {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<CredentialView> {
         api.require_member()?;
-        let (mut login, images) = (self.body, &api.images);
+        let mut login = self.body;
+        let images = &api.images;
         login.registry = registry_key(&login.registry);
         let invalid = |message| Err(Fault::new(ErrorCode::ValidationFailed, message).into());
         // The error does not quote the address, which may start with `user:password@`.

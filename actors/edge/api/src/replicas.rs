@@ -57,12 +57,12 @@ impl Handle for Restart {
             let state = api.state()?;
             let target = Target::parse(&state, &self.body.target)?;
             let deployment = target.deployment(&state).unwrap_or_else(|| "".into());
-            let (target, in_place) = (target.restart()?, self.body.in_place);
-            let command = Command::Restart { target, in_place };
+            let command =
+                Command::Restart { target: target.restart()?, in_place: self.body.in_place };
             let mut started = state.stopped_services(&deployment);
             if !started.is_empty() {
                 let after = api.preview(&command)?;
-                started.retain(|it| !after.is_stopped(&deployment, &it.as_str().into()));
+                started.retain(|service| !after.is_stopped(&deployment, &service.as_str().into()));
             }
             Ok((command, (deployment.to_string(), started)))
         };
@@ -89,18 +89,22 @@ fn matches(query: &ReplicasQuery, row: &ReplicaRow) -> bool {
 /// Lists the replicas of a target, sorted by deployment, service and slot.
 pub(crate) fn rows(state: &State, target: Option<&Target>, with_past: bool) -> Vec<ReplicaRow> {
     let mut replicas: Vec<_> = state.replicas.values().collect();
-    replicas.retain(|it| target.is_none_or(|t| t.contains(&it.deployment, &it.service, &it.id)));
-    replicas.sort_by_key(|&it| (&it.deployment, &it.service, &it.slot));
+    replicas.retain(|replica| {
+        target.is_none_or(|target| {
+            target.contains(&replica.deployment, &replica.service, &replica.id)
+        })
+    });
+    replicas.sort_by_key(|&replica| (&replica.deployment, &replica.service, &replica.slot));
     let mut rows = Vec::new();
     for replica in replicas {
         if with_past {
-            rows.extend(replica.past.iter().map(|it| instance_row(state, it)));
+            rows.extend(replica.past.iter().map(|instance| instance_row(state, instance)));
         }
         let mut instances = state.instances_of(&replica.id).peekable();
         if instances.peek().is_none() {
             rows.push(waiting_row(state, replica));
         }
-        rows.extend(instances.map(|it| instance_row(state, it)));
+        rows.extend(instances.map(|instance| instance_row(state, instance)));
     }
     rows
 }
@@ -110,7 +114,7 @@ fn detail(state: &State, replica: &Replica, instance: Option<&Instance>) -> Repl
         Some(instance) => instance_row(state, instance),
         None => waiting_row(state, replica),
     };
-    let rejected = replica.waiting.as_ref().filter(|_| instance.is_none());
+    let rejected = if instance.is_none() { replica.waiting.as_ref() } else { None };
     let history = instance.map(|instance| instance.status.history.as_slice()).unwrap_or_default();
     let past = replica.past.iter().rev();
     ReplicaDetail {
@@ -153,11 +157,12 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
     let status = &instance.status;
     let (shown, verdict) = assess_instance(state, instance);
     let slot = state.replicas.get(&instance.id.replica).map(|replica| assess(state, replica));
-    let slot = slot.filter(|it| it.instance.is_some_and(|shown| shown.id == instance.id));
+    let slot = slot.filter(|slot| slot.instance.is_some_and(|shown| shown.id == instance.id));
     // An instance without an error of its own shows the reason why it is not replaced.
     let fault = verdict.reason().or(status.fault.as_ref()).or_else(|| slot.as_ref()?.obstacle());
     let waived = waived(state, &instance.deployment, &instance.service, fault);
-    let (code, message, details) = reason(waived.as_ref().filter(|_| slot.is_some()).or(fault));
+    let shown_fault = if slot.is_some() { waived.as_ref().or(fault) } else { fault };
+    let (code, message, details) = reason(shown_fault);
     let ports = state.spec_of(instance).into_iter().flat_map(|spec| &spec.ports);
     // The time of a restart is reported only with the next change, so use that of the transition.
     let restarted =
@@ -191,7 +196,7 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
 /// The row of a slot that has no instance.
 fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
     let assessed = assess(state, replica);
-    let last = replica.past.last().and_then(|it| it.status.fault.as_ref());
+    let last = replica.past.last().and_then(|instance| instance.status.fault.as_ref());
     let waived = waived(state, &replica.deployment, &replica.service, last);
     let (code, message, details) = reason(assessed.verdict.reason().or(waived.as_ref()));
     let record = state.current(&replica.deployment);
@@ -219,7 +224,7 @@ fn waived(
     last: Option<&Fault>,
 ) -> Option<Fault> {
     let waiver = state.waiver(deployment, service)?;
-    let last = last.map(|it| format!("; its last run: {}", it.message)).unwrap_or_default();
+    let last = last.map(|fault| format!("; its last run: {}", fault.message)).unwrap_or_default();
     Some(Fault::new(ErrorCode::RunSkipped, format!("{waiver}{last}")))
 }
 

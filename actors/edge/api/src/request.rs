@@ -33,7 +33,7 @@ impl RequestContext {
         http: &HttpRequest,
     ) -> Result<RequestContext, Fault> {
         let is_write = route.method != Method::Get && route.access != Access::Documents;
-        let key = http.headers().get("Idempotency-Key").filter(|_| is_write);
+        let key = if is_write { http.headers().get("Idempotency-Key") } else { None };
         let trace = RequestTrace::of(http);
         let Some(key) = key else {
             return Ok(RequestContext { trace, ..RequestContext::new(caller)? });

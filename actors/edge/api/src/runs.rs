@@ -22,10 +22,11 @@ impl Handle for ListRuns {
         let (state, _) = api.shown(api.state()?);
         check_query(&state, &self.query)?;
         let runs = state.runs.values();
-        let runs = runs.filter(|it| is_selected(&self.query, &it.deployment, &it.service));
+        let runs = runs.filter(|run| is_selected(&self.query, &run.deployment, &run.service));
         let mut runs = Vec::from_iter(runs);
         runs.sort_by_key(|run| run.number);
-        let (now, mut next) = (api.backend.cluster_time(), BTreeMap::new());
+        let now = api.backend.cluster_time();
+        let mut next = BTreeMap::new();
         let views = runs.into_iter().map(|run| {
             let next_at = next.entry(run.schedule()).or_insert_with(|| next_time(&state, run, now));
             view(&state, run, next_at.clone())
@@ -79,7 +80,7 @@ pub(crate) fn unknown_run(state: &State, id: &str) -> Fault {
 
 /// Returns the id under which a node keeps the log of a run, also before it is placed.
 pub(crate) fn log_id(run: &Run) -> InstanceId {
-    let own = run.instance.clone().filter(|_| !run.in_replica);
+    let own = if run.in_replica { None } else { run.instance.clone() };
     own.unwrap_or_else(|| InstanceId { replica: run.id.as_str().into(), generation: Generation(1) })
 }
 
@@ -95,7 +96,11 @@ pub(crate) fn check_query(state: &State, query: &RunsQuery) -> Result<(), Fault>
     match state.runs_of(&(name.clone(), ServiceName::new(service))).next() {
         Some(_) => Ok(()),
         None => find_service(state, &name, service).map(drop).or_else(|unknown| {
-            state.current(&name).and_then(|it| it.spec.runnable(service)).map(drop).ok_or(unknown)
+            state
+                .current(&name)
+                .and_then(|record| record.spec.runnable(service))
+                .map(drop)
+                .ok_or(unknown)
         }),
     }
 }
@@ -105,8 +110,8 @@ pub(crate) fn is_selected(
     deployment: &DeploymentName,
     service: &ServiceName,
 ) -> bool {
-    query.deployment.as_deref().is_none_or(|it| it == deployment.as_str())
-        && query.service.as_deref().is_none_or(|it| it == service.as_str())
+    query.deployment.as_deref().is_none_or(|wanted| wanted == deployment.as_str())
+        && query.service.as_deref().is_none_or(|wanted| wanted == service.as_str())
 }
 
 fn next_time(state: &State, run: &Run, now: WallMs) -> Option<String> {
@@ -141,8 +146,8 @@ pub(crate) fn view(state: &State, run: &Run, next_at: Option<String>) -> RunView
         finished_at: run.finished_at.map(rfc3339),
         exit_code: run.exit_code,
         attempts: run.attempts,
-        code: fault.as_ref().map(|it| it.code.to_string()),
-        message: fault.map(|it| it.message),
+        code: fault.as_ref().map(|fault| fault.code.to_string()),
+        message: fault.map(|fault| fault.message),
         warnings: Vec::new(),
     }
 }

@@ -71,7 +71,8 @@ async fn pause(
         Ok((command(RunChange::Pause { schedules, paused }), ()))
     };
     api.write(&request.with_body(&body), prepare).await?;
-    let (state, now) = (api.state()?, api.backend.cluster_time());
+    let state = api.state()?;
+    let now = api.backend.cluster_time();
     let query = RunsQuery { deployment: Some(name), service: body.service };
     let named = current(&state, &query).filter(|(key, _)| has_name(key, body.name.as_deref()));
     Ok(named.map(|(key, schedule)| view(&state, &key, schedule, now)).collect())
@@ -92,11 +93,15 @@ fn select(
     if !named.is_empty() {
         return Ok(named);
     }
-    let owner = query.service.map_or(deployment.to_owned(), |it| format!("{deployment}/{it}"));
+    let owner =
+        query.service.map_or(deployment.to_owned(), |service| format!("{deployment}/{service}"));
     Err(match &wanted.name {
         Some(name) => {
             not_found("schedule", name, format!("{owner} has no schedule named \"{name}\""))
-                .suggesting(name, others.iter().map(|it| &*it.name).filter(|it| !it.is_empty()))
+                .suggesting(
+                    name,
+                    others.iter().map(|key| &*key.name).filter(|other| !other.is_empty()),
+                )
         }
         None => not_found("schedule", &owner, format!("{owner} has no schedule"))
             .with("hint", "`x-jaco.schedule` or `x-jaco.cron` gives a service one"),
@@ -143,7 +148,8 @@ fn current<'a>(
 fn of_spec(spec: &DeploymentSpec) -> impl Iterator<Item = (ScheduleKey, &Schedule)> {
     spec.services.values().flat_map(move |service| {
         service.schedules.iter().map(move |schedule| {
-            let (deployment, service) = (spec.name.clone(), service.name.clone());
+            let deployment = spec.name.clone();
+            let service = service.name.clone();
             (ScheduleKey { deployment, service, name: schedule.name.clone() }, schedule)
         })
     })
@@ -171,15 +177,17 @@ pub(crate) fn next_times(
     schedule: &Schedule,
     now: WallMs,
 ) -> Vec<String> {
-    match is_paused(state, key) || state.is_stopped(&key.deployment, &key.service) {
-        true => Vec::new(),
-        false => times_after(schedule, now),
+    if is_paused(state, key) || state.is_stopped(&key.deployment, &key.service) {
+        Vec::new()
+    } else {
+        times_after(schedule, now)
     }
 }
 
 fn times_after(schedule: &Schedule, now: WallMs) -> Vec<String> {
     let Some(timetable) = schedule.timetable() else { return Vec::new() };
-    let times = std::iter::successors(timetable.next_after(now), |it| timetable.next_after(*it));
+    let times =
+        std::iter::successors(timetable.next_after(now), |time| timetable.next_after(*time));
     times.take(TIMES_SHOWN).map(rfc3339).collect()
 }
 

@@ -88,12 +88,13 @@ fn key(kind: ObjectKind, name: String, query: ObjectQuery) -> ObjectKey {
 }
 
 fn list(api: &Api, kind: ObjectKind, query: ObjectQuery) -> ApiResult<Vec<ObjectView>> {
-    let (state, of) = (api.state()?, query.deployment);
+    let state = api.state()?;
+    let of = query.deployment;
     let listed = state
         .objects
         .values()
-        .filter(|it| it.key.kind == kind && (of.is_none() || it.key.deployment == of));
-    Ok(listed.map(|it| view(it, &state.object_users(it))).collect())
+        .filter(|object| object.key.kind == kind && (of.is_none() || object.key.deployment == of));
+    Ok(listed.map(|object| view(object, &state.object_users(object))).collect())
 }
 
 fn inspect(api: &Api, key: &ObjectKey) -> ApiResult<ObjectView> {

@@ -94,7 +94,7 @@ fn has_own_data(state: &State, instance: &Instance) -> bool {
     state.specs_of(instance).is_some_and(|(spec, service)| {
         service.container.mounts.iter().any(|mount| match &mount.kind {
             MountKind::Volume { volume, .. } => {
-                spec.volumes.get(volume).is_some_and(|it| it.per_replica)
+                spec.volumes.get(volume).is_some_and(|volume| volume.per_replica)
             }
             _ => false,
         })

@@ -75,12 +75,16 @@ fn show(api: &Api, state: &State) -> ApiResult<SettingsView> {
     if let Some(limit) = view.settings.get_mut("history_limit") {
         (limit.value, limit.source) = (cluster.history_limit.to_string(), "cluster".to_owned());
     }
-    let (value, source) = (state.pool().to_string(), "cluster".to_owned());
-    let pool = SettingView { value, source, at_restart: false };
+    let pool = SettingView {
+        value: state.pool().to_string(),
+        source: "cluster".to_owned(),
+        at_restart: false,
+    };
     view.settings.insert(Ipam::POOL_SETTING.to_owned(), pool);
     if let Some((key, value)) = cluster.settings.get_key_value(ClusterMeta::RECOVERY_KEY) {
-        let (value, source) = (value.clone(), "cluster".to_owned());
-        view.settings.insert(key.clone(), SettingView { value, source, at_restart: false });
+        let recovery_key =
+            SettingView { value: value.clone(), source: "cluster".to_owned(), at_restart: false };
+        view.settings.insert(key.clone(), recovery_key);
     }
     Ok(view)
 }

@@ -16,7 +16,8 @@ impl Handle for GetStats {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<StatsView> {
         let state = api.state()?;
         let targets = self.query.target.iter().flat_map(|list| list.split(','));
-        let targets = targets.map(|it| Target::parse(&state, it)).collect::<Result<Vec<_>, _>>()?;
+        let targets =
+            targets.map(|target| Target::parse(&state, target)).collect::<Result<Vec<_>, _>>()?;
         let mut by_node: BTreeMap<&NodeId, Vec<&Instance>> = BTreeMap::new();
         for instance in state.instances.values() {
             // A lost instance may still run, and its node is named if it does not answer.
@@ -29,7 +30,8 @@ impl Handle for GetStats {
         }
         let peers = api.backend.peer_reachability();
         let readings = by_node.iter().map(|(node, instances)| {
-            let containers = instances.iter().filter_map(|it| it.status.container_id.clone());
+            let containers =
+                instances.iter().filter_map(|instance| instance.status.container_id.clone());
             let request = MeasureUsage { containers: containers.collect() };
             let call = (!peers.is_silent(node)).then(|| api.backend.usage(node, request));
             async {
@@ -45,13 +47,17 @@ impl Handle for GetStats {
             match reading {
                 Ok(usages) => {
                     found.extend(
-                        instances.iter().filter_map(|it| Some((*it, row(it, &host, &usages)?))),
+                        instances.iter().filter_map(|instance| {
+                            Some((*instance, row(instance, &host, &usages)?))
+                        }),
                     );
                 }
                 Err(fault) => errors.push(explain(&fault, &host, instances.len())),
             }
         }
-        found.sort_by_key(|(it, _)| (&it.deployment, &it.service, &it.slot, it.id.generation));
+        found.sort_by_key(|(instance, _)| {
+            (&instance.deployment, &instance.service, &instance.slot, instance.id.generation)
+        });
         Ok(StatsView { replicas: found.into_iter().map(|(_, row)| row).collect(), errors })
     }
 }

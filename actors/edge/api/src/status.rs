@@ -35,7 +35,9 @@ impl Handle for GetStatus {
         let states = api.states.clone();
         let all = query.all;
         let snapshots = stream::unfold((states, None), move |(mut states, last)| {
-            let (target, api, caller) = (target.clone(), api.clone(), caller.clone());
+            let target = target.clone();
+            let api = api.clone();
+            let caller = caller.clone();
             async move {
                 loop {
                     let state = states.take_current();
@@ -66,8 +68,10 @@ fn status_view(
         backup_problems.retain(|problem| problem.deployment == own);
     }
     let state = &*state;
-    let deployments =
-        state.deployments.values().filter(|it| target.is_none() || of.as_ref() == Some(&it.name));
+    let deployments = state
+        .deployments
+        .values()
+        .filter(|deployment| target.is_none() || of.as_ref() == Some(&deployment.name));
     let of_service =
         |service| RunsQuery { deployment: of.as_ref().map(ToString::to_string), service };
     let query = match target {
@@ -77,7 +81,7 @@ fn status_view(
     };
     let now = api.backend.cluster_time();
     let schedules = query.map(|query| schedules::views(state, &query, now)).unwrap_or_default();
-    let problems = schedules.iter().filter_map(|it| it.problem.clone());
+    let problems = schedules.iter().filter_map(|schedule| schedule.problem.clone());
     let mut warnings = Vec::from_iter(crate::nodes::defect_warnings(state));
     // The cause of an outdated state may be this node's own defect.
     warnings.retain(|warning| Some(warning) != stale.as_ref());

@@ -271,7 +271,7 @@ impl Backend for TestDaemon {
         let exists = |path: &String| (path.clone(), found.paths.contains_key(path));
         found.paths = request.paths.iter().map(exists).collect();
         found.volumes.retain(|name, _| request.volumes.contains(name));
-        found.compose_volumes.retain(|it| request.compose_keys.contains(&it.key));
+        found.compose_volumes.retain(|volume| request.compose_keys.contains(&volume.key));
         found.privileged_volumes.retain(|_| request.lists_privileged_volumes);
         found.left_volumes.retain(|_| request.left_by.is_some());
         found.writers.retain(|_| request.writers_beside.is_some());
@@ -280,7 +280,7 @@ impl Backend for TestDaemon {
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
         let diagnosis = jaco_why::Diagnosis::new(state, &question);
-        Box::pin(ready(diagnosis.map(|it| it.explain(&Default::default()))))
+        Box::pin(ready(diagnosis.map(|diagnosis| diagnosis.explain(&Default::default()))))
     }
 
     /// Each log has one line, which is the id of its instance.

@@ -67,12 +67,12 @@ impl Server {
     fn with_token(&self, scopes: &str) -> Server {
         let name = Identity::new(format!("ci-{}", self.daemon.state().tokens.len()));
         let secret_hash = blake3::hash(name.as_str().as_bytes()).to_string();
-        let scopes = scopes.split(',').map(|it| it.parse().unwrap()).collect();
+        let scopes = scopes.split(',').map(|scope| scope.parse().unwrap()).collect();
         let rights = Rights { scopes, privileged: false };
         let new = NewToken { name: name.clone(), secret_hash, rights, ttl: None };
         self.daemon.commit(Command::IssueToken(Box::new(new))).unwrap();
         let state = self.daemon.state();
-        let token = state.tokens.values().find(|it| it.identity == name).unwrap();
+        let token = state.tokens.values().find(|token| token.identity == name).unwrap();
         self.with_caller(Caller::of_token(token))
     }
 

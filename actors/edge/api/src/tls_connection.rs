@@ -70,12 +70,13 @@ impl Connections {
     /// Closes a connection without a token if there are more than `most`, or too many of one source.
     fn displace(&self, most: usize) -> bool {
         let mut open = self.open();
-        let pending: Vec<_> = open.iter().filter(|it| it.is_pending()).cloned().collect();
-        let sources: Vec<IpAddr> = pending.iter().map(|it| it.source).collect();
+        let pending: Vec<_> =
+            open.iter().filter(|connection| connection.is_pending()).cloned().collect();
+        let sources: Vec<IpAddr> = pending.iter().map(|connection| connection.source).collect();
         let victim = choose_displaced(&sources, most).and_then(|at| pending.get(at));
         if let Some(victim) = victim {
             victim.displaced.notify_one();
-            open.retain(|it| !Rc::ptr_eq(it, victim));
+            open.retain(|connection| !Rc::ptr_eq(connection, victim));
         }
         self.0.replace(open.iter().map(Rc::downgrade).collect());
         victim.is_some()
@@ -117,7 +118,7 @@ impl Connection {
         }
         let others = self.all.open();
         let tokens: Vec<TokenId> =
-            others.iter().filter_map(|it| it.token.borrow().clone()).collect();
+            others.iter().filter_map(|other| other.token.borrow().clone()).collect();
         let own = tokens.iter().filter(|other| **other == token).count();
         if own >= PER_TOKEN || tokens.len() >= AUTHENTICATED_MAX {
             let message = format!(
@@ -235,7 +236,7 @@ mod tests {
         let all = Rc::<Connections>::default();
         let connect = |token: &str| {
             let connection = all.admit(address(1));
-            connection.authenticated(token.into()).map(|()| connection).map_err(|it| it.code)
+            connection.authenticated(token.into()).map(|()| connection).map_err(|fault| fault.code)
         };
         let mut held: Vec<_> = (0..PER_TOKEN).map(|_| connect("a").unwrap()).collect();
         assert_eq!(connect("a").err(), Some(ErrorCode::TooManyRequests));
@@ -249,7 +250,8 @@ mod tests {
         let connection = Rc::<Connections>::default().admit(address(1));
         let mut socket = Metered { socket: tokio::io::repeat(0), connection: connection.clone() };
         let mut read = || socket.read(&mut [0; 1024]).now_or_never().is_some();
-        assert_eq!((0..100).filter(|_| read()).count(), PENDING_BYTES / 1024);
+        let reads = std::iter::repeat_with(&mut read).take(100);
+        assert_eq!(reads.filter(|has_read| *has_read).count(), PENDING_BYTES / 1024);
         connection.authenticated("t".into()).unwrap();
         assert!(read());
     }

@@ -83,8 +83,9 @@ impl Parts {
     async fn into_service(self) -> Result<impl Service<TcpStream, Response = (), Error = ()>, ()> {
         let Parts { cluster, join, tls } = self;
         let share = || (Rc::default(), Authenticator::start(cluster.clone()));
-        let (connections, authenticator) = SHARED.with(|it| it.get_or_init(share).clone());
-        let (api, caller) = (Arc::new(Api::new(cluster)), Caller::anonymous(&[]));
+        let (connections, authenticator) = SHARED.with(|shared| shared.get_or_init(share).clone());
+        let api = Arc::new(Api::new(cluster));
+        let caller = Caller::anonymous(&[]);
         let app = App::new()
             .app_data(authenticator)
             .configure(|config| join_api::add_routes(config, join))
@@ -98,7 +99,9 @@ impl Parts {
             .h1(map_config(app, |()| AppConfig::default()));
         let http = Rc::new(http.new_service(()).await?);
         let service = fn_service(move |socket: TcpStream| {
-            let (http, tls, connections) = (http.clone(), tls.clone(), connections.clone());
+            let http = http.clone();
+            let tls = tls.clone();
+            let connections = connections.clone();
             async move { serve_connection(&*http, &tls, &connections, socket).await.map_err(drop) }
         });
         ServiceFactory::<TcpStream>::new_service(&service, ()).await

@@ -93,7 +93,8 @@ impl Handle for RevokeToken {
 
 impl Handle for Whoami {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<WhoamiView> {
-        let (caller, state) = (request.caller, api.states.unfiltered());
+        let caller = request.caller;
+        let state = api.states.unfiltered();
         let expires_at = caller.token.and_then(|id| state.tokens.get(&id)?.expires_at);
         Ok(WhoamiView {
             identity: caller.identity.to_string(),
@@ -112,7 +113,7 @@ impl Handle for GetCa {
         let Root { pem, digest, expires_at } = Root::of(&state)?;
         let advertised = match &*api.membership.borrow() {
             Membership::Member { node, .. } => {
-                state.nodes.get(node).map(|it| &it.facts.api_address)
+                state.nodes.get(node).map(|node| &node.facts.api_address)
             }
             _ => None,
         };

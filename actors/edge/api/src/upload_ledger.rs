@@ -62,11 +62,11 @@ impl UploadLedger {
     ) -> T {
         let mut accounts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_recent = |at: WallMs| at.0.abs_diff(now.0) < DAY_MS;
-        for account in accounts.values_mut().filter(|it| !is_recent(it.since)) {
+        for account in accounts.values_mut().filter(|account| !is_recent(account.since)) {
             (account.since, account.bytes) = (now, 0);
             account.content.retain(|_, at| is_recent(*at));
         }
-        accounts.retain(|_, it| it.bytes > 0 || !it.content.is_empty());
+        accounts.retain(|_, account| account.bytes > 0 || !account.content.is_empty());
         work(accounts.entry(token.clone()).or_insert(Account { since: now, ..Account::default() }))
     }
 }
@@ -96,7 +96,8 @@ impl Cluster {
     pub(crate) fn record_upload(&self, caller: &Caller, id: &ContentId) {
         if let Some(token) = confined_token(caller) {
             let now = self.now();
-            self.uploads.with_account(token, now, |it| it.content.insert(id.clone(), now));
+            self.uploads
+                .with_account(token, now, |account| account.content.insert(id.clone(), now));
         }
     }
 
@@ -112,7 +113,7 @@ impl Cluster {
         self.uploads.with_account(token, self.now(), |account| {
             named.retain(|id| !account.content.contains_key(*id));
         });
-        for deployment in state.deployments.keys().filter(|it| caller.rights.deploys(it)) {
+        for deployment in state.deployments.keys().filter(|name| caller.rights.deploys(name)) {
             let own = state.own_content(deployment);
             named.retain(|id| !own.contains(id));
         }
@@ -124,7 +125,7 @@ impl Cluster {
 }
 
 pub(crate) fn confined_token(caller: &Caller) -> Option<&TokenId> {
-    caller.token.as_ref().filter(|_| !caller.rights.deploys_all())
+    if caller.rights.deploys_all() { None } else { caller.token.as_ref() }
 }
 
 #[cfg(test)]

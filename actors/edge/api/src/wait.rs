@@ -20,12 +20,13 @@ use std::time::Duration;
 
 impl Handle for Wait {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<Progress>> {
-        let (state, Wait { name, query }) = (api.state()?, self);
+        let state = api.state()?;
+        let Wait { name, query } = self;
         let name = match find_deployment(&state, &name) {
             Err(_) if query.goal == WaitFor::Deleted => DeploymentName::new(name.as_str()),
             known => known?,
         };
-        let service = query.service.as_deref().filter(|_| query.goal != WaitFor::Deleted);
+        let service = if query.goal == WaitFor::Deleted { None } else { query.service.as_deref() };
         let service = service.map(|service| find_service(&state, &name, service)).transpose()?;
         let current = state.deployments.get(&name).map(|deployment| deployment.revision);
         let watcher = Watcher {
@@ -122,7 +123,8 @@ impl Watcher {
                 return Check::End(match self.rolled_back.take() {
                     Some(error) => self.ended(state, error, deployment, services),
                     None => {
-                        let (warnings, state) = (self.warnings(state), status.clone());
+                        let warnings = self.warnings(state);
+                        let state = status.clone();
                         Progress::Reached { state, status, revision, services, warnings }
                     }
                 });
@@ -193,7 +195,7 @@ impl Watcher {
         let mut warnings = state.rollback_warnings(&self.name);
         warnings.extend(state.unawaited_notices(&self.name));
         let service = self.service.as_ref().map(ServiceName::as_str);
-        warnings.retain(|it| service.is_none() || it.detail("service") == service);
+        warnings.retain(|warning| service.is_none() || warning.detail("service") == service);
         warnings
     }
 
@@ -262,8 +264,9 @@ impl Watcher {
     fn awaited(&self, state: &State, services: &[ServiceProgress]) -> Vec<String> {
         if self.query.goal == WaitFor::Stopped {
             let goal = self.goal();
-            let names = goal.services(state).map(|it| &it.name);
-            let left = names.filter(|it| state.left_to_stop(&self.name, it).next().is_some());
+            let names = goal.services(state).map(|service| &service.name);
+            let left =
+                names.filter(|service| state.left_to_stop(&self.name, service).next().is_some());
             return left.map(ToString::to_string).collect();
         }
         services

@@ -26,6 +26,13 @@ fn put_first(view: &mut WhyView, cause: &Fault) {
     view.summary = format!("unknown beyond leader: {detail}");
     let hint = cause.detail("hint").unwrap_or("try again in a few seconds, or on another node");
     view.hint = Some(hint.to_owned());
-    let (step, source, code) = ("leader".to_owned(), "state".to_owned(), cause.code.to_string());
-    view.chain.insert(0, WhyStep { step, ok: false, ts: None, code: Some(code), detail, source });
+    let step = WhyStep {
+        step: "leader".to_owned(),
+        ok: false,
+        ts: None,
+        code: Some(cause.code.to_string()),
+        detail,
+        source: "state".to_owned(),
+    };
+    view.chain.insert(0, step);
 }

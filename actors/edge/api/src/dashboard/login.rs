@@ -72,7 +72,7 @@ pub(super) async fn log_in(
     payload: &mut dev::Payload,
 ) -> ApiResult<HttpResponse> {
     let payload = web::Payload::from_request(http, payload).await;
-    let body = read_body(payload.map_err(|it| bad_request("body", &it))?, BODY_MAX).await?;
+    let body = read_body(payload.map_err(|error| bad_request("body", &error))?, BODY_MAX).await?;
     let token = site.authenticator.log_in(parse_body(&body)).await?;
     let expires_at = WallMs(site.cluster.backend.cluster_time().0 + LIFETIME_SECONDS * 1_000);
     let mac = mac(&token, expires_at, &site.cluster.states.unfiltered());

@@ -80,7 +80,8 @@ impl Merge {
         if self.request.follow {
             self.send(LogEvent::Positions(self.roster.positions())).await;
         }
-        let (mut beat, mut leader_seen) = (Instant::now(), Some(Instant::now()));
+        let mut beat = Instant::now();
+        let mut leader_seen = Some(Instant::now());
         let mut is_last = false;
         loop {
             self.is_current = self.is_current || catch_up(&self.api).await;
@@ -98,7 +99,8 @@ impl Merge {
                 beat = Instant::now();
                 self.send(LogEvent::Positions(LogPositions::new())).await;
             }
-            match self.api.missing_leader().filter(|_| !is_last) {
+            let missing_leader = if is_last { None } else { self.api.missing_leader() };
+            match missing_leader {
                 None => leader_seen = Some(Instant::now()),
                 Some(fault)
                     if leader_seen.take_if(|at| at.elapsed() > LEADERLESS_MAX).is_some() =>
@@ -131,7 +133,8 @@ impl Merge {
         let is_resumed = self.roster.is_resumed;
         if self.request.follow && self.is_current {
             // A reader that has failed for good is kept while its instance would get another.
-            self.readers.retain(|id, it| !it.subject.is_closed() || find(state, id).is_some());
+            self.readers
+                .retain(|id, reader| !reader.subject.is_closed() || find(state, id).is_some());
             let (changed, gaps) = self.roster.update(state, |id| self.readers.contains_key(id));
             for gap in gaps {
                 self.send(LogEvent::Gap(gap)).await;
@@ -140,10 +143,16 @@ impl Merge {
                 self.send(LogEvent::Positions(changed)).await;
             }
         }
-        let unread = self.roster.unread(state).filter(|(it, _)| !self.readers.contains_key(&it.id));
-        let mut unread = Vec::from_iter(unread.map(|(it, at)| (it, at.clone())));
+        let unread = self
+            .roster
+            .unread(state)
+            .filter(|(instance, _)| !self.readers.contains_key(&instance.id));
+        let mut unread =
+            Vec::from_iter(unread.map(|(instance, position)| (instance, position.clone())));
         // The id of the tenth run sorts before that of the ninth.
-        unread.sort_by_key(|(it, _)| run_logs::beside_replicas(state, &it.id).map(|it| it.number));
+        unread.sort_by_key(|(instance, _)| {
+            run_logs::beside_replicas(state, &instance.id).map(|run| run.number)
+        });
         for (instance, position) in unread {
             self.start_reader(state, &instance, (position, is_resumed), is_last);
         }
@@ -161,23 +170,30 @@ impl Merge {
         let is_ended_run = previous && is_present(state, &instance.id) && has_earlier_run(instance);
         let host = jaco_state::host_of(state, &instance.node);
         // `inform_readers` completes it before the reader runs.
-        let (instance, reach) = (instance.clone(), Reach::Answers);
+        let reach = Reach::Answers;
+        let instance = instance.clone();
         let id = instance.id.clone();
         let (subject, facts) =
             watch::channel(LogSubject { instance, host, reach, is_gone: false, is_last });
         let backend = self.api.backend.clone();
         let open: OpenLog =
-            Box::new(move |it, wanted| backend.logs(&it.instance, &it.host, wanted));
+            Box::new(move |subject, wanted| backend.logs(&subject.instance, &subject.host, wanted));
         let wanted = Selection { query, is_ended_run };
         let reader = LogReader::new(open, wanted, facts, start, self.events.clone());
         // An older instance goes first, unless the two run side by side.
-        let runs = |id| state.instances.get(id).is_some_and(|it| it.status.state.has_process());
-        let older = self.readers.iter().filter(|(it, _)| match it.replica == id.replica {
-            true => **it < id,
-            false => run_logs::precedes(state, it, &id),
-        });
-        let older = older.filter(|(it, _)| is_last || !runs(*it));
-        let older: Vec<_> = older.map(|(_, it)| it.is_waiting.clone()).collect();
+        let runs = |id| {
+            state.instances.get(id).is_some_and(|instance| instance.status.state.has_process())
+        };
+        let is_older = |other: &InstanceId| {
+            if other.replica == id.replica {
+                *other < id
+            } else {
+                run_logs::precedes(state, other, &id)
+            }
+        };
+        let older = self.readers.iter().filter(|(other, _)| is_older(other));
+        let older = older.filter(|(other, _)| is_last || !runs(*other));
+        let older: Vec<_> = older.map(|(_, reader)| reader.is_waiting.clone()).collect();
         let (waiting, is_waiting) = watch::channel(false);
         self.readers.insert(id.clone(), Reader { subject, is_waiting });
         self.running.push(Box::pin(async move {
@@ -194,7 +210,8 @@ impl Merge {
         for (id, reader) in &self.readers {
             reader.subject.send_if_modified(|old| {
                 let instance = find(state, id).as_deref().unwrap_or(&old.instance).clone();
-                let (reach, is_gone) = (reach(state, &peers, &instance), !is_present(state, id));
+                let reach = reach(state, &peers, &instance);
+                let is_gone = !is_present(state, id);
                 let host = jaco_state::host_of(state, &instance.node);
                 let new = LogSubject { instance, host, reach, is_gone, is_last };
                 std::mem::replace(old, new) != *old

@@ -29,24 +29,24 @@ impl Roster {
             let run = run_logs::beside_replicas(state, &instance.id);
             let is_named = targets.iter().any(|target| match (target, run) {
                 (Target::Instance(id) | Target::Run(_, id), _) => *id == instance.id,
-                (_, run) => run.is_some_and(|it| run_logs::is_history_of(state, target, it)),
+                (_, run) => run.is_some_and(|run| run_logs::is_history_of(state, target, run)),
             });
             let is_read = is_named || is_last_before_stop(state, instance);
-            match (is_read || is_present(state, &instance.id), has_container(instance)) {
-                (false, _) => LogPosition::End,
-                (true, false) => LogPosition::Start,
-                (true, true) => LogPosition::Tail,
+            if !is_read && !is_present(state, &instance.id) {
+                return LogPosition::End;
             }
+            if has_container(instance) { LogPosition::Tail } else { LogPosition::Start }
         };
-        let positions =
-            selected(&targets, &rights, state).map(|it| (it.id.clone(), position(&it))).collect();
+        let positions = selected(&targets, &rights, state)
+            .map(|instance| (instance.id.clone(), position(&instance)))
+            .collect();
         Roster { targets, rights, positions, is_resumed: false }
     }
 
     /// Selects for each replica the newest instance with a run that has ended.
     pub(super) fn of_previous_runs(targets: Vec<Target>, rights: Rights, state: &State) -> Roster {
         let mut newest: BTreeMap<_, &InstanceId> = BTreeMap::new();
-        for instance in of_replicas(&targets, state).filter(|it| has_container(it)) {
+        for instance in of_replicas(&targets, state).filter(|instance| has_container(instance)) {
             if !is_present(state, &instance.id) || has_earlier_run(instance) {
                 let id = newest.entry(&instance.id.replica).or_insert(&instance.id);
                 *id = (*id).max(&instance.id);
@@ -75,7 +75,7 @@ impl Roster {
     pub(super) fn is_exhausted(&self) -> bool {
         self.targets.iter().all(|target| match target {
             Target::Instance(id) | Target::Run(_, id) => {
-                self.positions.get(id).is_none_or(|it| *it == LogPosition::End)
+                self.positions.get(id).is_none_or(|position| *position == LogPosition::End)
             }
             Target::Deployment(_) | Target::Service(..) | Target::Replica(_) => false,
         })
@@ -85,9 +85,10 @@ impl Roster {
     pub(super) fn has_only_ended_runs(&self, state: &State) -> bool {
         self.targets.iter().all(|target| {
             let Target::Run(run, id) = target else { return false };
-            let own = state.instances.get(id).filter(|it| it.run.is_some());
-            let is_being_removed = own.is_some_and(|it| it.status.state != InstanceState::Lost);
-            state.runs.get(run).is_none_or(|it| it.state.has_ended()) && !is_being_removed
+            let own = state.instances.get(id).filter(|instance| instance.run.is_some());
+            let is_being_removed =
+                own.is_some_and(|instance| instance.status.state != InstanceState::Lost);
+            state.runs.get(run).is_none_or(|run| run.state.has_ended()) && !is_being_removed
         })
     }
 
@@ -101,14 +102,16 @@ impl Roster {
             let mut replicas = state
                 .replicas
                 .values()
-                .filter(|it| target.contains(&it.deployment, &it.service, &it.id))
+                .filter(|replica| {
+                    target.contains(&replica.deployment, &replica.service, &replica.id)
+                })
                 .peekable();
             replicas.peek().is_some()
-                && replicas.all(|it| match target {
+                && replicas.all(|replica| match target {
                     Target::Instance(id) => has_failed(id),
                     _ => has_failed(&InstanceId {
-                        replica: it.id.clone(),
-                        generation: it.generation,
+                        replica: replica.id.clone(),
+                        generation: replica.generation,
                     }),
                 })
         })
@@ -121,12 +124,12 @@ impl Roster {
     ) -> impl Iterator<Item = (Cow<'s, Instance>, &LogPosition)> {
         let open = self.positions.iter().filter(|(_, position)| **position != LogPosition::End);
         let found = open.filter_map(|(id, position)| Some((find(state, id)?, position)));
-        found.filter(|(it, _)| {
-            let is_selected = match run_logs::beside_replicas(state, &it.id) {
+        found.filter(|(instance, _)| {
+            let is_selected = match run_logs::beside_replicas(state, &instance.id) {
                 Some(run) => run_logs::is_read(state, &self.rights, &self.targets, run),
-                None => self.targets.iter().any(|target| target.selects(it)),
+                None => self.targets.iter().any(|target| target.selects(instance)),
             };
-            has_container(it) && is_selected
+            has_container(instance) && is_selected
         })
     }
 
@@ -144,7 +147,8 @@ impl Roster {
         is_read: impl Fn(&InstanceId) -> bool,
     ) -> (LogPositions, Vec<Fault>) {
         let replicas = state.replicas.values();
-        let mut gaps: Vec<Fault> = replicas.filter_map(|it| self.skipped_generations(it)).collect();
+        let mut gaps: Vec<Fault> =
+            replicas.filter_map(|replica| self.skipped_generations(replica)).collect();
         let mut changed = LogPositions::new();
         for instance in selected(&self.targets, &self.rights, state) {
             let position = match (self.positions.get(&instance.id), is_present(state, &instance.id))
@@ -178,9 +182,9 @@ impl Roster {
 
     /// Reports the instances that came and went unseen, and that the replica no longer lists.
     fn skipped_generations(&self, replica: &Replica) -> Option<Fault> {
-        let oldest = replica.past.iter().min_by_key(|it| it.id.generation)?;
-        let is_wanted = |it: &Target| {
-            !matches!(it, Target::Instance(_) | Target::Run(..)) && it.selects(oldest)
+        let oldest = replica.past.iter().min_by_key(|instance| instance.id.generation)?;
+        let is_wanted = |target: &Target| {
+            !matches!(target, Target::Instance(_) | Target::Run(..)) && target.selects(oldest)
         };
         if replica.past.len() < Replica::PAST_KEPT
             || self.positions.contains_key(&oldest.id)
@@ -190,7 +194,8 @@ impl Roster {
         }
         let earlier = self.positions.range(..&oldest.id).next_back().map(|(id, _)| id);
         let seen = earlier.filter(|id| id.replica == replica.id).map_or(0, |id| id.generation.0);
-        let (name, to) = (replica.id.as_str(), oldest.created_at.to_string());
+        let name = replica.id.as_str();
+        let to = oldest.created_at.to_string();
         let reason = "it was replaced more often than the cluster remembers";
         (seen.saturating_add(1) < oldest.id.generation.0)
             .then(|| jaco_inspect::gap(name, None, Some(&to), reason).with("replica", name))
@@ -225,7 +230,7 @@ fn of_replicas<'s>(targets: &[Target], state: &'s State) -> impl Iterator<Item =
 }
 
 pub(super) fn find<'s>(state: &'s State, id: &InstanceId) -> Option<Cow<'s, Instance>> {
-    let past = || state.replicas.get(&id.replica)?.past.iter().find(|it| it.id == *id);
+    let past = || state.replicas.get(&id.replica)?.past.iter().find(|instance| instance.id == *id);
     let stored = state.instances.get(id).map(|instance| &**instance).or_else(past);
     let stand_in = || run_logs::owner(state, id).map(run_logs::stand_in).map(Cow::Owned);
     stored.map(Cow::Borrowed).or_else(stand_in)
@@ -240,7 +245,7 @@ pub(super) fn is_present(state: &State, id: &InstanceId) -> bool {
 fn is_last_before_stop(state: &State, instance: &Instance) -> bool {
     let replica = state.replicas.get(&instance.id.replica);
     state.is_stopped(&instance.deployment, &instance.service)
-        && replica.is_some_and(|it| it.generation == instance.id.generation)
+        && replica.is_some_and(|replica| replica.generation == instance.id.generation)
 }
 
 fn has_container(Instance { status, .. }: &Instance) -> bool {
@@ -311,7 +316,10 @@ mod tests {
     }
 
     fn unread(roster: &Roster, state: &State) -> Vec<(u64, LogPosition)> {
-        roster.unread(state).map(|(it, position)| (it.id.generation.0, position.clone())).collect()
+        roster
+            .unread(state)
+            .map(|(instance, position)| (instance.id.generation.0, position.clone()))
+            .collect()
     }
 
     /// Follows `before`, and resumes at `after`.

@@ -49,8 +49,9 @@ pub(super) fn is_history_of(state: &State, target: &Target, run: &Run) -> bool {
 
 /// Returns true if the run's service is scheduled, and so has no replicas.
 fn has_only_runs(state: &State, run: &Run) -> bool {
-    let service = state.current(&run.deployment).and_then(|it| it.spec.services.get(&run.service));
-    service.is_some_and(|it| it.is_scheduled()) && run.trigger != Trigger::Revision
+    let service =
+        state.current(&run.deployment).and_then(|record| record.spec.services.get(&run.service));
+    service.is_some_and(|service| service.is_scheduled()) && run.trigger != Trigger::Revision
 }
 
 /// Returns the run beside the replicas that has this log.
@@ -63,7 +64,7 @@ pub(super) fn owner<'s>(state: &'s State, id: &InstanceId) -> Option<&'s Run> {
     beside_replicas(state, id).or_else(|| {
         let replica = state.replicas.get(&id.replica);
         let is_owner = |run: &&Run| !run.in_replica && run.instance.as_ref() == Some(id);
-        match replica.map(|it| (it.deployment.clone(), it.service.clone())) {
+        match replica.map(|replica| (replica.deployment.clone(), replica.service.clone())) {
             Some(service) => state.runs_of(&service).map(AsRef::as_ref).rfind(is_owner),
             None => state.runs.values().map(AsRef::as_ref).find(is_owner),
         }

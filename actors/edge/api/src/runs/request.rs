@@ -14,26 +14,29 @@ const TIMEOUT_SECONDS_MAX: u64 = 365 * 24 * 3_600;
 /// Returns the options and the deadline of a valid request.
 pub(super) fn parse(wanted: &RunRequest) -> Result<(RunOptions, Option<Millis>), Fault> {
     check_texts(wanted)?;
-    let is_reference = |it: &String| {
-        (1..=REFERENCE_MAX).contains(&it.len()) && it.bytes().all(|byte| byte.is_ascii_graphic())
+    let is_reference = |image: &String| {
+        (1..=REFERENCE_MAX).contains(&image.len())
+            && image.bytes().all(|byte| byte.is_ascii_graphic())
     };
     for (field, is_valid, rule) in [
         ("service", !wanted.service.is_empty(), "must name the service to run"),
         ("image", wanted.image.iter().all(is_reference), "must be a reference such as app:1.2"),
-        ("user", wanted.user.iter().all(|it| !it.is_empty()), "must be a name or a number"),
+        ("user", wanted.user.iter().all(|user| !user.is_empty()), "must be a name or a number"),
         (
             "working_dir",
-            wanted.working_dir.iter().all(|it| it.starts_with('/')),
+            wanted.working_dir.iter().all(|directory| directory.starts_with('/')),
             "must be an absolute path",
         ),
         (
             "environment",
-            wanted.environment.keys().all(|it| !it.is_empty() && !it.contains('=')),
+            wanted.environment.keys().all(|name| !name.is_empty() && !name.contains('=')),
             "must have names that are not empty and have no `=`",
         ),
         (
             "timeout_seconds",
-            wanted.timeout_seconds.is_none_or(|it| (1..=TIMEOUT_SECONDS_MAX).contains(&it)),
+            wanted
+                .timeout_seconds
+                .is_none_or(|seconds| (1..=TIMEOUT_SECONDS_MAX).contains(&seconds)),
             "must be between one second and one year",
         ),
     ] {
@@ -42,7 +45,7 @@ pub(super) fn parse(wanted: &RunRequest) -> Result<(RunOptions, Option<Millis>),
         }
     }
     let options = RunOptions {
-        command: Some(wanted.command.clone()).filter(|it| !it.is_empty()),
+        command: Some(wanted.command.clone()).filter(|command| !command.is_empty()),
         entrypoint: wanted.entrypoint.clone(),
         user: wanted.user.clone(),
         working_dir: wanted.working_dir.clone(),
@@ -64,10 +67,10 @@ fn check_texts(wanted: &RunRequest) -> Result<(), Fault> {
         ("working_dir", wanted.working_dir.iter().collect()),
         ("environment", variables.collect()),
     ] {
-        if texts.iter().any(|it| it.contains('\0')) {
+        if texts.iter().any(|text| text.contains('\0')) {
             return Err(invalid_field(field, "invalid", format!("{field} must have no NUL byte")));
         }
-        size += texts.iter().map(|it| it.len() + 1).sum::<usize>();
+        size += texts.iter().map(|text| text.len() + 1).sum::<usize>();
     }
     if size <= OPTIONS_MAX {
         return Ok(());

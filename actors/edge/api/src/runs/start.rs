@@ -35,7 +35,8 @@ async fn prepare(
     wanted: RunRequest,
 ) -> ApiResult<(Command, Vec<Warning>)> {
     let (options, active_deadline) = request::parse(&wanted)?;
-    let (state, rights) = (api.state()?, &request.caller.rights);
+    let state = api.state()?;
+    let rights = &request.caller.rights;
     let deployment = find_deployment(&state, name)?;
     let record = state.current(&deployment).ok_or_else(|| {
         Fault::new(ErrorCode::Conflict, format!("deployment \"{name}\" has no current revision"))
@@ -44,22 +45,28 @@ async fn prepare(
     let service = service.ok_or_else(|| unknown_service(&state, record, &wanted.service))?;
     let node = wanted.node.map(|host| find_node(&state, &host)).transpose()?;
     check_run_privilege(api, rights, &record.spec, &service.name).await?;
-    let down = service.depends_on.iter().filter_map(|it| dependency_down(&state, &deployment, it));
-    let (mut warnings, mut image) = (Vec::from_iter(down), None);
+    let down = service
+        .depends_on
+        .iter()
+        .filter_map(|dependency| dependency_down(&state, &deployment, dependency));
+    let mut warnings = Vec::from_iter(down);
+    let mut image = None;
     let is_pinned = record.images.contains_key(&service.name);
     if !is_pinned {
         let enabled = record.spec.with_image_of(service);
-        image = enabled.and_then(|it| record.images.get(&it.name)).cloned();
+        image = enabled.and_then(|enabled| record.images.get(&enabled.name)).cloned();
     }
     if (!is_pinned && image.is_none()) || wanted.image.is_some() {
         let mut own = ServiceSpec::clone(service);
         own.container.image = wanted.image.unwrap_or(own.container.image);
-        own.placement.hosts = node.map_or(own.placement.hosts, |it| vec![it.name.clone()]);
-        let (cluster, project) = (api.unfiltered(), wanted.project.unwrap_or_default());
+        own.placement.hosts = node.map_or(own.placement.hosts, |node| vec![node.name.clone()]);
+        let cluster = api.unfiltered();
+        let project = wanted.project.unwrap_or_default();
         image = pin_alone(&cluster, request, &record.spec, own, project, &mut warnings).await?;
     }
-    let (service, revision) = (service.name.clone(), record.number);
-    let node = node.map(|it| it.id.clone());
+    let service = service.name.clone();
+    let revision = record.number;
+    let node = node.map(|node| node.id.clone());
     let new = NewRun { deployment, service, revision, image, options, node, active_deadline };
     Ok((command(RunChange::Start(new)), warnings))
 }
@@ -70,18 +77,20 @@ fn dependency_down(
     dependency: &Dependency,
 ) -> Option<Warning> {
     let unmet = jaco_state::dependency_met(state, deployment, dependency).err()?;
-    let (service, found) = (&dependency.service, unmet.detail("state").unwrap_or("down"));
+    let service = &dependency.service;
+    let found = unmet.detail("state").unwrap_or("down");
     let message = format!("the dependency {deployment}/{service} is {found}; a run starts none");
     Some(Fault { message, ..unmet })
 }
 
 /// Explains a name that the revision lacks, although its documents may have it.
 fn unknown_service(state: &State, record: &RevisionRecord, name: &str) -> Fault {
-    let (spec, revision) = (&record.spec, record.number);
+    let spec = &record.spec;
+    let revision = record.number;
     let document = jaco_manifest::parse_document(&record.documents.compose, "").ok();
-    let listed = document.as_ref().and_then(|it| it.get(jaco_manifest::DISABLED_KEY));
-    let listed = listed.filter(|_| state.feature_level() >= level::JOBS);
-    if listed.and_then(|it| it.get(name)).is_none() {
+    let listed = document.as_ref().and_then(|document| document.get(jaco_manifest::DISABLED_KEY));
+    let listed = if state.feature_level() >= level::JOBS { listed } else { None };
+    if listed.and_then(|disabled| disabled.get(name)).is_none() {
         let message = format!("deployment \"{}\" has no service named \"{name}\"", spec.name);
         let known = spec.services.keys().chain(spec.disabled.keys()).map(ServiceName::as_str);
         let fault = Fault::new(ErrorCode::UnknownService, message);

@@ -24,7 +24,8 @@ const PING_EVERY: Duration = Duration::from_secs(2);
 
 impl Handle for AttachRun {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Admitted> {
-        let (id, caller) = (&self.query.run, &request.caller);
+        let id = &self.query.run;
+        let caller = &request.caller;
         // The node that has started the run may be ahead of this one.
         let state = api.read(!api.state()?.runs.contains_key(id.as_str())).await?;
         let run = find_run(&state, id)?;
@@ -39,11 +40,14 @@ impl Handle for AttachRun {
         let opened = Opened {
             replica: run.id.to_string(),
             instance: instance.to_string(),
-            host: placed.map(|it| jaco_state::host_of(&state, &it.node)).unwrap_or_default(),
+            host: placed
+                .map(|instance| jaco_state::host_of(&state, &instance.node))
+                .unwrap_or_default(),
             has_own_data: false,
             warning: record(&api, &request, &run.deployment, &instance, SessionKind::Exec).await?,
         };
-        let (subject, work) = (Subject::Run(run.id.clone()), Work::Attach(self.body));
+        let subject = Subject::Run(run.id.clone());
+        let work = Work::Attach(self.body);
         Ok(Admitted { api, subject, work, opened })
     }
 }
@@ -54,7 +58,8 @@ pub(super) async fn until_placed(
     id: &RunId,
     output: &Sender<Vec<u8>>,
 ) -> Result<Arc<Instance>, Fault> {
-    let (mut pings, mut told) = (interval_at(Instant::now() + PING_EVERY, PING_EVERY), None);
+    let mut pings = interval_at(Instant::now() + PING_EVERY, PING_EVERY);
+    let mut told = None;
     let send = async |control: Control| _ = output.send(Frame::from(control).to_bytes()).await;
     loop {
         let state = states.take_current();
@@ -62,7 +67,7 @@ pub(super) async fn until_placed(
         if let Some(instance) = instance_of(&state, run)? {
             return Ok(instance.clone());
         }
-        if let Some(reason) = run.fault.as_ref().filter(|it| told.as_ref() != Some(*it)) {
+        if let Some(reason) = run.fault.as_ref().filter(|fault| told.as_ref() != Some(*fault)) {
             told = Some(reason.clone());
             send(Control::Notice { message: format!("{id} waits: {}", reason.message) }).await;
         }
@@ -86,9 +91,9 @@ fn instance_of<'s>(state: &'s State, run: &Run) -> Result<Option<&'s Arc<Instanc
         return Err(run.fault.clone().unwrap_or_else(|| refusal("has ended")).with("run", &run.id));
     }
     let instance = state.instances.get(&log_id(run));
-    let own = instance.and_then(|it| it.run.as_ref());
-    match own.map_or(run.options.attached, |it| it.attached) {
-        true => Ok(instance),
-        false => Err(refusal("was started without a client")),
+    let own = instance.and_then(|instance| instance.run.as_ref());
+    if !own.map_or(run.options.attached, |own| own.attached) {
+        return Err(refusal("was started without a client"));
     }
+    Ok(instance)
 }

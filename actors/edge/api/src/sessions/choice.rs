@@ -24,18 +24,26 @@ pub(super) fn choose(
         let message = format!("{} is one replica; an index needs a service", query.target);
         return Err(invalid_field("index", "conflict", message));
     }
-    let is_meant = |it: &&Arc<Instance>| {
-        target.selects(it) && query.index.is_none_or(|index| it.slot == Slot::Index(index))
+    let is_meant = |instance: &&Arc<Instance>| {
+        target.selects(instance)
+            && query.index.is_none_or(|index| instance.slot == Slot::Index(index))
     };
-    let rank = |it: &&Arc<Instance>| {
-        let (current, is_suspect) = (it.status.state, suspects.contains(&it.node));
-        let fitness = (!current.has_process(), is_suspect, is_leaving(it), !current.is_ready());
-        (fitness, it.slot.clone(), Reverse(it.id.generation))
+    let rank = |instance: &&Arc<Instance>| {
+        let current = instance.status.state;
+        let is_suspect = suspects.contains(&instance.node);
+        let fitness =
+            (!current.has_process(), is_suspect, is_leaving(instance), !current.is_ready());
+        (fitness, instance.slot.clone(), Reverse(instance.id.generation))
     };
     let best = state.instances.values().filter(is_meant).min_by_key(rank);
-    let is_fit = |it: &Instance| match query.ready {
-        true => it.status.state.is_ready() && !is_leaving(it) && !suspects.contains(&it.node),
-        false => it.status.state.has_process(),
+    let is_fit = |instance: &Instance| {
+        if query.ready {
+            instance.status.state.is_ready()
+                && !is_leaving(instance)
+                && !suspects.contains(&instance.node)
+        } else {
+            instance.status.state.has_process()
+        }
     };
     match best {
         Some(instance) if is_fit(instance) => Ok(instance.clone()),
@@ -57,15 +65,19 @@ fn only_service(state: &State, deployment: DeploymentName) -> Result<Target, Fau
     if let [service] = services[..] {
         return Ok(Target::Service(deployment, service.clone()));
     }
-    let names: Vec<String> = services.iter().map(|it| format!("{deployment}/{it}")).collect();
+    let names: Vec<String> =
+        services.iter().map(|service| format!("{deployment}/{service}")).collect();
     let message = format!("name one service of {deployment}: {}", names.join(", "));
     Err(invalid_field("target", "ambiguous", message))
 }
 
 fn not_running(state: &State, instance: &Instance) -> Fault {
-    let (replica, status) = (&instance.id.replica, &instance.status);
-    let cause = status.fault.as_ref().map(|it| format!(": {}", it.message)).unwrap_or_default();
-    let (word, host) = (status.state.as_str(), jaco_state::host_of(state, &instance.node));
+    let replica = &instance.id.replica;
+    let status = &instance.status;
+    let cause =
+        status.fault.as_ref().map(|fault| format!(": {}", fault.message)).unwrap_or_default();
+    let word = status.state.as_str();
+    let host = jaco_state::host_of(state, &instance.node);
     let message = format!("{replica} on {host} is {word}{cause}");
     Fault::new(ErrorCode::NotFound, message).with("hint", format!("jaco why {replica}"))
 }
@@ -74,7 +86,9 @@ fn no_instance(state: &State, target: &Target, query: &SessionQuery) -> Fault {
     let name = &query.target;
     let service = match target {
         Target::Service(deployment, service) => Some((deployment, service)),
-        Target::Replica(id) => state.replicas.get(id).map(|it| (&it.deployment, &it.service)),
+        Target::Replica(id) => {
+            state.replicas.get(id).map(|replica| (&replica.deployment, &replica.service))
+        }
         Target::Deployment(_) | Target::Instance(_) | Target::Run(..) => None,
     };
     if let Some((deployment, service)) = service

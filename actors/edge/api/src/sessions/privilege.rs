@@ -42,26 +42,29 @@ pub(crate) async fn check_run_privilege(
     if rights.privileged {
         return Ok(());
     }
-    let (state, lists_privileged_volumes) = (api.states.unfiltered(), has_volumes(spec));
+    let state = api.states.unfiltered();
+    let lists_privileged_volumes = has_volumes(spec);
     let request = InventoryRequest { lists_privileged_volumes, ..Default::default() };
     let Search { found, unsearched } = search(api, &state, request).await;
-    let volumes = found.iter().flat_map(|(_, it)| it.privileged_volumes.clone()).collect();
+    let volumes =
+        found.iter().flat_map(|(_, inventory)| inventory.privileged_volumes.clone()).collect();
     state.check_unprivileged_session(spec, service, &volumes)?;
 
     // The run would wait for the node of its volume, which has not told the volume's options.
-    let is_silent = |node: &NodeId| !found.iter().any(|(it, _)| it.id == *node);
+    let is_silent = |node: &NodeId| !found.iter().any(|(answered, _)| answered.id == *node);
     let is_unknown = |key: &&str| {
-        let mut records = state.volumes.values().filter(|it| it.deployment == spec.name);
-        spec.volumes.get(*key).is_some_and(|it| it.external)
-            || records.any(|it| it.key == *key && is_silent(&it.node))
+        let mut records = state.volumes.values().filter(|record| record.deployment == spec.name);
+        spec.volumes.get(*key).is_some_and(|volume| volume.external)
+            || records.any(|record| record.key == *key && is_silent(&record.node))
     };
-    let unknown =
-        spec.runnable(service.as_str()).and_then(|it| it.mounted_volumes().find(is_unknown));
+    let unknown = spec
+        .runnable(service.as_str())
+        .and_then(|runnable| runnable.mounted_volumes().find(is_unknown));
     let Some((fault, key)) = unsearched.into_iter().next().zip(unknown) else { return Ok(()) };
     let hint = format!("a token needs the privileged right to use the volume {key} meanwhile");
     Err(fault.with("hint", hint))
 }
 
 fn has_volumes(spec: &DeploymentSpec) -> bool {
-    spec.all_services().any(|it| it.mounted_volumes().next().is_some())
+    spec.all_services().any(|service| service.mounted_volumes().next().is_some())
 }

@@ -49,7 +49,7 @@ pub(crate) async fn read_first_line(
         if line.len() > FRAME_MAX {
             return Err(bad_request("body", &"the command is too long"));
         } else if end.is_some() {
-            let rest = Some(piece).filter(|it| !it.is_empty());
+            let rest = Some(piece).filter(|piece| !piece.is_empty());
             pieces = stream::iter(rest).chain(pieces).boxed_local();
             break;
         }
@@ -64,9 +64,10 @@ impl Respond for Session {
     fn respond(admitted: Admitted, route: Route, http: &HttpRequest) -> HttpResponse {
         let header = description_header(&admitted.opened);
         let rest = http.extensions_mut().remove::<Rest>();
-        let mut input = rest.map_or_else(|| stream::empty().boxed_local(), |Rest(it)| it);
-        let ((output, frames), token_ended, hangup) =
-            (channel(QUEUED), token_ended(http), hangup(http));
+        let mut input = rest.map_or_else(|| stream::empty().boxed_local(), |Rest(input)| input);
+        let (output, frames) = channel(QUEUED);
+        let token_ended = token_ended(http);
+        let hangup = hangup(http);
         // A task of its own ends the session also while the client reads nothing.
         actix_web::rt::spawn(task::isolated("session-relay", async move {
             let session = async {
@@ -180,9 +181,10 @@ async fn finish(
 
 async fn until_leaving(mut states: States, entered: &Instance) {
     // A session is bound to one container, and the states between two may never be reported.
-    let stays =
-        |it: &Instance| !is_leaving(it) && it.status.container_id == entered.status.container_id;
-    while states.take_current().instances.get(&entered.id).is_some_and(|it| stays(it)) {
+    let stays = |instance: &Instance| {
+        !is_leaving(instance) && instance.status.container_id == entered.status.container_id
+    };
+    while states.take_current().instances.get(&entered.id).is_some_and(|instance| stays(instance)) {
         if states.changed().await.is_none() {
             return;
         }

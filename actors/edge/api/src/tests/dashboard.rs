@@ -112,8 +112,11 @@ async fn a_cookie_works_on_every_node_and_sees_what_its_token_may() {
         let cookie = log_in(&site, &issue(&daemon, scope)).await;
         let response = send(&other_node, call("GET /v1/overview", &cookie)).await;
         let body: Value = test::read_body_json(response).await;
-        let names =
-            body["deployments"].as_array().unwrap().iter().map(|it| it["status"]["name"].clone());
+        let names = body["deployments"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|deployment| deployment["status"]["name"].clone());
         assert_eq!(names.collect::<Value>(), seen);
     }
     let response = send(&site, call("POST /logout", "")).await;

@@ -36,7 +36,7 @@ async fn a_rollback_restores_the_previous_revision_as_a_new_one() {
     let applied = server.call(rollback()).await.unwrap();
     assert_eq!((applied.revision, applied.restored_revision), (3, Some(1)));
     let history = server.call(GetHistory { name: "shop".into() }).await.unwrap();
-    assert_eq!(Vec::from_iter(history.iter().map(|it| it.revision)), [3, 2, 1]);
+    assert_eq!(Vec::from_iter(history.iter().map(|row| row.revision)), [3, 2, 1]);
     assert_eq!(history[0].digests, history[2].digests);
     assert_ne!(history[0].digests, history[1].digests);
 }

@@ -61,7 +61,7 @@ async fn events_that_are_no_longer_kept_are_a_gap() {
     for page in
         [&resumed, &pages.next().await.unwrap(), &server.call(since(Some(0))).await.unwrap()]
     {
-        let gap = page.gap.as_ref().map(|it| it.code);
+        let gap = page.gap.as_ref().map(|gap| gap.code);
         assert_eq!((gap, page.events.len()), (Some(ErrorCode::ResyncRequired), State::EVENTS_KEPT));
     }
     assert_eq!(server.call(after(&resumed.events[0].id)).await.unwrap().gap, None);

@@ -76,7 +76,9 @@ async fn an_unknown_field_is_named_as_version_skew() {
 async fn before_init_no_read_shows_a_state() {
     let server = Server::of(TestDaemon::uninitialized());
     let mut working = Vec::new();
-    for (request, ..) in samples().into_iter().filter(|(it, ..)| it.route.method == Method::Get) {
+    for (request, ..) in
+        samples().into_iter().filter(|(request, ..)| request.route.method == Method::Get)
+    {
         let path = request.route.path;
         working.extend(server.send(request).await.ok().map(|_| path));
     }

@@ -37,7 +37,10 @@ async fn a_wait_names_a_service_whose_end_it_has_not_awaited() {
     let server = shop("services: {migrate: {image: app, restart: 'no'}}").await;
     place_replica(&server, "migrate", InstanceState::Running, None);
     let Progress::Reached { warnings, .. } = wait(&server).await else { panic!("it waits") };
-    assert_eq!(Vec::from_iter(warnings.iter().map(|it| it.detail("service"))), [Some("migrate")]);
+    assert_eq!(
+        Vec::from_iter(warnings.iter().map(|warning| warning.detail("service"))),
+        [Some("migrate")]
+    );
 }
 
 #[actix_web::test]
@@ -53,7 +56,10 @@ async fn a_rollback_names_the_job_whose_effects_stay() {
 
     let rollback = Rollback { name: "shop".into(), body: Default::default() };
     let answered = server.call(rollback).await.unwrap().warnings;
-    assert_eq!(Vec::from_iter(answered.iter().map(|it| it.detail("service"))), [Some("job")]);
+    assert_eq!(
+        Vec::from_iter(answered.iter().map(|warning| warning.detail("service"))),
+        [Some("job")]
+    );
     let Progress::Reached { warnings, services, .. } = wait(&server).await else {
         panic!("it waits")
     };
@@ -61,7 +67,7 @@ async fn a_rollback_names_the_job_whose_effects_stay() {
     assert!(!services[0].completed);
     assert_eq!(services[0].doing, ["skipped by the rollback"]);
     let rows = server.call(ListReplicas { query: Default::default() }).await.unwrap();
-    assert!(rows.iter().any(|it| it.message.as_deref() == Some("skipped by the rollback")));
+    assert!(rows.iter().any(|row| row.message.as_deref() == Some("skipped by the rollback")));
 }
 
 #[actix_web::test]

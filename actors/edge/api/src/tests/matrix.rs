@@ -78,7 +78,8 @@ impl Client {
             let text = text.replace('%', content.as_str()).replace('#', chunk.as_str());
             text.replace('^', &world::compose(object, 3))
         };
-        let [parameter, query] = [case.2, case.3].map(|it| fill(&it.replace('@', world::RUN)));
+        let [parameter, query] =
+            [case.2, case.3].map(|template| fill(&template.replace('@', world::RUN)));
         let body = fill(case.4).into_bytes();
         self.server.daemon.change(|state| *state = start.clone());
         let response = self.server.send(Request { route, parameter, query, body }).await?;
@@ -133,7 +134,7 @@ async fn check(clients: &[Client], start: &State, route: Route, case: &Case) -> 
         let mut of_socket = None;
         for client in clients {
             let outcome = client.call(start, route, case, object).await;
-            let (text, code) = (format!("{outcome:?}"), outcome.err().map(|it| it.code));
+            let (text, code) = (format!("{outcome:?}"), outcome.err().map(|fault| fault.code));
             let mut expect = |is_true: bool, what: &str| {
                 let caller = client.name;
                 wrong.extend(
@@ -177,7 +178,7 @@ async fn the_lists_of_a_confined_token_hold_its_own_objects() {
     let (start, mut routes) = (socket.daemon.state(), Routes::default());
     visit_all(&mut routes);
     let of_cluster = ["Whoami", "GetCa", "RevokeToken", "ListNodes", "ListClusterNetworks", "Why"];
-    for case in CASES.iter().filter(|it| it.1 == Row::List && !of_cluster.contains(&it.0)) {
+    for case in CASES.iter().filter(|case| case.1 == Row::List && !of_cluster.contains(&case.0)) {
         for (client, word) in clients.iter().zip([OWN, OTHER]) {
             let text = client.call(&start, routes.0[case.0], case, OWN).await.unwrap();
             assert!(text.contains(word), "{} {case:?}: {text}", client.name);
@@ -237,7 +238,7 @@ async fn the_state_machine_refuses_what_the_api_would() {
                     ((*start).clone(), Envelope { token, identity, ..plain });
                 let result =
                     jaco_state::apply(&mut state, start.applied_index + 1, &envelope).result;
-                let is_refused = result.is_err_and(|it| it.detail("required").is_some());
+                let is_refused = result.is_err_and(|fault| fault.detail("required").is_some());
                 assert_eq!(!is_refused, is_allowed(row, name, object), "{name}: {command:?}");
             }
         }

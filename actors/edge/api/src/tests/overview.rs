@@ -47,11 +47,17 @@ async fn replicas_are_in_slot_order_and_outlast_their_service() {
     apply(&server, "shop", "services: {worker: {image: 'w:1'}, api: {image: 'a:1'}}").await;
     let view = server.call(ONCE).await.unwrap();
     let services = &view.deployments[0].services;
-    assert_eq!(Vec::from_iter(services.iter().map(|it| &it.name)), ["api", "web", "worker"]);
-    let replicas = services[1].replicas.iter().map(|it| (&*it.id, it.generation, &*it.host));
+    assert_eq!(
+        Vec::from_iter(services.iter().map(|service| &service.name)),
+        ["api", "web", "worker"]
+    );
+    let replicas = services[1]
+        .replicas
+        .iter()
+        .map(|replica| (&*replica.id, replica.generation, &*replica.host));
     let some = Vec::from_iter(replicas.skip(2).step_by(8));
     assert_eq!(some, [("shop-web-2", 1, "b"), ("shop-web-10", 0, "")]);
-    let nodes = view.nodes.iter().map(|it| (&*it.name, it.is_leader));
+    let nodes = view.nodes.iter().map(|node| (&*node.name, node.is_leader));
     assert_eq!((&*view.node, Vec::from_iter(nodes)), ("a", vec![("a", true), ("b", false)]));
 }
 
@@ -70,7 +76,7 @@ async fn a_watch_sends_one_line_for_a_burst_and_none_for_what_the_caller_cannot_
     server.daemon.set_membership(Membership::Member { node: "a".into(), leader: None });
     let view = lines.next().await.unwrap();
     assert_eq!((view.deployments.len(), view.warnings[0].code), (1, ErrorCode::NoLeader));
-    assert!(view.nodes.iter().all(|it| !it.is_leader));
+    assert!(view.nodes.iter().all(|node| !node.is_leader));
 }
 
 #[actix_web::test]
@@ -88,7 +94,8 @@ async fn a_lost_majority_is_the_only_problem_and_names_the_missing_nodes() {
     server.daemon.set_membership(Membership::Member { node: "a".into(), leader: None });
     server.daemon.suspects.lock().unwrap().insert("b".into());
     let view = server.call(ONCE).await.unwrap();
-    let problems = Vec::from_iter(view.problems.iter().map(|it| (it.kind, &*it.summary)));
+    let problems =
+        Vec::from_iter(view.problems.iter().map(|problem| (problem.kind, &*problem.summary)));
     let summary = "a has no leader and accepts no changes: it cannot reach b";
     assert_eq!(problems, [(ProblemKind::NoLeader, summary)]);
     assert_eq!(view.nodes[1].conditions, [NodeCondition::Suspect, NodeCondition::Cordoned]);
@@ -105,7 +112,10 @@ async fn backups_are_a_problem_only_for_those_who_read_everything() {
     });
     for (scope, is_shown) in [("read", true), ("deploy:shop", false)] {
         let problems = server.with_token(scope).call(ONCE).await.unwrap().problems;
-        assert_eq!(problems.iter().any(|it| it.kind == ProblemKind::BackupFailed), is_shown);
+        assert_eq!(
+            problems.iter().any(|problem| problem.kind == ProblemKind::BackupFailed),
+            is_shown
+        );
     }
 }
 
@@ -134,9 +144,11 @@ async fn changes_name_every_field_and_show_only_harmless_values() {
     }
     let reader = server.with_token("read");
     let call = |from| GetChanges { name: "shop".into(), query: ChangesQuery { from, to: None } };
-    let lines = reader.call(call(Some(1))).await.unwrap().into_iter().map(|it| {
-        let values = Vec::from_iter(it.from.into_iter().chain(it.to)).join(" > ");
-        format!("{} {} {values}", it.change, it.field).trim_end().replace("services.web.", "")
+    let lines = reader.call(call(Some(1))).await.unwrap().into_iter().map(|change| {
+        let values = Vec::from_iter(change.from.into_iter().chain(change.to)).join(" > ");
+        format!("{} {} {values}", change.change, change.field)
+            .trim_end()
+            .replace("services.web.", "")
     });
     let expected = [
         "changed command",

@@ -196,7 +196,7 @@ async fn a_content_id_from_elsewhere() {
             token.call(own_config("stolen", body)).await.unwrap_err(),
             token.call(RotateSecret { name, query, body: body.clone() }).await.unwrap_err(),
         ];
-        assert!(faults.iter().all(|it| it.code == ErrorCode::NotFound), "{faults:?}");
+        assert!(faults.iter().all(|fault| fault.code == ErrorCode::NotFound), "{faults:?}");
         errors.push(format!("{faults:?}").replace(body.content.as_str(), "ID"));
     }
     assert_eq!(errors[0], errors[1], "the error tells whether the content exists");

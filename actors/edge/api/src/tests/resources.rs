@@ -47,7 +47,7 @@ async fn both_ports_of_a_member_are_checked() {
     let server = Server::of(daemon);
     let checks = server.call(CheckPorts { name: "b".into() }).await.unwrap();
     let checks: Vec<_> =
-        checks.iter().map(|it| (&*it.from, &*it.address, it.error.is_some())).collect();
+        checks.iter().map(|check| (&*check.from, &*check.address, check.error.is_some())).collect();
     assert_eq!(checks, [("a", "open:7000", false), ("a", "closed:7001", true)]);
     assert_eq!(server.refusal(CheckPorts { name: "c".into() }).await, ErrorCode::NotFound);
 }

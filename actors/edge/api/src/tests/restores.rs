@@ -49,12 +49,12 @@ async fn a_restore_stays_on_the_node_of_the_data_unless_the_user_names_another()
     assert_eq!((&*view.node, &view.backup.id[..4], view.warnings.len()), ("a", "bb33", 0));
     assert_eq!(server.daemon.state(), before);
 
-    change_node(&server, "a", |it| it.status = NodeStatus::Down);
+    change_node(&server, "a", |node| node.status = NodeStatus::Down);
     let fault = server.call(plan(of_db())).await.unwrap_err();
     assert!(fault.detail("hint").unwrap().contains("--node"), "{fault:?}");
     let onto_b = || plan(RestoreRequest { node: Some("b".into()), ..of_db() });
     assert_eq!(server.call(onto_b()).await.unwrap().node, "b");
-    change_node(&server, "b", |it| it.schedulable = false);
+    change_node(&server, "b", |node| node.schedulable = false);
     assert_eq!(server.call(onto_b()).await.unwrap_err().message, "b cannot run shop/db: cordoned");
 }
 
@@ -108,7 +108,9 @@ async fn a_restore_says_that_another_image_has_made_the_backup() {
         ("db:0", "sha256:0", "db:0, and shop/db has db:1"),
         ("db:1", "sha256:0", "db:1 (sha256:0), and shop/db has sha256:db:1"),
     ] {
-        edit_newest(&server, |it| (it.image, it.image_digest) = (image.into(), digest.into()));
+        edit_newest(&server, |contents| {
+            (contents.image, contents.image_digest) = (image.into(), digest.into())
+        });
         let warnings = server.call(plan(of_db())).await.unwrap().warnings;
         assert_eq!(warnings[0].message, format!("the backup was made by another image: {wanted}"));
     }
@@ -123,9 +125,9 @@ async fn a_restore_names_the_data_that_it_leaves_out() {
     runs::apply(&server, &logs).await;
     assert_eq!(warning().await, "shop/db gets nothing for /logs of db, which the backup lacks");
     runs::apply(&server, SHOP).await;
-    edit_newest(&server, |it| {
+    edit_newest(&server, |contents| {
         let kind = PartKind::Volume("old".into());
-        it.parts.push(Part { kind, service: "db".into(), target: "/old".into() });
+        contents.parts.push(Part { kind, service: "db".into(), target: "/old".into() });
     });
     assert_eq!(warning().await, "shop/db has no place for /old of db, which the backup has");
 }
@@ -162,12 +164,14 @@ async fn data_that_cannot_be_replaced_is_refused_before_the_question() {
 #[actix_web::test]
 async fn the_copies_of_a_restore_are_listed_and_the_retired_one_can_be_removed() {
     let server = shop().await;
-    change_node(&server, "a", |it| it.status = NodeStatus::Down);
+    change_node(&server, "a", |node| node.status = NodeStatus::Down);
     let body = RestoreRequest { node: Some("b".into()), ..of_db() };
     let operation = server.call(RestoreVolumes { name: "shop".into(), body }).await.unwrap().id;
     let rows = async || {
         let volumes = server.call(ListVolumes {}).await.unwrap().into_iter();
-        Vec::from_iter(volumes.map(|it| format!("{} {} {} {}", it.name, it.host, it.copy, it.role)))
+        Vec::from_iter(volumes.map(|volume| {
+            format!("{} {} {} {}", volume.name, volume.host, volume.copy, volume.role)
+        }))
     };
     assert_eq!(rows().await, ["shopdata a 0 primary", "shopdata b 1 filling"]);
     report(&server, "b", DataReport::Phase { operation, phase: DataPhase::Filling });
@@ -179,7 +183,10 @@ async fn the_copies_of_a_restore_are_listed_and_the_retired_one_can_be_removed()
     let body = PlanRequest { documents: documents(SHOP), ..Default::default() };
     let view = server.call(Plan { body }).await.unwrap().plan;
     assert_eq!(view.without_backup, [["cache"]]);
-    assert!(view.warnings.iter().any(|it| it.message.contains("shopdata.c1")), "{view:?}");
+    assert!(
+        view.warnings.iter().any(|warning| warning.message.contains("shopdata.c1")),
+        "{view:?}"
+    );
 
     let switched = server.daemon.state();
     let remove = RemoveNode { name: "a".into(), body: RemoveNodeRequest { force: true } };
@@ -204,7 +211,10 @@ async fn a_first_apply_restores_what_has_a_backup_and_tries_again_after_a_failur
     let applied = apply_restoring(&server).await.unwrap();
     let [first] = &applied.restores[..] else { panic!("{applied:?}") };
     assert_eq!((&*first.group, &first.backup.as_ref().unwrap().id[..4]), ("shop/db", "bb33"));
-    assert!(applied.warnings.iter().any(|it| it.message.ends_with("of shop/cache")), "{applied:?}");
+    assert!(
+        applied.warnings.iter().any(|warning| warning.message.ends_with("of shop/cache")),
+        "{applied:?}"
+    );
     assert_eq!(apply_restoring(&server).await.unwrap().restores, applied.restores);
 
     let fault = Fault::new(ErrorCode::NoSpace, "the disk is full");
@@ -212,7 +222,10 @@ async fn a_first_apply_restores_what_has_a_backup_and_tries_again_after_a_failur
     let cancel = CancelVolumeBackup { name: "shop".into(), body: group("db") };
     assert_eq!(server.refusal(cancel).await, ErrorCode::NotFound);
     let again = apply_restoring(&server).await.unwrap().restores;
-    assert!(matches!(&again[..], [it] if it.id > first.id && !it.ended), "{again:?}");
+    assert!(
+        matches!(&again[..], [restore] if restore.id > first.id && !restore.ended),
+        "{again:?}"
+    );
 }
 
 #[actix_web::test]
@@ -225,19 +238,22 @@ async fn an_apply_restores_a_group_with_data_only_once_its_node_is_removed() {
     *server.daemon.backups.lock().unwrap() = backups;
     let restored = async || {
         let restores = apply_restoring(&server).await.unwrap().restores.into_iter();
-        Vec::from_iter(restores.map(|it| format!("{} on {}", it.group, it.node)))
+        Vec::from_iter(restores.map(|restore| format!("{} on {}", restore.group, restore.node)))
     };
     assert_eq!(restored().await, ["shop/cache on b"]);
-    change_node(&server, "a", |it| it.status = NodeStatus::Down);
+    change_node(&server, "a", |node| node.status = NodeStatus::Down);
     assert_eq!(restored().await, ["shop/cache on b"]);
     let warnings = apply_restoring(&server).await.unwrap().warnings;
-    assert!(warnings.iter().any(|it| it.message.ends_with("on a, which is down")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.message.ends_with("on a, which is down")),
+        "{warnings:?}"
+    );
     server.daemon.act_as("b");
     server
         .call(RemoveNode { name: "a".into(), body: RemoveNodeRequest { force: true } })
         .await
         .unwrap();
-    change_node(&server, "a", |it| it.voter = false);
+    change_node(&server, "a", |node| node.voter = false);
     server.daemon.commit(Command::ForgetNode { node: "a".into() }).unwrap();
     assert_eq!(restored().await, ["shop/cache on b", "shop/db on b"]);
 }
@@ -254,7 +270,7 @@ async fn after_a_deletion() -> Server {
     own_repository(&server, "shop/db");
     let directory =
         WrittenDirectory { path: name.clone(), slot: slot.clone(), deployment: "shop".into() };
-    change_node(&server, "b", |it| it.directories.push(directory));
+    change_node(&server, "b", |node| node.directories.push(directory));
     let copy = VolumeCopy {
         key: CopyKey { name, node: "b".into(), number: 1 },
         group: GroupKey { deployment: "shop".into(), service: "db".into(), slot },
@@ -281,16 +297,17 @@ async fn an_apply_restores_recorded_data_that_is_gone_and_says_where_any_other_i
     ] {
         let server = after_a_deletion().await;
         let inventory = jaco_inspect::Inventory {
-            paths: existing.iter().map(|it| ((*it).to_owned(), true)).collect(),
-            empty_paths: empty.iter().map(|it: &&str| (*it).to_owned()).collect(),
+            paths: existing.iter().map(|path| ((*path).to_owned(), true)).collect(),
+            empty_paths: empty.iter().map(|path: &&str| (*path).to_owned()).collect(),
             ..Default::default()
         };
         server.daemon.hosts.lock().unwrap().insert("b".into(), inventory);
         let applied = apply_restoring_with(&server, DIRECTORIES).await.unwrap();
-        let nodes = Vec::from_iter(applied.restores.iter().map(|it| &*it.node));
+        let nodes = Vec::from_iter(applied.restores.iter().map(|restore| &*restore.node));
         assert_eq!(nodes, if kept.is_some() { &[][..] } else { &["b"] }, "{existing:?}");
-        let warning = applied.warnings.iter().find(|it| it.message.contains("is not restored"));
-        let is_right = |text| warning.is_some_and(|it| it.message.contains(text));
+        let warning =
+            applied.warnings.iter().find(|warning| warning.message.contains("is not restored"));
+        let is_right = |text| warning.is_some_and(|warning| warning.message.contains(text));
         assert!(kept.map_or(warning.is_none(), is_right), "{warning:?}");
     }
 }
@@ -309,8 +326,9 @@ async fn a_restored_directory_is_forgotten_once_no_service_has_it() {
 #[actix_web::test]
 async fn the_only_part_of_a_backup_needs_a_match_too() {
     let server = shop().await;
-    edit_newest(&server, |it| {
-        (it.parts[0].kind, it.parts[0].target) = (PartKind::Volume("nv".into()), "/d".into());
+    edit_newest(&server, |contents| {
+        (contents.parts[0].kind, contents.parts[0].target) =
+            (PartKind::Volume("nv".into()), "/d".into());
     });
     let fault = server.call(plan(of_db())).await.unwrap_err();
     let sides = "the backup has volume nv at /d, but the group has volume data at /data";
@@ -329,7 +347,10 @@ async fn a_renamed_service_is_told_where_its_backups_are() {
         let planned = server.call(Plan { body }).await.unwrap().plan.warnings;
         for warnings in [planned, runs::apply(&server, compose).await.warnings] {
             let advice = "`jaco volume restore shop/pg --from shop/db`";
-            assert_eq!(warnings.iter().filter(|it| it.message.contains(advice)).count(), count);
+            assert_eq!(
+                warnings.iter().filter(|warning| warning.message.contains(advice)).count(),
+                count
+            );
         }
     }
     let of_pg = RestoreRequest { service: "pg".into(), ..of_db() };

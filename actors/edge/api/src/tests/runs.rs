@@ -103,7 +103,9 @@ async fn a_list_is_in_the_order_of_creation_and_rejects_unknown_names() {
         },
     };
     let ids = async |list| {
-        Vec::from_iter(server.call::<ListRuns>(list).await.unwrap().into_iter().map(|it| it.run))
+        Vec::from_iter(
+            server.call::<ListRuns>(list).await.unwrap().into_iter().map(|view| view.run),
+        )
     };
     assert_eq!(ids(list(None, None)).await, ["shop-web.run1", "shop-db.run2", "shop-web.run3"]);
     assert_eq!(ids(list(Some("shop"), Some("db"))).await, ["shop-db.run2"]);
@@ -126,7 +128,7 @@ async fn another_image_and_that_of_a_disabled_service_are_pinned_only_for_the_ru
     }
     let state = server.daemon.state();
     let images = state.current(&"shop".into()).unwrap().images.values();
-    assert_eq!(Vec::from_iter(images.map(|it| it.reference.as_str())), ["db", "web"]);
+    assert_eq!(Vec::from_iter(images.map(|image| image.reference.as_str())), ["db", "web"]);
 }
 
 #[actix_web::test]
@@ -245,11 +247,11 @@ async fn a_disabled_service_that_needs_a_right_is_left_out_and_fails_no_apply() 
     let server = shop(&compose("")).await;
     let disabled = "plain: {image: tools}, writer: {image: tools, volumes: ['data:/data']}";
     let warnings = apply(&server.with_token("deploy"), &compose(disabled)).await.warnings;
-    let refused = warnings.iter().filter(|it| it.code == ErrorCode::PrivilegedRequired);
-    assert_eq!(Vec::from_iter(refused.map(|it| it.detail("service"))), [Some("writer")]);
+    let refused = warnings.iter().filter(|warning| warning.code == ErrorCode::PrivilegedRequired);
+    assert_eq!(Vec::from_iter(refused.map(|warning| warning.detail("service"))), [Some("writer")]);
     let state = server.daemon.state();
     let stored = state.current(&"shop".into()).unwrap().spec.disabled.keys();
-    assert_eq!(Vec::from_iter(stored.map(|it| it.as_str())), ["plain"]);
+    assert_eq!(Vec::from_iter(stored.map(|service| service.as_str())), ["plain"]);
 }
 
 /// Attaches to a new run that waits for a node, and reads the reason. The client sends `input`,
@@ -265,7 +267,8 @@ async fn attach_to_waiting(server: &Server, input: &Frame) -> impl AsyncFnMut() 
         let bytes = poll_fn(|context| Pin::new(&mut body).poll_next(context)).await;
         let mut decoder = Decoder::default();
         decoder.buffer().extend_from_slice(&bytes.unwrap().unwrap());
-        if let Some(frame) = decoder.frame().unwrap().filter(|it| *it != Control::Ping.into()) {
+        if let Some(frame) = decoder.frame().unwrap().filter(|frame| *frame != Control::Ping.into())
+        {
             return frame;
         }
     };

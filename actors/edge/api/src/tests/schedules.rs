@@ -46,17 +46,17 @@ async fn a_paused_or_stopped_schedule_has_no_times_but_a_plan_starts_the_stopped
     let server = shop(SHOP).await;
     let body = select(Some("web"), Some("digest"));
     let paused = server.call(PauseSchedules { name: "shop".into(), body }).await.unwrap();
-    assert_eq!(Vec::from_iter(paused.iter().map(|it| it.paused)), [true]);
+    assert_eq!(Vec::from_iter(paused.iter().map(|schedule| schedule.paused)), [true]);
     let body = SwitchRequest { services: vec!["backup".into()] };
     server.call(StopServices { name: "shop".into(), body }).await.unwrap();
     let listed = server.call(ListSchedules { query: Default::default() }).await.unwrap();
-    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.next.len())), [0, 0, 3]);
+    assert_eq!(Vec::from_iter(listed.iter().map(|schedule| schedule.next.len())), [0, 0, 3]);
 
     let (name, compose) = ("shop".to_owned(), SHOP.to_owned());
     let documents = DocumentsRequest { name, compose, ..Default::default() };
     let plan = server.call(Plan { body: PlanRequest { documents, ..Default::default() } }).await;
     assert_eq!(
-        Vec::from_iter(plan.unwrap().plan.schedules.iter().map(|it| it.next.len())),
+        Vec::from_iter(plan.unwrap().plan.schedules.iter().map(|schedule| schedule.next.len())),
         [3, 0, 3]
     );
 
@@ -64,11 +64,14 @@ async fn a_paused_or_stopped_schedule_has_no_times_but_a_plan_starts_the_stopped
     let documents = DocumentsRequest { name, compose, ..Default::default() };
     let plan = server.call(Plan { body: PlanRequest { documents, ..Default::default() } }).await;
     let warnings = plan.unwrap().plan.warnings;
-    assert_eq!(warnings.iter().filter(|it| it.message.starts_with("the schedule ")).count(), 3);
+    assert_eq!(
+        warnings.iter().filter(|warning| warning.message.starts_with("the schedule ")).count(),
+        3
+    );
 
     let resume = ResumeSchedules { name: "shop".into(), body: select(None, None) };
     let resumed = server.call(resume).await.unwrap();
-    assert_eq!(Vec::from_iter(resumed.iter().map(|it| it.paused)), [false; 3]);
+    assert_eq!(Vec::from_iter(resumed.iter().map(|schedule| schedule.paused)), [false; 3]);
 }
 
 #[actix_web::test]

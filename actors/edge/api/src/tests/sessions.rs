@@ -28,7 +28,7 @@ async fn shop(compose: &str) -> Server {
 fn place(server: &Server, index: u32, generation: u64, node: &str) {
     let replica = format!("shop-web-{index}");
     let slots = (0..=index).skip(server.daemon.state().replicas.len());
-    let mut steps: Vec<_> = slots.map(|it| fixtures::add_replica("shop", "web", it)).collect();
+    let mut steps: Vec<_> = slots.map(|slot| fixtures::add_replica("shop", "web", slot)).collect();
     steps.push(fixtures::place(&replica, generation, node, 1));
     server.daemon.commit(fixtures::schedule(steps)).unwrap();
     set(server, &format!("{replica}.g{generation}"), Running, Desired::Run);

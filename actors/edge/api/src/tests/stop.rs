@@ -10,7 +10,7 @@ use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 
 fn stop(name: &str, services: &[&str]) -> StopServices {
-    let services = services.iter().map(|it| (*it).to_owned()).collect();
+    let services = services.iter().map(|service| (*service).to_owned()).collect();
     StopServices { name: name.into(), body: SwitchRequest { services } }
 }
 

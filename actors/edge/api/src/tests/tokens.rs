@@ -72,7 +72,8 @@ async fn a_retry_gets_the_same_token_and_the_state_holds_neither_secret_nor_key(
     assert_eq!(issue(&server, "ci", None).await, token);
     let state = server.daemon.state();
     assert_eq!(state.tokens.len(), 1);
-    let stored: Vec<u8> = state.to_sections().into_iter().flat_map(|it| it.bytes).collect();
+    let stored: Vec<u8> =
+        state.to_sections().into_iter().flat_map(|section| section.bytes).collect();
     let stored = String::from_utf8(stored).unwrap();
     assert!(!stored.contains(&token[token.len() - 64..]) && !stored.contains(KEY));
 }

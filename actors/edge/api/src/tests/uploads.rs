@@ -33,7 +33,7 @@ async fn a_client_finds_its_chunks_by_their_digests() {
     let find = |chunks: &[ContentId]| FindMissingChunks {
         body: ContentRequest { chunks: chunks.to_vec() },
     };
-    let ids = [b"a", b"b"].map(|it| jaco_archive::chunk_id(it));
+    let ids = [b"a", b"b"].map(|bytes| jaco_archive::chunk_id(bytes));
     assert_eq!(server.call(find(&ids)).await.unwrap(), ids);
     assert_eq!(server.call(AddChunks { body: Chunks(vec![b"a".into()]) }).await.unwrap(), ids[..1]);
     assert_eq!(server.call(find(&ids)).await.unwrap(), ids[1..]);

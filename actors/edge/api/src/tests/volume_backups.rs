@@ -230,8 +230,9 @@ async fn a_directory_on_the_node_of_the_data_draws_a_warning() {
     let server = shop().await;
     for (name, url, warnings) in [("far", "dir://b/backups", 0), ("near", "dir://a/backups", 1)] {
         server.call(target(name, url)).await.unwrap();
-        let count =
-            |all: &[Fault]| all.iter().filter(|it| it.message.contains("same node")).count();
+        let count = |all: &[Fault]| {
+            all.iter().filter(|warning| warning.message.contains("same node")).count()
+        };
         let applied = runs::apply(&server, &SHOP.replace("offsite", name)).await;
         let started = server.call(back_up("db")).await.unwrap();
         assert_eq!([count(&applied.warnings), count(&started.warnings)], [warnings; 2], "{url}");
@@ -282,12 +283,12 @@ async fn a_dump_is_exported_on_request_or_if_it_is_all() {
     let server = shop().await;
     let get = async |dump| export(&server, ExportQuery { dump, ..Default::default() }).await;
     assert_eq!(get(true).await.unwrap_err().message, "backup bb330000 of shop/db has no dump");
-    edit_newest(&server, |it| it.dump = Some("db.sql".into()));
+    edit_newest(&server, |contents| contents.dump = Some("db.sql".into()));
     assert_eq!(
         [get(false).await.unwrap(), get(true).await.unwrap()],
         ["tar of bb33", "dump of bb33"]
     );
-    edit_newest(&server, |it| it.parts.clear());
+    edit_newest(&server, |contents| contents.parts.clear());
     assert_eq!(get(false).await.unwrap(), "dump of bb33");
 }
 
@@ -296,7 +297,7 @@ async fn the_export_of_a_host_directory_needs_the_privileged_right() {
     let server = shop().await;
     let token = server.with_token("deploy:shop");
     export(&token, ExportQuery::default()).await.unwrap();
-    edit_newest(&server, |it| it.parts[0].kind = PartKind::Directory);
+    edit_newest(&server, |contents| contents.parts[0].kind = PartKind::Directory);
     let fault = export(&token, ExportQuery::default()).await.unwrap_err();
     assert_eq!((fault.code, fault.detail("required")), (ErrorCode::Forbidden, Some("privileged")));
     export(&server, ExportQuery::default()).await.unwrap();
@@ -318,7 +319,7 @@ volumes: {data: {name: shopdata}}
     for replica in [None, Some("1".to_owned())] {
         let query = ExportQuery { replica, target: Some("offsite".into()), ..Default::default() };
         export(&server, query.clone()).await.unwrap();
-        let refusal = export(&token, query).await.map_err(|it| it.code);
+        let refusal = export(&token, query).await.map_err(|fault| fault.code);
         assert_eq!(refusal, Err(ErrorCode::PrivilegedRequired));
     }
 }

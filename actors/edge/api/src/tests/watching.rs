@@ -56,7 +56,7 @@ async fn a_follow_needs_targets_that_can_have_lines() {
 async fn an_old_node_is_named_and_hides_no_other() {
     let server = two_replicas().await;
     let view = server.call(GetStats { query: StatsQuery::default() }).await.unwrap();
-    assert_eq!(Vec::from_iter(view.replicas.iter().map(|it| &it.replica)), ["shop-web-0"]);
+    assert_eq!(Vec::from_iter(view.replicas.iter().map(|row| &row.replica)), ["shop-web-0"]);
     let [fault] = &view.errors[..] else { panic!("{view:?}") };
     assert!(fault.detail("host").is_some() && fault.message.contains("too old"), "{fault}");
     let query = StatsQuery { target: Some("shop-web-0,shop-web-0.g1".into()) };
