@@ -86,7 +86,7 @@ pub(super) fn interrupt(tx: &mut Tx<'_>) {
 /// Fails the operations of a node that is being removed, and drops the copies that go with it.
 pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let state = tx.state.clone();
-    for operation in state.open_operations().filter(|it| it.node == *node) {
+    for operation in state.open_operations().filter(|operation| operation.node == *node) {
         let host = host_of(&state, node);
         let fault = Fault::new(ErrorCode::NodeLost, format!("{host} was removed"));
         fail(tx, operation, fault.with("host", host));
@@ -123,15 +123,19 @@ fn find(tx: &Tx<'_>, key: &GroupKey) -> Result<DataGroup, Fault> {
 
 /// Returns an operation that may still fail.
 fn unswitched(state: &State, id: u64) -> Result<DataOperation, Fault> {
-    let operation = state.data_operations.get(&id).filter(|it| it.phase < DataPhase::Switched);
-    let over = || stale(format!("operation {id} has switched or ended"));
-    operation.map(|it| DataOperation::clone(it)).ok_or_else(over)
+    match state.data_operations.get(&id) {
+        Some(operation) if operation.phase < DataPhase::Switched => {
+            Ok(DataOperation::clone(operation))
+        }
+        _ => Err(stale(format!("operation {id} has switched or ended"))),
+    }
 }
 
 /// Fails if the group has an operation.
 fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
     let Some(open) = state.open_operation(key) else { return Ok(()) };
-    let (kind, host) = (kind_of(open), host_of(state, &open.node));
+    let kind = kind_of(open);
+    let host = host_of(state, &open.node);
     let hint = match open.phase {
         DataPhase::Switched if is_down(state, &open.node) => {
             format!("bring {host} back, or run `jaco node remove --force {host}`")
@@ -156,7 +160,7 @@ fn lost_backup(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, F
 }
 
 fn is_down(state: &State, node: &NodeId) -> bool {
-    state.nodes.get(node).is_none_or(|it| it.status == NodeStatus::Down)
+    state.nodes.get(node).is_none_or(|node| node.status == NodeStatus::Down)
 }
 
 /// Stores a new operation and returns its id.
@@ -175,16 +179,27 @@ fn begin(tx: &mut Tx<'_>, group: &GroupKey, target: &str, node: &NodeId, work: D
         fault: None,
     };
     store(tx, operation);
-    let mut n_later = 0;
-    for old in tx.state.data_operations.clone().values().rev().filter(|it| it.phase.has_ended()) {
-        n_later += usize::from(old.group == *group);
-        let is_old = old.changed_at.0.saturating_add(ENDED_AGE.0) < tx.now.0
-            || old.group == *group && n_later > ENDED_KEPT;
-        if is_old && tx.state.restore_locking_group(&old.group).is_none_or(|it| it.id != old.id) {
-            tx.state.take::<DataOperation>(&old.id);
+    drop_old_operations(tx, group);
+    id
+}
+
+/// Drops the ended operations that are too old, or too many for `group`, unless they lock a group.
+fn drop_old_operations(tx: &mut Tx<'_>, group: &GroupKey) {
+    let operations = tx.state.data_operations.clone();
+    let mut n_of_group = 0;
+    for ended in operations.values().rev().filter(|operation| operation.phase.has_ended()) {
+        let is_of_group = ended.group == *group;
+        n_of_group += usize::from(is_of_group);
+        let is_surplus = is_of_group && n_of_group > ENDED_KEPT;
+        let is_too_old = ended.changed_at.0.saturating_add(ENDED_AGE.0) < tx.now.0;
+        if !is_surplus && !is_too_old {
+            continue;
+        }
+        let locking = tx.state.restore_locking_group(&ended.group);
+        if locking.is_none_or(|restore| restore.id != ended.id) {
+            tx.state.take::<DataOperation>(&ended.id);
         }
     }
-    id
 }
 
 fn advance(tx: &mut Tx<'_>, operation: &DataOperation, phase: DataPhase) {
@@ -211,9 +226,10 @@ fn abandon(tx: &mut Tx<'_>, operation: &DataOperation, cause: Fault) {
     if let DataWork::Restore(restore) = &mut operation.work {
         restore.is_first = false;
     }
-    match operation.phase.has_ended() {
-        true => store(tx, operation),
-        false => end_with(tx, &operation, cause),
+    if operation.phase.has_ended() {
+        store(tx, operation);
+    } else {
+        end_with(tx, &operation, cause);
     }
 }
 

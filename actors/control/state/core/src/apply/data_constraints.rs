@@ -23,7 +23,8 @@ pub(super) fn check_adoption(state: &State, path: &str, to: &NodeId) -> Result<(
             record.spec.services.get(&replica.service).filter(|service| mounts(service, path));
         let node = service.and_then(|service| member(state, pinned_to(record, service)?));
         if let Some(node) = node.filter(|node| node.id != *to) {
-            let (id, host) = (&replica.id, &node.name);
+            let id = &replica.id;
+            let host = &node.name;
             let message = format!("{id} stays with its project on {host}; copy {path} there");
             return Err(Fault::new(ErrorCode::InUse, message).with("name", path).with("by", id));
         }
@@ -35,7 +36,8 @@ pub(super) fn check_adoption(state: &State, path: &str, to: &NodeId) -> Result<(
 /// start empty.
 pub(super) fn release(tx: &mut Tx<'_>, path: &str, from: &NodeId, to: Option<&NodeId>) {
     let state = tx.state.clone();
-    let (from, to) = (host_of(&state, from), to.and_then(|id| state.nodes.get(id)));
+    let from = host_of(&state, from);
+    let to = to.and_then(|id| state.nodes.get(id));
     for current in state.deployments.keys().filter_map(|name| state.current(name)) {
         let mut users = current.spec.services.values().filter(|service| mounts(service, path));
         let is_stranded = users.any(|service| pinned_to(current, service) == Some(&from))

@@ -20,8 +20,11 @@ impl State {
             ensure(self.nodes.contains_key(&operation.node), INTERNAL, || {
                 format!("the operation of {group} has no node")
             })?;
-            let restore = restore_of(operation).filter(|_| operation.phase != DataPhase::Switched);
-            filling.extend(restore.into_iter().flat_map(|it| &it.copies).map(|(_, key)| key));
+            if operation.phase != DataPhase::Switched
+                && let Some(restore) = restore_of(operation)
+            {
+                filling.extend(restore.copies.iter().map(|(_, key)| key));
+            }
         }
         let mut primaries = BTreeSet::new();
         for (key, copy) in &self.volume_copies {
@@ -37,15 +40,16 @@ impl State {
 
     /// Checks that nothing runs on a group's data between a switch and its end.
     fn check_switched(&self) -> Result<(), Violation> {
-        let switched = self.open_operations().filter(|it| it.phase == DataPhase::Switched);
+        let switched =
+            self.open_operations().filter(|operation| operation.phase == DataPhase::Switched);
         for operation in switched {
             let mut locks = self.restore_locks(&operation.group.deployment).into_iter();
-            let Some(lock) = locks.find(|it| it.operation.id == operation.id) else { continue };
+            let Some(lock) = locks.find(|lock| lock.operation.id == operation.id) else { continue };
             // A revision since the switch may have added a running service to the group.
             let is_unchanged = self
                 .current(&operation.group.deployment)
-                .is_some_and(|it| it.applied_at < operation.changed_at);
-            let runs = lock.instances().iter().any(|it| it.status.state.has_process());
+                .is_some_and(|record| record.applied_at < operation.changed_at);
+            let runs = lock.instances().iter().any(|instance| instance.status.state.has_process());
             ensure(!(is_unchanged && runs), LOCKED, || {
                 format!("{} runs during its switch", operation.group)
             })?;

@@ -21,7 +21,7 @@ impl State {
     pub fn next_backup_step(&self, group: &DataGroup) -> Option<(WallMs, DataStep)> {
         let (record, timetable) = self.schedule_in_effect(group)?;
         let scheduled = timetable.next_after(record.done_until).map(|at| (at, Some(at)));
-        let retry = retry_at(record).filter(|_| self.open_operation(&group.key).is_none());
+        let retry = if self.open_operation(&group.key).is_some() { None } else { retry_at(record) };
         let (at, time) = scheduled.into_iter().chain(retry.map(|at| (at, None))).min()?;
         Some((at, DataStep::BackUp { group: group.key.clone(), time }))
     }
@@ -29,7 +29,10 @@ impl State {
     /// Returns the time from which the group has had no backup for one and a half intervals.
     pub fn backup_overdue_at(&self, group: &DataGroup) -> Option<WallMs> {
         let (record, timetable) = self.schedule_in_effect(group)?;
-        let last = record.last_backup.as_ref().map_or(record.since, |it| it.time.max(record.since));
+        let last = record
+            .last_backup
+            .as_ref()
+            .map_or(record.since, |backup| backup.time.max(record.since));
         let due = timetable.next_after(last)?;
         let interval = timetable.next_after(due)?.0.saturating_sub(due.0);
         // The first term covers an uneven schedule, such as one without weekends.
@@ -37,7 +40,8 @@ impl State {
     }
 
     fn schedule_in_effect(&self, group: &DataGroup) -> Option<(&GroupRecord, Timetable)> {
-        let (backup, record) = (group.backup.as_ref()?, self.data_groups.get(&group.key)?);
+        let backup = group.backup.as_ref()?;
+        let record = self.data_groups.get(&group.key)?;
         if self.is_paused() || group.node.is_none() || self.awaits_start(group) {
             return None;
         }
@@ -46,7 +50,7 @@ impl State {
 
     /// Returns true if a backup takes its data from a command in a service that is stopped.
     pub(crate) fn awaits_start(&self, group: &DataGroup) -> bool {
-        let has_dump = group.backup.as_ref().is_some_and(|it| it.dump.is_some());
+        let has_dump = group.backup.as_ref().is_some_and(|backup| backup.dump.is_some());
         (has_dump || matches!(group.capture, Capture::Tar { .. }))
             && self.is_stopped(&group.key.deployment, &group.key.service)
     }

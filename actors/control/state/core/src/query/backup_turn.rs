@@ -31,14 +31,19 @@ impl State {
         if !needs_hold(group) || is_injected(InjectedBug::SimultaneousHolds) {
             return Some(backup.created_at);
         }
-        let earlier = self.data_operations.range(..backup.id).map(|(_, it)| it);
-        let mut earlier = earlier.filter(|it| {
-            (&it.group.deployment, &it.group.service) == (&group.key.deployment, &group.key.service)
-                && !it.replaces_data()
-        });
-        earlier.try_fold(backup.created_at, |since, it| {
-            (it.phase > DataPhase::Capturing).then(|| since.max(it.changed_at))
-        })
+        let mut since = backup.created_at;
+        for (_, earlier) in self.data_operations.range(..backup.id) {
+            let is_of_service = earlier.group.deployment == group.key.deployment
+                && earlier.group.service == group.key.service;
+            if !is_of_service || earlier.replaces_data() {
+                continue;
+            }
+            if earlier.phase <= DataPhase::Capturing {
+                return None;
+            }
+            since = since.max(earlier.changed_at);
+        }
+        Some(since)
     }
 
     /// Returns true while another replica is about to serve, as after its own backup or restore. One
@@ -46,15 +51,16 @@ impl State {
     fn is_other_replica_returning(&self, group: &DataGroup) -> bool {
         let Some(spec) = self.live_spec(&group.key.deployment) else { return false };
         let services = group.services.iter().filter_map(|name| spec.services.get(name));
-        services.filter(|it| spec.job(it).is_none()).any(|service| {
+        services.filter(|service| spec.job(service).is_none()).any(|service| {
             let key = (spec.name.clone(), service.name.clone());
-            let mut others = self.replicas_of(&key).filter(|it| it.slot != group.key.slot);
-            others.any(|it| matches!(assess(self, it).verdict, Verdict::Progressing(_)))
+            let mut others =
+                self.replicas_of(&key).filter(|replica| replica.slot != group.key.slot);
+            others.any(|replica| matches!(assess(self, replica).verdict, Verdict::Progressing(_)))
         })
     }
 }
 
 fn needs_hold(group: &DataGroup) -> bool {
     matches!(group.capture, Capture::Pause { .. } | Capture::Stop { .. })
-        && group.backup.as_ref().is_some_and(|it| it.files)
+        && group.backup.as_ref().is_some_and(|backup| backup.files)
 }

@@ -35,52 +35,63 @@ impl State {
 
     /// Returns true if this lineage of the cluster may write to the target.
     pub fn owns_target(&self, target: &BackupTarget) -> bool {
-        self.cluster.as_ref().is_some_and(|it| target.owned_in == Some(it.epoch))
+        self.cluster.as_ref().is_some_and(|cluster| target.owned_in == Some(cluster.epoch))
     }
 
     pub fn open_operation(&self, key: &GroupKey) -> Option<&DataOperation> {
-        self.open_operations().find(|it| it.group == *key)
+        self.open_operations().find(|operation| operation.group == *key)
     }
 
     /// Returns the operations that have not ended, oldest first.
     pub fn open_operations(&self) -> impl Iterator<Item = &DataOperation> {
-        self.data_operations.values().map(AsRef::as_ref).filter(|it| !it.phase.has_ended())
+        self.data_operations
+            .values()
+            .map(AsRef::as_ref)
+            .filter(|operation| !operation.phase.has_ended())
     }
 
     /// Returns the restore that locks a group. A first restore does so even after it has failed.
     pub fn restore_locking_group(&self, key: &GroupKey) -> Option<&DataOperation> {
-        self.data_operations.values().map(AsRef::as_ref).find(|it| it.group == *key && locks(it))
+        self.locking_operations().find(|operation| operation.group == *key)
+    }
+
+    fn locking_operations(&self) -> impl Iterator<Item = &DataOperation> {
+        self.data_operations.values().map(AsRef::as_ref).filter(|operation| is_locking(operation))
     }
 
     /// Returns the locks on the groups of a deployment.
     pub fn restore_locks(&self, name: &DeploymentName) -> Vec<RestoreLock<'_>> {
-        let all = self.data_operations.values().map(AsRef::as_ref);
-        let locking = all.filter(|it: &&DataOperation| it.group.deployment == *name && locks(it));
-        locking
-            .filter_map(|operation| {
-                Some(RestoreLock { state: self, operation, group: self.group(&operation.group)? })
-            })
-            .collect()
+        let mut locks = Vec::new();
+        for operation in self.locking_operations() {
+            if operation.group.deployment == *name
+                && let Some(group) = self.group(&operation.group)
+            {
+                locks.push(RestoreLock { state: self, operation, group });
+            }
+        }
+        locks
     }
 
     /// Returns the restore that keeps a slot stopped.
     pub fn restore_locking_slot(&self, slot: &ReplicaId) -> Option<&DataOperation> {
-        self.lock_on(slot).map(|it| it.operation)
+        self.lock_on(slot).map(|lock| lock.operation)
     }
 
     pub(super) fn lock_on(&self, slot: &ReplicaId) -> Option<RestoreLock<'_>> {
         let replica = self.replicas.get(slot)?;
-        let mut locks = self.restore_locks(&replica.deployment).into_iter().peekable();
-        locks.peek()?;
+        let locks = self.restore_locks(&replica.deployment);
+        if locks.is_empty() {
+            return None;
+        }
         let spec = self.live_spec(&replica.deployment)?;
         let service = spec.services.get(&replica.service)?;
-        locks.find(|it| it.covers_slot(spec, service, &replica.slot))
+        locks.into_iter().find(|lock| lock.covers_slot(spec, service, &replica.slot))
     }
 
     /// Returns true if a restore waits for the end of an instance, whose service may be gone.
     pub(crate) fn is_stopped_by_restore(&self, instance: &Instance) -> bool {
         let locks = self.restore_locks(&instance.deployment);
-        locks.iter().flat_map(RestoreLock::instances).any(|it| it.id == instance.id)
+        locks.iter().flat_map(RestoreLock::instances).any(|stopped| stopped.id == instance.id)
     }
 
     /// Fails with the reason to wait if a restore locks data that a run would mount.
@@ -90,9 +101,12 @@ impl State {
         service: &ServiceSpec,
         slot: &Slot,
     ) -> Result<(), Fault> {
-        let mut locks = self.restore_locks(&spec.name).into_iter();
-        let lock = locks.find(|it| self.uses_group(&it.group, spec, service, slot, None));
-        lock.map_or(Ok(()), |it| Err(it.reason()))
+        for lock in self.restore_locks(&spec.name) {
+            if self.uses_group(&lock.group, spec, service, slot, None) {
+                return Err(lock.reason());
+            }
+        }
+        Ok(())
     }
 }
 
@@ -110,7 +124,7 @@ impl<'a> RestoreLock<'a> {
     /// stays.
     pub fn instances(&self) -> Vec<&'a Instance> {
         let mut instances = self.state.group_instances(&self.group);
-        instances.retain(|it| !self.state.outlasts_stop(it));
+        instances.retain(|instance| !self.state.outlasts_stop(instance));
         instances
     }
 
@@ -118,14 +132,15 @@ impl<'a> RestoreLock<'a> {
     pub fn is_lost(&self, instance: &Instance) -> bool {
         let node = self.state.nodes.get(&instance.node);
         instance.node != self.operation.node
-            && (node.is_none_or(|it| it.status == NodeStatus::Down || it.lacks_engine())
+            && (node.is_none_or(|node| node.status == NodeStatus::Down || node.lacks_engine())
                 || assess_instance(self.state, instance).0 == InstanceState::Lost)
     }
 
     /// Returns true if the lock ends without a user's action or the return of a node.
     pub(super) fn makes_progress(&self) -> bool {
         let node = self.state.nodes.get(&self.operation.node);
-        !self.operation.phase.has_ended() && node.is_some_and(|it| it.status != NodeStatus::Down)
+        !self.operation.phase.has_ended()
+            && node.is_some_and(|node| node.status != NodeStatus::Down)
     }
 
     /// Returns the waiting reason of the locked slots.
@@ -160,7 +175,7 @@ impl<'a> RestoreLock<'a> {
     }
 }
 
-fn locks(operation: &DataOperation) -> bool {
+fn is_locking(operation: &DataOperation) -> bool {
     match operation.phase {
         DataPhase::Stopping | DataPhase::Switched => operation.replaces_data(),
         DataPhase::Succeeded => false,

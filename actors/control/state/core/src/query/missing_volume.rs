@@ -28,7 +28,10 @@ impl State {
     fn is_left_over(&self, volume: &Volume, instance: &Instance) -> bool {
         let first = self.revision(&instance.deployment, Revision(1));
         first.is_some_and(|first| volume.created_at < first.applied_at)
-            && self.replicas.get(&instance.id.replica).is_some_and(|it| it.past.is_empty())
+            && self
+                .replicas
+                .get(&instance.id.replica)
+                .is_some_and(|replica| replica.past.is_empty())
     }
 
     /// Returns true if an instance waits because its node no longer has the volume.
@@ -40,7 +43,9 @@ impl State {
     pub fn missing_volume_fault_of(&self, instance: &Instance, name: &str) -> Fault {
         let fault = missing_volume_fault(name);
         let group = self.find_group(&instance.deployment, &instance.service, Some(&instance.slot));
-        let Some(group) = group.ok().filter(|it| self.has_repository(it)) else { return fault };
+        let Some(group) = group.ok().filter(|group| self.has_repository(group)) else {
+            return fault;
+        };
         let restore =
             format!("`{}` brings its last backup back", command_for("restore", &group.key));
         let message = format!(
@@ -51,8 +56,9 @@ impl State {
     }
 
     pub(crate) fn is_awaited(&self, name: &str, node: &NodeId) -> bool {
-        let mut faults = self.instances_on(node).filter_map(|it| it.status.fault.as_ref());
-        faults.any(|it| it.detail("missing_volume") == Some(name))
+        let mut faults =
+            self.instances_on(node).filter_map(|instance| instance.status.fault.as_ref());
+        faults.any(|fault| fault.detail("missing_volume") == Some(name))
     }
 }
 

@@ -17,24 +17,27 @@ pub(super) fn failing_replica<'a>(
     name: &DeploymentName,
     service: Option<&ServiceName>,
 ) -> Option<Assessment<'a>> {
-    let is_recent = |it: &&DataOperation| {
-        (&it.group.deployment, it.phase) == (name, DataPhase::Succeeded)
-            && it.replaces_data()
-            && state.cluster_time().0 <= it.changed_at.0.saturating_add(WATCHED_FOR.0)
+    let is_recent = |operation: &&DataOperation| {
+        (&operation.group.deployment, operation.phase) == (name, DataPhase::Succeeded)
+            && operation.replaces_data()
+            && state.cluster_time().0 <= operation.changed_at.0.saturating_add(WATCHED_FOR.0)
     };
     let restores = state.data_operations.values().map(AsRef::as_ref).filter(is_recent);
-    restores
-        .filter_map(|it| state.group(&it.group))
-        .filter(|group| service.is_none_or(|it| group.services.contains(it)))
-        .flat_map(|group| state.group_instances(&group))
-        .filter_map(|it| Some(assess(state, state.replicas.get(&it.id.replica)?)))
-        .find(|it| it.is_up_to_date && it.instance.is_some_and(|it| keeps_failing(state, it)))
+    let groups = restores.filter_map(|restore| state.group(&restore.group));
+    let meant = groups.filter(|group| service.is_none_or(|name| group.services.contains(name)));
+    let instances = meant.flat_map(|group| state.group_instances(&group));
+    let replicas = instances.filter_map(|instance| state.replicas.get(&instance.id.replica));
+    let is_failing = |assessed: &Assessment<'_>| {
+        assessed.is_up_to_date
+            && assessed.instance.is_some_and(|instance| keeps_failing(state, instance))
+    };
+    replicas.map(|replica| assess(state, replica)).find(is_failing)
 }
 
 fn keeps_failing(state: &State, instance: &Instance) -> bool {
     let status = &instance.status;
     let has_failed =
-        assess_instance(state, instance).1.obstacle().is_some_and(|it| match it.code {
+        assess_instance(state, instance).1.obstacle().is_some_and(|fault| match fault.code {
             ErrorCode::ContainerExited => status.restarts >= RESTARTS_MAX,
             ErrorCode::Unhealthy => status.restarts > 0,
             code => code == ErrorCode::StartTimeout,
@@ -46,6 +49,7 @@ fn keeps_failing(state: &State, instance: &Instance) -> bool {
         _ => false,
     };
     let others = state.instances_in(&instance.deployment);
-    let mut others = others.filter(|it| it.service != instance.service && it.run.is_none());
-    has_failed && !others.any(|it| was_awaited(it))
+    let mut others =
+        others.filter(|other| other.service != instance.service && other.run.is_none());
+    has_failed && !others.any(|other| was_awaited(other))
 }

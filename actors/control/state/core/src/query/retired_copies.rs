@@ -126,13 +126,12 @@ impl State {
         sets.retain(|set| incoming.role == Role::Primary && set.retired_at == incoming.changed_at);
         // After a move, the new node may have retired some older data of its own.
         let replaced = sets.iter().max_by_key(|set| *set.node != operation.node)?;
-        let (arguments, number) = (arguments_for(&group.key), replaced.number());
+        let arguments = arguments_for(&group.key);
+        let number = replaced.number();
         let mut command = format!("jaco promote {arguments} --copy {number}");
-        if self
-            .find_retired_set(&group, number, None)
-            .ok()
-            .is_none_or(|set| set.node != replaced.node)
-        {
+        let found = self.find_retired_set(&group, number, None);
+        let is_unambiguous = found.is_ok_and(|set| set.node == replaced.node);
+        if !is_unambiguous {
             command += &format!(" --node {}", host_of(self, replaced.node));
         }
         Some(command)

@@ -39,7 +39,8 @@ impl State {
         &'a self,
         slot: &ReplicaId,
     ) -> impl Iterator<Item = &'a VolumeCopy> + use<'a> {
-        let (prefix, source) = (format!("jaco_{slot}_"), DataSource::Anonymous(slot.clone()));
+        let prefix = format!("jaco_{slot}_");
+        let source = DataSource::Anonymous(slot.clone());
         let first = CopyKey { name: prefix.clone(), node: NodeId::new(""), number: 0 };
         let copies = self.volume_copies.range(first..).map(|(_, copy)| &**copy);
         copies.take_while(move |copy| copy.key.name.starts_with(&prefix)).filter(move |copy| {
@@ -79,8 +80,10 @@ impl State {
             || group.parts.iter().any(|(part, source)| source.copy_name(part) == copy.key.name);
         let has_part = is_own
             && backup.contents.parts.iter().any(|saved| saved.directory() == copy.part.directory());
-        (has_part && self.user_of_copy(copy).is_none())
-            .then(|| WallMs(copy.changed_at.0.saturating_add(RETIRED_KEPT.0)))
+        if !has_part || self.user_of_copy(copy).is_some() {
+            return None;
+        }
+        Some(WallMs(copy.changed_at.0.saturating_add(RETIRED_KEPT.0)))
     }
 
     /// Returns true for the original of a volume that was created outside JACO. Without a record
@@ -102,16 +105,18 @@ impl State {
     /// Returns a finished one-shot whose container still mounts a retired volume, which the engine
     /// therefore cannot remove.
     pub(crate) fn user_of_copy(&self, copy: &VolumeCopy) -> Option<&Instance> {
-        self.mounters_of(copy)
-            .find(|user| !copy.is_directory() && user.created_at < copy.changed_at)
+        if copy.is_directory() {
+            return None;
+        }
+        self.mounters_of(copy).find(|user| user.created_at < copy.changed_at)
     }
 
     /// Returns true if a primary has a user, or goes only with its volume, service or lost data.
     pub(crate) fn is_primary_needed(&self, copy: &VolumeCopy) -> bool {
         let CopyKey { name, node, .. } = &copy.key;
-        let (is_member, group) = (self.nodes.contains_key(node), &copy.group);
+        let is_member = self.nodes.contains_key(node);
         let is_declared = || {
-            let mut groups = self.groups_of(&group.deployment).into_iter();
+            let mut groups = self.groups_of(&copy.group.deployment).into_iter();
             groups.any(|group| {
                 group.parts.iter().any(|(_, source)| source.is_reached_by(&copy.key.source()))
             })
@@ -122,9 +127,10 @@ impl State {
             _ if copy.is_directory() && is_declared() => true,
             _ => !copy.is_marked || self.mounters_of(copy).next().is_some(),
         };
-        is_member && is_used
-            || self.volumes.contains_key(&(name.clone(), node.clone()))
-            || self.lost_data().iter().any(|lost| lost.name == *name && lost.node == *node)
+        let has_volume = self.volumes.contains_key(&(name.clone(), node.clone()));
+        let is_lost =
+            || self.lost_data().iter().any(|lost| lost.name == *name && lost.node == *node);
+        (is_member && is_used) || has_volume || is_lost()
     }
 
     /// Returns true for a primary for which an instance waits, because its node no longer has it.

@@ -3,13 +3,13 @@
 use super::{audit, begin, check_idle, find, is_down, store, targets};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, events};
-use crate::host_of;
 use crate::query::{DataGroup, OUTPUT_DETAIL, command_for, retry_at};
+use crate::{State, host_of};
 use jaco_model::command::{Maintenance, Reply};
 use jaco_model::entity::{
     AuditType, Backup, DataOperation, DataPhase, DataWork, Failures, GroupKey, GroupRecord,
 };
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 
 pub(super) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     let group = find(tx, key)?;
@@ -31,12 +31,7 @@ pub(super) fn start_due(
 ) -> Result<(), Fault> {
     let group = find(tx, key)?;
     check_idle(tx.state, key)?;
-    let record = tx.state.data_groups.get(key).filter(|_| group.backup.is_some());
-    let due = record.and_then(|record| match time {
-        Some(time) => Some(time).filter(|it| *it > record.done_until),
-        None => retry_at(record),
-    });
-    if due.is_none_or(|it| it > tx.now) {
+    if due_at(tx.state, &group, time).is_none_or(|due| due > tx.now) {
         return Err(stale(format!("no backup of {key} is due")));
     }
     if let Err(fault) = start(tx, &group) {
@@ -47,28 +42,49 @@ pub(super) fn start_due(
     Ok(())
 }
 
+/// Returns `time` unless the schedule is past it, and without one the time of the next retry.
+fn due_at(state: &State, group: &DataGroup, time: Option<WallMs>) -> Option<WallMs> {
+    group.backup.as_ref()?;
+    let record = state.data_groups.get(&group.key)?;
+    match time {
+        Some(time) if time > record.done_until => Some(time),
+        Some(_) => None,
+        None => retry_at(record),
+    }
+}
+
 fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
-    let (state, key) = (&*tx.state, &group.key);
-    let Some(backup) = &group.backup else {
-        let fault = Fault::new(ErrorCode::NotFound, format!("{key} has no backup target"));
-        let hint = "add `x-jaco: {backup: {to: TARGET}}` to the service, and apply";
-        return Err(fault.with("kind", "backup").with("name", key).with("hint", hint));
-    };
-    state.check_target_writable(&backup.to)?;
-    let Some(node) = group.node.as_ref().filter(|_| state.restore_locking_group(key).is_none())
-    else {
-        let message = format!("{key} has not started yet, so no node has its data");
-        return Err(Fault::new(ErrorCode::BackupFailed, message));
-    };
-    if is_down(state, node) {
-        let host = host_of(state, node);
-        let fate = if state.nodes.contains_key(node) { "is down" } else { "was removed" };
-        let message = format!("the data of {key} is on {host}, which {fate}");
-        let restore = command_for("restore", key);
-        let hint = format!("bring {host} back, or run `{restore} --node HOST`");
-        return Err(Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint));
+    let key = &group.key;
+    let backup = group.backup.as_ref().ok_or_else(|| no_target(key))?;
+    tx.state.check_target_writable(&backup.to)?;
+    let node = group.node.as_ref().ok_or_else(|| not_started(key))?;
+    if tx.state.restore_locking_group(key).is_some() {
+        return Err(not_started(key));
+    }
+    if is_down(tx.state, node) {
+        return Err(node_lost(tx.state, key, node));
     }
     Ok(begin(tx, key, &backup.to, node, DataWork::Backup(None)))
+}
+
+fn no_target(key: &GroupKey) -> Fault {
+    let fault = Fault::new(ErrorCode::NotFound, format!("{key} has no backup target"));
+    let hint = "add `x-jaco: {backup: {to: TARGET}}` to the service, and apply";
+    fault.with("kind", "backup").with("name", key).with("hint", hint)
+}
+
+fn not_started(key: &GroupKey) -> Fault {
+    let message = format!("{key} has not started yet, so no node has its data");
+    Fault::new(ErrorCode::BackupFailed, message)
+}
+
+fn node_lost(state: &State, key: &GroupKey, node: &NodeId) -> Fault {
+    let host = host_of(state, node);
+    let fate = if state.nodes.contains_key(node) { "is down" } else { "was removed" };
+    let message = format!("the data of {key} is on {host}, which {fate}");
+    let restore = command_for("restore", key);
+    let hint = format!("bring {host} back, or run `{restore} --node HOST`");
+    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
 }
 
 /// Makes one attempt count for all the times that have come.
@@ -85,22 +101,32 @@ pub(super) fn succeed(
     backup: &Backup,
     maintenance: &Maintenance,
 ) {
-    let (key, now) = (&operation.group, tx.now);
+    let key = &operation.group;
+    let now = tx.now;
     targets::record_repository(tx, &operation.target, key.to_string());
     let is_open = !operation.phase.has_ended();
     if is_open {
-        let (work, phase) = (DataWork::Backup(Some(backup.clone())), DataPhase::Succeeded);
-        store(tx, DataOperation { work, phase, changed_at: now, ..operation.clone() });
+        let work = DataWork::Backup(Some(backup.clone()));
+        store(
+            tx,
+            DataOperation {
+                work,
+                phase: DataPhase::Succeeded,
+                changed_at: now,
+                ..operation.clone()
+            },
+        );
     }
     events::backups_forgotten(tx, operation, &maintenance.forgotten);
-    let target = tx.state.group(key).and_then(|it| it.backup).map(|it| it.to);
-    let last = tx.state.data_groups.get(key).and_then(|it| it.last_backup.as_ref());
+    let target = tx.state.group(key).and_then(|group| group.backup).map(|backup| backup.to);
+    let last = tx.state.data_groups.get(key).and_then(|record| record.last_backup.as_ref());
     let is_newest = is_open || last.is_none_or(|last| last.time < backup.time);
     if !is_newest || target.as_ref() != Some(&operation.target) {
         return;
     }
     update(tx, key, |record| {
-        (record.last_backup, record.failures) = (Some(backup.clone()), None);
+        record.last_backup = Some(backup.clone());
+        record.failures = None;
         record.shrank_from = record.shrank_from.max(maintenance.shrank_from);
         record.maintenance_fault.clone_from(&maintenance.fault);
         record.forgotten.clone_from(&maintenance.forgotten);
@@ -123,14 +149,14 @@ pub(super) fn record_failure(tx: &mut Tx<'_>, key: &GroupKey, mut fault: Fault) 
     fault.details.remove(OUTPUT_DETAIL);
     let at = tx.now;
     update(tx, key, |record| {
-        let count = record.failures.as_ref().map_or(1, |it| it.count.saturating_add(1));
+        let count = record.failures.as_ref().map_or(1, |failures| failures.count.saturating_add(1));
         record.failures = Some(Failures { count, at, fault });
     });
 }
 
 pub(super) fn acknowledge(tx: &mut Tx<'_>, key: &GroupKey) -> Result<Reply, Fault> {
     find(tx, key)?;
-    if let Some(size) = tx.state.data_groups.get(key).and_then(|it| it.shrank_from) {
+    if let Some(size) = tx.state.data_groups.get(key).and_then(|record| record.shrank_from) {
         update(tx, key, |record| record.shrank_from = None);
         audit(tx, AuditType::VolumeBackupAcknowledge, key, &[("shrank_from", size.to_string())]);
     }

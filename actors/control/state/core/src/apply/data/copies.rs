@@ -19,8 +19,9 @@ pub(super) fn next_number(state: &State, name: &str) -> u32 {
         restore_of(operation)?.copies.iter().find(|(_, key)| key.name == name)?;
         operation.fault.as_ref()?.detail(FREE_COPY_DETAIL)?.parse().ok()
     };
-    let recorded = state.copies_named(name).map(|it| it.key.number.saturating_add(1));
-    recorded.chain(state.data_operations.values().filter_map(|it| free(it))).fold(1, u32::max)
+    let recorded = state.copies_named(name).map(|copy| copy.key.number.saturating_add(1));
+    let reported = state.data_operations.values().filter_map(|operation| free(operation));
+    recorded.chain(reported).fold(1, u32::max)
 }
 
 /// Stores a copy with a role that its node has yet to act on.
@@ -57,30 +58,12 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
             .with("kind", "copy")
             .with("name", name));
     };
-    let is_member = tx.state.nodes.contains_key(node);
-    let obstacle = match (copy.role, tx.state.user_of_copy(&copy)) {
-        (Role::Removing, _) => {
-            // The user does not want it kept, whatever its node finds.
-            tx.state.put(VolumeCopy { is_expired: false, ..VolumeCopy::clone(&copy) });
-            return Ok(Reply::Done);
-        }
-        (Role::Primary, _) => (tx.state.is_primary_needed(&copy))
-            .then(|| "is the one in use; only a retired copy can be removed".to_owned()),
-        (Role::Filling, _) => Some("is being filled; cancel the restore instead".to_owned()),
-        (Role::Retired, _) if tx.state.is_being_promoted(key) => {
-            Some("is being promoted".to_owned())
-        }
-        (Role::Retired, Some(user)) => Some(format!(
-            "is still mounted by a finished container; `jaco restart {}` replaces it",
-            user.id.replica
-        )),
-        // Until then it has the plain name.
-        (Role::Retired, None) if is_member && copy.is_directory() && !copy.is_marked => {
-            Some(format!("has yet to be renamed by {host}"))
-        }
-        (Role::Retired, None) => None,
-    };
-    if let Some(obstacle) = obstacle {
+    if copy.role == Role::Removing {
+        // The user does not want it kept, whatever its node finds.
+        tx.state.put(VolumeCopy { is_expired: false, ..VolumeCopy::clone(&copy) });
+        return Ok(Reply::Done);
+    }
+    if let Some(obstacle) = obstacle_to_removal(tx.state, &copy) {
         let fault = Fault::new(ErrorCode::InUse, format!("copy {number} of \"{name}\" {obstacle}"));
         return Err(fault.with("kind", "copy").with("name", name));
     }
@@ -89,6 +72,36 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
     }
     discard(tx, &copy);
     Ok(Reply::Done)
+}
+
+/// Returns the reason why a copy cannot be removed, as the end of a sentence about it.
+fn obstacle_to_removal(state: &State, copy: &VolumeCopy) -> Option<String> {
+    match copy.role {
+        Role::Primary if state.is_primary_needed(copy) => {
+            Some("is the one in use; only a retired copy can be removed".to_owned())
+        }
+        Role::Filling => Some("is being filled; cancel the restore instead".to_owned()),
+        Role::Retired => obstacle_of_retired(state, copy),
+        Role::Primary | Role::Removing => None,
+    }
+}
+
+fn obstacle_of_retired(state: &State, copy: &VolumeCopy) -> Option<String> {
+    if state.is_being_promoted(&copy.key) {
+        return Some("is being promoted".to_owned());
+    }
+    if let Some(user) = state.user_of_copy(copy) {
+        return Some(format!(
+            "is still mounted by a finished container; `jaco restart {}` replaces it",
+            user.id.replica
+        ));
+    }
+    // Until then it has the plain name.
+    let node = &copy.key.node;
+    if state.nodes.contains_key(node) && copy.is_directory() && !copy.is_marked {
+        return Some(format!("has yet to be renamed by {}", host_of(state, node)));
+    }
+    None
 }
 
 pub(super) fn expire(tx: &mut Tx<'_>, key: &CopyKey) -> Result<(), Fault> {
@@ -149,20 +162,17 @@ fn have_removed(tx: &mut Tx<'_>, copy: &VolumeCopy) {
 }
 
 fn select(state: &State, is_meant: impl Fn(&VolumeCopy) -> bool) -> Vec<VolumeCopy> {
-    state.volume_copies.values().filter(|it| is_meant(it)).map(|it| VolumeCopy::clone(it)).collect()
+    let meant = state.volume_copies.values().filter(|copy| is_meant(copy));
+    meant.map(|copy| VolumeCopy::clone(copy)).collect()
 }
 
 /// Rejects the removal of a volume that a restore is about to replace, or has just replaced.
 pub(in crate::apply) fn check_not_restoring(state: &State, name: &str) -> Result<(), Fault> {
-    match state.open_operations().find(|open| open.replaced_names().contains(&name)) {
-        Some(operation) => {
-            let (kind, group) = (kind_of(operation), &operation.group);
-            let message = format!("a {kind} of {group} uses volume \"{name}\"");
-            let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
-            Err(fault.with("name", name).with("by", &operation.group))
-        }
-        None => Ok(()),
-    }
+    let restoring = state.open_operations().find(|open| open.replaced_names().contains(&name));
+    let Some(operation) = restoring else { return Ok(()) };
+    let message = format!("a {} of {} uses volume \"{name}\"", kind_of(operation), operation.group);
+    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
+    Err(fault.with("name", name).with("by", &operation.group))
 }
 
 /// Removes the copies on the node of a volume that is about to be discarded.
@@ -171,7 +181,7 @@ pub(in crate::apply) fn follow_volume(tx: &mut Tx<'_>, volume: &Volume) {
         return forget(tx, &volume.name, &volume.node);
     }
     let is_missing = tx.state.is_missing(volume);
-    let copies = tx.state.copies_named(&volume.name).filter(|it| it.key.node == volume.node);
+    let copies = tx.state.copies_named(&volume.name).filter(|copy| copy.key.node == volume.node);
     for copy in copies.cloned().collect::<Vec<_>>() {
         match copy.role {
             // Only the record of a missing volume is given up, so its retired copies stay.
@@ -190,24 +200,26 @@ pub(in crate::apply) fn follow_volume(tx: &mut Tx<'_>, volume: &Volume) {
 /// Removes the retired volumes of a deployment that is deleted with its volumes.
 pub(in crate::apply) fn release_retired(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = &*tx.state;
-    let retired = select(state, |it| {
-        let is_kept = it.is_directory()
-            || state.is_adopted_original(it)
-            || state.volumes.contains_key(&(it.key.name.clone(), it.key.node.clone()));
-        it.group.deployment == *name && it.role == Role::Retired && !is_kept
+    let retired = select(state, |copy| {
+        let is_kept = copy.is_directory()
+            || state.is_adopted_original(copy)
+            || state.volumes.contains_key(&(copy.key.name.clone(), copy.key.node.clone()));
+        copy.group.deployment == *name && copy.role == Role::Retired && !is_kept
     });
-    retired.iter().for_each(|it| have_removed(tx, it));
+    for copy in &retired {
+        have_removed(tx, copy);
+    }
 }
 
 /// Removes the anonymous volumes of services that no longer exist, as nodes do with the originals.
 pub(super) fn release_anonymous(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = &*tx.state;
-    let unused = select(state, |it| {
-        let (spec, service) = (state.current(name), &it.part.service);
-        it.group.deployment == *name
-            && it.part.kind == PartKind::Anonymous
-            && matches!(it.role, Role::Primary | Role::Retired)
-            && spec.is_none_or(|it| !it.spec.services.contains_key(service))
+    let unused = select(state, |copy| {
+        let service = &copy.part.service;
+        copy.group.deployment == *name
+            && copy.part.kind == PartKind::Anonymous
+            && matches!(copy.role, Role::Primary | Role::Retired)
+            && state.current(name).is_none_or(|record| !record.spec.services.contains_key(service))
             && state.replicas_of(&(name.clone(), service.clone())).next().is_none()
     });
     for copy in &unused {
@@ -224,20 +236,22 @@ pub(super) fn release_anonymous(tx: &mut Tx<'_>, name: &DeploymentName) {
 /// Drops the copies of a removed node, except those of lost data, which its host may bring back.
 pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let state = &*tx.state;
-    let gone = select(state, |it| {
-        let is_lost = matches!(it.role, Role::Primary | Role::Retired)
-            && it.part.kind != PartKind::Anonymous
-            && state.primary_copy(&it.key.name, node).is_some();
-        it.key.node == *node && !is_lost
+    let gone = select(state, |copy| {
+        let is_lost = matches!(copy.role, Role::Primary | Role::Retired)
+            && copy.part.kind != PartKind::Anonymous
+            && state.primary_copy(&copy.key.name, node).is_some();
+        copy.key.node == *node && !is_lost
     });
-    gone.iter().for_each(|it| _ = tx.state.take::<VolumeCopy>(&it.key));
+    for copy in &gone {
+        tx.state.take::<VolumeCopy>(&copy.key);
+    }
 }
 
 /// Passes the copies of lost data on to its host, which has joined again. Any other node has been
 /// given the data under its plain name.
 pub(in crate::apply) fn adopt(tx: &mut Tx<'_>, name: &str, from: &NodeId, to: &NodeId) {
-    let is_same_host = tx.state.returned_node(from).is_some_and(|it| it.id == *to);
-    let copies = select(tx.state, |it| it.key.name == name && it.key.node == *from);
+    let is_same_host = tx.state.returned_node(from).is_some_and(|returned| returned.id == *to);
+    let copies = select(tx.state, |copy| copy.key.name == name && copy.key.node == *from);
     forget(tx, name, from);
     if is_same_host && tx.state.primary_copy(name, to).is_none() {
         for copy in copies {
@@ -248,7 +262,7 @@ pub(in crate::apply) fn adopt(tx: &mut Tx<'_>, name: &str, from: &NodeId, to: &N
 
 /// Drops the copies of data that is given up on a removed node.
 pub(in crate::apply) fn forget(tx: &mut Tx<'_>, name: &str, node: &NodeId) {
-    for copy in select(tx.state, |it| it.key.name == name && it.key.node == *node) {
+    for copy in select(tx.state, |copy| copy.key.name == name && copy.key.node == *node) {
         tx.state.take::<VolumeCopy>(&copy.key);
     }
 }
@@ -256,6 +270,6 @@ pub(in crate::apply) fn forget(tx: &mut Tx<'_>, name: &str, node: &NodeId) {
 /// Returns true if the plain name on a node is data that a restore has replaced, and nothing there
 /// has taken its place.
 pub(in crate::apply) fn is_replaced(state: &State, name: &str, node: &NodeId) -> bool {
-    state.copies_named(name).any(|it| it.key.node == *node)
+    state.copies_named(name).any(|copy| copy.key.node == *node)
         && state.primary_copy(name, node).is_none()
 }

@@ -37,20 +37,24 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
     let groups = linked_services(spec);
     groups.iter().try_for_each(|services| check_backup(state, services))?;
     // Under another name, a group that waits for its first restore would start empty.
-    let first = locks
-        .iter()
-        .map(|lock| lock.operation)
-        .filter(|operation| restore_of(operation).is_some_and(|restore| restore.is_first));
-    let mut keys = first.map(|operation| &operation.group);
-    match keys.find(|key| groups.iter().all(|group| group[0].name != key.service)) {
-        Some(key) => {
-            let message =
-                format!("{key} waits for its first restore, and the files no longer have it");
-            let hint = format!("`{} --cancel` gives the restore up", command_for("restore", key));
-            Err(Fault::new(ErrorCode::InUse, message).with("name", key).with("hint", hint))
+    for lock in &locks {
+        let key = &lock.operation.group;
+        let keeps_name = groups.iter().any(|services| services[0].name == key.service);
+        if is_first_restore(lock.operation) && !keeps_name {
+            return Err(awaits_first_restore(key));
         }
-        None => Ok(()),
     }
+    Ok(())
+}
+
+fn is_first_restore(operation: &DataOperation) -> bool {
+    restore_of(operation).is_some_and(|restore| restore.is_first)
+}
+
+fn awaits_first_restore(key: &GroupKey) -> Fault {
+    let message = format!("{key} waits for its first restore, and the files no longer have it");
+    let hint = format!("`{} --cancel` gives the restore up", command_for("restore", key));
+    Fault::new(ErrorCode::InUse, message).with("name", key).with("hint", hint)
 }
 
 fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
@@ -95,9 +99,10 @@ pub(in crate::apply) fn follow_start(
     name: &DeploymentName,
     is_started: impl Fn(&ServiceName) -> bool,
 ) {
-    for record in
-        records_of(tx.state, name).into_iter().filter(|record| is_started(&record.key.service))
-    {
+    for record in records_of(tx.state, name) {
+        if !is_started(&record.key.service) {
+            continue;
+        }
         if tx.state.group(&record.key).is_some_and(|group| tx.state.awaits_start(&group)) {
             restart_schedule(tx, record);
         }
@@ -120,14 +125,10 @@ pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
     for name in tx.changed.clone() {
         copies::release_anonymous(tx, &name);
         let state = &*tx.state;
-        let all =
-            state.data_operations.values().filter(|operation| operation.group.deployment == name);
-        let is_active = |operation: &DataOperation| {
-            operation.phase < DataPhase::Switched
-                || operation.phase == DataPhase::Failed
-                    && restore_of(operation).is_some_and(|restore| restore.is_first)
-        };
-        let operations: Vec<_> = all.filter(|operation| is_active(operation)).cloned().collect();
+        let all = state.data_operations.values();
+        let own = all.filter(|operation| operation.group.deployment == name);
+        let operations: Vec<_> =
+            own.filter(|operation| follows_group(operation)).cloned().collect();
         let records = records_of(state, &name);
         if operations.is_empty()
             && records.is_empty()
@@ -141,6 +142,12 @@ pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
             follow_group(tx, &operation, groups.iter().find(|group| group.key == operation.group));
         }
     }
+}
+
+/// Returns true for an operation that a change of its group can still end or give up.
+fn follows_group(operation: &DataOperation) -> bool {
+    let is_failed_first = operation.phase == DataPhase::Failed && is_first_restore(operation);
+    operation.phase < DataPhase::Switched || is_failed_first
 }
 
 fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) {

@@ -52,7 +52,8 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
 
 fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
     use DataPhase::{Capturing, Filling, Stopping, Succeeded, Switched, Uploading, Verifying};
-    let (is_backup, reached) = (!operation.replaces_data(), operation.phase);
+    let is_backup = !operation.replaces_data();
+    let reached = operation.phase;
     match report {
         DataReport::Phase { phase, .. } if *phase > reached => match (is_backup, phase) {
             (true, Capturing | Uploading | Verifying) | (false, Filling) => {

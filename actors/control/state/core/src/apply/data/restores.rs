@@ -28,32 +28,36 @@ pub(in crate::apply) fn start_first(
             return Err(crate::apply::node::invalid(message, "restores", "conflict"));
         }
         // The same command, run again while the restore goes on.
-        if tx.state.open_operation(key).and_then(restore_of).is_some_and(|restore| restore.is_first)
-        {
+        let running = tx.state.open_operation(key).and_then(restore_of);
+        if running.is_some_and(|restore| restore.is_first) {
             continue;
         }
-        // A record may outlast its data, which only the node can tell. Should there be data after
-        // all, a restore on that node keeps it as a retired copy.
-        let group = find(tx, key)?;
-        let is_kept =
-            |node: &&NodeId| **node != new.node || !tx.state.group_instances(&group).is_empty();
-        let member = group.node.as_ref().filter(|node| tx.state.nodes.contains_key(*node));
-        if let Some(node) = member.filter(is_kept) {
-            let message = format!("{key} has data on {} already", host_of(tx.state, node));
-            let hint = format!(
-                "apply without --restore-from; `{}` then replaces the data",
-                command_for("restore", key)
-            );
-            let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "data");
-            return Err(fault.with("name", key).with("hint", hint));
-        }
+        check_no_data(tx.state, &find(tx, key)?, &new.node)?;
         start(tx, new, true)?;
     }
     Ok(())
 }
 
+/// Rejects a first restore onto `onto` of a group that has data on a member.
+fn check_no_data(state: &State, group: &DataGroup, onto: &NodeId) -> Result<(), Fault> {
+    let member = group.node.as_ref().filter(|node| state.nodes.contains_key(*node));
+    let Some(node) = member else { return Ok(()) };
+    // A record may outlast its data, which only the node can tell. Should there be data after
+    // all, a restore on that node keeps it as a retired copy.
+    if node == onto && state.group_instances(group).is_empty() {
+        return Ok(());
+    }
+    let key = &group.key;
+    let message = format!("{key} has data on {} already", host_of(state, node));
+    let restore = command_for("restore", key);
+    let hint = format!("apply without --restore-from; `{restore}` then replaces the data");
+    let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "data");
+    Err(fault.with("name", key).with("hint", hint))
+}
+
 pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result<u64, Fault> {
-    let (key, node) = (&new.group, &new.node);
+    let key = &new.group;
+    let node = &new.node;
     let group = find(tx, key)?;
     tx.state.check_target_reach(
         tx.rights(),
@@ -84,11 +88,16 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
     };
     targets::record_repository(tx, &new.target, work.repository.clone());
     let id = begin(tx, key, &new.target, node, DataWork::Restore(work));
+    audit_start(tx, new);
+    Ok(id)
+}
+
+fn audit_start(tx: &mut Tx<'_>, new: &NewRestore) {
     let mut facts = vec![
         ("target", new.target.clone()),
         ("from", new.from.to_string()),
         ("backup", new.backup.id.clone()),
-        ("host", host_of(tx.state, node)),
+        ("host", host_of(tx.state, &new.node)),
     ];
     if new.options.skips_jobs {
         facts.push(("skip_jobs", "true".to_owned()));
@@ -96,8 +105,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
     if new.options.overwrites {
         facts.push(("overwrite", "true".to_owned()));
     }
-    audit(tx, AuditType::VolumeRestore, key, &facts);
-    Ok(id)
+    audit(tx, AuditType::VolumeRestore, &new.group, &facts);
 }
 
 /// Returns false for a volume that the node does not have. It gets a new copy.

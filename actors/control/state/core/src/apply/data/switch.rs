@@ -10,7 +10,7 @@ use crate::apply::restart::{request_replacement, resume};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, data_constraints, directories};
 use crate::injected_bugs::{InjectedBug, is_injected};
-use crate::query::DataGroup;
+use crate::query::{DataGroup, RestoreLock};
 use crate::{State, host_of};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{
@@ -22,18 +22,17 @@ use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
 use std::sync::Arc;
 
 pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), Fault> {
-    let (before, key) = (tx.state.clone(), &operation.group);
-    let lock =
-        before.restore_locks(&key.deployment).into_iter().find(|lock| lock.operation == operation);
-    let lock = lock.filter(|lock| lock.instances().iter().all(|instance| lock.is_lost(instance)));
-    let (Some(lock), DataPhase::Stopping) = (lock, operation.phase) else {
+    let before = tx.state.clone();
+    let key = &operation.group;
+    let Some(lock) = lock_ready_to_switch(&before, operation) else {
         return Err(stale(format!("the services of {key} have not stopped for a restore")));
     };
     if let Err(fault) = restores::check_again(&before, operation) {
         fail(tx, operation, fault);
         return Ok(());
     }
-    let (group, node) = (&lock.group, &operation.node);
+    let group = &lock.group;
+    let node = &operation.node;
     for instance in lock.instances() {
         end_lost(tx, instance);
     }
@@ -52,6 +51,22 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
     let facts = [("epoch", epoch.to_string()), ("host", host_of(&before, node))];
     audit(tx, AuditType::VolumeSwitch, key, &facts);
     Ok(())
+}
+
+/// Returns the lock of an operation whose instances have all stopped or are lost.
+fn lock_ready_to_switch<'a>(
+    state: &'a State,
+    operation: &DataOperation,
+) -> Option<RestoreLock<'a>> {
+    if operation.phase != DataPhase::Stopping {
+        return None;
+    }
+    let locks = state.restore_locks(&operation.group.deployment);
+    let lock = locks.into_iter().find(|lock| lock.operation == operation)?;
+    if lock.instances().iter().any(|instance| !lock.is_lost(instance)) {
+        return None;
+    }
+    Some(lock)
 }
 
 fn end_lost(tx: &mut Tx<'_>, instance: &Instance) {
@@ -224,10 +239,16 @@ fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &No
             _ => declared.name_for(&group.key.slot),
         };
         let is_filled = replaced.contains(&source.copy_name(part).as_str());
-        let old = group.node.as_ref().filter(|old| is_filled || !tx.state.nodes.contains_key(*old));
-        let old = old.and_then(|old| tx.state.take::<Volume>(&(name.clone(), old.clone())));
+        let mut old = None;
+        if let Some(left) = &group.node
+            && (is_filled || !tx.state.nodes.contains_key(left))
+        {
+            old = tx.state.take::<Volume>(&(name.clone(), left.clone()));
+        }
         if !is_filled {
-            old.iter().for_each(|volume| copies::forget(tx, &name, &volume.node));
+            if let Some(given_up) = &old {
+                copies::forget(tx, &name, &given_up.node);
+            }
             continue;
         }
         let present = tx.state.volumes.get(&(name.clone(), node.clone())).cloned();

@@ -18,9 +18,11 @@ pub(super) fn store(tx: &mut Tx<'_>, new: &BackupTarget) -> Result<Reply, Fault>
     if let Some(old) = old.filter(|old| old.url != new.url) {
         check_movable(tx.state, old)?;
     }
-    let mut target =
-        BackupTarget { created_at: old.map_or(tx.now, |it| it.created_at), ..new.clone() };
-    target.repositories.extend(old.into_iter().flat_map(|it| it.repositories.clone()));
+    let mut target = BackupTarget { created_at: tx.now, ..new.clone() };
+    if let Some(old) = old {
+        target.created_at = old.created_at;
+        target.repositories.extend(old.repositories.clone());
+    }
     let owned = tx.state.owns_target(&target).to_string();
     tx.state.put(target);
     let facts = [("target", name.clone()), ("url", new.url.clone()), ("owned", owned)];
@@ -40,7 +42,8 @@ fn check_movable(state: &State, old: &BackupTarget) -> Result<(), Fault> {
     let Some(open) = state.open_operations().find(|open| open.target == *name) else {
         return Ok(());
     };
-    let (kind, group) = (kind_of(open), &open.group);
+    let kind = kind_of(open);
+    let group = &open.group;
     let message = format!("a {kind} of {group} uses backup target \"{name}\" at its present URL");
     let hint = format!("wait for its end, or run `{} --cancel`", command_for(kind, group));
     let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target");
@@ -50,14 +53,7 @@ fn check_movable(state: &State, old: &BackupTarget) -> Result<(), Fault> {
 pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
     let state = &*tx.state;
     state.find_target(name)?;
-    let specs = state.deployments.keys().filter_map(|it| state.live_spec(it));
-    let services = specs.flat_map(|spec| spec.services.values().map(move |it| (&spec.name, it)));
-    let declared = services.filter(|(_, it)| it.backup.as_ref().is_some_and(|it| it.to == name));
-    let open = state.open_operations().filter(|it| it.target == name);
-    let users: BTreeSet<String> = declared
-        .map(|(deployment, service)| format!("{deployment}/{}", service.name))
-        .chain(open.map(|it| it.group.to_string()))
-        .collect();
+    let users = users_of(state, name);
     if !users.is_empty() {
         let users = Vec::from_iter(users).join(", ");
         let message = format!("backup target \"{name}\" is used by {users}");
@@ -68,6 +64,21 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
     tx.state.take::<BackupTarget>(&name.to_owned());
     tx.audit(AuditType::BackupTargetRemove, &[("target", name.to_owned())]);
     Ok(Reply::Done)
+}
+
+/// Returns the services that are backed up to a target, and the groups whose operations use it.
+fn users_of(state: &State, target: &str) -> BTreeSet<String> {
+    let mut users = BTreeSet::new();
+    for spec in state.deployments.keys().filter_map(|name| state.live_spec(name)) {
+        for service in spec.services.values() {
+            if service.backup.as_ref().is_some_and(|backup| backup.to == target) {
+                users.insert(format!("{}/{}", spec.name, service.name));
+            }
+        }
+    }
+    let operations = state.open_operations().filter(|operation| operation.target == target);
+    users.extend(operations.map(|operation| operation.group.to_string()));
+    users
 }
 
 /// Records that a repository exists.
