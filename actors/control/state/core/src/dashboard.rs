@@ -77,7 +77,9 @@ pub(crate) fn check_settings(
     state: &State,
     settings: &BTreeMap<String, String>,
 ) -> Result<(), Fault> {
-    if let Some(domain) = settings.get(SETTING).filter(|it| !it.is_empty() && !is_hostname(it)) {
+    if let Some(domain) =
+        settings.get(SETTING).filter(|domain| !domain.is_empty() && !is_hostname(domain))
+    {
         let message = format!(
             "{SETTING}: \"{domain}\" is not a hostname such as jaco.example.com; write it in \
              lower-case ASCII, without scheme, port, path or wildcard"

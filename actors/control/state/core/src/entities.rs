@@ -26,13 +26,13 @@ use std::sync::Arc;
 /// Implements [`Stored`] for each row, and lists the rows in `TABLES`.
 macro_rules! entities {
     ($($entity:ty: $tag:literal, $section:literal, $since:literal,
-        $field:ident[$key:ty] = |$it:pat_param| $key_of:expr;)*) => {
+        $field:ident[$key:ty] = |$value:pat_param| $key_of:expr;)*) => {
         $(impl Stored for $entity {
             const TAG: u8 = $tag;
             type Key = $key;
 
             fn key(&self) -> $key {
-                let $it = self;
+                let $value = self;
                 $key_of
             }
             fn map(state: &State) -> &OrdMap<$key, Arc<Self>> {
@@ -51,56 +51,66 @@ macro_rules! entities {
 // type: tag in the state hash, snapshot section, first snapshot format (8 for every new type),
 //     field of `State`[type of its key] = key of an entity;
 entities! {
-    Node: 16, "nodes", 1, nodes[NodeId] = |it| it.id.clone();
-    Deployment: 17, "deployments", 1, deployments[DeploymentName] = |it| it.name.clone();
+    Node: 16, "nodes", 1, nodes[NodeId] = |node| node.id.clone();
+    Deployment: 17, "deployments", 1, deployments[DeploymentName] = |record| record.name.clone();
     RevisionRecord: 18, "revisions", 1,
-        revisions[(DeploymentName, Revision)] = |it| (it.spec.name.clone(), it.number);
-    Replica: 19, "replicas", 1, replicas[ReplicaId] = |it| it.id.clone();
-    Instance: 20, "instances", 1, instances[InstanceId] = |it| it.id.clone();
+        revisions[(DeploymentName, Revision)] = |record| (record.spec.name.clone(), record.number);
+    Replica: 19, "replicas", 1, replicas[ReplicaId] = |replica| replica.id.clone();
+    Instance: 20, "instances", 1, instances[InstanceId] = |instance| instance.id.clone();
     Rollout: 21, "rollouts", 1,
-        rollouts[ServiceKey] = |it| (it.deployment.clone(), it.service.clone());
-    Counter<u32>: 2, "counters", 1, counters[ServiceKey] = |it| it.service_key();
-    Counter<Generation>: 3, "floors", 1, floors[ServiceKey] = |it| it.service_key();
-    Volume: 22, "volumes", 1, volumes[(String, NodeId)] = |it| (it.name.clone(), it.node.clone());
-    RequestRecord: 23, "requests", 1, requests[RequestId] = |it| it.id;
-    AuditLine: 24, "audit", 1, audit[u64] = |it| it.number;
+        rollouts[ServiceKey] = |rollout| (rollout.deployment.clone(), rollout.service.clone());
+    Counter<u32>: 2, "counters", 1, counters[ServiceKey] = |counter| counter.service_key();
+    Counter<Generation>: 3, "floors", 1, floors[ServiceKey] = |floor| floor.service_key();
+    Volume: 22, "volumes", 1,
+        volumes[(String, NodeId)] = |volume| (volume.name.clone(), volume.node.clone());
+    RequestRecord: 23, "requests", 1, requests[RequestId] = |request| request.id;
+    AuditLine: 24, "audit", 1, audit[u64] = |line| line.number;
 
-    Tombstone: 25, "tombstones", 2, tombstones[u64] = |it| it.raft_id;
-    JoinToken: 26, "join_tokens", 2, join_tokens[String] = |it| it.secret_hash.clone();
+    Tombstone: 25, "tombstones", 2, tombstones[u64] = |tombstone| tombstone.raft_id;
+    JoinToken: 26, "join_tokens", 2, join_tokens[String] = |token| token.secret_hash.clone();
 
-    ScopeRecord: 27, "scopes", 3, scopes[Scope] = |it| it.scope.clone();
-    Block: 28, "blocks", 3, blocks[(Scope, NodeId)] = |it| (it.scope.clone(), it.node.clone());
-    Quarantine: 29, "quarantine", 3, quarantine[Ipv4Net] = |it| it.net;
+    ScopeRecord: 27, "scopes", 3, scopes[Scope] = |record| record.scope.clone();
+    Block: 28, "blocks", 3,
+        blocks[(Scope, NodeId)] = |block| (block.scope.clone(), block.node.clone());
+    Quarantine: 29, "quarantine", 3, quarantine[Ipv4Net] = |quarantine| quarantine.net;
 
     AcmeAccount: 30, "acme_accounts", 4,
-        acme_accounts[(String, String)] = |it| (it.directory.clone(), it.contact.clone());
-    AcmeOrder: 31, "acme_orders", 4, acme_orders[String] = |it| it.domain.clone();
+        acme_accounts[(String, String)] =
+            |account| (account.directory.clone(), account.contact.clone());
+    AcmeOrder: 31, "acme_orders", 4, acme_orders[String] = |order| order.domain.clone();
     ChallengeToken: 32, "challenge_tokens", 4,
-        challenge_tokens[(String, String)] = |it| (it.domain.clone(), it.token.clone());
-    Certificate: 33, "certificates", 4, certificates[String] = |it| it.domain.clone();
+        challenge_tokens[(String, String)] = |token| (token.domain.clone(), token.token.clone());
+    Certificate: 33, "certificates", 4,
+        certificates[String] = |certificate| certificate.domain.clone();
 
     AcmeDirectoryState: 34, "acme_standings", 5,
-        acme_directories[(String, String)] = |it| (it.directory.clone(), it.contact.clone());
+        acme_directories[(String, String)] =
+            |known| (known.directory.clone(), known.contact.clone());
 
     SlotAddress: 35, "slot_addresses", 6, slot_addresses[(ServiceKey, Scope, Slot)] =
-        |it| ((it.deployment.clone(), it.service.clone()), it.scope.clone(), it.slot.clone());
+        |address| {
+            let service = (address.deployment.clone(), address.service.clone());
+            (service, address.scope.clone(), address.slot.clone())
+        };
 
     Keyring: 36, "keyring", 7, keyrings[()] = |_| ();
-    Object: 37, "objects", 7, objects[ObjectKey] = |it| it.key.clone();
-    ClusterNetwork: 38, "cluster_networks", 7, cluster_networks[String] = |it| it.name.clone();
-    StoredImage: 39, "images", 7, images[String] = |it| it.digest.clone();
-    Credential: 40, "credentials", 7, credentials[CredentialKey] = |it| it.key.clone();
+    Object: 37, "objects", 7, objects[ObjectKey] = |object| object.key.clone();
+    ClusterNetwork: 38, "cluster_networks", 7,
+        cluster_networks[String] = |network| network.name.clone();
+    StoredImage: 39, "images", 7, images[String] = |image| image.digest.clone();
+    Credential: 40, "credentials", 7,
+        credentials[CredentialKey] = |credential| credential.key.clone();
 
-    Token: 41, "tokens", 8, tokens[TokenId] = |it| it.id();
-    Recovery: 42, "recoveries", 8, recoveries[u64] = |it| it.lineage.epoch;
-    ClusterEvent: 43, "events", 8, events[EventId] = |it| it.id;
-    Run: 44, "runs", 8, runs[RunId] = |it| it.id.clone();
-    ScheduleRecord: 45, "schedules", 8, schedules[ScheduleKey] = |it| it.key.clone();
-    Incident: 46, "incidents", 8, incidents[String] = |it| it.id.clone();
-    BackupTarget: 47, "backup_targets", 8, backup_targets[String] = |it| it.name.clone();
-    GroupRecord: 48, "data_groups", 8, data_groups[GroupKey] = |it| it.key.clone();
-    DataOperation: 49, "data_operations", 8, data_operations[u64] = |it| it.id;
-    VolumeCopy: 50, "volume_copies", 8, volume_copies[CopyKey] = |it| it.key.clone();
+    Token: 41, "tokens", 8, tokens[TokenId] = |token| token.id();
+    Recovery: 42, "recoveries", 8, recoveries[u64] = |recovery| recovery.lineage.epoch;
+    ClusterEvent: 43, "events", 8, events[EventId] = |event| event.id;
+    Run: 44, "runs", 8, runs[RunId] = |run| run.id.clone();
+    ScheduleRecord: 45, "schedules", 8, schedules[ScheduleKey] = |schedule| schedule.key.clone();
+    Incident: 46, "incidents", 8, incidents[String] = |incident| incident.id.clone();
+    BackupTarget: 47, "backup_targets", 8, backup_targets[String] = |target| target.name.clone();
+    GroupRecord: 48, "data_groups", 8, data_groups[GroupKey] = |record| record.key.clone();
+    DataOperation: 49, "data_operations", 8, data_operations[u64] = |operation| operation.id;
+    VolumeCopy: 50, "volume_copies", 8, volume_copies[CopyKey] = |copy| copy.key.clone();
 }
 
 impl Entity for ScopeRecord {}
@@ -114,7 +124,9 @@ impl Entity for RevisionRecord {
         self.file_times.values_mut().for_each(visit);
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |it| it.failure.iter_mut().for_each(forget_text))
+        DigestSum::with_errors(self, level, |record| {
+            record.failure.iter_mut().for_each(forget_text)
+        })
     }
 }
 
@@ -123,9 +135,9 @@ impl Entity for Replica {
         self.past.iter_mut().for_each(|ended| ended.visit_times(visit));
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |it| {
-            it.waiting.iter_mut().for_each(forget_text);
-            it.past.iter_mut().for_each(forget_texts_of_instance);
+        DigestSum::with_errors(self, level, |replica| {
+            replica.waiting.iter_mut().for_each(forget_text);
+            replica.past.iter_mut().for_each(forget_texts_of_instance);
         })
     }
     fn index(&self, state: &mut State) {
@@ -177,17 +189,19 @@ impl Entity for Run {
         times.into_iter().flatten().for_each(visit);
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |it| it.fault.iter_mut().for_each(forget_text))
+        DigestSum::with_errors(self, level, |run| run.fault.iter_mut().for_each(forget_text))
     }
     fn index(&self, state: &mut State) {
-        let (name, entry) = (self.deployment.clone(), (self.number, self.id.clone()));
+        let name = self.deployment.clone();
+        let entry = (self.number, self.id.clone());
         if !self.state.has_ended() {
             index_insert(&mut state.active_by_deployment, name.clone(), entry.clone());
         }
         index_insert(&mut state.runs_by_service, (name, self.service.clone()), entry);
     }
     fn unindex(&self, state: &mut State) {
-        let (name, entry) = (self.deployment.clone(), (self.number, self.id.clone()));
+        let name = self.deployment.clone();
+        let entry = (self.number, self.id.clone());
         index_remove(&mut state.active_by_deployment, &name, &entry);
         index_remove(&mut state.runs_by_service, &(name, self.service.clone()), &entry);
     }
@@ -211,14 +225,14 @@ impl Entity for GroupRecord {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.since);
         visit(&mut self.done_until);
-        self.last_backup.iter_mut().for_each(|it| visit(&mut it.time));
-        self.failures.iter_mut().for_each(|it| visit(&mut it.at));
+        self.last_backup.iter_mut().for_each(|backup| visit(&mut backup.time));
+        self.failures.iter_mut().for_each(|failures| visit(&mut failures.at));
         self.maintained_at.iter_mut().for_each(visit);
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |it| {
-            let failure = it.failures.iter_mut().map(|it| &mut it.fault);
-            failure.chain(&mut it.maintenance_fault).for_each(forget_text);
+        DigestSum::with_errors(self, level, |record| {
+            let failure = record.failures.iter_mut().map(|failures| &mut failures.fault);
+            failure.chain(&mut record.maintenance_fault).for_each(forget_text);
         })
     }
 }
@@ -229,7 +243,9 @@ impl Entity for DataOperation {
         visit(&mut self.changed_at);
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |it| it.fault.iter_mut().for_each(forget_text))
+        DigestSum::with_errors(self, level, |operation| {
+            operation.fault.iter_mut().for_each(forget_text)
+        })
     }
 }
 
@@ -245,7 +261,9 @@ impl Entity for Rollout {
         visit(&mut self.started_at);
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |it| it.reason.iter_mut().for_each(forget_text))
+        DigestSum::with_errors(self, level, |rollout| {
+            rollout.reason.iter_mut().for_each(forget_text)
+        })
     }
 }
 
@@ -280,8 +298,8 @@ impl Entity for RequestRecord {
         visit(&mut self.at);
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |it| {
-            if let Err(fault) = &mut it.result {
+        DigestSum::with_errors(self, level, |request| {
+            if let Err(fault) = &mut request.result {
                 forget_text(fault);
             }
         })

@@ -51,7 +51,8 @@ impl FreeBlocks {
 
     /// Allocates a block. Returns false and changes nothing unless the whole block is free.
     pub fn take(&mut self, net: Ipv4Net) -> bool {
-        let (first, prefix) = (net.network().to_bits(), net.prefix_len());
+        let first = net.network().to_bits();
+        let prefix = net.prefix_len();
         let holds = |size: &u8| self.free.contains(&(*size, first & mask(*size)));
         let Some(found) = (0..=prefix).find(holds) else { return false };
         self.free.remove(&(found, first & mask(found)));
@@ -64,7 +65,8 @@ impl FreeBlocks {
 
     /// Frees a block. Does nothing if it is already free.
     pub fn release(&mut self, net: Ipv4Net) {
-        let (mut first, mut prefix) = (net.network().to_bits(), net.prefix_len());
+        let mut first = net.network().to_bits();
+        let mut prefix = net.prefix_len();
         if (0..=prefix).any(|size| self.free.contains(&(size, first & mask(size)))) {
             return;
         }

@@ -29,10 +29,7 @@ const AUDITED: u8 = 23;
 const CLUSTER_TIME: u8 = 25;
 
 fn ensure(holds: bool, number: u8, message: impl FnOnce() -> String) -> Result<(), Violation> {
-    match holds {
-        true => Ok(()),
-        false => Err(Violation { number, message: message() }),
-    }
+    if holds { Ok(()) } else { Err(Violation { number, message: message() }) }
 }
 
 impl State {

@@ -59,9 +59,10 @@ impl State {
     ) -> Result<(), Fault> {
         let judge = Judge::new(self, new.privileged_volumes);
         let current = self.current(&new.spec.name).map(AsRef::as_ref);
-        let kept = current.map(|it| judge.project_paths(&it.spec)).unwrap_or_default();
+        let kept = current.map(|record| judge.project_paths(&record.spec)).unwrap_or_default();
         let mut privileges = judge.privileges(new.spec, &kept);
-        let granted = current.map(|it| judge.unprivileged_access(it, &kept)).unwrap_or_default();
+        let granted =
+            current.map(|record| judge.unprivileged_access(record, &kept)).unwrap_or_default();
         let mut refused = Vec::new();
         for service @ ServiceSpec { name, .. } in new.spec.all_services() {
             let mut change = difference::of(current, new, service);
@@ -72,16 +73,17 @@ impl State {
             let Some(change) = change else { continue };
             let fields = privileges.remove(name).unwrap_or_else(|| {
                 let wanted = Access::of(new.spec, service, current);
-                wanted.iter().filter_map(|it| judge.lacking_grant(it, &granted)).collect()
+                wanted.iter().filter_map(|access| judge.lacking_grant(access, &granted)).collect()
             });
             if !fields.is_empty() {
                 refused.push(Refusal { service: name.to_string(), change, fields });
             }
         }
-        refused.extend(backup::added_directories(current.map(|it| &*it.spec), new.spec));
-        let hint = match refused.iter().all(|it| it.change == difference::IMAGE) {
-            true => "`jaco apply --resolve-image changed` keeps the deployed image",
-            false => "remove these fields, or leave the service as it is deployed",
+        refused.extend(backup::added_directories(current.map(|record| &*record.spec), new.spec));
+        let hint = if refused.iter().all(|refusal| refusal.change == difference::IMAGE) {
+            "`jaco apply --resolve-image changed` keeps the deployed image"
+        } else {
+            "remove these fields, or leave the service as it is deployed"
         };
         refuse(&refused, hint)
     }
@@ -92,21 +94,23 @@ impl State {
         let no_volumes = BTreeSet::new();
         let judge = Judge::new(self, &no_volumes);
         let is_mount = |file: &FileMount| {
-            file.source.external().is_some_and(|it| it.kind == key.kind && it.name == key.name)
+            file.source
+                .external()
+                .is_some_and(|external| external.kind == key.kind && external.name == key.name)
         };
         // A new object shadows the cluster's, or takes the place of a removed one.
         let is_new = !self.objects.contains_key(key);
         let mut refused = BTreeMap::new();
-        for record in self.revisions.values().filter(|it| revokes || is_live(self, it)) {
+        for record in self.revisions.values().filter(|record| revokes || is_live(self, record)) {
             let spec = &*record.spec;
-            let is_visible = key.deployment.as_ref().is_none_or(|it| *it == spec.name);
+            let is_visible = key.deployment.as_ref().is_none_or(|owner| *owner == spec.name);
             if !(is_visible && spec.files().any(is_mount) && (is_new || self.uses(spec, key))) {
                 continue;
             }
             for (name, fields) in judge.privileges(spec, &judge.project_paths(spec)) {
                 if spec
                     .runnable(name.as_str())
-                    .is_some_and(|it| it.container.files.iter().any(is_mount))
+                    .is_some_and(|service| service.container.files.iter().any(is_mount))
                 {
                     refused.insert(format!("{}/{name}", spec.name), fields);
                 }
@@ -141,11 +145,12 @@ struct Refusal {
 
 fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
     let Some(first) = refused.first() else { return Ok(()) };
-    let fields = |it: &Refusal| {
-        it.fields.iter().take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ")
+    let fields = |refusal: &Refusal| {
+        refusal.fields.iter().take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ")
     };
-    let describe =
-        |it: &Refusal| format!("{} service {} with {}", it.change, it.service, fields(it));
+    let describe = |refusal: &Refusal| {
+        format!("{} service {} with {}", refusal.change, refusal.service, fields(refusal))
+    };
     let changes: Vec<_> = refused.iter().take(NAMED_MAX).map(describe).collect();
     let message = format!("the token needs the privileged right to {}", changes.join("; to "));
     Err(Fault::new(ErrorCode::PrivilegedRequired, message)
@@ -157,13 +162,16 @@ fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
 
 /// Returns true if the revision is current, still runs, or may return by an automatic rollback.
 fn is_live(state: &State, record: &RevisionRecord) -> bool {
-    let (name, number) = (&record.spec.name, record.number);
+    let name = &record.spec.name;
+    let number = record.number;
     let rollouts = state.rollouts.range((name.clone(), ServiceName::new(""))..);
-    let mut rollouts = rollouts.map(|(_, it)| it).take_while(|it| it.deployment == *name);
-    state.deployments.get(name).is_some_and(|it| it.revision == number)
+    let mut rollouts =
+        rollouts.map(|(_, rollout)| rollout).take_while(|rollout| rollout.deployment == *name);
+    state.deployments.get(name).is_some_and(|deployment| deployment.revision == number)
         || state.instances_by_revision.contains_key(&(name.clone(), number))
-        || state.active_runs_of(name).any(|it| it.revision == number)
-        || rollouts.any(|it| it.from == Some(number) && it.state != RolloutState::Completed)
+        || state.active_runs_of(name).any(|run| run.revision == number)
+        || rollouts
+            .any(|rollout| rollout.from == Some(number) && rollout.state != RolloutState::Completed)
 }
 
 /// The facts of the cluster on which the privileges of a service depend.
@@ -179,14 +187,16 @@ struct Judge<'a> {
 
 impl<'a> Judge<'a> {
     fn new(state: &'a State, existing_volumes: &'a BTreeSet<String>) -> Judge<'a> {
-        let setting = state.cluster.as_ref().and_then(|it| it.settings.get(BIND_PATHS));
-        let paths = setting.into_iter().flat_map(|it| it.split(',')).map(str::trim);
-        let free_paths = paths.filter(|it| it.starts_with('/')).map(str::to_owned).collect();
-        let live = state.revisions.values().map(AsRef::as_ref).filter(|it| is_live(state, it));
+        let setting = state.cluster.as_ref().and_then(|cluster| cluster.settings.get(BIND_PATHS));
+        let paths = setting.into_iter().flat_map(|list| list.split(',')).map(str::trim);
+        let free_paths = paths.filter(|path| path.starts_with('/')).map(str::to_owned).collect();
+        let live =
+            state.revisions.values().map(AsRef::as_ref).filter(|record| is_live(state, record));
         let live: Vec<&RevisionRecord> = live.collect();
-        let mounted = live.iter().copied().flat_map(|it| it.spec.mounted_volumes());
-        let mounted =
-            mounted.filter(|it| privileged_volume_field(&it.driver, &it.driver_opts).is_some());
+        let mounted = live.iter().copied().flat_map(|record| record.spec.mounted_volumes());
+        let mounted = mounted.filter(|volume| {
+            privileged_volume_field(&volume.driver, &volume.driver_opts).is_some()
+        });
         Judge { free_paths, existing_volumes, mounted_volumes: mounted.collect(), live }
     }
 
@@ -197,11 +207,16 @@ impl<'a> Judge<'a> {
     /// follows for a bind inside it. Nested binds therefore give both services the host.
     fn project_paths(&self, spec: &'a DeploymentSpec) -> BTreeSet<&'a str> {
         let own: Vec<_> = data::project_binds(spec).collect();
+        if own.is_empty() {
+            return BTreeSet::new();
+        }
         let mut sources: BTreeSet<&str> = own.iter().map(|(source, _)| *source).collect();
-        let written: BTreeSet<&str> = own.iter().filter(|it| it.1).map(|it| it.0).collect();
-        for other in self.live.iter().map(|it| &*it.spec).filter(|_| !own.is_empty()) {
+        let written: BTreeSet<&str> =
+            own.iter().filter(|(_, writes)| *writes).map(|(source, _)| *source).collect();
+        for other in self.live.iter().map(|record| &*record.spec) {
             // No token decides what another deployment writes through an absolute path.
-            let theirs: BTreeSet<&str> = data::project_binds(other).map(|it| it.0).collect();
+            let theirs: BTreeSet<&str> =
+                data::project_binds(other).map(|(source, _)| source).collect();
             for (path, writes) in data::host_paths(other) {
                 let can_link = writes && (other.name == spec.name || theirs.contains(path));
                 sources.retain(|own| {
@@ -225,7 +240,7 @@ impl<'a> Judge<'a> {
                     || is_free_bind(source, mount.read_only, &self.free_paths)
             }
             MountKind::Volume { volume, .. } => {
-                spec.volumes.get(volume).is_some_and(|it| self.is_plain(it))
+                spec.volumes.get(volume).is_some_and(|volume| self.is_plain(volume))
             }
             MountKind::Anonymous | MountKind::Tmpfs { .. } | MountKind::Image { .. } => false,
         };
@@ -253,15 +268,15 @@ impl<'a> Judge<'a> {
     ) -> Vec<Access<'a>> {
         let privileges = self.privileges(&current.spec, project_paths);
         let services = current.spec.all_services();
-        let unprivileged = services.filter(|it| !privileges.contains_key(&it.name));
-        unprivileged.flat_map(|it| Access::of(&current.spec, it, Some(current))).collect()
+        let unprivileged = services.filter(|service| !privileges.contains_key(&service.name));
+        unprivileged.flat_map(|service| Access::of(&current.spec, service, Some(current))).collect()
     }
 
     /// Returns the field of an access that needs the right because it is not among the `granted`.
     fn lacking_grant(&self, wanted: &Access<'_>, granted: &[Access<'_>]) -> Option<String> {
         let is_project_path = matches!(wanted.declaration, Declaration::Bind(path)
             if !is_free_bind(path, !wanted.writes, &self.free_paths));
-        if !(is_project_path || wanted.writes) || granted.iter().any(|it| it.covers(wanted)) {
+        if !(is_project_path || wanted.writes) || granted.iter().any(|grant| grant.covers(wanted)) {
             return None;
         }
         if self.live.iter().any(|record| self.has_privileged_user(&record.spec, wanted)) {
@@ -275,7 +290,7 @@ impl<'a> Judge<'a> {
         let users: Vec<&ServiceSpec> = users.collect();
         !users.is_empty() && {
             let privileges = self.privileges(spec, &self.project_paths(spec));
-            users.iter().any(|it| privileges.contains_key(&it.name))
+            users.iter().any(|service| privileges.contains_key(&service.name))
         }
     }
 }
@@ -294,7 +309,8 @@ fn add_shared_namespaces<'s>(spec: &'s DeploymentSpec, privileges: &mut Privileg
                 hosts.push((field, host));
             }
         }
-        for (field, host) in hosts.into_iter().filter(|it| spec.services.contains_key(it.1)) {
+        for (field, host) in hosts.into_iter().filter(|(_, host)| spec.services.contains_key(*host))
+        {
             neighbours.entry(guest).or_default().push((field, host));
             neighbours.entry(host).or_default().push((field, guest));
         }

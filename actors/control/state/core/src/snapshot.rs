@@ -98,8 +98,9 @@ impl State {
             return Err(SnapshotError::UnknownVersion(format));
         }
         let tables = || TABLES.iter().filter(|table| table.since <= format);
-        let is_known =
-            |name: &str| name == HEADER || name == CLUSTER || tables().any(|it| it.section == name);
+        let is_known = |name: &str| {
+            name == HEADER || name == CLUSTER || tables().any(|table| table.section == name)
+        };
         if let Some(unknown) = sections.iter().find(|section| !is_known(&section.name)) {
             return Err(SnapshotError::UnknownSection(unknown.name.clone()));
         }

@@ -262,7 +262,10 @@ impl State {
     pub fn generation_before(&self, key: &ServiceKey, slot: &Slot) -> Generation {
         let comes_back =
             matches!(slot, Slot::Node(_)) || self.feature_level() >= level::INDEX_REUSE;
-        self.floors.get(key).filter(|_| comes_back).map(|floor| floor.value).unwrap_or_default()
+        if !comes_back {
+            return Generation::default();
+        }
+        self.floors.get(key).map(|floor| floor.value).unwrap_or_default()
     }
 
     /// Returns the volumes with this name, sorted by node.

@@ -60,7 +60,9 @@ impl Table {
         Table {
             section,
             since,
-            digest: |state| E::map(state).values().map(|it| it.digest(state.feature_level())).sum(),
+            digest: |state| {
+                E::map(state).values().map(|entity| entity.digest(state.feature_level())).sum()
+            },
             write: |state, name| Section::encode(name, E::map(state).values()),
             read: |state, section| {
                 for entity in section.decode::<E>()? {

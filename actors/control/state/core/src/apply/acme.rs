@@ -202,7 +202,8 @@ fn advance_order(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<(), 
                 index: tx.index,
                 expires_at: None,
             });
-            let (challenge_url, token) = (Some(url.clone()), Some(token.clone()));
+            let challenge_url = Some(url.clone());
+            let token = Some(token.clone());
             let state = OrderState::ChallengeReady;
             put_order(tx, AcmeOrder { state, challenge_url, token, term, ..old });
         }
@@ -243,14 +244,11 @@ fn advance_order(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<(), 
     Ok(())
 }
 
-fn expect_state(order: &AcmeOrder, holds: bool) -> Result<(), Fault> {
-    match holds {
-        true => Ok(()),
-        false => {
-            let (domain, state) = (&order.domain, order.state.as_str());
-            Err(stale(format!("the order of {domain} is {state}")))
-        }
+fn expect_state(order: &AcmeOrder, is_expected: bool) -> Result<(), Fault> {
+    if is_expected {
+        return Ok(());
     }
+    Err(stale(format!("the order of {} is {}", order.domain, order.state.as_str())))
 }
 
 /// Returns the TXT record of a DNS-01 order, or `None` for HTTP-01.

@@ -30,7 +30,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         Command::RevokeToken { name, .. } if name == tx.identity => return Ok(()),
 
         Command::Apply(apply) => {
-            let sources = apply.restores.iter().map(|it| &it.from.deployment);
+            let sources = apply.restores.iter().map(|restore| &restore.from.deployment);
             return require_deployments(tx, std::iter::once(&apply.spec.name).chain(sources));
         }
         Command::ChangeData { change } => return check_data(tx, change),
@@ -46,7 +46,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
             ..
         } => DeployOne(deployment.clone()),
         Command::Restart { target: RestartTarget::Replica { replica }, .. } => {
-            owner_or(tx.state.replicas.get(replica).map(|it| &it.deployment), Deploy)
+            owner_or(tx.state.replicas.get(replica).map(|replica| &replica.deployment), Deploy)
         }
         // `apply --new-volumes` gives up the data of removed nodes, which destroys nothing.
         Command::RemoveVolume { node: Some(node), .. } if !tx.state.nodes.contains_key(node) => {
@@ -112,7 +112,7 @@ fn require_deployments<'a>(
     names: impl IntoIterator<Item = &'a DeploymentName>,
 ) -> Result<(), Fault> {
     let mut scopes = names.into_iter().cloned().map(DeployOne);
-    scopes.try_for_each(|it| require_scope(tx.rights(), tx.identity, &it))
+    scopes.try_for_each(|scope| require_scope(tx.rights(), tx.identity, &scope))
 }
 
 fn check_data(tx: &Tx<'_>, change: &DataChange) -> Result<(), Fault> {
@@ -136,7 +136,9 @@ fn scope_of_change(change: &ResourceChange) -> TokenScope {
         | ResourceChange::RotateObject { key, .. }
         | ResourceChange::RemoveObject { key, .. } => owner_or(key.deployment.as_ref(), Admin),
         // An apply stores the caller's login and images for its deployment.
-        ResourceChange::StoreCredential(it) => owner_or(it.key.deployment.as_ref(), Admin),
+        ResourceChange::StoreCredential(credential) => {
+            owner_or(credential.key.deployment.as_ref(), Admin)
+        }
         ResourceChange::StoreImage(image) => owner_or(image.deployment.as_ref(), Deploy),
         ResourceChange::CreateNetwork(_) | ResourceChange::RemoveNetwork(_) => Deploy,
         // This completes the load of an archive without images.

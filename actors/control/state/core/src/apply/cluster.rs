@@ -114,7 +114,7 @@ pub(super) fn change_settings(
     let is_valid =
         |text: &String| text.len() <= SETTING_BYTES_MAX && !text.chars().any(char::is_control);
     if next.settings.len() > SETTINGS_MAX
-        || !next.settings.iter().flat_map(|it| [it.0, it.1]).all(is_valid)
+        || !next.settings.iter().flat_map(|setting| [setting.0, setting.1]).all(is_valid)
     {
         let message = format!("a setting has at most {SETTING_BYTES_MAX} bytes on one line");
         return Err(invalid(message, "settings", "format"));

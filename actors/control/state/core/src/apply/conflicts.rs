@@ -151,12 +151,13 @@ fn check_volume_unchanged(
     // The engine adds the tag to the name of a plugin.
     let plain = |driver: &str| driver.trim_end_matches(":latest").to_owned();
     if plain(&existing.driver) != plain(&volume.driver) {
-        let (has, wants) = (&existing.driver, &volume.driver);
+        let has = &existing.driver;
+        let wants = &volume.driver;
         let message = format!("volume \"{key}\" exists with driver \"{has}\", not \"{wants}\"");
         return Err(invalid(message, "driver", "conflict"));
     }
     let current = state.current(&spec.name).and_then(|record| record.spec.volumes.get(key));
-    let Some(current) = current.filter(|it| it.driver_opts != volume.driver_opts) else {
+    let Some(current) = current.filter(|current| current.driver_opts != volume.driver_opts) else {
         return Ok(());
     };
     let message = format!("volume \"{key}\" exists and cannot get other driver options");
@@ -169,15 +170,16 @@ fn check_volume_unchanged(
     }
     // The node creates the volume anew, which the engine refuses while any container has it. A
     // rollout would wait in vain, because it replaces one replica at a time.
-    let stopped = state.deployments.get(&spec.name).map(|it| &it.stopped);
-    let wanted = state.instances_in(&spec.name).filter(|it| {
-        it.desired == Desired::Run && stopped.is_none_or(|all| !all.contains(&it.service))
+    let stopped = state.deployments.get(&spec.name).map(|deployment| &deployment.stopped);
+    let wanted = state.instances_in(&spec.name).filter(|instance| {
+        instance.desired == Desired::Run
+            && stopped.is_none_or(|all| !all.contains(&instance.service))
     });
-    let mut services = wanted.filter_map(|it| state.spec_of(it));
-    match services.any(|service| service.mounted_volumes().any(|it| it == key)) {
-        true => Err(fault.with("hint", format!("run `jaco stop {}` first", spec.name))),
-        false => Ok(()),
+    let mut services = wanted.filter_map(|instance| state.spec_of(instance));
+    if services.any(|service| service.mounted_volumes().any(|mounted| mounted == key)) {
+        return Err(fault.with("hint", format!("run `jaco stop {}` first", spec.name)));
     }
+    Ok(())
 }
 
 fn check_replica_ids(
@@ -190,11 +192,12 @@ fn check_replica_ids(
             if spec.name == other.name && ours.name == theirs.name {
                 continue;
             }
-            let (a, b) = (prefix(spec, ours), prefix(other, theirs));
-            if ids_collide(state, (&a, ours), (&b, theirs))
-                || ids_collide(state, (&b, theirs), (&a, ours))
+            let our_prefix = prefix(spec, ours);
+            let their_prefix = prefix(other, theirs);
+            if ids_collide(state, (&our_prefix, ours), (&their_prefix, theirs))
+                || ids_collide(state, (&their_prefix, theirs), (&our_prefix, ours))
             {
-                return Err(collision(&a, format!("{}/{}", other.name, theirs.name)));
+                return Err(collision(&our_prefix, format!("{}/{}", other.name, theirs.name)));
             }
         }
     }

@@ -169,7 +169,8 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     let target = rollback_target(tx, &deployment, rollback.to)?;
     let failed = deployment.revision;
     if target.number == failed {
-        let (previous, restored) = (deployment.previous, Some(failed));
+        let previous = deployment.previous;
+        let restored = Some(failed);
         return Ok(Reply::Revised { revision: failed, previous, changed: false, restored });
     }
     tx.state.check_restored_reach(tx.rights(), &target)?;

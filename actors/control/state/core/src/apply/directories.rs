@@ -40,7 +40,8 @@ pub(super) fn adopt(tx: &mut Tx<'_>, path: &str, from: &NodeId, to: &NodeId) -> 
             directories.iter().filter_map(|other| Some((other, state.node_of_directory(other)?)));
         if let Some((other, node)) = located.find(|(other, node)| other.path != path && *node != to)
         {
-            let (id, host) = (&replica.id, host_of(state, node));
+            let id = &replica.id;
+            let host = host_of(state, node);
             let message = format!("{id} also writes to {}, which is on {host}", other.path);
             return Err(Fault::new(ErrorCode::InUse, message).with("name", path).with("by", id));
         }

@@ -45,10 +45,12 @@ fn check_route(
         return check_same_tls_mode(ours, theirs, them);
     }
     let place = format!("{}{}", ours.domain, ours.path);
-    let message = match is_same {
-        true if is_shared => format!("{place} is routed by deployment \"{them}\" already"),
-        true => format!("{} belongs to deployment \"{them}\"", ours.domain),
-        false => format!("{} is under {} of deployment \"{them}\"", ours.domain, theirs.domain),
+    let message = if !is_same {
+        format!("{} is under {} of deployment \"{them}\"", ours.domain, theirs.domain)
+    } else if is_shared {
+        format!("{place} is routed by deployment \"{them}\" already")
+    } else {
+        format!("{} belongs to deployment \"{them}\"", ours.domain)
     };
     let fault = Fault::new(ErrorCode::HostClaimed, message);
     Err(fault.with("domain", &ours.domain).with("owner", them))

@@ -37,7 +37,7 @@ pub(super) fn rollout(tx: &mut Tx<'_>, new: &Rollout) {
     let event = ClusterEvent {
         deployment: Some(new.deployment.clone()),
         service: Some(new.service.clone()),
-        from: from.map(|it| it.as_str().to_owned()),
+        from: from.map(|state| state.as_str().to_owned()),
         ..event(tx, EventType::Rollout, new.state.as_str(), message)
     };
     record(tx, caused_by(event, new.reason.as_ref()));
@@ -51,7 +51,8 @@ pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
         let to = new.status.as_str();
         changes.push((Some(old.status.as_str()), to, to.to_owned()));
     }
-    let (before, after) = (Vec::from_iter(old.conditions()), Vec::from_iter(new.conditions()));
+    let before = Vec::from_iter(old.conditions());
+    let after = Vec::from_iter(new.conditions());
     for &condition in after.iter().filter(|condition| !before.contains(condition)) {
         changes.push((None, condition, format!("reports {condition}")));
     }
@@ -59,7 +60,8 @@ pub(super) fn node(tx: &mut Tx<'_>, new: &Node) {
         changes.push((Some(condition), "cleared", format!("no longer reports {condition}")));
     }
     for (from, to, message) in changes {
-        let (host, from) = (Some(new.name.clone()), from.map(str::to_owned));
+        let host = Some(new.name.clone());
+        let from = from.map(str::to_owned);
         record(tx, ClusterEvent { host, from, ..event(tx, EventType::Node, to, message) });
     }
 }
@@ -76,7 +78,7 @@ pub(super) fn run(tx: &mut Tx<'_>, new: &Run) {
         service: Some(new.service.clone()),
         instance: new.instance.clone(),
         host: new.host.clone(),
-        from: from.map(|it| it.as_str().to_owned()),
+        from: from.map(|state| state.as_str().to_owned()),
         ..event(tx, EventType::Run, to, format!("{} {to}", new.id))
     };
     record(tx, caused_by(event, new.fault.as_ref()));

@@ -51,9 +51,16 @@ pub(super) fn store_result(
     digest: String,
     result: &Result<Reply, Fault>,
 ) {
-    let (id, index, at) = (envelope.request_id, tx.index, tx.now);
-    let receipt = envelope.receipt.clone().filter(|_| tx.state.feature_level() >= level::RECEIPTS);
-    tx.state.put(RequestRecord { id, digest, receipt, result: result.clone(), index, at });
+    let keeps_receipt = tx.state.feature_level() >= level::RECEIPTS;
+    let receipt = if keeps_receipt { envelope.receipt.clone() } else { None };
+    tx.state.put(RequestRecord {
+        id: envelope.request_id,
+        digest,
+        receipt,
+        result: result.clone(),
+        index: tx.index,
+        at: tx.now,
+    });
     while tx.state.requests.len() > RECORDS_KEPT && evict_oldest(tx) {}
 }
 

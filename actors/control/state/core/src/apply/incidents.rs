@@ -10,7 +10,9 @@ pub(super) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
         match change {
             IncidentChange::Open { problem, since } => {
                 let all = &tx.state.incidents;
-                if all.len() < Incident::KEPT && !all.values().any(|it| it.is_open_for(problem)) {
+                if all.len() < Incident::KEPT
+                    && !all.values().any(|incident| incident.is_open_for(problem))
+                {
                     // A rescue or restore can use a log index again, but in a new epoch.
                     let id = format!("{}-{}-{position}", tx.state.lineage().epoch, tx.index);
                     tx.state.put(Incident::new(id, problem.clone(), tx.now.min(*since)));
@@ -18,13 +20,15 @@ pub(super) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
             }
             IncidentChange::End { id, at, summary } => {
                 let at = tx.now.min(*at);
-                update(tx, id, &|it| _ = it.end.get_or_insert((at.max(it.since), summary.clone())));
+                update(tx, id, &|incident| {
+                    _ = incident.end.get_or_insert((at.max(incident.since), summary.clone()))
+                });
             }
             IncidentChange::Record { id, channel, phase } => {
-                update(tx, id, &|it| it.record_delivery(channel, *phase));
+                update(tx, id, &|incident| incident.record_delivery(channel, *phase));
             }
             IncidentChange::Remove { id } => {
-                if tx.state.incidents.get(id).is_some_and(|it| it.end.is_some()) {
+                if tx.state.incidents.get(id).is_some_and(|incident| incident.end.is_some()) {
                     tx.state.take::<Incident>(id);
                 }
             }
@@ -45,7 +49,8 @@ pub(super) fn acknowledge_rollback(tx: &mut Tx<'_>, name: &DeploymentName) {
 }
 
 fn update(tx: &mut Tx<'_>, id: &str, change: &dyn Fn(&mut Incident)) {
-    if let Some(mut incident) = tx.state.incidents.get(id).map(|it| Incident::clone(it)) {
+    if let Some(mut incident) = tx.state.incidents.get(id).map(|incident| Incident::clone(incident))
+    {
         change(&mut incident);
         tx.state.put(incident);
     }

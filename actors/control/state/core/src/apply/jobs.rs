@@ -37,7 +37,8 @@ pub(super) fn skipped(
             return !differs && before.skipped_jobs.contains(name);
         }
         let was_waived = state.is_waived(&record.spec.name, name);
-        let restored = record.restored_from.and_then(|it| state.revision(&record.spec.name, it));
+        let restored =
+            record.restored_from.and_then(|number| state.revision(&record.spec.name, number));
         let Some(restored) = restored else { return was_waived };
         let runs =
             job.runs_on_rollback.unwrap_or_else(|| differs && feeds_service(&record.spec, service));
@@ -51,11 +52,15 @@ pub(super) fn skipped(
 fn feeds_service(spec: &DeploymentSpec, job: &ServiceSpec) -> bool {
     let is_same = |written: &Mount, other: &Mount| match (&written.kind, &other.kind) {
         (MountKind::Volume { volume: a, .. }, MountKind::Volume { volume: b, .. }) => a == b,
-        _ => written.host_directory().is_some_and(|it| other.bind_source() == Some(it)),
+        _ => {
+            written.host_directory().is_some_and(|directory| other.bind_source() == Some(directory))
+        }
     };
-    let lasting = spec.services.values().filter(|it| spec.job(it).is_none());
-    let written = || job.container.mounts.iter().filter(|it| !it.read_only);
-    lasting.flat_map(|it| &it.container.mounts).any(|other| written().any(|it| is_same(it, other)))
+    let lasting = spec.services.values().filter(|service| spec.job(service).is_none());
+    let written = || job.container.mounts.iter().filter(|mount| !mount.read_only);
+    lasting
+        .flat_map(|service| &service.container.mounts)
+        .any(|other| written().any(|mount| is_same(mount, other)))
 }
 
 /// Returns true if the job's slots still hold its instances of the restored spec, because the undone
@@ -64,10 +69,10 @@ fn is_in_place(state: &State, record: &RevisionRecord, service: &ServiceName) ->
     let mut slots = state.replicas_of(&(record.spec.name.clone(), service.clone())).peekable();
     slots.peek().is_some()
         && slots.all(|slot| {
-            state.newest_instance(slot).is_some_and(|it| {
-                it.desired == Desired::Run
-                    && it.restart_nonce == slot.restart_nonce
-                    && record.hashes.get(service) == Some(&it.spec_hash)
+            state.newest_instance(slot).is_some_and(|instance| {
+                instance.desired == Desired::Run
+                    && instance.restart_nonce == slot.restart_nonce
+                    && record.hashes.get(service) == Some(&instance.spec_hash)
             })
         })
 }
@@ -121,8 +126,9 @@ fn repeat(
 ) {
     for slot in slots(tx, name, service) {
         let last = tx.state.newest_instance(&slot);
-        if last.is_some_and(|it| is_up_to_date(tx.state, &slot, it) && is_due(tx.state, &slot, it))
-        {
+        if last.is_some_and(|instance| {
+            is_up_to_date(tx.state, &slot, instance) && is_due(tx.state, &slot, instance)
+        }) {
             request_replacement(tx, &slot);
         }
     }
@@ -149,7 +155,10 @@ fn jobs<'a>(
     record: &'a RevisionRecord,
 ) -> impl Iterator<Item = (&'a ServiceSpec, JobSpec)> + use<'a> {
     let is_supported = state.feature_level() >= level::JOBS;
-    let services =
-        record.spec.services.values().filter(move |it| is_supported && !it.is_scheduled());
+    let services = record
+        .spec
+        .services
+        .values()
+        .filter(move |service| is_supported && !service.is_scheduled());
     services.filter_map(|service| Some((service, record.spec.job(service)?)))
 }

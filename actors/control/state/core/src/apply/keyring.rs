@@ -31,10 +31,13 @@ pub(super) fn change(
             return Err(Fault::new(ErrorCode::Conflict, "another member has rotated the data key"));
         }
         KeyringChange::Share(keys) => {
-            for (id, member) in keyring.members.iter_mut().filter(|(_, it)| it.wrapped.is_none()) {
+            for (id, member) in
+                keyring.members.iter_mut().filter(|(_, member)| member.wrapped.is_none())
+            {
                 // Ignore a data key that was wrapped for a public key the node has since replaced.
-                let given = keys.members.get(id).filter(|it| it.public_key == member.public_key);
-                member.wrapped = given.and_then(|it| it.wrapped.clone());
+                let given =
+                    keys.members.get(id).filter(|given| given.public_key == member.public_key);
+                member.wrapped = given.and_then(|given| given.wrapped.clone());
             }
         }
         KeyringChange::Rotate(keys) => {

@@ -26,10 +26,11 @@ pub(super) fn ends_when_retired(tx: &Tx<'_>, instance: &Instance) -> bool {
 pub(super) fn abandon(tx: &mut Tx<'_>, replica: &ReplicaId) {
     let is_abandoned = |instance: &Instance| {
         let node = tx.state.nodes.get(&instance.node);
-        instance.desired == Desired::Stop && node.is_some_and(|it| it.status == NodeStatus::Down)
+        instance.desired == Desired::Stop
+            && node.is_some_and(|node| node.status == NodeStatus::Down)
     };
     let instances: Vec<Instance> =
-        tx.state.instances_of(replica).map(|it| (**it).clone()).collect();
+        tx.state.instances_of(replica).map(|instance| (**instance).clone()).collect();
     if tx.state.feature_level() >= level::LEFTOVERS && instances.iter().all(is_abandoned) {
         for instance in instances {
             let from = instance.status.state;

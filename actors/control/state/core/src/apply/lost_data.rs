@@ -32,7 +32,8 @@ pub(super) fn adopt(
         }
     }
     super::data::copies::adopt(tx, name, from, to);
-    let (from, host) = (host_of(tx.state, from), host_of(tx.state, to));
+    let from = host_of(tx.state, from);
+    let host = host_of(tx.state, to);
     tx.audit(
         AuditType::VolumeAdopt,
         &[("volume", name.to_owned()), ("from", from), ("host", host)],

@@ -49,7 +49,9 @@ pub(super) fn issue_join_token(
         let message = "too many join tokens are open; wait until some expire";
         return Err(Fault::new(ErrorCode::LimitExceeded, message).with("limit", TOKENS_MAX));
     }
-    let (issued_at, issuer, parent) = (tx.now, tx.identity.clone(), tx.token().cloned());
+    let issued_at = tx.now;
+    let issuer = tx.identity.clone();
+    let parent = tx.token().cloned();
     let secret_hash = secret_hash.to_owned();
     tx.state.put(JoinToken { secret_hash, issued_at, expires_at, issuer, parent, used: None });
     tx.audit(AuditType::TokenIssue, &[("kind", "join".to_owned())]);
@@ -86,7 +88,8 @@ pub(super) fn join(tx: &mut Tx<'_>, join: &JoinNode) -> Result<Reply, Fault> {
     let Some(token) = tx.state.join_tokens.get(&join.secret_hash).cloned() else {
         return Err(token_invalid("unknown", "this join token is not known; issue a new one"));
     };
-    if let Some(used) = token.used.as_ref().filter(|_| !is_injected(InjectedBug::ReusableJoinToken))
+    if let Some(used) = &token.used
+        && !is_injected(InjectedBug::ReusableJoinToken)
     {
         return retry_join(tx, used, join);
     }
@@ -104,7 +107,8 @@ pub(super) fn join(tx: &mut Tx<'_>, join: &JoinNode) -> Result<Reply, Fault> {
         mesh_address,
         ..Node::new(node.id.clone(), node.name.clone(), node.raft_id)
     };
-    let (key_digest, id) = (join.key_digest.clone(), node.id.clone());
+    let key_digest = join.key_digest.clone();
+    let id = node.id.clone();
     let used = Some(JoinTokenUse { at: tx.now, key_digest, node: id.clone() });
     tx.state.put(JoinToken { used, ..token.as_ref().clone() });
     tx.state.put(member);
@@ -118,11 +122,13 @@ pub(super) fn join(tx: &mut Tx<'_>, join: &JoinNode) -> Result<Reply, Fault> {
 /// other request is rejected.
 fn retry_join(tx: &Tx<'_>, used: &JoinTokenUse, join: &JoinNode) -> Result<Reply, Fault> {
     let is_recent = used.at.0.saturating_add(RETRY_WINDOW.0) >= tx.now.0;
-    let member = tx.state.nodes.get(&used.node);
-    match member.filter(|_| is_recent && used.key_digest == join.key_digest) {
-        Some(member) => Ok(Reply::Joined { node: member.id.clone(), raft_id: member.raft_id }),
-        None => Err(token_invalid("consumed", "this join token was used; issue a new one")),
+    if let Some(member) = tx.state.nodes.get(&used.node)
+        && is_recent
+        && used.key_digest == join.key_digest
+    {
+        return Ok(Reply::Joined { node: member.id.clone(), raft_id: member.raft_id });
     }
+    Err(token_invalid("consumed", "this join token was used; issue a new one"))
 }
 
 fn check_new_node(tx: &Tx<'_>, node: &Node) -> Result<(), Fault> {
@@ -210,7 +216,7 @@ pub(super) fn add_tombstone(tx: &mut Tx<'_>, member: &Node, rejoined: bool) {
         removed_at: tx.now,
         rejoined,
         restored: false,
-        mesh_address: member.mesh_address.filter(|_| !rejoined),
+        mesh_address: if rejoined { None } else { member.mesh_address },
     });
 }
 
@@ -361,7 +367,8 @@ pub(super) fn record_certificate(
 /// Lists the keys of the members that joined below [`level::MEMBER_KEYS`].
 pub(super) fn list_keys(tx: &mut Tx<'_>, keys: &BTreeMap<NodeId, String>) {
     for (id, key) in keys {
-        if let Some(member) = tx.state.nodes.get(id).filter(|it| it.key.is_none()).cloned() {
+        if let Some(member) = tx.state.nodes.get(id).filter(|member| member.key.is_none()).cloned()
+        {
             tx.state.put(Node { key: Some(key.clone()), ..member.as_ref().clone() });
             tx.events.push(Event::NodeChanged(id.clone()));
         }

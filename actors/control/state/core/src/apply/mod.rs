@@ -242,8 +242,9 @@ impl<'a> Tx<'a> {
         &mut self,
         change: impl FnOnce(&mut Self) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
-        let (state, n_events, changed) =
-            (self.state.clone(), self.events.len(), self.changed.clone());
+        let state = self.state.clone();
+        let n_events = self.events.len();
+        let changed = self.changed.clone();
         let result = change(self);
         if result.is_err() {
             (*self.state, self.changed) = (state, changed);
@@ -265,7 +266,8 @@ impl<'a> Tx<'a> {
     /// Stores an instance and emits an event if it changed. `from` is its previous state, if any.
     fn put_instance(&mut self, mut instance: Instance, from: Option<InstanceState>) -> bool {
         runs::follow(self, &mut instance);
-        let (id, to) = (instance.id.clone(), instance.status.state);
+        let id = instance.id.clone();
+        let to = instance.status.state;
         events::instance(self, &instance);
         let changed = self.state.put(instance);
         if changed {
@@ -295,7 +297,7 @@ impl<'a> Tx<'a> {
         let message = format!("there is no deployment \"{name}\"");
         let fault =
             Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", name.as_str());
-        let known = self.state.deployments.keys().filter(|it| self.rights().reads(it));
+        let known = self.state.deployments.keys().filter(|other| self.rights().reads(other));
         fault.suggesting(name.as_str(), known.map(DeploymentName::as_str))
     }
 }

@@ -92,16 +92,16 @@ fn remove_all_nodes(tx: &mut Tx<'_>) -> Result<(), Fault> {
 fn restore_content(tx: &mut Tx<'_>, restore: &Restore) {
     let lacks = |content| !restore.content.contains(content);
     let before = tx.state.clone();
-    for object in before.objects.values().filter(|it| lacks(&it.content)) {
+    for object in before.objects.values().filter(|object| lacks(&object.content)) {
         tx.state.take::<Object>(&object.key);
     }
-    for credential in before.credentials.values().filter(|it| lacks(&it.content)) {
+    for credential in before.credentials.values().filter(|credential| lacks(&credential.content)) {
         tx.state.take::<Credential>(&credential.key);
     }
-    for target in before.backup_targets.values().filter(|it| lacks(&it.secret)) {
+    for target in before.backup_targets.values().filter(|target| lacks(&target.secret)) {
         tx.state.take::<BackupTarget>(&target.name);
     }
-    for image in before.images.values().filter(|it| lacks(&it.content)) {
+    for image in before.images.values().filter(|image| lacks(&image.content)) {
         tx.state.take::<StoredImage>(&image.digest);
     }
     for image in &restore.images {

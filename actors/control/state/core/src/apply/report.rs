@@ -48,7 +48,8 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     }
     let from = instance.status.state;
     if from != report.state && !from.may_become(report.state) {
-        let (from, to) = (from.as_str(), report.state.as_str());
+        let from = from.as_str();
+        let to = report.state.as_str();
         let message = format!("{id} cannot go from {from} to {to}");
         return Err(Fault::new(ErrorCode::Internal, message).with("reason", "transition"));
     }
@@ -101,8 +102,10 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
 /// Moves an instance whose container is gone into the history of its slot. If the instance was not
 /// retired, the scheduler fills the empty slot with the next generation.
 pub(super) fn end_instance(tx: &mut Tx<'_>, mut instance: Instance, from: InstanceState) {
-    let (id, deployment) = (instance.id.clone(), instance.deployment.clone());
-    let (scopes, node) = (tx.state.scopes_of(&instance), instance.node.clone());
+    let id = instance.id.clone();
+    let deployment = instance.deployment.clone();
+    let scopes = tx.state.scopes_of(&instance);
+    let node = instance.node.clone();
     super::events::instance_ended(tx, &instance, from);
     instance.status.fault =
         tx.state.stop_cause(&instance).or(instance.status.fault.as_ref()).cloned();

@@ -17,8 +17,8 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<Reply, 
     match change {
         ResourceChange::CreateObject { key, content, labels } => {
             check_new(key.kind.as_str(), &key.name, tx.state.objects.contains_key(key))?;
-            if let Some(name) =
-                key.deployment.as_ref().filter(|it| !name::is_deployment_name(it.as_str()))
+            if let Some(name) = &key.deployment
+                && !name::is_deployment_name(name.as_str())
             {
                 return Err(invalid(
                     format!("\"{name}\" is no deployment name"),
@@ -64,9 +64,9 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<Reply, 
         }
         ResourceChange::RemoveImageName(reference) => image::remove_name(tx, reference),
         ResourceChange::RemoveImages(digests) => {
-            digests
-                .iter()
-                .try_for_each(|it| check_unused("image", it, tx.state.image_users(it)))?;
+            digests.iter().try_for_each(|digest| {
+                check_unused("image", digest, tx.state.image_users(digest))
+            })?;
             image::remove(tx, digests);
         }
         ResourceChange::StoreCredential(credential) => image::store_credential(tx, credential),
@@ -110,14 +110,15 @@ fn remove(tx: &mut Tx<'_>, key: &ObjectKey, force: bool) -> Result<(), Fault> {
     // For a confined token, this would add to the deployment's reach: a cluster object of that name
     // would take its place, and be mounted at its next rotation.
     let may_force = tx.rights().deploys_all() || tx.state.current_users(key).next().is_none();
-    let hint = match may_force {
-        true => "with --force, kept revisions go on with the value they have",
-        false => "apply a revision without it first",
+    let hint = if may_force {
+        "with --force, kept revisions go on with the value they have"
+    } else {
+        "apply a revision without it first"
     };
     // Old revisions count as users too, because a rollback can restore them.
     let users = tx.state.revisions.values();
-    let users = users.filter(|it| !(force && may_force) && tx.state.uses(&it.spec, key));
-    check_unused(key.kind.as_str(), &key.name, users.map(|it| &it.spec.name).collect())
+    let users = users.filter(|record| !(force && may_force) && tx.state.uses(&record.spec, key));
+    check_unused(key.kind.as_str(), &key.name, users.map(|record| &record.spec.name).collect())
         .map_err(|fault| fault.with("hint", hint))?;
     tx.state.take::<Object>(key);
     let event = match key.kind {
@@ -139,22 +140,29 @@ fn stored(tx: &Tx<'_>, key: &ObjectKey) -> Result<Reply, Fault> {
 fn rotate(tx: &mut Tx<'_>, key: &ObjectKey, content: &ContentId, roll: bool) -> Result<(), Fault> {
     let old = tx.state.object(key)?.clone();
     if old.content != *content {
-        let (version, content) = (old.version + 1, content.clone());
+        let version = old.version + 1;
+        let content = content.clone();
         let earlier = mounted_versions(tx.state, &old);
         write(tx, Object { version, content, updated_at: tx.now, earlier, ..old });
     }
     // Roll out even if the content is unchanged: an earlier rotation may have skipped the rollout.
-    let users: Vec<_> = tx.state.current_users(key).filter(|_| roll).cloned().collect();
-    users.iter().for_each(|record| repin(tx, record, key, content));
+    if roll {
+        let users: Vec<_> = tx.state.current_users(key).cloned().collect();
+        for record in &users {
+            repin(tx, record, key, content);
+        }
+    }
     Ok(())
 }
 
 /// Returns the numbers of the versions that retained revisions mount.
 fn mounted_versions(state: &State, object: &Object) -> BTreeMap<ContentId, u32> {
+    if state.feature_level() < level::OBJECT_VERSIONS {
+        return BTreeMap::new();
+    }
     let records = state.revisions.values();
-    let records = records.filter(|_| state.feature_level() >= level::OBJECT_VERSIONS);
-    let mounted =
-        records.flat_map(|it| state.mounted_content(&it.spec.name, it.spec.files(), object));
+    let mounted = records
+        .flat_map(|record| state.mounted_content(&record.spec.name, record.spec.files(), object));
     mounted.map(|content| (content.clone(), object.version_of(content))).collect()
 }
 
@@ -204,7 +212,8 @@ fn facts(key: &ObjectKey) -> Vec<(&'static str, String)> {
 fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &ContentId) {
     let spec = with_content(&record.spec, key, content);
     if spec != *record.spec {
-        let (documents, images) = (record.documents.clone(), record.images.clone());
+        let documents = record.documents.clone();
+        let images = record.images.clone();
         let replaced = RevisionStatus::Superseded;
         create_revision(
             tx,
@@ -223,7 +232,10 @@ fn repin(tx: &mut Tx<'_>, record: &RevisionRecord, key: &ObjectKey, content: &Co
 fn with_content(spec: &DeploymentSpec, key: &ObjectKey, content: &ContentId) -> DeploymentSpec {
     let mut spec = spec.clone();
     for file in spec.files_mut() {
-        if file.source.external().is_some_and(|it| it.kind == key.kind && it.name == key.name) {
+        if let Some(external) = file.source.external()
+            && external.kind == key.kind
+            && external.name == key.name
+        {
             file.content = content.clone();
         }
     }

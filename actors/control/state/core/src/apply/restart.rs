@@ -56,10 +56,10 @@ fn start_stopped(tx: &mut Tx<'_>, target: &RestartTarget) -> Result<(), Fault> {
             }
         }
         RestartTarget::Replica { replica } => {
-            let replica = tx.state.replicas.get(replica);
-            if let Some(it) = replica.filter(|it| tx.state.is_stopped(&it.deployment, &it.service))
+            if let Some(replica) = tx.state.replicas.get(replica)
+                && tx.state.is_stopped(&replica.deployment, &replica.service)
             {
-                return Err(stopped_fault(&it.deployment, Some(&it.service)));
+                return Err(stopped_fault(&replica.deployment, Some(&replica.service)));
             }
         }
     }
@@ -91,8 +91,11 @@ pub(super) fn retry(tx: &mut Tx<'_>, deployment: &DeploymentName) {
 
 /// Resumes the service's rollout if it is paused, and returns its previous start time.
 pub(super) fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
-    let rollout = tx.state.rollouts.get(service).filter(|it| it.state == RolloutState::Paused);
-    let paused = rollout.filter(|_| tx.state.feature_level() >= level::RETRIES)?.clone();
+    if tx.state.feature_level() < level::RETRIES {
+        return None;
+    }
+    let rollout = tx.state.rollouts.get(service);
+    let paused = rollout.filter(|rollout| rollout.state == RolloutState::Paused)?.clone();
     let state = RolloutState::InProgress;
     tx.state.put(Rollout {
         state,
@@ -113,7 +116,9 @@ pub(super) fn resume(tx: &mut Tx<'_>, service: &ServiceKey) -> Option<WallMs> {
 /// Jobs are left to the scheduler, because a request would repeat one that starts meanwhile.
 pub(super) fn replace_on(tx: &mut Tx<'_>, node: &NodeId) {
     let running = tx.state.instances_on(node).filter(|i| i.desired == Desired::Run);
-    let running = running.filter(|it| !tx.state.outlives_node(it) && tx.state.job_of(it).is_none());
+    let running = running.filter(|instance| {
+        !tx.state.outlives_node(instance) && tx.state.job_of(instance).is_none()
+    });
     let replicas: BTreeSet<(ReplicaId, u64)> =
         running.map(|i| (i.id.replica.clone(), i.restart_nonce)).collect();
     for (id, nonce) in replicas {
@@ -152,7 +157,7 @@ fn matching_slots(tx: &Tx<'_>, target: &RestartTarget) -> Result<Vec<Arc<Replica
             tx.live_deployment(deployment)?;
             let spec = tx.state.current(deployment).map(|record| record.spec.clone());
             let services = spec.iter().flat_map(|spec| spec.services.keys());
-            let services = services.filter(|it| !tx.state.is_waived(deployment, it));
+            let services = services.filter(|service| !tx.state.is_waived(deployment, service));
             Ok(services.flat_map(|service| slots(tx, deployment, service)).collect())
         }
         RestartTarget::Service { deployment, service } => {
@@ -185,10 +190,10 @@ pub(super) fn check_service(
     service: &ServiceName,
 ) -> Result<(), Fault> {
     let spec = tx.state.current(deployment).map(|record| record.spec.as_ref());
-    match spec.is_some_and(|spec| spec.services.contains_key(service)) {
-        true => Ok(()),
-        false => Err(unknown_service(spec, service)),
+    if spec.is_some_and(|spec| spec.services.contains_key(service)) {
+        return Ok(());
     }
+    Err(unknown_service(spec, service))
 }
 
 fn unknown_replica(tx: &Tx<'_>, replica: &ReplicaId) -> Fault {

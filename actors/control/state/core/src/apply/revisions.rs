@@ -38,7 +38,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         summary: summary(current.as_deref(), &content, &hashes),
         with_anonymous_volumes: current
             .as_ref()
-            .map(|it| kept_anonymous(it, &content.spec))
+            .map(|current| kept_anonymous(current, &content.spec))
             .unwrap_or_default(),
         file_times: tx.state.next_file_times(&content.spec, tx.now),
         spec: content.spec,
@@ -47,7 +47,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         hashes,
         applied_at: tx.now,
         identity: tx.identity.clone(),
-        os_user: tx.os_user.filter(|_| keeps_user).map(str::to_owned),
+        os_user: if keeps_user { tx.os_user.map(str::to_owned) } else { None },
         status: RevisionStatus::Active,
         restored_from: content.restored_from,
         failure: None,
@@ -115,7 +115,11 @@ fn kept_scale(
     spec: &DeploymentSpec,
 ) -> BTreeMap<ServiceName, ScaleOverride> {
     let is_kept = |name: &ServiceName, over: &ScaleOverride| {
-        let mode = spec.services.get(name).filter(|it| !it.is_scheduled()).map(|it| it.mode);
+        let mode = spec
+            .services
+            .get(name)
+            .filter(|service| !service.is_scheduled())
+            .map(|service| service.mode);
         mode == Some(ServiceMode::Replicated { replicas: over.file })
     };
     scale.iter().filter(|(name, over)| is_kept(name, over)).map(|(n, o)| (n.clone(), *o)).collect()
@@ -128,7 +132,7 @@ fn kept_stopped(state: &State, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
     let is_whole = state.current(&spec.name).is_some_and(|current| {
         !current.spec.services.is_empty() && current.spec.services.keys().all(is_stopped)
     });
-    spec.services.keys().filter(|it| is_whole || is_stopped(it)).cloned().collect()
+    spec.services.keys().filter(|service| is_whole || is_stopped(service)).cloned().collect()
 }
 
 fn end_revision(tx: &mut Tx<'_>, record: &RevisionRecord, status: RevisionStatus) {

@@ -44,13 +44,13 @@ fn new_run(
     service: &ServiceName,
     trigger: Trigger,
 ) -> Run {
-    let number =
-        tx.state.cluster.as_ref().and_then(|it| it.last_run).unwrap_or(0).saturating_add(1);
+    let last = tx.state.cluster.as_ref().and_then(|cluster| cluster.last_run);
+    let number = last.unwrap_or(0).saturating_add(1);
     if let Ok(cluster) = tx.cluster() {
         tx.state.put_cluster(ClusterMeta { last_run: Some(number), ..cluster });
     }
     let deployment = record.spec.name.clone();
-    let job = record.spec.runnable(service.as_str()).and_then(|it| it.job);
+    let job = record.spec.runnable(service.as_str()).and_then(|service| service.job);
     Run {
         id: RunId::new(format!("{deployment}-{service}.run{number}")),
         number,
@@ -68,7 +68,7 @@ fn new_run(
         exec_id: None,
         created_at: tx.now,
         start_by: None,
-        active_deadline: job.and_then(|it| it.active_deadline),
+        active_deadline: job.and_then(|job| job.active_deadline),
         started_at: None,
         finished_at: None,
         exit_code: None,
@@ -79,8 +79,8 @@ fn new_run(
 
 /// Fails if the service has [`ACTIVE_MAX`] active runs.
 fn check_room(tx: &Tx<'_>, key: &ServiceKey) -> Result<(), Fault> {
-    let beside = tx.state.runs_of(key).filter(|it| it.trigger != Trigger::Revision);
-    if beside.filter(|it| !it.state.has_ended()).count() < ACTIVE_MAX {
+    let beside = tx.state.runs_of(key).filter(|run| run.trigger != Trigger::Revision);
+    if beside.filter(|run| !run.state.has_ended()).count() < ACTIVE_MAX {
         return Ok(());
     }
     let (deployment, service) = key;
@@ -102,7 +102,8 @@ fn stop(tx: &mut Tx<'_>, run: &Run, cause: Fault) {
     let is_lost = tx.state.lost_instance(run).is_some();
     let instance = run.instance.as_ref().and_then(|id| tx.state.instances.get(id)).cloned();
     let run = Run { fault: Some(run.stop_cause().cloned().unwrap_or(cause)), ..run.clone() };
-    match instance.filter(|_| !run.in_replica) {
+    let own_instance = if run.in_replica { None } else { instance };
+    match own_instance {
         Some(instance) => {
             store(tx, run);
             let from = instance.status.state;
@@ -130,7 +131,8 @@ fn end_lost(tx: &mut Tx<'_>, run: Run) {
 /// Stores the result of a run. One that was being stopped has not succeeded, whatever its exit code.
 fn end(tx: &mut Tx<'_>, mut run: Run, result: RunState, fault: Option<Fault>) {
     let mut cause = run.stop_cause().cloned();
-    if run.started_at.is_some() && cause.as_ref().is_some_and(|it| it.code == ErrorCode::RunMissed)
+    if run.started_at.is_some()
+        && cause.as_ref().is_some_and(|cause| cause.code == ErrorCode::RunMissed)
     {
         let message = "it was stopped at its starting deadline, but had already started";
         cause = Some(Fault::new(ErrorCode::DeadlineExceeded, message));
@@ -138,8 +140,9 @@ fn end(tx: &mut Tx<'_>, mut run: Run, result: RunState, fault: Option<Fault>) {
     if let (Some(cause), Some(fault), RunState::Unknown) = (&mut cause, &fault, result) {
         cause.message = format!("{}; {}", cause.message, fault.message);
     }
-    run.state = match cause.as_ref().filter(|_| result != RunState::Unknown) {
-        Some(it) if it.code == ErrorCode::RunMissed => RunState::Missed,
+    run.state = match &cause {
+        _ if result == RunState::Unknown => result,
+        Some(cause) if cause.code == ErrorCode::RunMissed => RunState::Missed,
         Some(_) => RunState::Failed,
         None => result,
     };

@@ -120,7 +120,7 @@ fn add_replica(
         }
     }
     // Only a restore records the node of an anonymous volume.
-    let restored_on = tx.state.anonymous_primaries(id).next().map(|it| it.key.node.clone());
+    let restored_on = tx.state.anonymous_primaries(id).next().map(|copy| copy.key.node.clone());
     tx.state.put(Replica {
         id: id.clone(),
         deployment: deployment.clone(),
@@ -173,7 +173,8 @@ fn place(
     };
     let spec = record.spec.services.get(service);
     let scopes = spec.map(|spec| record.spec.scopes_of(spec)).unwrap_or_default();
-    let (hash, image) = (hash.clone(), image.for_arch(&member.facts.platform.arch));
+    let hash = hash.clone();
+    let image = image.for_arch(&member.facts.platform.arch);
     let blocks = match address::reserve(tx, &scopes, node) {
         Ok(blocks) => blocks,
         Err(fault) => {
@@ -245,9 +246,12 @@ fn must_finish(state: &State, job: &Instance) -> bool {
         && job.run.is_none()
         && !state.is_stopped(&job.deployment, &job.service)
         && !state.is_stopped_by_restore(job)
-        && state.deployments.get(&job.deployment).is_some_and(|it| it.deleting.is_none())
+        && state
+            .deployments
+            .get(&job.deployment)
+            .is_some_and(|deployment| deployment.deleting.is_none())
         && !(job.status.leased && shown_state(state, job) == InstanceState::Lost)
-        && !state.instances_of(&job.id.replica).any(|it| precedes(it))
+        && !state.instances_of(&job.id.replica).any(|other| precedes(other))
 }
 
 /// Records that an instance was lost with its node, so that it does not count as a rollout failure.
@@ -313,8 +317,10 @@ fn set_rollout(tx: &mut Tx<'_>, rollout: &Rollout) -> Result<(), Fault> {
     }
     tx.mark_changed(name);
     // Copy the failure to the revision, because the next rollout overwrites this record.
-    let record = tx.state.revision(name, rollout.to).filter(|_| rollout.reason.is_some());
-    if let Some(record) = record.filter(|_| tx.state.feature_level() >= level::RETRIES) {
+    if rollout.reason.is_some()
+        && tx.state.feature_level() >= level::RETRIES
+        && let Some(record) = tx.state.revision(name, rollout.to)
+    {
         tx.state.put(RevisionRecord { failure: rollout.reason.clone(), ..record.as_ref().clone() });
     }
     if rollout.state == RolloutState::Paused && !was_paused {
@@ -347,7 +353,7 @@ fn settle_revision(
         return Err(stale(format!("revision {number} cannot end as {}", status.as_str())));
     }
     let record = tx.state.revision(name, number).ok_or_else(|| not_found("revision", number))?;
-    let failure = record.failure.clone().filter(|_| status != RevisionStatus::Active);
+    let failure = if status == RevisionStatus::Active { None } else { record.failure.clone() };
     let record = RevisionRecord { status, failure, ..record.as_ref().clone() };
     if tx.state.put(record) {
         tx.mark_changed(name);

@@ -12,7 +12,8 @@ pub(super) fn allocate(tx: &mut Tx<'_>, instance: &Instance) {
         return;
     }
     for scope in tx.state.scopes_of(instance) {
-        let (deployment, service) = (instance.deployment.clone(), instance.service.clone());
+        let deployment = instance.deployment.clone();
+        let service = instance.service.clone();
         let key = ((deployment, service), scope, instance.slot.clone());
         if !tx.state.slot_addresses.contains_key(&key)
             && let Some(address) = tx.state.free_blocks.single_address(tx.state.ipam().block_prefix)

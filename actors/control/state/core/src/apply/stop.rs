@@ -18,9 +18,9 @@ pub(super) fn stop(
     named: &BTreeSet<ServiceName>,
 ) -> Result<Reply, Fault> {
     let (deployment, spec) = validate(tx, name, named)?;
-    let meant = spec.services.keys().filter(|it| named.is_empty() || named.contains(*it));
+    let meant = spec.services.keys().filter(|service| named.is_empty() || named.contains(*service));
     let services: BTreeSet<_> =
-        meant.filter(|it| !deployment.stopped.contains(*it)).cloned().collect();
+        meant.filter(|service| !deployment.stopped.contains(*service)).cloned().collect();
     store(tx, &deployment, &deployment.stopped | &services, AuditType::Stop);
     Ok(Reply::Switched { services })
 }
@@ -31,8 +31,11 @@ pub(super) fn start(
     named: &BTreeSet<ServiceName>,
 ) -> Result<Reply, Fault> {
     let (_, spec) = validate(tx, name, named)?;
-    let needed: BTreeSet<_> = named.iter().flat_map(|it| spec.prerequisites_of(it)).collect();
-    let is_meant = |it: &ServiceName| named.is_empty() || named.contains(it) || needed.contains(it);
+    let needed: BTreeSet<_> =
+        named.iter().flat_map(|service| spec.prerequisites_of(service)).collect();
+    let is_meant = |service: &ServiceName| {
+        named.is_empty() || named.contains(service) || needed.contains(service)
+    };
     Ok(Reply::Switched { services: start_services(tx, name, is_meant) })
 }
 
@@ -45,13 +48,14 @@ pub(super) fn start_services(
     let Some(deployment) = tx.state.deployments.get(name).cloned() else { return BTreeSet::new() };
     let (started, stopped): (BTreeSet<_>, _) =
         deployment.stopped.iter().cloned().partition(is_meant);
-    super::data::groups::follow_start(tx, name, |it| started.contains(it));
+    super::data::groups::follow_start(tx, name, |service| started.contains(service));
     store(tx, &deployment, stopped, AuditType::Start);
     for service in &started {
         resume(tx, &(name.clone(), service.clone()));
         for replica in slots(tx, name, service) {
             // A requested instance waits for `depends_on`; an automatic replacement would not.
-            if tx.state.instances_of(&replica.id).all(|it| it.desired == Desired::Stop) {
+            if tx.state.instances_of(&replica.id).all(|instance| instance.desired == Desired::Stop)
+            {
                 request_replacement(tx, &replica);
             }
         }

@@ -102,7 +102,8 @@ fn check_fields(new: &NewToken) -> Result<(), Fault> {
 pub(super) fn revoke(tx: &mut Tx<'_>, name: &Identity, with_issued: bool) -> Result<Reply, Fault> {
     let now = tx.now;
     let named = tx.state.tokens.values().filter(|token| token.identity == *name);
-    let Some(target) = named.max_by_key(|it| (it.is_live(now), it.issued_at)).cloned() else {
+    let Some(target) = named.max_by_key(|token| (token.is_live(now), token.issued_at)).cloned()
+    else {
         let message = format!("there is no token named \"{name}\"");
         let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "token");
         let names = tx.state.tokens.values().map(|token| token.identity.as_str());
@@ -110,24 +111,30 @@ pub(super) fn revoke(tx: &mut Tx<'_>, name: &Identity, with_issued: bool) -> Res
     };
     let family = with_descendants(tx.state, target.id());
     let is_in_family = |id: &Option<TokenId>| id.as_ref().is_some_and(|id| family.contains(id));
-    let tokens = tx.state.tokens.values().filter(|it| it.is_live(now) && is_in_family(&it.parent));
+    let tokens =
+        tx.state.tokens.values().filter(|token| token.is_live(now) && is_in_family(&token.parent));
     let mut tokens: Vec<Arc<Token>> = tokens.cloned().collect();
     tokens.sort_by(|a, b| a.identity.cmp(&b.identity));
-    let is_open = |it: &JoinToken| it.used.is_none() && it.expires_at >= now;
-    let joins = tx.state.join_tokens.values().filter(|it| is_open(it) && is_in_family(&it.parent));
+    let is_open = |join: &JoinToken| join.used.is_none() && join.expires_at >= now;
+    let joins =
+        tx.state.join_tokens.values().filter(|join| is_open(join) && is_in_family(&join.parent));
     let joins: Vec<String> = joins.map(|token| token.secret_hash.clone()).collect();
 
     let mut revoked = Vec::from_iter(target.is_live(now).then_some(&target));
-    revoked.extend(tokens.iter().filter(|_| with_issued));
+    if with_issued {
+        revoked.extend(&tokens);
+    }
     check_an_admin_remains(tx, &revoked)?;
     for token in revoked {
         tx.state.put(Token { revoked_at: Some(now), ..Token::clone(token) });
         let facts = [("kind", "operator".to_owned()), ("name", token.identity.to_string())];
         tx.audit(AuditType::TokenRevoke, &facts);
     }
-    for hash in joins.iter().filter(|_| with_issued) {
-        tx.state.take::<JoinToken>(hash);
-        tx.audit(AuditType::TokenRevoke, &[("kind", "join".to_owned())]);
+    if with_issued {
+        for hash in &joins {
+            tx.state.take::<JoinToken>(hash);
+            tx.audit(AuditType::TokenRevoke, &[("kind", "join".to_owned())]);
+        }
     }
     prune(tx);
     Ok(Reply::TokenRevoked {
@@ -138,9 +145,11 @@ pub(super) fn revoke(tx: &mut Tx<'_>, name: &Identity, with_issued: bool) -> Res
 
 /// Returns `root` and the tokens that it issued, directly or through others.
 fn with_descendants(state: &State, root: TokenId) -> BTreeSet<TokenId> {
-    let (mut found, mut open) = (BTreeSet::new(), vec![root]);
+    let mut found = BTreeSet::new();
+    let mut open = vec![root];
     while let Some(parent) = open.pop() {
-        let children = state.tokens.iter().filter(|(_, it)| it.parent.as_ref() == Some(&parent));
+        let children =
+            state.tokens.iter().filter(|(_, token)| token.parent.as_ref() == Some(&parent));
         open.extend(children.map(|(id, _)| id).filter(|id| !found.contains(*id)).cloned());
         found.insert(parent);
     }
@@ -162,16 +171,19 @@ fn check_an_admin_remains(tx: &Tx<'_>, revoked: &[&Arc<Token>]) -> Result<(), Fa
 /// Removes the ended tokens beyond [`ENDED_KEPT`], oldest first. The tokens that they issued pass to
 /// their parents, so that `--issued` still finds them.
 fn prune(tx: &mut Tx<'_>) {
-    let ended =
-        tx.state.tokens.iter().filter_map(|(id, it)| Some((it.ended_at(tx.now)?, id.clone())));
+    let ended = tx
+        .state
+        .tokens
+        .iter()
+        .filter_map(|(id, token)| Some((token.ended_at(tx.now)?, id.clone())));
     let ended: BTreeSet<(WallMs, TokenId)> = ended.collect();
     for (_, id) in ended.into_iter().rev().skip(ENDED_KEPT) {
         let Some(removed) = tx.state.take::<Token>(&id) else { continue };
         let id = Some(id);
-        for child in tx.state.tokens.clone().values().filter(|it| it.parent == id) {
+        for child in tx.state.tokens.clone().values().filter(|child| child.parent == id) {
             tx.state.put(Token { parent: removed.parent.clone(), ..Token::clone(child) });
         }
-        for child in tx.state.join_tokens.clone().values().filter(|it| it.parent == id) {
+        for child in tx.state.join_tokens.clone().values().filter(|child| child.parent == id) {
             tx.state.put(JoinToken { parent: removed.parent.clone(), ..JoinToken::clone(child) });
         }
     }

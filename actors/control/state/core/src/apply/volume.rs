@@ -56,9 +56,11 @@ pub(super) fn report_volume(
 /// data.
 pub(super) fn adopt(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     for (key, volume) in &spec.volumes {
-        let current = tx.state.current(&spec.name).and_then(|it| it.spec.volumes.get(key));
-        let is_new = current.is_none_or(|current| current.name != volume.name);
-        for (name, node) in volume.adopted().filter(|_| is_new) {
+        let current = tx.state.current(&spec.name).and_then(|record| record.spec.volumes.get(key));
+        if current.is_some_and(|current| current.name == volume.name) {
+            continue;
+        }
+        for (name, node) in volume.adopted() {
             let report = VolumeReport {
                 name,
                 deployment: spec.name.clone(),
@@ -80,7 +82,7 @@ pub(super) fn mark_adopted(tx: &mut Tx<'_>, name: &DeploymentName) {
     if tx.state.feature_level() < level::LOST_DATA {
         return;
     }
-    for volume in tx.state.volumes.clone().values().filter(|it| it.deployment == *name) {
+    for volume in tx.state.volumes.clone().values().filter(|volume| volume.deployment == *name) {
         if tx.state.is_adopted(volume) {
             tx.state.put(Volume { adopted: true, ..volume.as_ref().clone() });
         }
@@ -90,7 +92,8 @@ pub(super) fn mark_adopted(tx: &mut Tx<'_>, name: &DeploymentName) {
 /// Records in the instance's revision that its service has anonymous volumes.
 pub(super) fn record_anonymous(tx: &mut Tx<'_>, instance: &Instance) {
     let record = tx.state.revision(&instance.deployment, instance.revision);
-    if let Some(record) = record.filter(|it| !it.with_anonymous_volumes.contains(&instance.service))
+    if let Some(record) =
+        record.filter(|record| !record.with_anonymous_volumes.contains(&instance.service))
     {
         let mut record = record.as_ref().clone();
         record.with_anonymous_volumes.insert(instance.service.clone());
@@ -110,7 +113,8 @@ fn take_over(tx: &mut Tx<'_>, existing: Volume, report: &VolumeReport) -> Result
         let fault = Fault::new(ErrorCode::NameCollision, message);
         return Err(fault.with("name", existing.name).with("owner", existing.deployment));
     }
-    let (deployment, key) = (report.deployment.clone(), report.key.clone());
+    let deployment = report.deployment.clone();
+    let key = report.key.clone();
     tx.mark_changed(&deployment);
     tx.state.put(Volume { deployment, key, ..existing });
     Ok(())
@@ -125,7 +129,8 @@ pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
     }
     copies::release_retired(tx, name);
     let of_deployment = tx.state.volumes.values().filter(|volume| volume.deployment == *name);
-    let volumes: Vec<Arc<Volume>> = of_deployment.filter(|it| !it.adopted).cloned().collect();
+    let volumes: Vec<Arc<Volume>> =
+        of_deployment.filter(|volume| !volume.adopted).cloned().collect();
     for volume in volumes {
         discard(tx, &volume);
     }
@@ -223,7 +228,7 @@ pub(super) fn assign_all_owners(tx: &mut Tx<'_>) {
 pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let is_named = |volume: &Volume| {
         let record = tx.state.current(&volume.deployment);
-        record.is_some_and(|it| it.spec.volumes.contains_key(&volume.key))
+        record.is_some_and(|record| record.spec.volumes.contains_key(&volume.key))
     };
     let level = tx.state.feature_level();
     let is_kept = |volume: &Volume| {
@@ -257,7 +262,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     let existing = tx.state.volumes_named(name);
     let existing = existing.filter(|volume| node.is_none_or(|node| volume.node == *node));
     let existing: Vec<Arc<Volume>> = existing.cloned().collect();
-    if existing.iter().any(|it| tx.state.nodes.contains_key(&it.node)) {
+    if existing.iter().any(|volume| tx.state.nodes.contains_key(&volume.node)) {
         copies::check_not_restoring(tx.state, name)?;
     }
     let is_path = node.is_some_and(|node| !directories::give_up(tx, name, node).is_empty());
@@ -271,7 +276,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
         let message = format!("volume \"{name}\" is on {hosts}; say which one is meant");
         return Err(invalid(message, "node", "required").with("hosts", hosts));
     }
-    for volume in existing.iter().filter(|it| !tx.state.is_missing(it)) {
+    for volume in existing.iter().filter(|volume| !tx.state.is_missing(volume)) {
         let mut here = tx.state.instances_on(&volume.node);
         let user = here.find(|instance| mounts(tx.state, instance).any(|(used, _)| used == name));
         if let Some(user) = user.map(AsRef::as_ref).or(tx.state.users_of_file(volume).next()) {
@@ -284,7 +289,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     for volume in existing {
         discard(tx, &volume);
     }
-    if let Some(node) = node.filter(|_| is_path) {
+    if is_path && let Some(node) = node {
         data_constraints::release(tx, name, node, None);
         copies::forget(tx, name, node);
     }
@@ -333,12 +338,12 @@ pub(super) fn check_service_scale_up(
         return Ok(());
     }
     for (key, volume) in volumes_of(spec, service) {
-        let mut holders = state.volumes_named(&volume.name);
-        let holder = holders.next().filter(|_| holders.next().is_none());
+        let mut records = state.volumes_named(&volume.name);
+        let (Some(only), None) = (records.next(), records.next()) else { continue };
         let is_unspecified =
             volume.is_node_local() && !volume.external && !volume.shared && !volume.per_replica;
-        if let Some(holder) = holder.filter(|_| is_unspecified) {
-            let host = host_of(state, &holder.node);
+        if is_unspecified {
+            let host = host_of(state, &only.node);
             let name = &service.name;
             let message = format!(
                 "the data of \"{name}\" is in the volume \"{key}\" on {host}: say what more replicas do with it"

@@ -24,7 +24,7 @@ pub(super) fn replace(tx: &mut Tx<'_>, spec: &DeploymentSpec, discards: bool) ->
     }
     // An earlier written version of the path must not return in place of the discarded one.
     let is_discarded = |copy: &&Volume| {
-        copy.deployment == spec.name && replaced.iter().any(|it| it.key == copy.key)
+        copy.deployment == spec.name && replaced.iter().any(|file| file.key == copy.key)
     };
     let discarded: Vec<Volume> = tx.state.written_files().filter(is_discarded).cloned().collect();
     for copy in discarded {
@@ -48,8 +48,10 @@ pub(super) fn keep_mounted(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
 /// Rejects moving the replicas off a node on which one of them mounts a written file.
 pub(super) fn check_movable(state: &State, node: &Node) -> Result<(), Fault> {
     // The replica of a global service does not move.
-    let movable = state.instances_on(&node.id).filter(|it| matches!(it.slot, Slot::Index(_)));
-    let (mut replicas, mut files) = (Vec::new(), Vec::new());
+    let movable =
+        state.instances_on(&node.id).filter(|instance| matches!(instance.slot, Slot::Index(_)));
+    let mut replicas = Vec::new();
+    let mut files = Vec::new();
     for instance in movable {
         let Some(service) = state.spec_of(instance) else { continue };
         let copies = state.written_files_of(&instance.deployment, service);

@@ -41,7 +41,8 @@ impl State {
         ensure(has_ipam || taken.is_empty(), ADDRESSES, || {
             "a block exists without IPAM".to_owned()
         })?;
-        let (pool, mesh) = (self.pool(), self.mesh_range());
+        let pool = self.pool();
+        let mesh = self.mesh_range();
         taken.push(mesh);
         taken.sort();
         for net in &taken {
@@ -86,7 +87,8 @@ impl State {
 
     fn check_mesh(&self) -> Result<(), Violation> {
         let range = self.mesh_range();
-        let (mut addresses, mut keys) = (BTreeSet::new(), BTreeSet::new());
+        let mut addresses = BTreeSet::new();
+        let mut keys = BTreeSet::new();
         for node in self.nodes.values() {
             if let Some(address) = node.mesh_address {
                 ensure(range.contains(&address) && addresses.insert(address), ADDRESSES, || {

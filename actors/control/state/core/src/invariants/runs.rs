@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 impl State {
     pub(super) fn check_runs(&self) -> Result<(), Violation> {
-        let (mut indexed, mut times) = (State::default(), BTreeSet::new());
+        let mut indexed = State::default();
+        let mut times = BTreeSet::new();
         for run in self.runs.values() {
             self.check_run(run)?;
             run.index(&mut indexed);
@@ -21,8 +22,8 @@ impl State {
         let is_indexed = indexed.runs_by_service == self.runs_by_service
             && indexed.active_by_deployment == self.active_by_deployment;
         ensure(is_indexed, INTERNAL, || "an index of runs is wrong".to_owned())?;
-        for instance in self.instances.values().filter(|it| it.run.is_some()) {
-            let is_wanted = self.run_of(instance).is_some_and(|it| !it.state.has_ended());
+        for instance in self.instances.values().filter(|instance| instance.run.is_some()) {
+            let is_wanted = self.run_of(instance).is_some_and(|run| !run.state.has_ended());
             ensure(is_wanted || instance.desired == Desired::Stop, INTERNAL, || {
                 format!("{} outlives its run", instance.id)
             })?;
@@ -34,12 +35,13 @@ impl State {
 
     fn check_run(&self, run: &Run) -> Result<(), Violation> {
         let id = &run.id;
-        let is_counted = self.cluster.as_ref().is_some_and(|it| it.last_run >= Some(run.number));
+        let is_counted =
+            self.cluster.as_ref().is_some_and(|cluster| cluster.last_run >= Some(run.number));
         ensure(is_counted, INTERNAL, || format!("the number of {id} was not counted"))?;
         let is_owned = self.deployments.contains_key(&run.deployment);
         ensure(is_owned, INTERNAL, || format!("{id} belongs to no deployment"))?;
         let is_complete = self.revision(&run.deployment, run.revision).is_some()
-            && run.instance.as_ref().is_none_or(|it| self.instances.contains_key(it));
+            && run.instance.as_ref().is_none_or(|id| self.instances.contains_key(id));
         ensure(run.state.has_ended() || is_complete, INTERNAL, || {
             format!("{id} has lost its revision or its instance")
         })

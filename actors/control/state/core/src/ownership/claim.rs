@@ -61,10 +61,15 @@ impl<'a> Claim<'a> {
     /// node.
     pub fn blocker(&self, local: &[Writer]) -> Option<Fault> {
         let first = |claim: Claim<'_>, writers: &[Writer]| {
-            let waits = claim.overlaps(writers).into_iter().filter(|it| it.access == Access::Wait);
+            let waits = claim
+                .overlaps(writers)
+                .into_iter()
+                .filter(|overlap| overlap.access == Access::Wait);
             // The scheduler stops an instance that is named here, which is in vain while a foreign
             // container blocks too.
-            waits.min_by_key(|it| it.writer.instance.is_some()).map(|it| claim.in_use(&it))
+            waits
+                .min_by_key(|overlap| overlap.writer.instance.is_some())
+                .map(|overlap| claim.in_use(&overlap))
         };
         let found = first(*self, local).or_else(|| self.state.run_before_replica(self.user));
         found.or_else(|| {
@@ -81,15 +86,18 @@ impl<'a> Claim<'a> {
     where
         'a: 'w,
     {
-        let is_other =
-            |it: &&Writer| it.instance.is_none() || it.instance != self.container.instance;
+        let is_other = |writer: &&Writer| {
+            writer.instance.is_none() || writer.instance != self.container.instance
+        };
         let mut overlaps = Vec::new();
-        for mount in self.container.mounts.iter().filter(|it| it.holds_data()) {
+        for mount in self.container.mounts.iter().filter(|mount| mount.holds_data()) {
             // Mounts that are not in the manifest, such as `resolv.conf`, belong to one container.
             let Some(source) = self.user.source_at(&mount.target) else { continue };
             for writer in writers.iter().filter(is_other) {
-                let accesses =
-                    writer.mounts.iter().filter_map(|it| self.judge(mount, &source, writer, it));
+                let accesses = writer
+                    .mounts
+                    .iter()
+                    .filter_map(|theirs| self.judge(mount, &source, writer, theirs));
                 overlaps.extend(accesses.map(|access| Overlap { mount, writer, access }));
             }
         }
@@ -100,9 +108,10 @@ impl<'a> Claim<'a> {
     pub fn in_use(&self, overlap: &Overlap<'_>) -> Fault {
         let Overlap { mount, writer, .. } = overlap;
         let instance = writer.instance.as_ref().and_then(|id| self.state.instances.get(id));
-        let host = host_of(self.state, instance.map_or(self.node, |it| &it.node));
+        let host = host_of(self.state, instance.map_or(self.node, |instance| &instance.node));
         let kind = if mount.is_volume() { "volume" } else { "path" };
-        let (name, source) = (&writer.name, &mount.source);
+        let name = &writer.name;
+        let source = &mount.source;
         let hint = match writer.instance {
             Some(_) => format!("{} starts once that container is removed", self.user.service.name),
             None => format!(
@@ -136,7 +145,7 @@ impl<'a> Claim<'a> {
         }
         let instance = self.state.instances.get(id);
         // An orphan is about to be removed.
-        let Some(other) = instance.and_then(|it| DataUser::of(self.state, it)) else {
+        let Some(other) = instance.and_then(|instance| DataUser::of(self.state, instance)) else {
             return Some(Access::Wait);
         };
         let is_shared = self.shares_with(source, other, &other.source_at(&theirs.target)?)
@@ -151,8 +160,8 @@ impl<'a> Claim<'a> {
         let user = self.user;
         let is_sibling = user.spec.name == other.spec.name;
         let their_current = if is_sibling { self.current } else { other.current(self.state) };
-        let both_stay = self.current.is_some_and(|it| user.writes_in(it, source))
-            && their_current.is_some_and(|it| other.writes_in(it, their_source));
+        let both_stay = self.current.is_some_and(|spec| user.writes_in(spec, source))
+            && their_current.is_some_and(|spec| other.writes_in(spec, their_source));
         let were_together =
             user.writes_in(other.spec, source) && other.writes_in(user.spec, their_source);
         let is_same_service = user.service.name == other.service.name
@@ -163,9 +172,9 @@ impl<'a> Claim<'a> {
     fn judge_foreign(&self, source: &str, writer: &Writer) -> Access {
         let has_label = |service: &ServiceSpec| {
             let labels = [&service.labels, &service.container.labels];
-            labels.iter().any(|it| it.get(SHARE_LABEL).is_some_and(|value| value == "true"))
+            labels.iter().any(|labels| labels.get(SHARE_LABEL).is_some_and(|value| value == "true"))
         };
-        let current = self.current.and_then(|it| it.services.get(&self.user.service.name));
+        let current = self.current.and_then(|spec| spec.services.get(&self.user.service.name));
         if writer.shares || has_label(self.user.service) || current.is_some_and(has_label) {
             Access::Shared
         } else if self.runs(source).iter().any(|run| ran_during(writer, run)) {
@@ -182,20 +191,20 @@ impl<'a> Claim<'a> {
         let all = self.state.instances_of_service(&key).map(AsRef::as_ref).chain(past);
         // After a reboot the state still shows the container as running, so the engine's times win.
         let own = self.container.started_at.zip(self.container.exited_at);
-        let wrote = |it: &&Instance| {
-            it.node == *self.node
-                && (own.is_none() || Some(&it.id) != self.container.instance.as_ref())
-                && DataUser::of(self.state, it)
+        let wrote = |instance: &&Instance| {
+            instance.node == *self.node
+                && (own.is_none() || Some(&instance.id) != self.container.instance.as_ref())
+                && DataUser::of(self.state, instance)
                     .is_some_and(|user| user.writes_in(user.spec, source))
         };
-        let others = all.filter(wrote).filter_map(|it| last_run(&it.status));
+        let others = all.filter(wrote).filter_map(|instance| last_run(&instance.status));
         others.chain(own.map(|(started, exited)| started..=exited)).collect()
     }
 
     /// Returns the instances on the other nodes that are up.
     fn remote_writers(&self) -> Vec<Writer> {
         let others = self.state.nodes.values();
-        let others = others.filter(|it| it.id != *self.node && it.status != NodeStatus::Down);
+        let others = others.filter(|node| node.id != *self.node && node.status != NodeStatus::Down);
         let instances = others.flat_map(|node| self.state.instances_on(&node.id));
         instances.filter_map(|instance| Writer::of(self.state, instance)).collect()
     }

@@ -39,10 +39,10 @@ impl State {
         if !serves(DataUser { spec, service: &run, slot: &Slot::Index(0) }) {
             return Ok(());
         }
-        let is_peer = |it: &Instance| {
-            is_scheduled && self.run_of(it).is_some_and(|it| it.schedule_name() == Some(""))
+        let is_peer = |instance: &Instance| {
+            is_scheduled && self.run_of(instance).is_some_and(|run| run.schedule_name() == Some(""))
         };
-        let Some(other) = self.servers(spec, service).find(|it| !is_peer(it)) else {
+        let Some(other) = self.servers(spec, service).find(|server| !is_peer(server)) else {
             return Ok(());
         };
         let target = format!("{}/{}", spec.name, service.name);
@@ -55,7 +55,7 @@ impl State {
 
     /// Returns the reason why a replica must not start, if a run serves in its place.
     pub(super) fn run_before_replica(&self, user: DataUser<'_>) -> Option<Fault> {
-        let is_other_run = |it: &&Instance| it.run.is_some() && !user.is_run();
+        let is_other_run = |instance: &&Instance| instance.run.is_some() && !user.is_run();
         let other = self.servers(user.spec, user.service).find(is_other_run)?;
         let is_own = self.spec_of(other) == Some(user.service);
         let hint =
@@ -70,20 +70,23 @@ impl State {
         service: &ServiceSpec,
     ) -> impl Iterator<Item = &'a Instance> + use<'a> {
         let key = (spec.name.clone(), service.name.clone());
-        let runs = self.runs_of(&key).filter(|it| !it.state.has_ended());
-        let runs = runs.filter_map(|it| self.instances.get(it.instance.as_ref()?));
+        let runs = self.runs_of(&key).filter(|run| !run.state.has_ended());
+        let runs = runs.filter_map(|run| self.instances.get(run.instance.as_ref()?));
         let all = self.instances_of_service(&key).chain(runs).map(AsRef::as_ref);
-        all.filter(|it: &&Instance| {
-            let has_ended = it.status.state.has_ended() && it.status.in_place_done >= it.in_place;
-            !has_ended && DataUser::of(self, it).is_some_and(serves)
+        all.filter(|instance: &&Instance| {
+            let has_ended = instance.status.state.has_ended()
+                && instance.status.in_place_done >= instance.in_place;
+            !has_ended && DataUser::of(self, instance).is_some_and(serves)
         })
     }
 
     fn served_by(&self, other: &Instance, consequence: &str) -> Fault {
-        let mounts = DataUser::of(self, other).map(|it| it.mounts()).unwrap_or_default();
+        let mounts = DataUser::of(self, other).map(|user| user.mounts()).unwrap_or_default();
         let mount = mounts.into_iter().next().unwrap_or_default();
         let kind = if mount.is_volume() { "volume" } else { "path" };
-        let (host, by, source) = (host_of(self, &other.node), &other.id, &mount.source);
+        let host = host_of(self, &other.node);
+        let by = &other.id;
+        let source = &mount.source;
         let message = format!(
             "{by} on {host} runs the command of {} and writes to {kind} {source}; {consequence}",
             other.service

@@ -33,15 +33,17 @@ pub(super) fn of(
     } = service;
     let Some(current) = current else { return Some("add") };
     // Enabling a service adds it.
-    let disabled = current.spec.disabled.get(name).filter(|_| !services.contains_key(name));
+    let is_enabled = services.contains_key(name);
+    let disabled = if is_enabled { None } else { current.spec.disabled.get(name) };
     let Some(old) = current.spec.services.get(name).or(disabled) else { return Some("add") };
     let runs_as_before = |new: &Schedule| {
-        let is_same = |it: &Schedule| {
-            (&it.command, &it.user, it.in_replica) == (&new.command, &new.user, new.in_replica)
+        let is_same = |earlier: &Schedule| {
+            (&earlier.command, &earlier.user, earlier.in_replica)
+                == (&new.command, &new.user, new.in_replica)
         };
         old.schedules.iter().any(is_same)
     };
-    let mut attached = container.networks.iter().map(|it| &it.network);
+    let mut attached = container.networks.iter().map(|attachment| &attachment.network);
     let is_same = (container, probe, ports, labels)
         == (&old.container, &old.probe, &old.ports, &old.labels)
         && schedules.iter().all(runs_as_before)
@@ -57,22 +59,30 @@ pub(super) fn of(
         return Some("move");
     }
     // The image of a disabled service is pinned and checked for each run.
-    let images = new.images.filter(|_| services.contains_key(name));
-    images.filter(|images| images.get(name) != current.images.get(name)).map(|_| IMAGE)
+    if is_enabled && new.images.is_some_and(|images| images.get(name) != current.images.get(name)) {
+        return Some(IMAGE);
+    }
+    None
 }
 
 /// Returns true if `new` admits no node that `old` excludes.
 pub(super) fn stays_within(new: &Placement, old: &Placement) -> bool {
     let is_kept = |old: &Constraint| {
         let mut all = new.constraints.iter();
-        all.any(|it| (&it.key, it.equal, &it.value) == (&old.key, old.equal, &old.value))
+        all.any(|constraint| {
+            (&constraint.key, constraint.equal, &constraint.value)
+                == (&old.key, old.equal, &old.value)
+        })
     };
-    let mut pins =
-        old.constraints.iter().filter(|it| it.equal && it.key == ConstraintKey::Hostname);
+    let mut pins = old
+        .constraints
+        .iter()
+        .filter(|constraint| constraint.equal && constraint.key == ConstraintKey::Hostname);
     let keeps_hosts = old.hosts.is_empty()
-        || !new.hosts.is_empty() && new.hosts.iter().all(|it| old.hosts.contains(it));
+        || !new.hosts.is_empty() && new.hosts.iter().all(|host| old.hosts.contains(host));
     // An apply excludes the nodes that lack a path only as long as they do.
-    let mut lasting = old.constraints.iter().filter(|it| it.equal || it.data.is_empty());
+    let mut lasting =
+        old.constraints.iter().filter(|constraint| constraint.equal || constraint.data.is_empty());
     match pins.next() {
         Some(first) => is_kept(first) && pins.all(is_kept),
         None => keeps_hosts && lasting.all(is_kept),

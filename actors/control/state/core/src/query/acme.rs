@@ -203,11 +203,14 @@ fn row(state: &State, domain: &str, desired: Option<&DesiredCertificate>) -> Cer
         last_error: failure
             .map(|failure| failure.detail.clone())
             .or_else(|| account.map(|account| account.detail.clone())),
-        next_attempt: failure
-            .filter(|_| order.is_none())
-            .map(|failure| failure.retry_at)
-            .or_else(|| account.map(|account| account.retry_at))
-            .or_else(|| known.filter(|_| order.is_none()).and_then(|known| ari_renewal_at(known))),
+        next_attempt: if order.is_some() {
+            account.map(|account| account.retry_at)
+        } else {
+            failure
+                .map(|failure| failure.retry_at)
+                .or_else(|| account.map(|account| account.retry_at))
+                .or_else(|| known.and_then(|known| ari_renewal_at(known)))
+        },
         domain: domain.to_owned(),
     }
 }
@@ -215,8 +218,10 @@ fn row(state: &State, domain: &str, desired: Option<&DesiredCertificate>) -> Cer
 /// Returns the renewal time chosen from the CA's ARI window for the current certificate.
 fn ari_renewal_at(known: &Certificate) -> Option<WallMs> {
     let (issued, advice) = known.issued.as_ref().zip(known.ari.as_ref())?;
-    let window = advice.window.as_ref().filter(|_| advice.of == issued.issued_at)?;
-    Some(window.chosen_at)
+    if advice.of != issued.issued_at {
+        return None;
+    }
+    Some(advice.window.as_ref()?.chosen_at)
 }
 
 /// Maps the class of a failure to the displayed state.

@@ -83,7 +83,8 @@ pub fn order_allowed_at(
 /// this week's budget allows.
 pub fn budget_warnings(state: &State, spec: &DeploymentSpec, now: WallMs) -> Vec<Fault> {
     let secured = spec.routes.iter().filter(|route| route.tls != TlsMode::Off);
-    let wildcards: BTreeSet<_> = secured.filter_map(|it| it.domain.strip_prefix("*.")).collect();
+    let wildcards: BTreeSet<_> =
+        secured.filter_map(|route| route.domain.strip_prefix("*.")).collect();
     let mut wanted: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for route in spec.routes.iter().filter(|route| route.tls == TlsMode::Auto) {
         let name = route.domain.as_str();

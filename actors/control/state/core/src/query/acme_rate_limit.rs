@@ -51,7 +51,9 @@ impl State {
             .values()
             .filter_map(|known| known.failure.as_ref())
             .filter(|failure| failure.class == "rate_limited")
-            .filter(|it| matches!(LimitScope::of(&it.detail), LimitScope::Domain(of) if covers(of)))
+            .filter(|failure| {
+                matches!(LimitScope::of(&failure.detail), LimitScope::Domain(of) if covers(of))
+            })
             .map(|failure| failure.retry_at)
             .max()
     }

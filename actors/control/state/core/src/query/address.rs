@@ -227,7 +227,8 @@ impl State {
 
 /// Returns the IPv4 addresses that a node has reported.
 fn host_addresses(facts: &NodeFacts) -> impl Iterator<Item = Ipv4Addr> {
-    let advertised = [&facts.address, &facts.api_address].into_iter().flat_map(|it| it.parse());
+    let advertised =
+        [&facts.address, &facts.api_address].into_iter().flat_map(|address| address.parse());
     let ipv4 = |socket: SocketAddr| match socket.ip() {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,

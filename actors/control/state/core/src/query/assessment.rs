@@ -121,7 +121,10 @@ struct Assessor<'a> {
 
 impl<'a> Assessor<'a> {
     fn replica(self, replica: &'a Replica) -> Assessment<'a> {
-        let all = self.state.instances_of(&replica.id).map(|it| (&**it, self.instance(it)));
+        let all = self
+            .state
+            .instances_of(&replica.id)
+            .map(|instance| (&**instance, self.instance(instance)));
         let best = all.max_by_key(|(instance, (shown, verdict))| {
             let is_wanted = instance.desired == Desired::Run;
             let is_known = *shown != InstanceState::Lost;
@@ -140,10 +143,14 @@ impl<'a> Assessor<'a> {
             }
             None => (None, (InstanceState::Pending, self.waiting(replica))),
         };
-        let is_up_to_date = instance.is_some_and(|it| is_up_to_date(self.state, replica, it));
-        let replacement = instance
-            .filter(|_| state != InstanceState::Lost && !is_stopped)
-            .and_then(|old| self.replacement(replica, old, is_up_to_date));
+        let is_up_to_date =
+            instance.is_some_and(|instance| is_up_to_date(self.state, replica, instance));
+        let replacement = match instance {
+            Some(old) if state != InstanceState::Lost && !is_stopped => {
+                self.replacement(replica, old, is_up_to_date)
+            }
+            _ => None,
+        };
         Assessment { replica, instance, state, verdict, is_up_to_date, replacement }
     }
 
@@ -240,8 +247,11 @@ impl<'a> Assessor<'a> {
                 }
             }
         };
-        let waiting =
-            self.state.replicas.get(&instance.id.replica).and_then(|it| it.waiting.as_ref());
+        let waiting = self
+            .state
+            .replicas
+            .get(&instance.id.replica)
+            .and_then(|replica| replica.waiting.as_ref());
         Some(
             waiting.map_or_else(
                 || Fault::new(code, message).with("host", &node.name),
@@ -254,10 +264,10 @@ impl<'a> Assessor<'a> {
     fn ended(self, instance: &Instance, fault: Fault) -> Verdict {
         let replica = self.state.replicas.get(&instance.id.replica);
         let node = self.state.nodes.get(&instance.node);
-        let stays = replica.is_some_and(|it| is_up_to_date(self.state, it, instance))
+        let stays = replica.is_some_and(|replica| is_up_to_date(self.state, replica, instance))
             && (self.state.is_finished(instance)
-                || node.is_some_and(|it| {
-                    it.status != NodeStatus::Down && it.drain.is_none() && !it.lacks_engine()
+                || node.is_some_and(|node| {
+                    node.status != NodeStatus::Down && node.drain.is_none() && !node.lacks_engine()
                 }))
             && instance.status.in_place_done >= instance.in_place;
         if stays || instance.run.is_some() { Verdict::Failed(fault) } else { Verdict::Stuck(fault) }
@@ -270,15 +280,16 @@ impl<'a> Assessor<'a> {
         old: &Instance,
         is_up_to_date: bool,
     ) -> Option<Verdict> {
-        let newer = self.state.instances_of(&replica.id).filter(|it| it.id > old.id);
-        if let Some(next) = newer.filter(|it| it.desired == Desired::Run).last() {
+        let newer = self.state.instances_of(&replica.id).filter(|instance| instance.id > old.id);
+        if let Some(next) = newer.filter(|instance| instance.desired == Desired::Run).last() {
             return Some(self.instance(next).1);
         }
         if replica.waiting.is_some() {
             return Some(self.waiting(replica));
         }
         let key = (replica.deployment.clone(), replica.service.clone());
-        let paused = self.state.rollouts.get(&key).filter(|it| it.state == RolloutState::Paused);
+        let paused =
+            self.state.rollouts.get(&key).filter(|rollout| rollout.state == RolloutState::Paused);
         let verdict = match paused.and_then(|rollout| rollout.reason.as_ref()) {
             Some(cause) => {
                 let message = format!("the rollout is paused: {}", cause.message);
@@ -294,12 +305,14 @@ impl<'a> Assessor<'a> {
     fn waiting(self, replica: &Replica) -> Verdict {
         // The stored reason follows the start and the end of a lock only with the next pass.
         if let Some(lock) = self.state.lock_on(&replica.id) {
-            return match lock.makes_progress() {
-                true => Verdict::Progressing(Some(lock.reason())),
-                false => Verdict::Stuck(lock.reason()),
+            return if lock.makes_progress() {
+                Verdict::Progressing(Some(lock.reason()))
+            } else {
+                Verdict::Stuck(lock.reason())
             };
         }
-        let stored = replica.waiting.as_ref().filter(|it| it.detail(RestoreLock::DETAIL).is_none());
+        let stored =
+            replica.waiting.as_ref().filter(|reason| reason.detail(RestoreLock::DETAIL).is_none());
         let reason = stored.map(with_node_reasons);
         reason.map_or(Verdict::Progressing(None), |fault| self.delayed(replica, &fault))
     }
@@ -311,7 +324,9 @@ impl<'a> Assessor<'a> {
             (ErrorCode::DependsOnUnmet, Some(other)) if self.depth < DEPTH_MAX => {
                 self.dependent(replica, ServiceName::new(other), fault)
             }
-            (ErrorCode::InUse, _) if fault.detail("by").is_some_and(|it| self.is_leaving(it)) => {
+            (ErrorCode::InUse, _)
+                if fault.detail("by").is_some_and(|user| self.is_leaving(user)) =>
+            {
                 Verdict::Progressing(Some(fault.clone()))
             }
             _ => Verdict::Stuck(fault.clone()),
@@ -322,18 +337,19 @@ impl<'a> Assessor<'a> {
     fn is_leaving(self, container: &str) -> bool {
         let Ok(id) = container.parse::<InstanceId>() else { return false };
         // A container without an instance is an orphan, which its node removes.
-        self.state.instances.get(&id).is_none_or(|it| {
+        self.state.instances.get(&id).is_none_or(|instance| {
             let replica = self.state.replicas.get(&id.replica);
-            let stays = it.desired == Desired::Run
-                && !self.state.is_running_job(it)
-                && replica.is_some_and(|replica| is_up_to_date(self.state, replica, it));
-            !stays && self.loss(it).is_none()
+            let stays = instance.desired == Desired::Run
+                && !self.state.is_running_job(instance)
+                && replica.is_some_and(|replica| is_up_to_date(self.state, replica, instance));
+            !stays && self.loss(instance).is_none()
         })
     }
 
     /// Judges a wait for the service `other`, which makes progress only while that service does.
     fn dependent(self, replica: &Replica, other: ServiceName, fault: &Fault) -> Verdict {
-        let (state, name) = (self.state, &replica.deployment);
+        let state = self.state;
+        let name = &replica.deployment;
         let progressing = Verdict::Progressing(Some(fault.clone()));
         let because = |cause: String| Fault {
             message: format!("{}: {cause}", fault.message),
@@ -344,10 +360,13 @@ impl<'a> Assessor<'a> {
             return Verdict::Stuck(fault.clone());
         };
         // Waits for a shared namespace or for a service with the same image have no condition.
-        let declared = spec_of(&replica.service)
-            .filter(|_| fault.detail("condition").is_some())
-            .and_then(|own| own.depends_on.iter().find(|it| it.service == other));
-        if declared.is_some_and(|it| dependency_met(state, name, it).is_ok()) {
+        let declared = match spec_of(&replica.service) {
+            Some(own) if fault.detail("condition").is_some() => {
+                own.depends_on.iter().find(|dependency| dependency.service == other)
+            }
+            _ => None,
+        };
+        if declared.is_some_and(|dependency| dependency_met(state, name, dependency).is_ok()) {
             return progressing;
         }
         if deployment.stopped.contains(&other) {
@@ -362,10 +381,13 @@ impl<'a> Assessor<'a> {
         // Only one replica is followed, or the cost would grow exponentially with the depth.
         let deeper = Assessor { depth: self.depth + 1, ..self };
         let key = (name.clone(), other);
-        let needs_health = declared.is_some_and(|it| it.condition == Condition::ServiceHealthy);
-        let has_finished = |it: &Assessment<'_>| it.is_done() && it.verdict == Verdict::Finished;
-        let mut others = state.replicas_of(&key).map(|it| deeper.replica(it));
-        let Some(first) = others.find(|it| !it.is_done() || (needs_health && has_finished(it)))
+        let needs_health =
+            declared.is_some_and(|dependency| dependency.condition == Condition::ServiceHealthy);
+        let has_finished =
+            |assessed: &Assessment<'_>| assessed.is_done() && assessed.verdict == Verdict::Finished;
+        let mut others = state.replicas_of(&key).map(|replica| deeper.replica(replica));
+        let Some(first) =
+            others.find(|assessed| !assessed.is_done() || (needs_health && has_finished(assessed)))
         else {
             return progressing;
         };

@@ -44,11 +44,11 @@ pub(super) fn is_service_converged(
     let instances = slots.flat_map(|slot| state.instances_of(&slot.id).map(move |i| (slot, i)));
     let wanted_ones = instances.filter(|(_, i)| i.desired == Desired::Run);
     // A global one-shot stays on a node that takes no work, where `wanted` does not count it.
-    let wanted_ones = wanted_ones.filter(|(_, it)| {
+    let wanted_ones = wanted_ones.filter(|(_, instance)| {
         let takes_work = |node: &Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
-        matches!(it.slot, Slot::Index(_))
-            || !state.is_finished(it)
-            || state.nodes.get(&it.node).is_some_and(takes_work)
+        matches!(instance.slot, Slot::Index(_))
+            || !state.is_finished(instance)
+            || state.nodes.get(&instance.node).is_some_and(takes_work)
     });
     let (lost, running): (Vec<_>, Vec<_>) =
         wanted_ones.partition(|(_, instance)| down_node_of(state, instance).is_some());

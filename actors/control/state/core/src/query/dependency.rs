@@ -37,12 +37,13 @@ pub fn dependency_met(
         Condition::ServiceStarted => states.iter().copied().any(has_started),
         Condition::ServiceHealthy => states.iter().copied().any(InstanceState::is_ready),
         Condition::ServiceCompletedSuccessfully => {
-            instances.iter().filter(|it| has_succeeded(state, it)).count() >= wanted.max(1) as usize
+            instances.iter().filter(|instance| has_succeeded(state, instance)).count()
+                >= wanted.max(1) as usize
         }
     };
     let failed = |instance: &&Arc<Instance>| instance.status.state == InstanceState::Failed;
     let is_interrupted =
-        !holds && state.replicas_of(&key).any(|it| state.interruption(it).is_some());
+        !holds && state.replicas_of(&key).any(|replica| state.interruption(replica).is_some());
     let all_failed = (!instances.is_empty() || is_interrupted) && instances.iter().all(failed);
     // An optional dependency is awaited too, until all of its instances have failed or it is stopped.
     if holds || ((all_failed || is_stopped) && !dependency.required) {

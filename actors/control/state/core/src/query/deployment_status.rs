@@ -84,7 +84,8 @@ pub fn deployment_status(state: &State, deployment: &Deployment) -> DeploymentSt
     };
     let sum =
         |number: fn(&ServiceCount) -> u32| services.iter().map(number).fold(0, u32::saturating_add);
-    let (wanted, running) = (sum(|service| service.wanted), sum(|service| service.running));
+    let wanted = sum(|service| service.wanted);
+    let running = sum(|service| service.running);
     DeploymentStatusSummary { status, details, wanted, running, services }
 }
 
@@ -92,11 +93,10 @@ pub fn deployment_status(state: &State, deployment: &Deployment) -> DeploymentSt
 pub fn last_failure(state: &State, name: &DeploymentName) -> BTreeMap<String, String> {
     let current = state.current(name);
     let is_rollback = current.is_some_and(|record| record.restored_from.is_some());
-    let undone = state
-        .deployments
-        .get(name)
-        .and_then(|it| state.revision(name, it.previous?))
-        .filter(|_| is_rollback);
+    let undone = match state.deployments.get(name).and_then(|deployment| deployment.previous) {
+        Some(previous) if is_rollback => state.revision(name, previous),
+        _ => None,
+    };
     let failed = current.into_iter().chain(undone).find(|record| record.failure.is_some());
     failed.map(|record| record.failure_details()).unwrap_or_default()
 }
@@ -119,14 +119,15 @@ fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceC
     // A finished one-shot would make a stopped deployment look as if a part of it ran.
     let is_stopped = deployment.stopped.contains(&spec.name);
     // A global job is not wanted on a node that is down, so its earlier run there is no update due.
-    let is_left_out = |it: &Assessment<'_>| {
-        let node = it.instance.and_then(|instance| state.nodes.get(&instance.node));
+    let is_left_out = |assessed: &Assessment<'_>| {
+        let node = assessed.instance.and_then(|instance| state.nodes.get(&instance.node));
         spec.mode == ServiceMode::Global
             && node.is_some_and(|node| node.status == NodeStatus::Down)
-            && !it.is_up_to_date
+            && !assessed.is_up_to_date
     };
-    let counts =
-        |it: &Assessment<'_>| it.verdict != Verdict::Finished || !(is_stopped || is_left_out(it));
+    let counts = |assessed: &Assessment<'_>| {
+        assessed.verdict != Verdict::Finished || !(is_stopped || is_left_out(assessed))
+    };
     for replica in assessed(state, deployment, &spec.name).filter(counts) {
         count.running += u32::from(replica.verdict.is_available());
         count.updated += u32::from(replica.is_done());
@@ -152,8 +153,10 @@ fn classify_stopped(
     if deployment.stopped.iter().any(|service| state.is_stopping(&deployment.name, service)) {
         return (DeploymentStatus::Stopping, BTreeMap::new());
     }
-    let mut replicas = deployment.stopped.iter().flat_map(|it| assessed(state, deployment, it));
-    let lost = replicas.find_map(|it| Some(details(it.obstacle()?, "replica", &it.replica.id)));
+    let mut replicas =
+        deployment.stopped.iter().flat_map(|service| assessed(state, deployment, service));
+    let lost = replicas
+        .find_map(|assessed| Some(details(assessed.obstacle()?, "replica", &assessed.replica.id)));
     (DeploymentStatus::Stopped, lost.unwrap_or_default())
 }
 
@@ -165,7 +168,7 @@ fn classify(
     services: &[ServiceCount],
 ) -> (DeploymentStatus, BTreeMap<String, String>) {
     let services: Vec<_> =
-        services.iter().filter(|it| !deployment.stopped.contains(&it.name)).collect();
+        services.iter().filter(|service| !deployment.stopped.contains(&service.name)).collect();
     let key = |service: &ServiceCount| (deployment.name.clone(), service.name.clone());
     let rollouts = services.iter().filter_map(|service| state.rollouts.get(&key(service)));
     let rollouts: Vec<&Arc<Rollout>> = rollouts.filter(|r| r.to == deployment.revision).collect();
@@ -183,14 +186,19 @@ fn classify(
     if !is_updating && missing().next().is_none() {
         return (DeploymentStatus::Active, BTreeMap::new());
     }
-    let concerned = services.iter().filter(|it| is_updating || it.running < it.wanted);
-    let replicas: Vec<_> = concerned.flat_map(|it| assessed(state, deployment, &it.name)).collect();
+    let concerned =
+        services.iter().filter(|service| is_updating || service.running < service.wanted);
+    let replicas: Vec<_> =
+        concerned.flat_map(|service| assessed(state, deployment, &service.name)).collect();
     // A deployment in its first rollout is pending until it loses a replica: it was never complete.
     let is_starting = !in_progress.is_empty() || missing().any(|service| service.running == 0);
-    let status = match replicas.iter().any(|replica| has_dropped_out(state, replica)) {
-        _ if is_updating => DeploymentStatus::Updating,
-        false if is_starting => DeploymentStatus::Pending,
-        _ => DeploymentStatus::Degraded,
+    let has_lost_replica = replicas.iter().any(|replica| has_dropped_out(state, replica));
+    let status = if is_updating {
+        DeploymentStatus::Updating
+    } else if is_starting && !has_lost_replica {
+        DeploymentStatus::Pending
+    } else {
+        DeploymentStatus::Degraded
     };
     (status, reason(&replicas).unwrap_or_default())
 }
@@ -199,8 +207,8 @@ fn classify(
 fn has_dropped_out(state: &State, assessed: &Assessment<'_>) -> bool {
     let replica = assessed.replica;
     let mut instances = state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past);
-    let has_served =
-        instances.any(|it| it.status.was_ready() || it.status.last_health_at.is_some());
+    let has_served = instances
+        .any(|instance| instance.status.was_ready() || instance.status.last_health_at.is_some());
     let is_off = match state.job(&replica.deployment, &replica.service) {
         Some(_) => assessed.verdict.obstacle().is_some(),
         None => !assessed.verdict.is_available(),
@@ -210,8 +218,11 @@ fn has_dropped_out(state: &State, assessed: &Assessment<'_>) -> bool {
 
 /// Returns the most telling reason: an obstacle before a wait, and a cause before its dependents.
 fn reason(replicas: &[Assessment<'_>]) -> Option<BTreeMap<String, String>> {
-    let obstacles = replicas.iter().filter_map(|it| Some((it.obstacle()?, it.replica)));
-    let waits = || replicas.iter().find_map(|it| Some((it.verdict.reason()?, it.replica)));
+    let obstacles =
+        replicas.iter().filter_map(|assessed| Some((assessed.obstacle()?, assessed.replica)));
+    let waits = || {
+        replicas.iter().find_map(|assessed| Some((assessed.verdict.reason()?, assessed.replica)))
+    };
     let cause = obstacles.min_by_key(|(fault, _)| fault.code == ErrorCode::DependsOnUnmet);
     cause.or_else(waits).map(|(fault, replica)| details(fault, "replica", &replica.id))
 }

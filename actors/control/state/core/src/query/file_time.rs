@@ -15,8 +15,10 @@ impl State {
     pub fn file_time(&self, deployment: &DeploymentName, content: &ContentId) -> Option<WallMs> {
         let all = (deployment.clone(), Revision(0))..=(deployment.clone(), Revision(u64::MAX));
         let records = || self.revisions.range(all.clone()).map(|(_, record)| record);
-        let recorded = records().rev().find_map(|it| it.file_times.get(content).copied());
-        recorded.or_else(|| records().find(|it| mounts(it, content)).map(|it| it.applied_at))
+        let recorded = records().rev().find_map(|record| record.file_times.get(content).copied());
+        recorded.or_else(|| {
+            records().find(|record| mounts(record, content)).map(|record| record.applied_at)
+        })
     }
 
     /// Returns the times for a new revision. Content that nodes still have keeps its time. Content
@@ -26,18 +28,21 @@ impl State {
         spec: &DeploymentSpec,
         now: WallMs,
     ) -> BTreeMap<ContentId, WallMs> {
-        let (name, mut times) = (&spec.name, BTreeMap::new());
+        let name = &spec.name;
+        let mut times = BTreeMap::new();
         if self.feature_level() < level::FILE_TIMES {
             return times;
         }
         let current = self.current(name);
         // Files have whole seconds, and two versions must not share one.
-        let earlier = current.iter().flat_map(|it| it.file_times.values());
-        let fresh = earlier.fold(now, |latest, it| latest.max(WallMs(it.0 + 1_000)));
-        for content in spec.files().map(|it| &it.content) {
-            let placed = self.instances_in(name).filter_map(|it| self.revision(name, it.revision));
-            let is_kept = current.into_iter().chain(placed).any(|it| mounts(it, content));
-            let kept = self.file_time(name, content).filter(|_| is_kept);
+        let earlier = current.iter().flat_map(|record| record.file_times.values());
+        let fresh = earlier.fold(now, |latest, time| latest.max(WallMs(time.0 + 1_000)));
+        for content in spec.files().map(|file| &file.content) {
+            let placed = self
+                .instances_in(name)
+                .filter_map(|instance| self.revision(name, instance.revision));
+            let is_kept = current.into_iter().chain(placed).any(|record| mounts(record, content));
+            let kept = if is_kept { self.file_time(name, content) } else { None };
             times.insert(content.clone(), kept.unwrap_or(fresh));
         }
         times
@@ -45,5 +50,5 @@ impl State {
 }
 
 fn mounts(record: &RevisionRecord, content: &ContentId) -> bool {
-    record.spec.files().any(|it| it.content == *content)
+    record.spec.files().any(|file| file.content == *content)
 }

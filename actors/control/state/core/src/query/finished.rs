@@ -14,7 +14,8 @@ impl State {
     pub fn is_finished(&self, instance: &Instance) -> bool {
         let status = &instance.status;
         let has_one_attempt = || {
-            self.spec_of(instance).is_some_and(|it| it.restart.condition == RestartCondition::None)
+            self.spec_of(instance)
+                .is_some_and(|service| service.restart.condition == RestartCondition::None)
         };
         let has_ended = match status.state {
             InstanceState::Completed => true,

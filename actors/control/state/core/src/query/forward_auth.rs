@@ -14,13 +14,17 @@ impl State {
         spec: &DeploymentSpec,
         auth: &ForwardAuth,
     ) -> Result<(), Fault> {
-        let (guest, name) = (&spec.name, &auth.service);
+        let guest = &spec.name;
+        let name = &auth.service;
         let deployment = auth.deployment.as_ref().unwrap_or(guest);
-        let owner = match deployment == guest {
-            true => Some(spec),
-            false => routed_specs(self).find(|it| it.name == *deployment),
+        let owner = if deployment == guest {
+            Some(spec)
+        } else {
+            routed_specs(self).find(|routed| routed.name == *deployment)
         };
-        let Some((owner, service)) = owner.and_then(|it| Some((it, it.services.get(name)?))) else {
+        let Some((owner, service)) =
+            owner.and_then(|owner| Some((owner, owner.services.get(name)?)))
+        else {
             let message = format!("forward_auth: there is no service {deployment}/{name}");
             let hint = "correct the name, or apply the deployment of the auth service first";
             return Err(Fault::new(ErrorCode::UnknownService, message).with("hint", hint));
@@ -46,7 +50,7 @@ impl State {
     pub fn lacks_auth_service(&self, spec: &DeploymentSpec, auth: &ForwardAuth) -> bool {
         let owner = auth.deployment.as_ref().unwrap_or(&spec.name);
         let mut instances = self.instances_of_service(&(owner.clone(), auth.service.clone()));
-        let is_ready = instances.any(|it| assess_instance(self, it).0.is_ready());
+        let is_ready = instances.any(|instance| assess_instance(self, instance).0.is_ready());
         !self.hides_auth_service(auth)
             && (!is_ready || self.check_auth_service(spec, auth).is_err())
     }

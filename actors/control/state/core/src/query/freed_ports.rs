@@ -13,8 +13,10 @@ impl State {
                 own[*index].is_some() && !own.contains(&Some(*port))
             })
         };
-        let is_known = self.feature_level() >= level::MOVED_PORTS && !self.nodes.is_empty();
-        let defaults = [7000, 7001, 51820].into_iter().enumerate().filter(|_| is_known);
+        if self.feature_level() < level::MOVED_PORTS || self.nodes.is_empty() {
+            return Vec::new();
+        }
+        let defaults = [7000, 7001, 51820].into_iter().enumerate();
         defaults.filter(is_freed).map(|(_, port)| port).collect()
     }
 }
@@ -23,5 +25,5 @@ impl State {
 fn ports_of(node: &Node) -> [Option<u16>; 3] {
     let port = |address: &str| address.rsplit_once(':')?.1.parse().ok();
     let facts = &node.facts;
-    [port(&facts.api_address), port(&facts.address), facts.mesh.as_ref().map(|it| it.port)]
+    [port(&facts.api_address), port(&facts.address), facts.mesh.as_ref().map(|mesh| mesh.port)]
 }

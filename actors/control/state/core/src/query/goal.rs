@@ -23,11 +23,12 @@ impl Goal<'_> {
         let Some(deployment) = state.deployments.get(self.deployment) else {
             return self.condition == WaitFor::Deleted;
         };
-        let (name, revision) = (self.deployment, deployment.revision);
+        let name = self.deployment;
+        let revision = deployment.revision;
         match self.condition {
-            WaitFor::Stopped => self.services(state).all(|it| {
-                deployment.stopped.contains(&it.name)
-                    && state.left_to_stop(name, &it.name).next().is_none()
+            WaitFor::Stopped => self.services(state).all(|service| {
+                deployment.stopped.contains(&service.name)
+                    && state.left_to_stop(name, &service.name).next().is_none()
             }),
             WaitFor::Active | WaitFor::Running | WaitFor::Healthy
                 if self.stopped(state).is_some() =>
@@ -42,22 +43,24 @@ impl Goal<'_> {
             WaitFor::Running | WaitFor::Healthy => self.started(state).all(|service| {
                 let replicas = self.replicas(state, service);
                 // A surplus replica must not make up for one that is off.
-                let is_off = |it: &Assessment<'_>| {
-                    it.instance.is_some_and(|instance| instance.desired == Desired::Run)
-                        && it.state != InstanceState::Lost
-                        && !it.verdict.is_available()
+                let is_off = |assessed: &Assessment<'_>| {
+                    assessed.instance.is_some_and(|instance| instance.desired == Desired::Run)
+                        && assessed.state != InstanceState::Lost
+                        && !assessed.verdict.is_available()
                 };
-                let done = replicas.iter().filter(|it| it.is_done()).count();
+                let done = replicas.iter().filter(|assessed| assessed.is_done()).count();
                 done >= wanted_count(state, deployment, service) as usize
                     && !replicas.iter().any(is_off)
             }),
             WaitFor::Completed => {
-                let replicas = self.services(state).flat_map(|it| self.replicas(state, it));
+                let replicas =
+                    self.services(state).flat_map(|service| self.replicas(state, service));
                 let mut replicas = replicas.peekable();
                 replicas.peek().is_some()
-                    && replicas.all(|it| {
-                        (it.state == InstanceState::Completed || it.verdict == Verdict::Finished)
-                            && it.is_up_to_date
+                    && replicas.all(|assessed| {
+                        (assessed.state == InstanceState::Completed
+                            || assessed.verdict == Verdict::Finished)
+                            && assessed.is_up_to_date
                     })
             }
             WaitFor::Deleted => false,
@@ -74,41 +77,54 @@ impl Goal<'_> {
             WaitFor::Stopped => return self.failure_of_stop(state),
             WaitFor::Active | WaitFor::Running | WaitFor::Healthy | WaitFor::Completed => {}
         }
-        let revision = state.deployments.get(self.deployment).map(|it| it.revision);
-        let (mut failure, mut is_rolling) = (self.stopped(state), false);
+        let revision = state.deployments.get(self.deployment).map(|deployment| deployment.revision);
+        let mut failure = self.stopped(state);
+        let mut is_rolling = false;
         for service in self.started(state) {
             let replicas = self.replicas(state, service);
-            let failed = replicas.iter().find(|it| {
-                let is_goal =
-                    self.condition == WaitFor::Completed && it.state == InstanceState::Completed;
-                matches!(it.verdict, Verdict::Failed(_)) && !is_goal
+            let failed = replicas.iter().find(|assessed| {
+                let is_goal = self.condition == WaitFor::Completed
+                    && assessed.state == InstanceState::Completed;
+                matches!(assessed.verdict, Verdict::Failed(_)) && !is_goal
             });
-            if let Some(fault) = replicas.iter().find_map(|it| locked_by_restore(state, it)) {
+            if let Some(fault) =
+                replicas.iter().find_map(|assessed| locked_by_restore(state, assessed))
+            {
                 return Some(fault);
             }
             if self.awaits_rollout(state, service, &replicas) {
                 is_rolling = true;
                 continue;
             }
-            let is_new = |it: &&Assessment<'_>| it.instance.map(|it| it.revision) == revision;
-            if let Some(failed) = failed.filter(is_new).filter(|_| !self.rolls_back(state)) {
+            let is_new = |assessed: &&Assessment<'_>| {
+                assessed.instance.map(|instance| instance.revision) == revision
+            };
+            if let Some(failed) = failed.filter(is_new)
+                && !self.rolls_back(state)
+            {
                 return described(state, failed, "has failed");
             }
             failure = failure.or_else(|| described(state, failed?, "has failed"));
-            failure = failure.or_else(|| replicas.iter().find_map(|it| blocked_by_stop(state, it)));
+            failure = failure
+                .or_else(|| replicas.iter().find_map(|assessed| blocked_by_stop(state, assessed)));
         }
-        let restored = || {
+        if is_rolling {
+            return None;
+        }
+        failure.or_else(|| {
             let failing = failing_replica(state, self.deployment, self.service)?;
             described(state, &failing, "keeps failing after the restore")
-        };
-        failure.or_else(restored).filter(|_| !is_rolling)
+        })
     }
 
     /// Returns true if a rollout has failed, and its rollback is about to be proposed.
     fn rolls_back(&self, state: &State) -> bool {
-        let rollout =
-            |it: &ServiceSpec| state.rollouts.get(&(self.deployment.clone(), it.name.clone()));
-        self.started(state).filter_map(rollout).any(|it| it.state == RolloutState::Aborted)
+        let rollout = |service: &ServiceSpec| {
+            state.rollouts.get(&(self.deployment.clone(), service.name.clone()))
+        };
+        self.started(state)
+            .filter_map(rollout)
+            .any(|rollout| rollout.state == RolloutState::Aborted)
     }
 
     /// Returns the error for a service that was started again, or that waits only for lost replicas.
@@ -118,13 +134,13 @@ impl Goal<'_> {
             let message = format!("{name}/{} was started again meanwhile", service.name);
             return Some(Fault::new(ErrorCode::Conflict, message).with("operation", "start"));
         }
-        if self.services(state).any(|it| state.is_stopping(name, &it.name)) {
+        if self.services(state).any(|service| state.is_stopping(name, &service.name)) {
             return None;
         }
-        let replicas = self.services(state).flat_map(|it| self.replicas(state, it));
-        let mut lost = replicas.filter(|it| it.obstacle().is_some());
+        let replicas = self.services(state).flat_map(|service| self.replicas(state, service));
+        let mut lost = replicas.filter(|assessed| assessed.obstacle().is_some());
         let mut fault = described(state, &lost.next()?, "may still run")?;
-        let others: Vec<&str> = lost.map(|it| it.replica.id.as_str()).collect();
+        let others: Vec<&str> = lost.map(|assessed| assessed.replica.id.as_str()).collect();
         if !others.is_empty() {
             fault.message = format!("{}; so may {}", fault.message, others.join(", "));
         }
@@ -143,20 +159,25 @@ impl Goal<'_> {
 
     /// Returns the goal's services that are not stopped.
     fn started<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s ServiceSpec> {
-        self.services(state).filter(move |it| !state.is_stopped(self.deployment, &it.name))
+        self.services(state)
+            .filter(move |service| !state.is_stopped(self.deployment, &service.name))
     }
 
     /// Returns the error of the first replica that is held up.
     pub fn obstacle(&self, state: &State) -> Option<Fault> {
-        let replicas = self.services(state).flat_map(|service| self.replicas(state, service));
-        let mut replicas = replicas.filter(|_| self.condition != WaitFor::Deleted);
-        replicas.find_map(|it| described(state, &it, "is stuck"))
+        if self.condition == WaitFor::Deleted {
+            return None;
+        }
+        let mut replicas = self.services(state).flat_map(|service| self.replicas(state, service));
+        replicas.find_map(|assessed| described(state, &assessed, "is stuck"))
     }
 
     /// Returns the services that the goal is about, sorted by name.
     pub fn services<'s>(&self, state: &'s State) -> impl Iterator<Item = &'s ServiceSpec> {
-        let all =
-            state.current(self.deployment).into_iter().flat_map(|it| it.spec.services.values());
+        let all = state
+            .current(self.deployment)
+            .into_iter()
+            .flat_map(|record| record.spec.services.values());
         all.filter(|service| self.service.is_none_or(|wanted| *wanted == service.name))
     }
 
@@ -173,18 +194,22 @@ impl Goal<'_> {
         service: &ServiceSpec,
         replicas: &[Assessment<'_>],
     ) -> bool {
-        let revision = state.deployments.get(self.deployment).map(|it| it.revision);
+        let revision = state.deployments.get(self.deployment).map(|deployment| deployment.revision);
         let rollout = state.rollouts.get(&(self.deployment.clone(), service.name.clone()));
-        let Some(rollout) = rollout.filter(|it| Some(it.to) == revision) else { return true };
-        let has_failed =
-            |it: &Assessment<'_>| it.instance.is_some() && matches!(it.verdict, Verdict::Failed(_));
-        let is_busy = |it: &Assessment<'_>| !it.is_done() && it.obstacle().is_none();
+        let Some(rollout) = rollout.filter(|rollout| Some(rollout.to) == revision) else {
+            return true;
+        };
+        let has_failed = |assessed: &Assessment<'_>| {
+            assessed.instance.is_some() && matches!(assessed.verdict, Verdict::Failed(_))
+        };
+        let is_busy =
+            |assessed: &Assessment<'_>| !assessed.is_done() && assessed.obstacle().is_none();
         match rollout.state {
             RolloutState::Completed | RolloutState::Paused => false,
             RolloutState::Aborted => true,
             RolloutState::InProgress => {
                 let is_judging = rollout.failures == 0 && replicas.iter().any(has_failed);
-                let is_stuck = replicas.iter().any(|it| it.obstacle().is_some());
+                let is_stuck = replicas.iter().any(|assessed| assessed.obstacle().is_some());
                 // An outdated replica waits for its dependencies' rollouts without a stored reason.
                 let is_moving = replicas.iter().any(is_busy) && service.depends_on.is_empty();
                 is_judging || (is_moving && !is_stuck)
@@ -201,18 +226,21 @@ fn blocked_by_stop(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
 
 /// Returns the error of a replica whose first restore has failed.
 fn locked_by_restore(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
-    assessed.obstacle().filter(|it| it.code == ErrorCode::RestoreFailed)?;
+    assessed.obstacle().filter(|fault| fault.code == ErrorCode::RestoreFailed)?;
     described(state, assessed, "cannot start")
 }
 
 /// Returns a replica's obstacle, with the replica and its place added.
 fn described(state: &State, assessed: &Assessment<'_>, predicate: &str) -> Option<Fault> {
-    let (cause, replica) = (assessed.obstacle()?, assessed.replica);
+    let cause = assessed.obstacle()?;
+    let replica = assessed.replica;
     let message = format!("{} {predicate}: {}", replica.id, cause.message);
     let mut fault = Fault { message, ..cause.clone() }
         .with("service", &replica.service)
         .with("replica", &replica.id);
-    if let Some(instance) = assessed.instance.filter(|_| !assessed.verdict.is_available()) {
+    if let Some(instance) = assessed.instance
+        && !assessed.verdict.is_available()
+    {
         fault = fault.with("instance", &instance.id).with("host", host_of(state, &instance.node));
         fault.details.extend(
             instance.status.exit_code.map(|code| ("exit_code".to_owned(), code.to_string())),

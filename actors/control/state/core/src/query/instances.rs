@@ -49,6 +49,9 @@ pub fn shown_state(state: &State, instance: &Instance) -> InstanceState {
 
 /// Returns the instance's node if that node is down and the instance had not terminated.
 pub(super) fn down_node_of<'a>(state: &'a State, instance: &Instance) -> Option<&'a Node> {
-    let node = state.nodes.get(&instance.node).filter(|_| !instance.status.state.has_ended())?;
+    if instance.status.state.has_ended() {
+        return None;
+    }
+    let node = state.nodes.get(&instance.node)?;
     (node.status == NodeStatus::Down).then_some(node)
 }

@@ -8,13 +8,16 @@ use jaco_model::entity::{
     Desired, Instance, InstanceState, NodeStatus, Replica, RevisionRecord, RevisionStatus, Rollout,
     RolloutState, RunState, Slot, Trigger,
 };
-use jaco_model::spec::{DeploymentSpec, JobSpec, ServiceSpec};
+use jaco_model::spec::{JobSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, ServiceName, level};
 
 impl State {
     /// Returns the settings of a job of the current revision.
     pub fn job(&self, deployment: &DeploymentName, service: &ServiceName) -> Option<JobSpec> {
-        let record = self.current(deployment).filter(|_| self.feature_level() >= level::JOBS)?;
+        if self.feature_level() < level::JOBS {
+            return None;
+        }
+        let record = self.current(deployment)?;
         record.spec.job(record.spec.services.get(service)?)
     }
 
@@ -24,18 +27,21 @@ impl State {
         if let Some(run) = &instance.run {
             return run.service.job;
         }
-        let (deployment, service) = (&instance.deployment, &instance.service);
+        let deployment = &instance.deployment;
+        let service = &instance.service;
         let current = self.job(deployment, service);
         // A service that has become scheduled keeps its hash, but its old replicas never end.
-        let spec = self.current(deployment).and_then(|it| it.spec.services.get(service));
+        let spec = self.current(deployment).and_then(|record| record.spec.services.get(service));
         let is_scheduled = spec.is_some_and(ServiceSpec::is_scheduled);
         if !is_scheduled && target_hash(self, deployment, service) == Some(&instance.spec_hash) {
             return current;
         }
-        let own = |(spec, service): (&DeploymentSpec, &ServiceSpec)| spec.job(service);
-        let own =
-            self.specs_of(instance).filter(|_| self.feature_level() >= level::JOBS).and_then(own);
-        own.map(|own| current.unwrap_or(own))
+        if self.feature_level() < level::JOBS {
+            return None;
+        }
+        let (own_spec, own_service) = self.specs_of(instance)?;
+        let own = own_spec.job(own_service)?;
+        Some(current.unwrap_or(own))
     }
 
     /// Returns true for a job that may be at work, and that no replacement or move may stop.
@@ -54,7 +60,7 @@ impl State {
             (NodeStatus::Down, _) => status.container_id.is_none(),
             (_, InstanceState::Pending | InstanceState::Pulling) => {
                 status.container_id.is_none()
-                    || status.fault.as_ref().is_some_and(|it| !may_go_on(it))
+                    || status.fault.as_ref().is_some_and(|fault| !may_go_on(fault))
             }
             _ => false,
         };
@@ -67,8 +73,10 @@ impl State {
     /// Returns true if a drain has nothing to wait for. Global replicas do not move, and end with
     /// their node unless they are running jobs.
     pub fn has_only_global_replicas(&self, node: &NodeId) -> bool {
-        self.unfinished_on(node).all(|it| {
-            matches!(it.slot, Slot::Node(_)) && it.run.is_none() && !self.is_running_job(it)
+        self.unfinished_on(node).all(|instance| {
+            matches!(instance.slot, Slot::Node(_))
+                && instance.run.is_none()
+                && !self.is_running_job(instance)
         })
     }
 
@@ -78,29 +86,30 @@ impl State {
         let key = (record.spec.name.clone(), service.clone());
         let has_same_spec = |number: Revision| {
             let other = self.revision(&key.0, number);
-            other.is_some_and(|it| it.hashes.get(service) == record.hashes.get(service))
+            other.is_some_and(|other| other.hashes.get(service) == record.hashes.get(service))
         };
         let rollout = self.rollouts.get(&key);
-        let rolled_out = rollout
-            .and_then(|it| if it.state == RolloutState::Completed { Some(it.to) } else { it.from });
+        let rolled_out = rollout.and_then(|rollout| {
+            if rollout.state == RolloutState::Completed { Some(rollout.to) } else { rollout.from }
+        });
         if record.skipped_jobs.contains(service) || rolled_out.is_some_and(has_same_spec) {
             return true;
         }
-        let runs = || self.runs_of(&key).filter(|it| it.trigger == Trigger::Revision);
+        let runs = || self.runs_of(&key).filter(|run| run.trigger == Trigger::Revision);
         let has_succeeded =
-            runs().any(|it| it.state == RunState::Succeeded && has_same_spec(it.revision));
+            runs().any(|run| run.state == RunState::Succeeded && has_same_spec(run.revision));
         // Runs are pruned, and older levels have none. Then a revision that did not fail counts.
         let is_presumed = record.status == RevisionStatus::Superseded
             && (rollout.is_none() || rolled_out > Some(record.number))
-            && runs().all(|it| it.revision != record.number);
-        let failed = record.failure.as_ref().and_then(|it| it.detail("service"));
+            && runs().all(|run| run.revision != record.number);
+        let failed = record.failure.as_ref().and_then(|failure| failure.detail("service"));
         (has_succeeded || is_presumed) && failed != Some(service.as_str())
     }
 
     /// Returns true if a job counts as done although it has not succeeded: a rollback has skipped
     /// it, or has run it and it failed.
     pub fn is_waived(&self, deployment: &DeploymentName, service: &ServiceName) -> bool {
-        self.current(deployment).is_some_and(|it| it.skipped_jobs.contains(service))
+        self.current(deployment).is_some_and(|record| record.skipped_jobs.contains(service))
             || self.failed_rollback_of(deployment, service).is_some()
     }
 
@@ -110,28 +119,35 @@ impl State {
         deployment: &DeploymentName,
         service: &ServiceName,
     ) -> Option<&Rollout> {
-        let record = self.current(deployment).filter(|it| it.restored_from.is_some())?;
+        let record = self.current(deployment).filter(|record| record.restored_from.is_some())?;
         let rollout = self.rollouts.get(&(deployment.clone(), service.clone()))?;
         let has_failed = rollout.to == record.number
             && rollout.from != Some(rollout.to)
             && rollout.state == RolloutState::Completed
             && rollout.failures > 0;
-        self.job(deployment, service).filter(|_| has_failed).map(|_| &**rollout)
+        if !has_failed || self.job(deployment, service).is_none() {
+            return None;
+        }
+        Some(&**rollout)
     }
 
     /// Returns the slot's instance of the latest generation, which may have been removed.
     pub(crate) fn newest_instance<'a>(&'a self, replica: &'a Replica) -> Option<&'a Instance> {
         let present = self.instances_of(&replica.id).map(AsRef::as_ref);
-        present.chain(&replica.past).max_by_key(|it| it.id.generation)
+        present.chain(&replica.past).max_by_key(|instance| instance.id.generation)
     }
 
     /// Returns the last instance of a job's slot and the cause, if it was canceled, ran into its
     /// deadline or was removed with its node. Only an apply or a restart fills such a slot again.
     pub fn interruption<'a>(&'a self, replica: &'a Replica) -> Option<(&'a Instance, Fault)> {
-        let is_off =
-            |it: &&Instance| it.desired == Desired::Stop || it.status.state == InstanceState::Lost;
+        let is_off = |instance: &&Instance| {
+            instance.desired == Desired::Stop || instance.status.state == InstanceState::Lost
+        };
         let last = self.newest_instance(replica).filter(is_off)?;
-        let job = self.job_of(last).filter(|_| is_up_to_date(self, replica, last))?;
+        let job = self.job_of(last)?;
+        if !is_up_to_date(self, replica, last) {
+            return None;
+        }
         let is_unknown = last.status.state == InstanceState::Lost
             && !self.nodes.contains_key(&last.node)
             && !job.retries_on_node_loss;

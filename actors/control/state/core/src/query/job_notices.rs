@@ -10,9 +10,12 @@ impl State {
     /// Returns the warnings of the current revision if it is a rollback: the routes that it opens
     /// or closes, the jobs whose effects stay, and those that it ran without success.
     pub fn rollback_warnings(&self, name: &DeploymentName) -> Vec<Warning> {
-        let current = self.current(name).filter(|it| it.restored_from.is_some());
+        let current = self.current(name).filter(|record| record.restored_from.is_some());
         let Some(current) = current else { return Vec::new() };
-        let undone = self.deployments.get(name).and_then(|it| self.revision(name, it.previous?));
+        let undone = self
+            .deployments
+            .get(name)
+            .and_then(|deployment| self.revision(name, deployment.previous?));
         let mut warnings = Vec::new();
         if let Some(undone) = undone {
             warnings.extend(self.guard_warnings(&undone.spec, &current.spec));
@@ -21,10 +24,12 @@ impl State {
         if self.feature_level() < level::JOBS {
             return warnings;
         }
-        for (record, job) in
-            undone.iter().flat_map(|it| it.spec.services.values().map(move |job| (it, job)))
+        for (record, job) in undone
+            .iter()
+            .flat_map(|record| record.spec.services.values().map(move |job| (record, job)))
         {
-            let (service, number) = (&job.name, record.number);
+            let service = &job.name;
+            let number = record.number;
             let restored = current.hashes.get(service);
             let is_left_out = restored.is_none() || current.skipped_jobs.contains(service);
             if is_left_out
@@ -39,7 +44,9 @@ impl State {
                 warnings.push(Fault::new(ErrorCode::RunSkipped, message).with("service", service));
             }
         }
-        warnings.extend(current.spec.services.keys().filter_map(|it| self.failed_job(name, it)));
+        warnings.extend(
+            current.spec.services.keys().filter_map(|service| self.failed_job(name, service)),
+        );
         warnings
     }
 
@@ -71,12 +78,15 @@ impl State {
     fn failed_job(&self, name: &DeploymentName, service: &ServiceName) -> Option<Warning> {
         self.failed_rollback_of(name, service)?;
         let slots = self.replicas_of(&(name.clone(), service.clone()));
-        let mut instances = slots.filter_map(|it| self.newest_instance(it));
-        let failed = instances.find(|it| it.status.state != InstanceState::Completed)?;
-        let mut earlier = failed.status.history.iter().rev().filter_map(|it| it.fault.as_ref());
+        let mut instances = slots.filter_map(|replica| self.newest_instance(replica));
+        let failed =
+            instances.find(|instance| instance.status.state != InstanceState::Completed)?;
+        let mut earlier =
+            failed.status.history.iter().rev().filter_map(|attempt| attempt.fault.as_ref());
         let cause = failed.status.fault.as_ref().or_else(|| earlier.next());
-        let (code, cause) =
-            cause.map_or((ErrorCode::ContainerExited, "it exited"), |it| (it.code, &it.message));
+        let (code, cause) = cause.map_or((ErrorCode::ContainerExited, "it exited"), |fault| {
+            (fault.code, &fault.message)
+        });
         let message =
             format!("job {service} failed in the rollback, which went on without it: {cause}");
         let hint = format!("`jaco job logs {name}/{service}` shows its output");
@@ -86,16 +96,20 @@ impl State {
     /// Returns a notice for each service that looks like a job but is none: it is never restarted,
     /// still runs, and listens nowhere.
     pub fn unawaited_notices(&self, name: &DeploymentName) -> Vec<Warning> {
-        let current = self.current(name).filter(|_| self.feature_level() >= level::JOBS);
-        let Some(current) = current else { return Vec::new() };
-        let is_at_work = |it: &Instance| {
-            it.desired == Desired::Run && it.status.state.has_process() && !self.is_server(it)
+        if self.feature_level() < level::JOBS {
+            return Vec::new();
+        }
+        let Some(current) = self.current(name) else { return Vec::new() };
+        let is_at_work = |instance: &Instance| {
+            instance.desired == Desired::Run
+                && instance.status.state.has_process()
+                && !self.is_server(instance)
         };
         let is_unawaited = |service: &&ServiceSpec| {
             let mut instances = self.instances_of_service(&(name.clone(), service.name.clone()));
             service.restart.condition == RestartCondition::None
                 && current.spec.job(service).is_none()
-                && instances.any(|it| is_at_work(it))
+                && instances.any(|instance| is_at_work(instance))
         };
         let notice = |ServiceSpec { name, .. }: &ServiceSpec| {
             let message = format!(

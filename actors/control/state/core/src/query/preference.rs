@@ -28,7 +28,8 @@ impl State {
         from: &NodeId,
         suspects: &BTreeSet<NodeId>,
     ) -> Option<Preference> {
-        let (record, is_remote) = (self.nodes.get(node), node != from);
+        let record = self.nodes.get(node);
+        let is_remote = node != from;
         let has = |defect| record.is_some_and(|record| record.has_defect(defect));
         if has(Defect::LogStalled) {
             Some(Preference::Suspect)

@@ -35,14 +35,18 @@ impl State {
     #[must_use]
     pub fn without_leader(&self, cause: &Fault, suspects: &BTreeSet<NodeId>) -> State {
         let mut shown = self.clone();
-        for instance in self.instances.values().filter(|it| !it.status.state.has_ended()) {
+        for instance in
+            self.instances.values().filter(|instance| !instance.status.state.has_ended())
+        {
             let stops = self.current_specs_of(instance).is_some_and(|(_, service)| {
                 instance.status.leased || service.partition_grace.is_some()
             });
-            let effect = match (stops, suspects.contains(&instance.node)) {
-                (_, true) => "its node is unreachable",
-                (true, false) => "it stops when its node has no majority",
-                (false, false) => continue,
+            let effect = if suspects.contains(&instance.node) {
+                "its node is unreachable"
+            } else if stops {
+                "it stops when its node has no majority"
+            } else {
+                continue;
             };
             let mut instance = Instance::clone(instance);
             let message = format!("{effect}: {}", cause.message);

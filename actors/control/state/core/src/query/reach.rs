@@ -80,10 +80,10 @@ pub fn beyond_reach(deployment: &DeploymentName, added: &[ReachItem]) -> Fault {
 }
 
 fn refuse_any(deployment: &DeploymentName, added: BTreeSet<ReachItem>) -> Result<(), Fault> {
-    match added.is_empty() {
-        true => Ok(()),
-        false => Err(beyond_reach(deployment, &Vec::from_iter(added))),
+    if added.is_empty() {
+        return Ok(());
     }
+    Err(beyond_reach(deployment, &Vec::from_iter(added)))
 }
 
 impl State {
@@ -109,9 +109,10 @@ impl State {
         target: &str,
     ) -> Result<(), Fault> {
         let records = deployments.into_iter().filter_map(|name| self.current(name));
-        let mut services = records.flat_map(|it| it.spec.services.values());
+        let mut services = records.flat_map(|record| record.spec.services.values());
         if rights.deploys_all()
-            || services.any(|it| it.backup.as_ref().is_some_and(|it| it.to == target))
+            || services
+                .any(|service| service.backup.as_ref().is_some_and(|backup| backup.to == target))
         {
             return Ok(());
         }
@@ -127,7 +128,8 @@ impl State {
         if rights.deploys_all() {
             return Ok(());
         }
-        let (name, mut added) = (&target.spec.name, self.added_reach(&target.spec));
+        let name = &target.spec.name;
+        let mut added = self.added_reach(&target.spec);
         // No registry is asked, so a repository needs a credential if there is one for it.
         let pulled = target.images.values().filter(|pin| !pin.local);
         added.extend(pulled.filter_map(|pin| self.withheld_credential(name, &pin.reference)));
@@ -173,11 +175,15 @@ impl State {
     /// Returns the content of a deployment's own files, secrets, configs and images. That of cluster
     /// secrets and of credentials is not its own, even while it uses them.
     pub fn own_content<'a>(&'a self, name: &'a DeploymentName) -> BTreeSet<&'a ContentId> {
-        let files = self.kept_records(name).flat_map(|it| it.spec.files());
-        let files = files.filter(|it| it.source.external().is_none()).map(|it| &it.content);
-        let objects = self.objects.values().filter(|it| it.key.deployment.as_ref() == Some(name));
-        let images = self.images.values().filter(|it| self.has_image(name, &it.digest));
-        files.chain(objects.map(|it| &it.content)).chain(images.map(|it| &it.content)).collect()
+        let files = self.kept_records(name).flat_map(|record| record.spec.files());
+        let files = files.filter(|file| file.source.external().is_none()).map(|file| &file.content);
+        let objects =
+            self.objects.values().filter(|object| object.key.deployment.as_ref() == Some(name));
+        let images = self.images.values().filter(|image| self.has_image(name, &image.digest));
+        files
+            .chain(objects.map(|object| &object.content))
+            .chain(images.map(|image| &image.content))
+            .collect()
     }
 
     /// Returns the retained revisions of a deployment, newest first.

@@ -21,7 +21,8 @@ impl State {
 
     /// Returns true if a member has not followed the last rescue yet.
     pub fn is_absent(&self, node: &Node) -> bool {
-        self.last_recovery().is_some_and(|it| it.absent.get(&node.id) == Some(&node.raft_id))
+        self.last_recovery()
+            .is_some_and(|recovery| recovery.absent.get(&node.id) == Some(&node.raft_id))
     }
 
     /// Returns the number of the last audit event.
@@ -44,32 +45,42 @@ impl State {
         };
         let later = self.audit().filter(|event| event.raft_index > index).filter(is_users);
         let oldest = self.audit.values().next();
-        let cut = oldest.filter(|it| it.number > audited + 1 && it.event.raft_index > index);
-        let cut = cut.map(|it| format!("any before {}, which the audit log lacks", it.event.ts));
+        let cut = oldest.filter(|line| line.number > audited + 1 && line.event.raft_index > index);
+        let cut =
+            cut.map(|line| format!("any before {}, which the audit log lacks", line.event.ts));
         cut.into_iter().chain(later.map(describe)).collect()
     }
 
     /// Names what the state stores under the content ids that `is_meant` accepts.
     pub fn content_names(&self, is_meant: impl Fn(&ContentId) -> bool) -> BTreeSet<String> {
-        let of = |name: Option<&DeploymentName>| name.map(|it| format!(" of {it}"));
+        let of = |name: Option<&DeploymentName>| name.map(|name| format!(" of {name}"));
         let of = |name| of(name).unwrap_or_default();
-        let objects = self.objects.values().filter(|it| is_meant(&it.content)).map(|it| &it.key);
+        let objects = self
+            .objects
+            .values()
+            .filter(|object| is_meant(&object.content))
+            .map(|object| &object.key);
         let objects =
-            objects.map(|it| format!("{} {}{}", it.kind, it.name, of(it.deployment.as_ref())));
-        let logins = self.credentials.values().filter(|it| is_meant(&it.content)).map(|it| &it.key);
+            objects.map(|key| format!("{} {}{}", key.kind, key.name, of(key.deployment.as_ref())));
+        let logins = self
+            .credentials
+            .values()
+            .filter(|login| is_meant(&login.content))
+            .map(|login| &login.key);
         let logins =
-            logins.map(|it| format!("login for {}{}", it.registry, of(it.deployment.as_ref())));
-        let images = self.images.values().filter(|it| is_meant(&it.content));
-        let images =
-            images.map(|it| format!("image {}", it.references.first().unwrap_or(&it.digest)));
-        let is_current = |id: &ContentId| self.objects.values().any(|it| it.content == *id);
+            logins.map(|key| format!("login for {}{}", key.registry, of(key.deployment.as_ref())));
+        let images = self.images.values().filter(|image| is_meant(&image.content));
+        let images = images
+            .map(|image| format!("image {}", image.references.first().unwrap_or(&image.digest)));
+        let is_current = |id: &ContentId| self.objects.values().any(|object| object.content == *id);
         let files = self.revisions.values().flat_map(|record| {
             let files = record.spec.files().filter(|file| is_meant(&file.content));
-            let own = files.filter(|it| it.source.external().is_none() || !is_current(&it.content));
+            let own =
+                files.filter(|file| file.source.external().is_none() || !is_current(&file.content));
             own.map(|file| format!("{} of {}", file.source, record.spec.name))
         });
-        let targets = self.backup_targets.values().filter(|it| is_meant(&it.secret));
-        let targets = targets.map(|it| format!("password of backup target {}", it.name));
+        let targets = self.backup_targets.values().filter(|target| is_meant(&target.secret));
+        let targets = targets.map(|target| format!("password of backup target {}", target.name));
         objects.chain(logins).chain(targets).chain(images).chain(files).collect()
     }
 
@@ -78,7 +89,9 @@ impl State {
         let needs = |name: &&DeploymentName| {
             self.current(name).is_some_and(|record| {
                 let digests = record.images.values().flat_map(|pin| pin.digests());
-                let images = digests.filter_map(|it| self.images.get(it)).map(|it| &it.content);
+                let images = digests
+                    .filter_map(|digest| self.images.get(digest))
+                    .map(|image| &image.content);
                 record.spec.files().map(|file| &file.content).chain(images).any(&is_meant)
             })
         };

@@ -52,8 +52,10 @@ impl State {
         &'a self,
         key: &'a ObjectKey,
     ) -> impl Iterator<Item = &'a Arc<RevisionRecord>> {
-        let alive = self.deployments.values().filter(|it| it.deleting.is_none());
-        alive.filter_map(|it| self.current(&it.name)).filter(|record| self.uses(&record.spec, key))
+        let alive = self.deployments.values().filter(|deployment| deployment.deleting.is_none());
+        alive
+            .filter_map(|deployment| self.current(&deployment.name))
+            .filter(|record| self.uses(&record.spec, key))
     }
 
     /// Returns the content that those of a deployment's `files` have which mount an object.
@@ -64,7 +66,10 @@ impl State {
         object: &Object,
     ) -> Vec<&'a ContentId> {
         let is_mount = |file: &&FileMount| {
-            let found = file.source.external().and_then(|it| self.resolve_object(deployment, it));
+            let found = file
+                .source
+                .external()
+                .and_then(|external| self.resolve_object(deployment, external));
             found.is_some_and(|found| found.key == object.key)
         };
         files.filter(is_mount).map(|file| &file.content).collect()
@@ -75,7 +80,8 @@ impl State {
         let user = |current: &Arc<RevisionRecord>| {
             let deployment = &current.spec.name;
             let wanted = self.mounted_content(deployment, current.spec.files(), object);
-            let mut versions: BTreeSet<_> = wanted.iter().map(|it| object.version_of(it)).collect();
+            let mut versions: BTreeSet<_> =
+                wanted.iter().map(|content| object.version_of(content)).collect();
             for service in self.services_with_replicas(deployment) {
                 for instance in self.instances_of_service(&(deployment.clone(), service)) {
                     versions.extend(self.running_versions(instance, object));
@@ -89,12 +95,16 @@ impl State {
     fn running_versions(&self, instance: &Instance, object: &Object) -> Vec<u32> {
         let record = self.revision(&instance.deployment, instance.revision);
         // A revocation changes the revision of an instance, but not its container.
-        let is_revoked =
-            record.and_then(|it| it.hashes.get(&instance.service)) != Some(&instance.spec_hash);
-        let files = self.spec_of(instance).into_iter().flat_map(|it| &it.container.files);
+        let is_revoked = record.and_then(|record| record.hashes.get(&instance.service))
+            != Some(&instance.spec_hash);
+        let files = self.spec_of(instance).into_iter().flat_map(|service| &service.container.files);
         let mounted = self.mounted_content(&instance.deployment, files, object).into_iter();
         mounted
-            .map(|it| if is_revoked { Object::UNKNOWN_VERSION } else { object.version_of(it) })
+            .map(
+                |content| {
+                    if is_revoked { Object::UNKNOWN_VERSION } else { object.version_of(content) }
+                },
+            )
             .collect()
     }
 
@@ -103,7 +113,8 @@ impl State {
     pub fn earlier_versions(&self, record: &RevisionRecord) -> BTreeSet<String> {
         let describe = |file: &FileMount| {
             let object = self.resolve_object(&record.spec.name, file.source.external()?)?;
-            let (source, newest) = (&file.source, object.version);
+            let source = &file.source;
+            let newest = object.version;
             match object.version_of(&file.content) {
                 Object::UNKNOWN_VERSION => Some(format!("{source} in a version before {newest}")),
                 version if version == newest => None,
@@ -118,10 +129,10 @@ impl State {
         let mounted = self.revisions.values().flat_map(|record| record.spec.files());
         mounted
             .map(|file| &file.content)
-            .chain(self.objects.values().map(|it| &it.content))
-            .chain(self.images.values().map(|it| &it.content))
-            .chain(self.credentials.values().map(|it| &it.content))
-            .chain(self.backup_targets.values().map(|it| &it.secret))
+            .chain(self.objects.values().map(|object| &object.content))
+            .chain(self.images.values().map(|image| &image.content))
+            .chain(self.credentials.values().map(|credential| &credential.content))
+            .chain(self.backup_targets.values().map(|target| &target.secret))
             .collect()
     }
 
@@ -131,27 +142,28 @@ impl State {
         self.images
             .values()
             .map(AsRef::as_ref)
-            .find(|it: &&StoredImage| it.references.contains(&reference))
+            .find(|image: &&StoredImage| image.references.contains(&reference))
     }
 
     /// Returns the deployments with a retained revision or an active run that uses the image.
     pub fn image_users(&self, digest: &str) -> BTreeSet<&DeploymentName> {
-        let users = self
-            .revisions
-            .values()
-            .filter(|it| it.images.values().flat_map(|pin| pin.digests()).any(|it| it == digest));
-        let runs = self.active_runs().filter(|it| it.image.digests().any(|it| it == digest));
-        users.map(|it| &it.spec.name).chain(runs.map(|it| &it.deployment)).collect()
+        let users = self.revisions.values().filter(|record| {
+            record.images.values().flat_map(|pin| pin.digests()).any(|pinned| pinned == digest)
+        });
+        let runs =
+            self.active_runs().filter(|run| run.image.digests().any(|pinned| pinned == digest));
+        users.map(|record| &record.spec.name).chain(runs.map(|run| &run.deployment)).collect()
     }
 
     /// Returns the images stored before `before` that no retained revision uses. A pushed image
     /// that still has a name may be waiting for its first apply, so it is included only with `all`.
     pub fn unused_images(&self, before: WallMs, all: bool) -> Vec<String> {
-        let old = self
-            .images
-            .values()
-            .filter(|it| it.stored_at < before && (all || !it.pushed || it.references.is_empty()));
-        old.map(|it| it.digest.clone()).filter(|it| self.image_users(it).is_empty()).collect()
+        let old = self.images.values().filter(|image| {
+            image.stored_at < before && (all || !image.pushed || image.references.is_empty())
+        });
+        old.map(|image| image.digest.clone())
+            .filter(|digest| self.image_users(digest).is_empty())
+            .collect()
     }
 
     /// Returns the cluster networks that were created or are in use, each with its deployments.
@@ -175,7 +187,7 @@ impl State {
         }
         let created = self.cluster_networks.get(&scope.network);
         let (internal, labels) =
-            created.map(|it| (it.internal, it.labels.clone())).unwrap_or_default();
+            created.map(|network| (network.internal, network.labels.clone())).unwrap_or_default();
         Some(NetworkSpec { internal, labels, ..NetworkSpec::default() })
     }
 }

@@ -38,10 +38,10 @@ pub(super) fn select_by_host<'a>(
         return own;
     }
     let wild: Vec<_> = all().filter(|(_, route)| is_under_wildcard(host, &route.domain)).collect();
-    match wild.is_empty() {
-        false => wild,
-        true => all().filter(|(_, route)| route.domain == ANY_HOST).collect(),
+    if !wild.is_empty() {
+        return wild;
     }
+    all().filter(|(_, route)| route.domain == ANY_HOST).collect()
 }
 
 /// Returns the matching route with the longest path prefix.
@@ -49,7 +49,8 @@ pub fn route_of_path<'a>(
     routes: &[DeploymentRoute<'a>],
     path: &str,
 ) -> Option<DeploymentRoute<'a>> {
-    let holds = |it: &RouteSpec| it.path.is_empty() || it.options.covers(&it.path, path);
+    let holds =
+        |route: &RouteSpec| route.path.is_empty() || route.options.covers(&route.path, path);
     let fitting = routes.iter().filter(|(_, route)| holds(route));
     fitting.max_by_key(|(_, route)| route.path.len()).copied()
 }

@@ -50,7 +50,7 @@ impl State {
     /// cannot learn of new ones.
     pub fn guard_warnings(&self, before: &DeploymentSpec, after: &DeploymentSpec) -> Vec<Warning> {
         let lost = lost_guards(before, after).into_iter();
-        let mut warnings: Vec<Warning> = lost.map(|it| warning(GUARD_LOST, it)).collect();
+        let mut warnings: Vec<Warning> = lost.map(|message| warning(GUARD_LOST, message)).collect();
         if !lost_guards(after, before).is_empty() {
             for node in self.nodes.values().filter(|node| node.status == NodeStatus::Down) {
                 let message = format!(
@@ -72,20 +72,21 @@ impl State {
         is_visible: &dyn Fn(&DeploymentName) -> bool,
     ) -> Vec<Warning> {
         let mut warnings = Vec::new();
-        for guest in routed_specs(self).filter(|it| it.name != before.name) {
+        for guest in routed_specs(self).filter(|guest| guest.name != before.name) {
             for route in &guest.routes {
                 let Some(auth) = &route.options.forward_auth else { continue };
                 let is_open = |owner: &DeploymentSpec| {
                     let service = owner.services.get(&auth.service);
                     auth.deployment.as_ref() == Some(&owner.name)
-                        && service.is_some_and(|it| owner.opens_to(it, &guest.name))
+                        && service.is_some_and(|service| owner.opens_to(service, &guest.name))
                 };
                 if !is_open(before) || after.is_some_and(is_open) {
                     continue;
                 }
-                let subject = match is_visible(&guest.name) {
-                    true => format!("the route {}{} of {}", route.domain, route.path, guest.name),
-                    false => "a route of another deployment".to_owned(),
+                let subject = if is_visible(&guest.name) {
+                    format!("the route {}{} of {}", route.domain, route.path, guest.name)
+                } else {
+                    "a route of another deployment".to_owned()
                 };
                 let message = format!(
                     "{subject} gets 503: it can no longer ask its auth service {}/{}",
@@ -130,7 +131,7 @@ mod tests {
             options.vouched_headers.extend(words.contains(&"vouches").then(|| "user".to_owned()));
             route
         };
-        let routes = routes.split(',').filter(|it| !it.is_empty()).map(route).collect();
+        let routes = routes.split(',').filter(|text| !text.is_empty()).map(route).collect();
         DeploymentSpec { routes, ..fixtures::deployment("shop", &[]) }
     }
 
@@ -228,8 +229,9 @@ mod tests {
     fn routes_are_compared_by_domain_and_path() {
         let before = spec("a.test web, a.test/x web password, a.test/y web");
         let after = spec("a.test web, a.test/y web password, b.test web");
-        let line =
-            |it: RouteChange| format!("{} {}{} {:?}", it.action, it.domain, it.path, it.guards);
+        let line = |change: RouteChange| {
+            format!("{} {}{} {:?}", change.action, change.domain, change.path, change.guards)
+        };
         let lines: Vec<String> =
             route_changes(Some(&before), &after).into_iter().map(line).collect();
         let wanted = [

@@ -37,8 +37,8 @@ impl State {
             return self.runs.get(&run.id);
         }
         let mut runs = self.runs_of(&(instance.deployment.clone(), instance.service.clone()));
-        runs.rfind(|it| {
-            it.trigger == Trigger::Revision && it.instance.as_ref() == Some(&instance.id)
+        runs.rfind(|run| {
+            run.trigger == Trigger::Revision && run.instance.as_ref() == Some(&instance.id)
         })
     }
 
@@ -48,7 +48,7 @@ impl State {
         if instance.desired == Desired::Run {
             return None;
         }
-        let stored = instance.status.fault.as_ref().filter(|it| Run::is_stop_cause(it));
+        let stored = instance.status.fault.as_ref().filter(|fault| Run::is_stop_cause(fault));
         stored.or_else(|| self.run_of(instance)?.stop_cause())
     }
 
@@ -69,11 +69,13 @@ impl State {
     /// starts a container once the state holds it, unless an error holds it up.
     pub fn may_have_started(&self, run: &Run) -> bool {
         let instance = run.instance.as_ref().and_then(|id| self.instances.get(id));
-        let own = instance.filter(|_| !run.in_replica).map(|it| &it.status);
+        let own = if run.in_replica { None } else { instance.map(|instance| &instance.status) };
         // The error of a lost node may be outdated.
         let is_lost = self.lost_instance(run).is_some();
         run.started_at.is_some()
-            || own.is_some_and(|it| it.container_id.is_some() && (is_lost || it.fault.is_none()))
+            || own.is_some_and(|status| {
+                status.container_id.is_some() && (is_lost || status.fault.is_none())
+            })
     }
 
     /// Returns the instance of an active run, if its node or that node's engine is down.

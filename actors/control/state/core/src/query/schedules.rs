@@ -16,7 +16,7 @@ impl State {
         let first =
             ScheduleKey { deployment: name.clone(), service: "".into(), name: String::new() };
         let records = self.schedules.range(first..).map(|(_, record)| record);
-        records.take_while(move |it| it.key.deployment == name)
+        records.take_while(move |record| record.key.deployment == name)
     }
 
     /// Returns a schedule as the current revision declares it.
@@ -31,7 +31,7 @@ impl State {
     ) -> impl DoubleEndedIterator<Item = &'a Arc<Run>> + use<'a> {
         let name = key.name.clone();
         let runs = self.runs_of(&(key.deployment.clone(), key.service.clone()));
-        runs.filter(move |it| it.schedule_name() == Some(&name))
+        runs.filter(move |run| run.schedule_name() == Some(&name))
     }
 
     /// Returns the newest record of a schedule.
@@ -46,7 +46,7 @@ impl State {
         for run in self.runs_of_schedule(key).rev() {
             let (state, cause) = self.shown_run(run);
             let is_replaced =
-                run.stop_cause().and_then(|it| it.detail("reason")) == Some("replaced");
+                run.stop_cause().and_then(|cause| cause.detail("reason")) == Some("replaced");
             let result = match state {
                 RunState::Succeeded => return None,
                 RunState::Failed if is_replaced => return None,

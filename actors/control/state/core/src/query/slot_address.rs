@@ -74,16 +74,20 @@ impl State {
         local: &LocalAddresses,
         suspects: &BTreeSet<NodeId>,
     ) -> Candidates<'_> {
+        if self.block(scope, node).is_none() {
+            return Candidates { best: BTreeMap::new(), stateful: BTreeMap::new() };
+        }
         let mut by_priority: BTreeMap<Priority, BTreeMap<&Slot, Ipv4Addr>> = BTreeMap::new();
         let mut stateful = BTreeMap::new();
-        let is_here = self.block(scope, node).is_some();
-        for instance in self.instances_of_service(service).take_while(|_| is_here) {
+
+        for instance in self.instances_of_service(service) {
             let status = &instance.status;
             let addresses = local.get(&instance.id).unwrap_or(&status.addresses);
-            let address = self
-                .addresses_by_scope(instance, addresses)
-                .remove(scope)
-                .filter(|_| status.state.has_process());
+            let address = if status.state.has_process() {
+                self.addresses_by_scope(instance, addresses).remove(scope)
+            } else {
+                None
+            };
             let priority = match (self.preference(&instance.node, node, suspects), instance.desired)
             {
                 (None, _) => Priority::Lost,

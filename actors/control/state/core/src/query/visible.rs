@@ -42,15 +42,15 @@ impl State {
         };
         let is_own = |name: &DeploymentName| rights.reads(name);
         view.copy_nodes(self, is_own);
-        view.copy(self, |it: &Deployment| is_own(&it.name));
-        view.copy(self, |it: &RevisionRecord| is_own(&it.spec.name));
-        view.copy(self, |it: &Replica| is_own(&it.deployment));
-        view.copy(self, |it: &Instance| is_own(&it.deployment));
-        view.copy(self, |it: &Rollout| is_own(&it.deployment));
-        view.copy(self, |it: &Volume| is_own(&it.deployment));
-        view.copy(self, |it: &SlotAddress| is_own(&it.deployment));
-        view.copy(self, |it: &Run| is_own(&it.deployment));
-        view.copy(self, |it: &ScheduleRecord| is_own(&it.key.deployment));
+        view.copy(self, |deployment: &Deployment| is_own(&deployment.name));
+        view.copy(self, |record: &RevisionRecord| is_own(&record.spec.name));
+        view.copy(self, |replica: &Replica| is_own(&replica.deployment));
+        view.copy(self, |instance: &Instance| is_own(&instance.deployment));
+        view.copy(self, |rollout: &Rollout| is_own(&rollout.deployment));
+        view.copy(self, |volume: &Volume| is_own(&volume.deployment));
+        view.copy(self, |address: &SlotAddress| is_own(&address.deployment));
+        view.copy(self, |run: &Run| is_own(&run.deployment));
+        view.copy(self, |schedule: &ScheduleRecord| is_own(&schedule.key.deployment));
         view.copy_backups(self, is_own);
         view.copy_used(self, is_own);
         view.free_blocks = self.free_blocks.clone();
@@ -60,14 +60,14 @@ impl State {
     fn copy_nodes(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
         for (id, node) in &whole.nodes {
             let mut node = Node::clone(node);
-            node.directories.retain(|it| is_own(&it.deployment));
+            node.directories.retain(|directory| is_own(&directory.deployment));
             // The error of a backup may name any deployment.
             node.backups = None;
             self.nodes.insert(id.clone(), Arc::new(node));
         }
         for (id, tombstone) in &whole.tombstones {
             let mut tombstone = Tombstone::clone(tombstone);
-            tombstone.directories.retain(|it| is_own(&it.deployment));
+            tombstone.directories.retain(|directory| is_own(&directory.deployment));
             self.tombstones.insert(*id, Arc::new(tombstone));
         }
     }
@@ -75,18 +75,20 @@ impl State {
     /// Adds the backups and copies of the view's deployments. Of the targets that they name, it adds
     /// neither the place nor the repositories of others.
     fn copy_backups(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
-        self.copy(whole, |it: &GroupRecord| is_own(&it.key.deployment));
-        self.copy(whole, |it: &DataOperation| is_own(&it.group.deployment));
-        self.copy(whole, |it: &VolumeCopy| is_own(&it.group.deployment));
-        let current = whole.deployments.keys().filter(|it| is_own(it));
-        let specs = current.filter_map(|name| whole.current(name)).map(|it| &it.spec);
-        let backups = specs.flat_map(|it| it.services.values()).filter_map(|it| it.backup.as_ref());
-        for target in backups.filter_map(|it| whole.backup_targets.get(&it.to)) {
+        self.copy(whole, |record: &GroupRecord| is_own(&record.key.deployment));
+        self.copy(whole, |operation: &DataOperation| is_own(&operation.group.deployment));
+        self.copy(whole, |copy: &VolumeCopy| is_own(&copy.group.deployment));
+        let current = whole.deployments.keys().filter(|name| is_own(name));
+        let specs = current.filter_map(|name| whole.current(name)).map(|record| &record.spec);
+        let backups = specs
+            .flat_map(|spec| spec.services.values())
+            .filter_map(|service| service.backup.as_ref());
+        for target in backups.filter_map(|backup| whole.backup_targets.get(&backup.to)) {
             let mut target =
                 BackupTarget { url: String::new(), host_key: None, ..BackupTarget::clone(target) };
-            target
-                .repositories
-                .retain(|it| it.split_once('/').is_some_and(|it| is_own(&it.0.into())));
+            target.repositories.retain(|repository| {
+                repository.split_once('/').is_some_and(|(deployment, _)| is_own(&deployment.into()))
+            });
             self.backup_targets.insert(target.name.clone(), Arc::new(target));
         }
     }
@@ -106,39 +108,39 @@ impl State {
         let joined: BTreeSet<Scope> =
             specs().flat_map(|spec| spec.networks.keys().map(|key| spec.scope_of(key))).collect();
         let is_joined = |scope: &Scope| is_own(&scope.deployment) || joined.contains(scope);
-        self.copy(whole, |it: &ScopeRecord| is_joined(&it.scope));
-        self.copy(whole, |it: &Block| is_joined(&it.scope));
-        let is_used = |it: &ClusterNetwork| is_joined(&Scope::of_cluster(&it.name));
+        self.copy(whole, |record: &ScopeRecord| is_joined(&record.scope));
+        self.copy(whole, |block: &Block| is_joined(&block.scope));
+        let is_used = |network: &ClusterNetwork| is_joined(&Scope::of_cluster(&network.name));
         self.copy(whole, is_used);
 
         // A domain of an earlier revision may belong to another deployment by now.
         let current = own.deployments.keys().filter_map(|name| own.current(name));
         let routes = current.flat_map(|record| &record.spec.routes);
         let domains: BTreeSet<&str> = routes.map(|route| route.domain.as_str()).collect();
-        self.copy(whole, |it: &Certificate| domains.contains(it.domain.as_str()));
-        self.copy(whole, |it: &AcmeOrder| domains.contains(it.domain.as_str()));
+        self.copy(whole, |certificate: &Certificate| domains.contains(certificate.domain.as_str()));
+        self.copy(whole, |order: &AcmeOrder| domains.contains(order.domain.as_str()));
 
-        let is_used = |it: &Object| match &it.key.deployment {
+        let is_used = |object: &Object| match &object.key.deployment {
             Some(name) => is_own(name),
-            None => specs().any(|spec| whole.uses(spec, &it.key)),
+            None => specs().any(|spec| whole.uses(spec, &object.key)),
         };
         self.copy(whole, is_used);
-        self.copy(whole, |it: &StoredImage| !own.image_users(&it.digest).is_empty());
+        self.copy(whole, |image: &StoredImage| !own.image_users(&image.digest).is_empty());
 
         let is_about_own = |AuditEvent { payload, .. }: &AuditEvent| match payload.get("deployment")
         {
             Some(name) => is_own(&name.as_str().into()),
             None => {
                 payload.get("replica").is_some_and(|id| own.replicas.contains_key(id.as_str()))
-                    || payload.get("domain").is_some_and(|it| domains.contains(it.as_str()))
+                    || payload.get("domain").is_some_and(|domain| domains.contains(domain.as_str()))
             }
         };
-        self.copy(whole, |it: &AuditLine| is_about_own(&it.event));
+        self.copy(whole, |line: &AuditLine| is_about_own(&line.event));
     }
 
     /// Adds the selected entities of one type, with their indexes.
     fn copy<E: Entity>(&mut self, whole: &State, is_selected: impl Fn(&E) -> bool) {
-        for (key, entity) in E::map(whole).iter().filter(|(_, it)| is_selected(it)) {
+        for (key, entity) in E::map(whole).iter().filter(|(_, entity)| is_selected(entity)) {
             entity.index(self);
             E::map_mut(self).insert(key.clone(), entity.clone());
         }

@@ -104,7 +104,8 @@ fn account(tx: &Tx<'_>, key: &Key, term: u64) -> Result<AcmeAccount, Fault> {
 }
 
 fn empty((directory, contact): &Key) -> AcmeDirectoryState {
-    let (directory, contact) = (directory.clone(), contact.clone());
+    let directory = directory.clone();
+    let contact = contact.clone();
     AcmeDirectoryState { directory, contact, ..AcmeDirectoryState::default() }
 }
 

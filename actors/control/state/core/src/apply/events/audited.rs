@@ -26,7 +26,7 @@ pub(in crate::apply) fn audited(tx: &mut Tx<'_>, entry: &AuditEvent) {
         ..event(tx, kind, to, message)
     };
     // The facts of a node's own entries are not verified, and must not name a deployment.
-    let deployment = event.deployment.clone().filter(|_| kind != EventType::Node);
+    let deployment = if kind == EventType::Node { None } else { event.deployment.clone() };
     record(tx, ClusterEvent { deployment, ..event });
 }
 
@@ -38,7 +38,8 @@ fn fact<'a>(entry: &'a AuditEvent, key: &str) -> &'a str {
 }
 
 fn of_deployment(state: &State, entry: &AuditEvent) -> Option<Described> {
-    let (fact, who) = (|key| fact(entry, key), &entry.identity);
+    let fact = |key| fact(entry, key);
+    let who = &entry.identity;
     let current = state.current(&entry.payload.get("deployment")?.as_str().into())?;
     let revision = current.number;
     let (to, message) = match entry.kind {
@@ -50,7 +51,8 @@ fn of_deployment(state: &State, entry: &AuditEvent) -> Option<Described> {
             ("rolled_back", format!("revision {restored} restored as {revision} by {who}"))
         }
         AuditType::RolloutRolledBack => {
-            let (restored, failed) = (fact("restored"), fact("failed_revision"));
+            let restored = fact("restored");
+            let failed = fact("failed_revision");
             let message = format!("revision {restored} restored as {revision}: {failed} failed");
             ("rolled_back", message)
         }

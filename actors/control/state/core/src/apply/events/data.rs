@@ -16,7 +16,9 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
     if tx.state.data_operations.get(&new.id).is_some_and(|old| old.phase == new.phase) {
         return;
     }
-    let (group, target, kind) = (&new.group, &new.target, kind_of(new));
+    let group = &new.group;
+    let target = &new.target;
+    let kind = kind_of(new);
     let (to, message) = match (new.phase, &new.work) {
         (DataPhase::Succeeded, DataWork::Backup(_)) => {
             ("backed_up", format!("{group} backed up to {target}"))

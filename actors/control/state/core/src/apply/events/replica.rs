@@ -12,14 +12,16 @@ pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
     if new.run.is_some() {
         return;
     }
-    let (state, status) = (&*tx.state, &new.status);
+    let state = &*tx.state;
+    let status = &new.status;
     let Some(old) = state.instances.get(&new.id) else {
         let message =
             format!("placed on {}: {}", host_of(state, &new.node), why_placed(state, new));
         return record(tx, about(tx, new, None, status.state.as_str(), message));
     };
-    let (from, to) = (Some(old.status.state), status.state.as_str());
-    let code = |it: &Instance| it.status.fault.as_ref().map(|fault| fault.code);
+    let from = Some(old.status.state);
+    let to = status.state.as_str();
+    let code = |instance: &Instance| instance.status.fault.as_ref().map(|fault| fault.code);
     let has_restarted = status.restarts > old.status.restarts;
     let event = if old.desired == Desired::Run && new.desired == Desired::Stop {
         about(tx, new, from, "stopping", format!("stopping: {}", why_retired(state, new)))
@@ -27,9 +29,10 @@ pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
         || has_restarted
         || (code(new).is_some() && code(new) != code(old))
     {
-        let mut message = match has_restarted {
-            true => format!("{to} (restart {})", status.restarts),
-            false => to.to_owned(),
+        let mut message = if has_restarted {
+            format!("{to} (restart {})", status.restarts)
+        } else {
+            to.to_owned()
         };
         // A start keeps the fault of the attempt before it.
         if status.state == InstanceState::Starting && status.fault.is_some() {
@@ -85,18 +88,20 @@ fn about(
         replica: Some(instance.id.replica.clone()),
         instance: Some(instance.id.clone()),
         host: Some(host_of(tx.state, &instance.node).as_str().into()),
-        from: from.map(|it| it.as_str().to_owned()),
+        from: from.map(|state| state.as_str().to_owned()),
         ..event(tx, EventType::Replica, to, message)
     }
 }
 
 fn why_placed(state: &State, new: &Instance) -> String {
-    let past = state.replicas.get(&new.id.replica).into_iter().flat_map(|it| &it.past);
+    let past = state.replicas.get(&new.id.replica).into_iter().flat_map(|replica| &replica.past);
     let earlier = state.instances_of(&new.id.replica).map(AsRef::as_ref).chain(past);
     // A successor that was given up is not the one to be replaced.
-    let is_wanted =
-        |it: &Instance| it.desired == Desired::Run && state.instances.contains_key(&it.id);
-    let Some(old) = earlier.max_by_key(|it| (is_wanted(it), it.id.generation)) else {
+    let is_wanted = |instance: &Instance| {
+        instance.desired == Desired::Run && state.instances.contains_key(&instance.id)
+    };
+    let Some(old) = earlier.max_by_key(|instance| (is_wanted(instance), instance.id.generation))
+    else {
         return "new replica".to_owned();
     };
     if old.spec_hash != new.spec_hash {
@@ -110,8 +115,11 @@ fn why_retired(state: &State, instance: &Instance) -> String {
     if let Some(cause) = state.stop_cause(instance) {
         return cause.message.clone();
     }
-    let (name, service) = (&instance.deployment, &instance.service);
-    let Some(deployment) = state.deployments.get(name).filter(|it| it.deleting.is_none()) else {
+    let name = &instance.deployment;
+    let service = &instance.service;
+    let Some(deployment) =
+        state.deployments.get(name).filter(|deployment| deployment.deleting.is_none())
+    else {
         return "the deployment is deleted".to_owned();
     };
     let Some((_, spec)) = state.current_specs_of(instance) else {
@@ -123,18 +131,23 @@ fn why_retired(state: &State, instance: &Instance) -> String {
     if target_hash(state, name, service) != Some(instance.spec_hash.as_str()) {
         return format!("update to revision {}", deployment.revision);
     }
-    let is_restarted = |it: &Replica| it.restart_nonce > instance.restart_nonce;
+    let is_restarted = |replica: &Replica| replica.restart_nonce > instance.restart_nonce;
     let is_surplus = || {
         let n_slots = state.replicas_of(&(name.clone(), service.clone())).count();
         n_slots > wanted_count(state, deployment, spec) as usize
     };
-    let is_superseded = state.instances_of(&instance.id.replica).any(|it| it.id > instance.id);
+    let is_superseded =
+        state.instances_of(&instance.id.replica).any(|other| other.id > instance.id);
     let has_predecessor = state
         .instances_of(&instance.id.replica)
-        .any(|it| it.id < instance.id && it.desired == Desired::Run);
+        .any(|other| other.id < instance.id && other.desired == Desired::Run);
     node_problem(state, instance).unwrap_or_else(|| {
         let reason = match instance.slot {
-            _ if state.replicas.get(&instance.id.replica).is_some_and(|it| is_restarted(it)) => {
+            _ if state
+                .replicas
+                .get(&instance.id.replica)
+                .is_some_and(|replica| is_restarted(replica)) =>
+            {
                 "restart"
             }
             _ if instance.status.fault.is_some() => "it has failed",

@@ -44,7 +44,9 @@ fn start(tx: &mut Tx<'_>, new: &NewRun) -> Result<Run, Fault> {
 }
 
 fn validate(tx: &Tx<'_>, record: &RevisionRecord, new: &NewRun) -> Result<(), Fault> {
-    let (state, spec, name) = (&*tx.state, &*record.spec, &new.service);
+    let state = &*tx.state;
+    let spec = &*record.spec;
+    let name = &new.service;
     if record.number != new.revision {
         let message = format!("deployment \"{}\" has just been changed; try again", spec.name);
         return Err(
@@ -64,7 +66,7 @@ fn validate(tx: &Tx<'_>, record: &RevisionRecord, new: &NewRun) -> Result<(), Fa
     if !tx.rights().privileged {
         state.check_unprivileged_session(spec, name, &BTreeSet::new())?;
     }
-    if let Some(node) = new.node.as_ref().filter(|it| !state.nodes.contains_key(*it)) {
+    if let Some(node) = new.node.as_ref().filter(|node| !state.nodes.contains_key(*node)) {
         return Err(unknown_node(node));
     }
     state.check_second_server(spec, service, &new.options, false)?;
@@ -81,12 +83,12 @@ fn cancel(tx: &mut Tx<'_>, id: &RunId) -> Result<Reply, Fault> {
 }
 
 fn pause(tx: &mut Tx<'_>, keys: &[ScheduleKey], paused: bool) -> Result<Reply, Fault> {
-    if let Some(key) = keys.iter().find(|it| !tx.state.schedules.contains_key(*it)) {
+    if let Some(key) = keys.iter().find(|key| !tx.state.schedules.contains_key(*key)) {
         return Err(not_found("schedule", key));
     }
     for key in keys {
-        let old = tx.state.schedules.get(key).filter(|it| it.paused != paused);
-        let Some(old) = old.map(|it| ScheduleRecord::clone(it)) else { continue };
+        let old = tx.state.schedules.get(key).filter(|schedule| schedule.paused != paused);
+        let Some(old) = old.map(|schedule| ScheduleRecord::clone(schedule)) else { continue };
         let since = if paused { old.done_until } else { tx.now };
         schedules::advance(tx, ScheduleRecord { paused, ..old }, since);
         schedules::miss_suspended(tx, &key.deployment);

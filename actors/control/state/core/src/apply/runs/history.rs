@@ -15,8 +15,8 @@ const FORMER_KEPT: usize = 100;
 
 /// Keeps `job.history` ended runs of each schedule of a service, and as many of its other runs.
 pub(super) fn prune(tx: &mut Tx<'_>, key: &ServiceKey) {
-    let service = tx.state.current(&key.0).and_then(|it| it.spec.runnable(key.1.as_str()));
-    let history = service.and_then(|it| it.job).unwrap_or_default().history as usize;
+    let service = tx.state.current(&key.0).and_then(|record| record.spec.runnable(key.1.as_str()));
+    let history = service.and_then(|service| service.job).unwrap_or_default().history as usize;
     let before = tx.state.clone();
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for run in before.runs_of(key) {
@@ -24,7 +24,7 @@ pub(super) fn prune(tx: &mut Tx<'_>, key: &ServiceKey) {
     }
     for runs in groups.into_values() {
         // Clients read the result of the newest run, and two skips in a row are a problem.
-        let is_skipping = runs.last().is_some_and(|it| it.state == RunState::Skipped);
+        let is_skipping = runs.last().is_some_and(|run| run.state == RunState::Skipped);
         keep_newest(tx, runs, history.max(1 + usize::from(is_skipping)));
     }
     // The run may have been the last user of its revision.
@@ -36,7 +36,7 @@ pub(super) fn prune_former(tx: &mut Tx<'_>, name: &DeploymentName) {
     let before = tx.state.clone();
     let Some(current) = before.current(name) else { return };
     let is_former = |run: &&Arc<Run>| match current.spec.runnable(run.service.as_str()) {
-        Some(service) => run.schedule_name().is_some_and(|it| service.schedule(it).is_none()),
+        Some(service) => run.schedule_name().is_some_and(|name| service.schedule(name).is_none()),
         None => true,
     };
     let services = services_with_runs(tx, name);
@@ -47,12 +47,15 @@ pub(super) fn prune_former(tx: &mut Tx<'_>, name: &DeploymentName) {
 /// Removes the ended runs beyond the `limit` that ended last, except the newest failed one and
 /// those whose container still exists.
 fn keep_newest(tx: &mut Tx<'_>, mut runs: Vec<&Arc<Run>>, limit: usize) {
-    runs.retain(|it| it.state.has_ended());
-    runs.sort_by_key(|it| Reverse((it.finished_at, it.number)));
-    let failed = runs.iter().find(|it| it.state == RunState::Failed).map(|it| it.number);
-    for run in runs.into_iter().skip(limit).filter(|it| Some(it.number) != failed) {
+    runs.retain(|run| run.state.has_ended());
+    runs.sort_by_key(|run| Reverse((run.finished_at, run.number)));
+    let failed = runs.iter().find(|run| run.state == RunState::Failed).map(|run| run.number);
+    for run in runs.into_iter().skip(limit).filter(|run| Some(run.number) != failed) {
         let instance = run.instance.as_ref().and_then(|id| tx.state.instances.get(id));
-        if instance.and_then(|it| tx.state.run_of(it)).is_none_or(|own| own.id != run.id) {
+        if instance
+            .and_then(|instance| tx.state.run_of(instance))
+            .is_none_or(|own| own.id != run.id)
+        {
             tx.state.take::<Run>(&run.id);
         }
     }

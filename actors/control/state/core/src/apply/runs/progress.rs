@@ -14,8 +14,8 @@ pub(in crate::apply) fn follow(tx: &mut Tx<'_>, instance: &mut Instance) {
     if tx.state.feature_level() < level::JOBS {
         return;
     }
-    let active = tx.state.run_of(instance).filter(|it| !it.state.has_ended());
-    let active = active.map(|it| Run::clone(it));
+    let active = tx.state.run_of(instance).filter(|run| !run.state.has_ended());
+    let active = active.map(|run| Run::clone(run));
     let Some(mut run) = active.or_else(|| record_job(tx, instance)) else { return };
     let status = &instance.status;
     record_start(tx, &mut run, instance);
@@ -62,8 +62,8 @@ pub(in crate::apply) fn follow_all(tx: &mut Tx<'_>) {
 /// Records the instances that a new revision has turned into jobs without replacing them.
 pub(in crate::apply) fn follow_new_jobs(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = tx.state.clone();
-    let jobs = state.instances_in(name).filter(|it| state.job_of(it).is_some());
-    for instance in jobs.filter(|it| state.run_of(it).is_none()) {
+    let jobs = state.instances_in(name).filter(|instance| state.job_of(instance).is_some());
+    for instance in jobs.filter(|instance| state.run_of(instance).is_none()) {
         follow(tx, &mut Instance::clone(instance));
     }
 }
@@ -92,8 +92,8 @@ fn record_job(tx: &mut Tx<'_>, instance: &Instance) -> Option<Run> {
 /// Ends the runs of an instance that has left the state: its own, and the commands in it.
 pub(in crate::apply) fn instance_ended(tx: &mut Tx<'_>, instance: &Instance) {
     let active = tx.state.active_runs_of(&instance.deployment);
-    let runs = active.filter(|it| it.instance.as_ref() == Some(&instance.id));
-    for mut run in runs.map(|it| Run::clone(it)).collect::<Vec<_>>() {
+    let runs = active.filter(|run| run.instance.as_ref() == Some(&instance.id));
+    for mut run in runs.map(|run| Run::clone(run)).collect::<Vec<_>>() {
         if !run.in_replica {
             // The last report may be the first that has the start.
             record_start(tx, &mut run, instance);
@@ -103,7 +103,7 @@ pub(in crate::apply) fn instance_ended(tx: &mut Tx<'_>, instance: &Instance) {
         if instance.status.state != InstanceState::Stopped && may_have_started {
             end_lost(tx, run);
         } else {
-            run.exit_code = instance.status.exit_code.filter(|_| !run.in_replica);
+            run.exit_code = if run.in_replica { None } else { instance.status.exit_code };
             let fault = Fault::new(ErrorCode::Stopped, stop_reason(tx, &run, instance));
             end(tx, run, RunState::Failed, Some(fault));
         }
@@ -127,7 +127,7 @@ pub(in crate::apply) fn report_exec(
     }
     match report {
         ExecReport::Created { exec_id } => {
-            if run.state.has_ended() || run.exec_id.as_ref().is_some_and(|it| it != exec_id) {
+            if run.state.has_ended() || run.exec_id.as_ref().is_some_and(|known| known != exec_id) {
                 return Err(Fault::new(ErrorCode::Conflict, format!("{id} must not start again")));
             }
             (run.state, run.attempts, run.exec_id) = (RunState::Running, 1, Some(exec_id.clone()));
@@ -141,10 +141,11 @@ pub(in crate::apply) fn report_exec(
                 None if run.exec_id.is_some() => RunState::Unknown,
                 Some(_) | None => RunState::Failed,
             };
-            let mut fault = fault.clone().or_else(|| exit_code.filter(|it| *it != 0).map(exited));
+            let mut fault =
+                fault.clone().or_else(|| exit_code.filter(|code| *code != 0).map(exited));
             let replica = run.instance.as_ref().and_then(|id| tx.state.instances.get(id));
             if let Some(fault) = &mut fault
-                && let Some(replica) = replica.filter(|it| it.desired == Desired::Stop)
+                && let Some(replica) = replica.filter(|replica| replica.desired == Desired::Stop)
             {
                 fault.message = format!("{}; {}", fault.message, stop_reason(tx, &run, replica));
             }
@@ -156,15 +157,19 @@ pub(in crate::apply) fn report_exec(
 
 /// Explains the end of a run that nobody has canceled, but whose instance is stopped.
 fn stop_reason(tx: &Tx<'_>, run: &Run, instance: &Instance) -> String {
-    match tx.state.nodes.get(&instance.node).filter(|it| it.drain == Some(Drain::Stop)) {
-        Some(node) => format!("{} is drained by force", node.name),
-        None if run.in_replica => "its replica was replaced or stopped".to_owned(),
-        None => match instance.status.exit_code.filter(|_| instance.status.restarts > 0) {
-            Some(code) => {
-                format!("it was stopped after {} attempts, the last with code {code}", run.attempts)
-            }
-            None => "its container was stopped".to_owned(),
-        },
+    if let Some(node) = tx.state.nodes.get(&instance.node)
+        && node.drain == Some(Drain::Stop)
+    {
+        return format!("{} is drained by force", node.name);
+    }
+    if run.in_replica {
+        return "its replica was replaced or stopped".to_owned();
+    }
+    match instance.status.exit_code {
+        Some(code) if instance.status.restarts > 0 => {
+            format!("it was stopped after {} attempts, the last with code {code}", run.attempts)
+        }
+        _ => "its container was stopped".to_owned(),
     }
 }
 

@@ -22,29 +22,39 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
     let Some((deployment, current)) = before.deployments.get(name).zip(before.current(name)) else {
         return;
     };
-    for gone in before.schedules_of(name).filter(|it| before.schedule_spec(&it.key).is_none()) {
+    for gone in
+        before.schedules_of(name).filter(|schedule| before.schedule_spec(&schedule.key).is_none())
+    {
         tx.state.take::<ScheduleRecord>(&gone.key);
     }
-    let previous = deployment.previous.and_then(|it| before.revision(name, it));
+    let previous = deployment.previous.and_then(|number| before.revision(name, number));
     for (service, spec) in &current.spec.services {
         let stopped = deployment.stopped.contains(service);
         for schedule in &spec.schedules {
-            let (deployment, service) = (name.clone(), service.clone());
+            let deployment = name.clone();
+            let service = service.clone();
             let key = ScheduleKey { deployment, service, name: schedule.name.clone() };
-            let is_unchanged = previous.and_then(|it| declared(it, &key)).is_some_and(|it| {
-                (&it.expression, &it.timezone) == (&schedule.expression, &schedule.timezone)
-            });
-            let old = before.schedules.get(&key).map_or_else(
-                || {
-                    let (done_until, started) = (tx.now, BTreeSet::new());
-                    ScheduleRecord { key: key.clone(), paused: false, stopped, done_until, started }
+            let is_unchanged =
+                previous.and_then(|record| declared(record, &key)).is_some_and(|earlier| {
+                    (&earlier.expression, &earlier.timezone)
+                        == (&schedule.expression, &schedule.timezone)
+                });
+            let old = match before.schedules.get(&key) {
+                Some(record) => ScheduleRecord::clone(record),
+                None => ScheduleRecord {
+                    key,
+                    paused: false,
+                    stopped,
+                    done_until: tx.now,
+                    started: BTreeSet::new(),
                 },
-                |it| ScheduleRecord::clone(it),
-            );
-            let since = match (old.stopped && !stopped, is_unchanged) {
-                (true, _) => tx.now,
-                (false, false) => current.applied_at,
-                (false, true) => old.done_until,
+            };
+            let since = if old.stopped && !stopped {
+                tx.now
+            } else if is_unchanged {
+                old.done_until
+            } else {
+                current.applied_at
             };
             advance(tx, ScheduleRecord { stopped, ..old }, since);
         }
@@ -53,7 +63,9 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
     follow_revision(tx, current);
     for run in tx.state.clone().active_runs_of(name) {
         let was_started = run.schedule().and_then(|key| before.schedules.get(&key));
-        if was_started.is_some_and(|it| !it.stopped) && deployment.stopped.contains(&run.service) {
+        if was_started.is_some_and(|schedule| !schedule.stopped)
+            && deployment.stopped.contains(&run.service)
+        {
             stop(tx, run, Fault::new(ErrorCode::RunCanceled, "its service was stopped"));
         }
     }
@@ -63,9 +75,9 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
 /// Ends the runs that wait for a node although their schedule is paused, stopped or removed.
 pub(super) fn miss_suspended(tx: &mut Tx<'_>, name: &DeploymentName) {
     let before = tx.state.clone();
-    for run in before.active_runs_of(name).filter(|it| it.instance.is_none()) {
+    for run in before.active_runs_of(name).filter(|run| run.instance.is_none()) {
         let schedule = run.schedule().and_then(|key| before.schedules.get(&key));
-        let is_suspended = schedule.is_none_or(|it| it.paused || it.stopped);
+        let is_suspended = schedule.is_none_or(|schedule| schedule.paused || schedule.stopped);
         if is_suspended && matches!(run.trigger, Trigger::Schedule { time: Some(_), .. }) {
             let message = "its schedule was paused, stopped or removed before it could start";
             stop(tx, run, Fault::new(ErrorCode::RunMissed, message));
@@ -114,7 +126,7 @@ fn declared<'a>(record: &'a RevisionRecord, key: &ScheduleKey) -> Option<&'a Sch
 pub(super) fn advance(tx: &mut Tx<'_>, mut record: ScheduleRecord, time: WallMs) {
     record.done_until = record.done_until.max(time);
     let done = record.started.range(..=record.done_until).rev().take(STARTS_KEPT);
-    let later = record.started.iter().filter(|it| **it > record.done_until).take(STARTS_KEPT);
+    let later = record.started.iter().filter(|time| **time > record.done_until).take(STARTS_KEPT);
     record.started = done.chain(later).copied().collect();
     let deployment = record.key.deployment.clone();
     if tx.state.put(record) {
@@ -165,15 +177,17 @@ pub(super) fn run_now(tx: &mut Tx<'_>, key: &ScheduleKey) -> Result<Run, Fault> 
 /// Returns the current revision, if it has the schedule.
 fn revision_of(tx: &Tx<'_>, key: &ScheduleKey) -> Result<Arc<RevisionRecord>, Fault> {
     tx.live_deployment(&key.deployment)?;
-    let current = tx.state.current(&key.deployment).filter(|it| declared(it, key).is_some());
+    let current =
+        tx.state.current(&key.deployment).filter(|record| declared(record, key).is_some());
     current.cloned().ok_or_else(|| not_found("schedule", key))
 }
 
 /// Applies the schedule's `concurrency` to a new run. Fails, without a change, if it is skipped.
 fn admit(tx: &mut Tx<'_>, key: &ScheduleKey) -> Result<(), Fault> {
-    let active = tx.state.runs_of_schedule(key).filter(|it| !it.state.has_ended());
+    let active = tx.state.runs_of_schedule(key).filter(|run| !run.state.has_ended());
     let active: Vec<Arc<Run>> = active.cloned().collect();
-    let concurrency = tx.state.schedule_spec(key).map(|it| it.concurrency).unwrap_or_default();
+    let concurrency =
+        tx.state.schedule_spec(key).map(|schedule| schedule.concurrency).unwrap_or_default();
     let replaced = replaced_runs(concurrency, &active)?;
     check_room(tx, &(key.deployment.clone(), key.service.clone()))?;
     for run in replaced {
@@ -217,7 +231,7 @@ fn scheduled_run(
 /// log may have started them.
 pub(in crate::apply) fn forget_due(tx: &mut Tx<'_>) {
     skip_to_now(tx);
-    for run in tx.state.clone().active_runs().filter(|it| it.instance.is_none()) {
+    for run in tx.state.clone().active_runs().filter(|run| run.instance.is_none()) {
         let fault =
             Fault::new(ErrorCode::RunMissed, "it was waiting when the cluster was recovered");
         end(tx, Run::clone(run), RunState::Missed, Some(fault));
@@ -234,7 +248,7 @@ pub(in crate::apply) fn skip_to_now(tx: &mut Tx<'_>) {
 /// Makes the times after `to` due again, except those that were started.
 pub(in crate::apply) fn set_back(tx: &mut Tx<'_>, to: WallMs) {
     let before = tx.state.clone();
-    for record in before.schedules.values().filter(|it| it.done_until > to) {
+    for record in before.schedules.values().filter(|record| record.done_until > to) {
         let mut record = ScheduleRecord { done_until: to, ..ScheduleRecord::clone(record) };
         for run in before.runs_of_schedule(&record.key) {
             if let Trigger::Schedule { time: Some(time), .. } = run.trigger

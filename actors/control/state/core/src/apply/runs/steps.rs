@@ -26,9 +26,10 @@ pub(in crate::apply) fn step(tx: &mut Tx<'_>, step: &RunStep) -> Result<(), Faul
             store(tx, Run { fault: Some(reason.clone()), ..waiting(tx, run)? });
         }
         RunStep::Abort { run: id, cause } => {
-            let is_late = |it: &Run| !tx.state.may_have_started(it) && it.start_by < Some(tx.now);
-            let run = tx.state.runs.get(id).filter(|it| {
-                !it.state.has_ended() && (cause.code != ErrorCode::RunMissed || is_late(it))
+            let is_late =
+                |run: &Run| !tx.state.may_have_started(run) && run.start_by < Some(tx.now);
+            let run = tx.state.runs.get(id).filter(|run| {
+                !run.state.has_ended() && (cause.code != ErrorCode::RunMissed || is_late(run))
             });
             let run = run.cloned().ok_or_else(|| stale(format!("{id} has started or ended")))?;
             stop(tx, &run, cause.clone());
@@ -39,14 +40,14 @@ pub(in crate::apply) fn step(tx: &mut Tx<'_>, step: &RunStep) -> Result<(), Faul
 
 /// Returns a run that waits for a node.
 fn waiting(tx: &Tx<'_>, id: &RunId) -> Result<Run, Fault> {
-    let run = tx.state.runs.get(id).filter(|it| !it.state.has_ended() && it.instance.is_none());
-    run.map(|it| Run::clone(it)).ok_or_else(|| stale(format!("{id} does not wait for a node")))
+    let run = tx.state.runs.get(id).filter(|run| !run.state.has_ended() && run.instance.is_none());
+    run.map(|run| Run::clone(run)).ok_or_else(|| stale(format!("{id} does not wait for a node")))
 }
 
 fn place(tx: &mut Tx<'_>, run: Run, node: &NodeId, slot: &Slot) -> Result<(), Fault> {
     tx.live_deployment(&run.deployment)?;
     let member = tx.state.nodes.get(node).cloned().ok_or_else(|| not_found("node", node))?;
-    let is_allowed = !run.in_replica && run.node.as_ref().is_none_or(|it| it == node);
+    let is_allowed = !run.in_replica && run.node.as_ref().is_none_or(|chosen| chosen == node);
     if member.status != NodeStatus::Ready || !member.schedulable || !is_allowed {
         return Err(stale(format!("node {} cannot take {}", member.name, run.id)));
     }
@@ -92,21 +93,23 @@ fn place(tx: &mut Tx<'_>, run: Run, node: &NodeId, slot: &Slot) -> Result<(), Fa
 }
 
 fn assign(tx: &mut Tx<'_>, run: Run, id: &InstanceId) -> Result<(), Fault> {
-    let is_ready_replica = |it: &&Arc<Instance>| {
-        (&it.deployment, &it.service) == (&run.deployment, &run.service)
-            && it.run.is_none()
-            && it.desired == Desired::Run
-            && it.status.state.is_ready()
+    let is_ready_replica = |instance: &Arc<Instance>| {
+        (&instance.deployment, &instance.service) == (&run.deployment, &run.service)
+            && instance.run.is_none()
+            && instance.desired == Desired::Run
+            && instance.status.state.is_ready()
     };
-    let instance = tx.state.instances.get(id).filter(is_ready_replica).filter(|_| run.in_replica);
-    let instance =
-        instance.cloned().ok_or_else(|| stale(format!("{id} cannot take {}", run.id)))?;
+    let instance = match tx.state.instances.get(id) {
+        Some(instance) if run.in_replica && is_ready_replica(instance) => instance.clone(),
+        _ => return Err(stale(format!("{id} cannot take {}", run.id))),
+    };
     store_placed(tx, Run { image: instance.image.clone(), ..run }, &instance);
     Ok(())
 }
 
 fn store_placed(tx: &mut Tx<'_>, run: Run, instance: &Instance) {
     let host = Some(host_of(tx.state, &instance.node).as_str().into());
-    let (node, instance) = (Some(instance.node.clone()), Some(instance.id.clone()));
+    let node = Some(instance.node.clone());
+    let instance = Some(instance.id.clone());
     store(tx, Run { node, host, instance, fault: None, ..run });
 }

@@ -33,13 +33,15 @@ pub(super) fn reach(state: &State, spec: &DeploymentSpec) -> BTreeSet<ReachItem>
     } = spec;
     let neighbours = Neighbours::of(state, &spec.name);
     let mut walk = Walk { state, spec, neighbours, found: BTreeSet::new() };
-    services.values().for_each(|it| walk.service(it));
+    services.values().for_each(|service| walk.service(service));
     // These only ever run without their names and ports.
-    disabled.values().for_each(|it| walk.container(&it.for_run(&RunOptions::default()).container));
-    networks.iter().for_each(|(key, it)| walk.network(key, it));
-    volumes.iter().for_each(|(key, it)| walk.volume(key, it));
-    routes.iter().for_each(|it| walk.route(it));
-    acme_dns.iter().for_each(|(key, it)| walk.dns_provider(key, it));
+    disabled
+        .values()
+        .for_each(|service| walk.container(&service.for_run(&RunOptions::default()).container));
+    networks.iter().for_each(|(key, network)| walk.network(key, network));
+    volumes.iter().for_each(|(key, volume)| walk.volume(key, volume));
+    routes.iter().for_each(|route| walk.route(route));
+    acme_dns.iter().for_each(|(key, provider)| walk.dns_provider(key, provider));
     walk.found
 }
 
@@ -79,7 +81,7 @@ impl Walk<'_> {
             capture: _,
             backup,
         } = service;
-        self.found.extend(backup.iter().map(|it| ReachItem::backup_target(&it.to)));
+        self.found.extend(backup.iter().map(|backup| ReachItem::backup_target(&backup.to)));
         let replicas = format!("{}-{name}", self.spec.name);
         if self.neighbours.has_prefix_of(&replicas) {
             self.found.insert(ReachItem::new("replica name", replicas));
@@ -88,7 +90,7 @@ impl Walk<'_> {
             self.dns_name(&scope, name.as_str());
         }
         self.container(container);
-        ports.iter().for_each(|it| self.port(it));
+        ports.iter().for_each(|port| self.port(port));
     }
 
     fn container(&mut self, container: &ContainerSpec) {
@@ -107,10 +109,12 @@ impl Walk<'_> {
         match network_mode {
             // The compiler accepts only a service of this deployment, as for `volumes_from`.
             NetworkMode::Service(_) | NetworkMode::None | NetworkMode::Host => {}
-            NetworkMode::Networks => networks.iter().for_each(|it| self.attachment(it)),
+            NetworkMode::Networks => {
+                networks.iter().for_each(|attachment| self.attachment(attachment))
+            }
         }
-        mounts.iter().for_each(|it| self.mount(it));
-        files.iter().for_each(|it| self.file(it));
+        mounts.iter().for_each(|mount| self.mount(mount));
+        files.iter().for_each(|file| self.file(file));
     }
 
     fn attachment(&mut self, attachment: &NetworkAttachment) {
@@ -128,9 +132,12 @@ impl Walk<'_> {
 
     /// Adds a name that would answer for another deployment's service, or for a public host.
     fn dns_name(&mut self, scope: &Scope, name: &str) {
-        let own =
-            self.spec.networks.get(scope.key()).filter(|_| scope.deployment == self.spec.name);
-        let is_shared = own.map_or(scope.deployment != self.spec.name, |it| !it.shared.is_nobody());
+        let is_shared = scope.deployment != self.spec.name
+            || self
+                .spec
+                .networks
+                .get(scope.key())
+                .is_some_and(|network| !network.shared.is_nobody());
         if is_shared && (name.contains('.') || self.neighbours.resolve(scope, name)) {
             self.found.insert(ReachItem::new("DNS name", format!("{name} in {scope}")));
         }
@@ -158,7 +165,8 @@ impl Walk<'_> {
     fn host_path(&mut self, path: &str, read_only: bool) {
         // Many deployments read the host's time zone and certificates.
         let path = name::normalise_path(path);
-        let is_system_file = read_only && ["/etc/", "/usr/"].iter().any(|it| path.starts_with(it));
+        let is_system_file =
+            read_only && ["/etc/", "/usr/"].iter().any(|prefix| path.starts_with(prefix));
         if !is_system_file && self.neighbours.use_path(&path) {
             self.found.insert(ReachItem::new("host path", path));
         }
@@ -175,7 +183,7 @@ impl Walk<'_> {
         let is_version_of = |deployment| {
             let found =
                 self.state.objects.get(&ObjectKey { kind: *kind, name: name.clone(), deployment });
-            found.is_some_and(|it| it.version_of(content) != Object::UNKNOWN_VERSION)
+            found.is_some_and(|object| object.version_of(content) != Object::UNKNOWN_VERSION)
         };
         if *external && !is_version_of(Some(self.spec.name.clone())) {
             let unknown_version = (!is_version_of(None)).then_some(content);
@@ -195,8 +203,8 @@ impl Walk<'_> {
             options: _,
         } = port;
         let Some(number) = published else { return };
-        let address = host_ip.filter(|it| !it.is_unspecified());
-        let address = address.map(|it| format!("{it}:")).unwrap_or_default();
+        let address = host_ip.filter(|address| !address.is_unspecified());
+        let address = address.map(|address| format!("{address}:")).unwrap_or_default();
         let protocol = match protocol {
             Protocol::Tcp => "tcp",
             Protocol::Udp => "udp",
@@ -236,8 +244,8 @@ impl Walk<'_> {
         if !is_own {
             self.found.insert(ReachItem::new("volume", name).with(&(external, per_replica)));
         }
-        if let Some(path) =
-            bound_device(option("o"), option("device")).filter(|_| driver == "local")
+        if driver == "local"
+            && let Some(path) = bound_device(option("o"), option("device"))
         {
             self.host_path(path, false);
         }
@@ -255,7 +263,7 @@ impl Walk<'_> {
             self.found.insert(if options.matches_exactly { item.with(&"exact") } else { item });
         }
         if let Some(auth) = &options.forward_auth
-            && let Some(owner) = auth.deployment.as_ref().filter(|it| **it != self.spec.name)
+            && let Some(owner) = auth.deployment.as_ref().filter(|owner| **owner != self.spec.name)
         {
             let item = ReachItem::auth_service(owner, &auth.service);
             // The copied headers may hold the users' tokens.
