@@ -88,6 +88,9 @@ pub(crate) fn linked_nodes(
     if group.len() < 2 {
         return None;
     }
+    if let Some(node) = restored_node(state, cluster, &service.key) {
+        return Some(BTreeSet::from([node]));
+    }
     let mut used: BTreeSet<NodeIndex> = BTreeSet::new();
     for member in &group {
         let key = (spec.name.clone(), member.name.clone());
@@ -107,6 +110,16 @@ pub(crate) fn linked_nodes(
             && group.iter().all(|member| filter::check_constraints(node, member).is_none())
     });
     if used.is_empty() { None } else { Some(used) }
+}
+
+/// Returns the node to which a switch has moved a service. One that only reads the data has no other
+/// tie to it while the writers are stopped.
+fn restored_node(
+    state: &State,
+    cluster: &ClusterCapacity<'_>,
+    service: &ServiceKey,
+) -> Option<NodeIndex> {
+    state.replicas_of(service).find_map(|replica| cluster.index_of(replica.restored_on.as_ref()?))
 }
 
 /// Returns the name of the container whose data the instance waits for.

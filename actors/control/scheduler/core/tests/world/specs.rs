@@ -52,7 +52,11 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "joins" => service.container.network_mode = NetworkMode::Service(ServiceName::new(value)),
         "port" => service.ports.push(port(value.parse().expect("a port"), PortMode::Host)),
         "volume" => mount(deployment, service, value),
+        "device" => mount_device(deployment, service, value),
         "bind" => bind(service, value),
+        "reads" => {
+            service.container.mounts.push(Mount { read_only: true, ..fixtures::bind(value) })
+        }
         "file" => service.container.files.push(fixtures::project_file("users.txt", value)),
         "secret" => service.container.files.push(secret(value)),
         "recreate" => {
@@ -188,6 +192,17 @@ fn mount(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str) 
     service.update.order = UpdateOrder::StopFirst;
     service.update.max_unavailable = 1;
     service.rollback.order = UpdateOrder::StopFirst;
+}
+
+/// `device=cache:tmpfs`, or `device=logs:/data/logs` for a volume that binds a directory.
+fn mount_device(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, value: &str) {
+    let (key, device) = value.split_once(':').expect("key:device");
+    mount(deployment, service, key);
+    let kind = if device == "tmpfs" { ("type", "tmpfs") } else { ("o", "bind") };
+    let options = &mut deployment.volumes.get_mut(key).expect("a volume").driver_opts;
+    for (option, value) in [kind, ("device", device)] {
+        options.insert(option.to_owned(), value.to_owned());
+    }
 }
 
 fn secret(name: &str) -> FileMount {
