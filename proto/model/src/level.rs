@@ -177,6 +177,9 @@ pub const RESTORE_OPTIONS: u32 = 7;
 /// Enables [`crate::entity::VolumeCopy::unsaved`] and [`crate::entity::VolumeCopy::is_expired`].
 pub const UNSAVED_DATA: u32 = 7;
 
+/// A switch moves the records of all local volumes that its slots mount, or is refused.
+pub const FOLLOWING_VOLUMES: u32 = 7;
+
 /// Backups of volumes have `trusted.*` attributes, which the agent of 0.6.0 could not restore.
 pub const TRUSTED_ATTRIBUTES: u32 = 7;
 

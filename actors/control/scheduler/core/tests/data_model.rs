@@ -65,13 +65,6 @@ fn backed_up_singles(services: &[Service]) -> World {
     world
 }
 
-/// Returns true if a local volume has a device. A switch moves the record of such a volume only if it
-/// is a part of its own. Otherwise the record stays on the old node, and the slot waits.
-fn has_volume_with_device(state: &State) -> bool {
-    let spec = &state.current(&shop()).unwrap().spec;
-    spec.mounted_volumes().any(|volume| volume.is_node_local() && volume.has_device())
-}
-
 /// Restores each group onto a host, unless that is refused.
 fn restore_all(world: &mut World, host: &str) {
     for group in world.state.groups_of(&shop()) {
@@ -140,7 +133,7 @@ proptest! {
         restored_on in prop::option::of(prop::sample::select(&HOSTS[..])),
     ) {
         let mut world = backed_up_singles(&services);
-        if let Some(host) = restored_on && !has_volume_with_device(&world.state) {
+        if let Some(host) = restored_on {
             restore_all(&mut world, host);
         }
         for group in world.state.groups_of(&shop()) {

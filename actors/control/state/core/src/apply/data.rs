@@ -10,17 +10,19 @@
 //! | `destinations` | which copy each part of a backup fills |
 //! | `switch_checks` | on which node a switch is allowed, and whose data it must not replace |
 //! | `switch` | the change of the primaries, and of the places of the slots |
+//! | `mounted_volumes` | which volumes follow the slots of a switch, and which forbid it |
 //! | `copies` | the removal of copies, also with their volumes and nodes |
 //! | `groups` | the records and operations of groups that another command has changed |
 //! | `reports` | which reports of a node count |
 //!
 //! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
-//! `79_unfit_switches.txt` and its `tests/data.rs`.
+//! `80_device_volumes.txt` and its `tests/data.rs`.
 
 mod backups;
 pub(super) mod copies;
 mod destinations;
 pub(super) mod groups;
+mod mounted_volumes;
 mod promotions;
 mod reports;
 mod restores;

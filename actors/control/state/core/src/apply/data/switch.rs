@@ -4,7 +4,7 @@
 //! returns removes their containers as orphans. So no instance of an older data epoch is ever in
 //! the state.
 
-use super::{advance, audit, copies, fail, groups, restores};
+use super::{advance, audit, copies, fail, groups, mounted_volumes, restores};
 use crate::apply::report::end_instance;
 use crate::apply::restart::{request_replacement, resume};
 use crate::apply::schedule::stale;
@@ -15,7 +15,7 @@ use crate::{State, host_of};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{
     AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, GroupRecord, Instance,
-    InstanceState, Part, PartKind, Replica, Role, Slot, Unsaved, Volume, VolumeCopy,
+    InstanceState, Part, PartKind, Replica, Role, Unsaved, Volume, VolumeCopy,
 };
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
@@ -41,6 +41,7 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
     let epoch = raise_epoch(tx, group, operation);
     swap_roles(tx, group, operation, epoch);
     move_volumes(tx, group, &operation.replaced_names(), node);
+    mounted_volumes::follow(tx, &before, group, &operation.replaced_names(), node);
     move_slots(tx, &before, group, node);
     let mut switched = operation.clone();
     // An overwrite leaves no data to go back to, so its failure must lock the services.
@@ -272,13 +273,7 @@ fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &No
 fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId) {
     let name = &group.key.deployment;
     let old = group.node.as_ref().unwrap_or(node);
-    for (service, slot) in before.group_slots(group) {
-        let home = before.home_of(name, &service.name, &slot);
-        // Any other slot was locked only because it has no node, and may get one of its own.
-        let is_bound = slot == group.key.slot || home.is_some() && home == group.node.as_ref();
-        if !is_bound || matches!(slot, Slot::Node(_)) {
-            continue;
-        }
+    for (service, slot) in mounted_volumes::moving_slots(before, group) {
         let last = before.last_instance(name, &service.name, &slot);
         for directory in before.directories_on(node, name, service, &slot, last) {
             directories::give_up(tx, &directory.path, old);

@@ -2,6 +2,7 @@
 //! nothing away from others. The start, the node's `Filled` and the switch each repeat this.
 
 use super::destinations::Destination;
+use super::mounted_volumes;
 use crate::apply::node::unknown_node;
 use crate::query::{DataGroup, Obstacle};
 use crate::{State, assess_instance, host_of};
@@ -38,7 +39,8 @@ pub(super) fn check(
         switch.check_no_other_switch(destination)?;
     }
     switch.check_singletons()?;
-    switch.check_nothing_left_behind()
+    switch.check_nothing_left_behind()?;
+    switch.check_no_volume_left_behind()
 }
 
 /// A switch that is yet to be made.
@@ -162,6 +164,15 @@ impl Switch<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Rejects a move of a slot away from a volume whose files the switch does not bring.
+    fn check_no_volume_left_behind(&self) -> Result<(), Fault> {
+        let replaced = Vec::from_iter(self.destinations.iter().map(|to| to.name.as_str()));
+        match mounted_volumes::left_behind(self.state, self.group, &replaced, &self.node.id) {
+            Some(volume) => Err(self.left_behind(&volume.node, &volume.name)),
+            None => Ok(()),
+        }
     }
 
     /// Returns true for the node that gets the data, and the one that loses it.
