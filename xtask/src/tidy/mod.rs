@@ -5,6 +5,7 @@ mod layers;
 mod links;
 mod logs;
 mod manifests;
+mod plain;
 mod sources;
 mod spawns;
 
@@ -17,7 +18,7 @@ use argh::FromArgs;
 
 use crate::workspace::{metadata, root, source_files};
 
-/// Check layering, manifests, source files, doc comments, log messages, spawns and links.
+/// Check layering, manifests, source files, plain code, doc comments, log messages, spawns and links.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "tidy")]
 pub(crate) struct Tidy {}
@@ -56,6 +57,9 @@ pub(crate) fn check() -> Result<()> {
 fn check_rust(path: &str, text: &str) -> Vec<String> {
     let checks = [sources::violations, doc_comments::violations, logs::violations];
     let mut found: Vec<_> = checks.into_iter().flat_map(|check| check(text)).collect();
+    if plain::applies_to(path) {
+        found.extend(plain::violations(text));
+    }
     if spawns::applies_to(path) {
         found.extend(spawns::violations(text));
     }
