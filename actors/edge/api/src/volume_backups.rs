@@ -67,6 +67,7 @@ impl Handle for BackUpVolumes {
 
 impl Handle for AcknowledgeBackups {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AcknowledgedView> {
+        let request = request.with_body(&self.body);
         let prepare = async {
             let state = api.read(true).await?;
             let group = groups::requested(&state, &self.name, &self.body)?;
@@ -83,7 +84,7 @@ impl Handle for AcknowledgeBackups {
             let view = AcknowledgedView { group: group.key.to_string(), shrank_from, warnings };
             Ok((command(DataChange::Acknowledge { group: group.key }), view))
         };
-        let (_, view) = api.write(&request.with_body(&self.body), prepare).await?;
+        let (_, view) = api.write(&request, prepare).await?;
         Ok(view)
     }
 }

@@ -286,7 +286,7 @@ fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_
 
 /// Returns true if the instance's node is the reason for its end.
 fn was_evicted(state: &State, instance: &Instance) -> bool {
-    if instance.status.fault.is_some() && !state.is_stranded_by_node(instance) {
+    if instance.status.fault.is_some() && !state.is_delayed_by_node(instance) {
         return false;
     }
     // It may have become ready after its eviction from an unfit node was decided.
@@ -303,7 +303,7 @@ fn must_move(state: &State, instance: &Instance) -> bool {
     // The removal of a node requests a replacement for all instances but jobs.
     let is_evicted = node.drain.is_some()
         || (node.leaving.is_some() && state.job_of(instance).is_some())
-        || state.is_stranded_by_node(instance);
+        || state.is_delayed_by_node(instance);
     // Awaited services also finish below the feature level of jobs.
     let is_awaited = || {
         state.current_specs_of(instance).is_some_and(|(spec, service)| spec.job(service).is_some())

@@ -67,7 +67,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     if !cx.state.is_finished(instance) {
         cx.node_link(&mut chain, "node", &instance.node);
     }
-    if cx.state.is_stranded_by_node(instance) {
+    if cx.state.is_delayed_by_node(instance) {
         cx.defect_link(&mut chain, "starts", &instance.node, Defect::StartsFailing);
     }
     let (shown, verdict) = assess_instance(cx.state, instance);

@@ -16,7 +16,7 @@ impl State {
 
     /// Returns true if the instance has not become ready on a node that is barred from work, so
     /// that the node is the likelier cause than the service.
-    pub fn is_stranded_by_node(&self, instance: &Instance) -> bool {
+    pub fn is_delayed_by_node(&self, instance: &Instance) -> bool {
         use InstanceState::{Pending, Pulling, Starting, Stopped};
         let status = &instance.status;
         let is_barred = |node: &Arc<Node>| self.barring_defect(node).is_some();
