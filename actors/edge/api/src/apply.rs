@@ -25,7 +25,7 @@ use crate::schedules;
 use crate::volume_backups::operations;
 use act::Staged;
 use gather::{Gatherer, Goal};
-use jaco_apply_core::{Options, Scenario, images, without_credentials};
+use jaco_apply_core::{Facts, Options, Scenario, images, without_credentials};
 use jaco_endpoints::view::{
     AppliedView, ApplyRequest, OperationView, PlanRequest, PreviewView, ProjectFiles, ResolveImage,
     Warning,
@@ -76,6 +76,7 @@ async fn apply(
         drop_guards: wanted.drop_guards,
         share_data: wanted.share_data,
         restore_from: wanted.restore_from,
+        stops_at_objection: true,
     };
     let prepare = async {
         cluster.require_majority().await?;
@@ -141,12 +142,13 @@ pub(crate) async fn pin_alone(
         DeploymentSpec { services: [(service.name.clone(), service)].into(), ..spec.clone() };
     let gatherer =
         Gatherer::new(cluster, caller, &spec.name, Goal::Act).with_project(&state, project);
-    let mut facts = gather::facts(cluster, state);
-    let pins = gatherer
-        .run(&mut facts, |facts| {
-            images::pin(facts, &caller.rights, &spec, gatherer.project(), ResolveImage::Always)
-        })
-        .await?;
+    let pin = {
+        let rights = caller.rights.clone();
+        let spec = spec.clone();
+        let project = gatherer.project().clone();
+        move |facts: &Facts| images::pin(facts, &rights, &spec, &project, ResolveImage::Always)
+    };
+    let (facts, pins) = gatherer.run(gather::facts(cluster, state), pin).await?;
     pins.check_platforms(&facts.state, &spec)?;
     warnings.extend(pins.warnings());
     act::share_images(cluster, request, &spec, &pins, warnings).await?;

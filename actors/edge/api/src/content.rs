@@ -55,11 +55,12 @@ impl Handle for CompareFiles {
         let name = DeploymentName::new(&self.name);
         let mut project = self.body;
         drop_host_claim(&request.caller.rights, &mut project);
-        let mut facts = gather::facts(&api, api.state()?);
+        let facts = gather::facts(&api, api.state()?);
         api.check_content(&facts.state, &request.caller, project.content.values().collect())?;
         let gatherer = Gatherer::new(&api, &request.caller, &name, Goal::Preview);
-        let kept =
-            gatherer.run(&mut facts, |facts| kept_files::find(facts, &name, &project)).await?;
+        let name = name.clone();
+        let (_, kept) =
+            gatherer.run(facts, move |facts| kept_files::find(facts, &name, &project)).await?;
         Ok(kept.into_keys().collect())
     }
 }

@@ -60,10 +60,12 @@ async fn decide(
     if caller.rights.deploys(&deployment) {
         files::collect_writes(api, Some(&deployment)).await;
     }
-    let mut facts = gather::facts(api, api.states.unfiltered());
-    let requester = caller.requester();
-    let decision = Gatherer::new(api, caller, &deployment, goal)
-        .run(&mut facts, |facts| rollback::decide(&requester, &deployment, wanted, facts))
-        .await?;
-    Ok((facts, decision))
+    let facts = gather::facts(api, api.states.unfiltered());
+    let decide = {
+        let requester = caller.requester();
+        let deployment = deployment.clone();
+        let wanted = wanted.clone();
+        move |facts: &Facts| rollback::decide(&requester, &deployment, &wanted, facts)
+    };
+    Ok(Gatherer::new(api, caller, &deployment, goal).run(facts, decide).await?)
 }

@@ -77,9 +77,11 @@ impl Handle for AcknowledgeBackups {
             if shrank_from.is_some() {
                 let gatherer =
                     Gatherer::new(&api, &request.caller, &group.key.deployment, Goal::Act);
-                let mut facts = gather::facts(&api, state.clone());
-                let forecast = gatherer.run(&mut facts, |facts| forecast::of_group(facts, &group));
-                warnings.extend(forecast.await?);
+                let facts = gather::facts(&api, state.clone());
+                let group = group.clone();
+                let (_, forecast) =
+                    gatherer.run(facts, move |facts| forecast::of_group(facts, &group)).await?;
+                warnings.extend(forecast);
             }
             let view = AcknowledgedView { group: group.key.to_string(), shrank_from, warnings };
             Ok((command(DataChange::Acknowledge { group: group.key }), view))

@@ -179,11 +179,15 @@ impl Watcher {
     ) -> Progress {
         let rolled_back = error.code == ErrorCode::RolledBack;
         let restored_revision = rolled_back.then_some(deployment.revision.0);
-        let warnings = if rolled_back { state.rollback_warnings(&self.name) } else { Vec::new() };
+        let warnings = if rolled_back { self.rollback_warnings(state) } else { Vec::new() };
         let revision = deployment.revision.0;
         let status = deployment_state(state, &self.name);
         let state = status.clone();
         Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
+    }
+
+    fn rollback_warnings(&self, state: &State) -> Vec<Warning> {
+        state.rollback_warnings(&self.name, &|other| self.api.states.shows(other))
     }
 
     /// Returns what a reached goal does not show: jobs that a rollback has not undone, and services
@@ -192,7 +196,7 @@ impl Watcher {
         if !matches!(self.query.goal, WaitFor::Active | WaitFor::Running | WaitFor::Healthy) {
             return Vec::new();
         }
-        let mut warnings = state.rollback_warnings(&self.name);
+        let mut warnings = self.rollback_warnings(state);
         warnings.extend(state.unawaited_notices(&self.name));
         let service = self.service.as_ref().map(ServiceName::as_str);
         warnings.retain(|warning| service.is_none() || warning.detail("service") == service);

@@ -196,8 +196,10 @@ impl Script {
             "runs" => world::runs::run(&mut self.world, &mut self.spec, rest),
             "data" => world::data::run(&mut self.world, &self.spec, rest),
             "warnings" => {
-                let all =
-                    [state.rollback_warnings(&deployment), state.unawaited_notices(&deployment)];
+                let all = [
+                    state.rollback_warnings(&deployment, &|_| true),
+                    state.unawaited_notices(&deployment),
+                ];
                 all.concat().iter().map(|warning| warning.message.clone() + "\n").collect()
             }
             "failure" => {

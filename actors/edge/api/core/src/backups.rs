@@ -43,6 +43,7 @@ pub(crate) fn decide_new_groups(
 ) -> Result<Vec<NewRestore>, Undecided> {
     if request.project.volumes != Some(VolumeChoice::New) {
         unused_backups::check(request, facts, command, findings)?;
+        findings.stop_if_opposed(&request.options)?;
     }
     let Some(target) = &request.options.restore_from else { return Ok(Vec::new()) };
     first_restores::select(&request.requester.rights, facts, command, target, findings)

@@ -41,6 +41,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     dns_provider::resolve(&mut spec, &facts.dns_providers)?;
     files::pin(state, &mut spec, project)?;
     compare_routes(request, state, &spec, &mut findings)?;
+    findings.stop_if_opposed(options)?;
     proxies::keep(state, &mut spec);
     kept_files::keep(facts, &mut spec, project)?;
     disabled::drop_refused(&mut spec, &mut findings, &|spec| state.check_reach(rights, spec));
@@ -61,6 +62,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     findings.warn(backups::target_warnings(state, &spec));
     findings.warn(backups::forecast::of_revision(facts, &spec)?);
     let waiting = writers.report(options.share_data, &mut findings);
+    findings.stop_if_opposed(options)?;
 
     images::resolve_ports(facts, &mut spec, &pins, &compiled.image_ports, &mut findings)?;
     if options.no_rollback {
@@ -71,6 +73,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     let given_up = data::given_up(request, state)?;
     let mut command = command(request, state, spec, &pins);
     files::check_writes(state, &command, &mut findings);
+    findings.stop_if_opposed(options)?;
     command.restores = backups::decide_new_groups(request, facts, &command, &mut findings)?;
     findings.warn(data::loss_warnings(state, &given_up));
 

@@ -1,6 +1,7 @@
 //! [`Decision`]: everything that an apply does, and everything that it tells its caller.
 
 use crate::images::Pins;
+use crate::request::Options;
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::{Fault, NodeId, ServiceName};
@@ -44,6 +45,14 @@ pub(crate) struct Findings {
 impl Findings {
     pub(crate) fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
         self.warnings.extend(warnings);
+    }
+
+    /// Fails with the first objection, if the request wants no decision that has one.
+    pub(crate) fn stop_if_opposed(&self, options: &Options) -> Result<(), Fault> {
+        match self.objections.first() {
+            Some(objection) if options.stops_at_objection => Err(objection.clone()),
+            _ => Ok(()),
+        }
     }
 
     /// Adds an objection that is its own warning.

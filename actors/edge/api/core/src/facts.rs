@@ -55,6 +55,7 @@ pub enum Need {
     /// Those after a failed one need no answer.
     Images(Vec<ImageQuery>),
     ExposedPorts(Vec<PortQuery>),
+    /// They have one purpose. For a restore, those after a failed one need no answer.
     Backups(Vec<BackupQuery>),
 }
 

@@ -63,7 +63,8 @@ pub fn decide(
         decision.objections.extend(jaco_state::check_guards_kept(&guard_warnings).err());
     }
     decision.warnings.extend(earlier_version_warnings(&after, deployment));
-    decision.warnings.extend(after.rollback_warnings(deployment));
+    let is_visible = |name: &DeploymentName| requester.rights.reads(name);
+    decision.warnings.extend(after.rollback_warnings(deployment, &is_visible));
     if requester.rights.deploys(deployment) {
         check_privileges(state, &requester.rights, restored)?;
         decision.warnings.extend(forecast::of_revision(facts, &restored.spec)?);

@@ -69,9 +69,7 @@ pub(super) async fn decide(
     let gatherer = Gatherer::new(cluster, caller, &name, goal).with_project(&facts.state, project);
     let project = gatherer.project().clone();
     let request = Request { requester: caller.requester(), compiled, project, options };
-    let decision =
-        gatherer.run(&mut facts, |facts| jaco_apply_core::decide(&request, facts)).await?;
-    Ok((facts, decision))
+    Ok(gatherer.run(facts, move |facts| jaco_apply_core::decide(&request, facts)).await?)
 }
 
 /// Returns the facts that this node has without asking.
@@ -167,17 +165,21 @@ impl<'a> Gatherer<'a> {
         &self.project
     }
 
-    /// Adds to `facts` until `decide` needs nothing more, and returns its result.
-    pub(crate) async fn run<T>(
+    /// Adds to `facts` until `decide` needs nothing more. Returns them with its result.
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
-        facts: &mut Facts,
-        decide: impl Fn(&Facts) -> Result<T, Undecided>,
-    ) -> Result<T, Fault> {
+        mut facts: Facts,
+        decide: impl Fn(&Facts) -> Result<T, Undecided> + Send + Sync + 'static,
+    ) -> Result<(Facts, T), Fault> {
+        let decide = Arc::new(decide);
         loop {
-            match decide(facts) {
-                Ok(decision) => return Ok(decision),
+            let decide = decide.clone();
+            let outcome;
+            (outcome, facts) = compute(move || (decide(&facts), facts)).await?;
+            match outcome {
+                Ok(decision) => return Ok((facts, decision)),
                 Err(Undecided::Refused(fault)) => return Err(fault),
-                Err(Undecided::Needs(need)) => Box::pin(self.gather(*need, facts)).await,
+                Err(Undecided::Needs(need)) => Box::pin(self.gather(*need, &mut facts)).await,
             }
         }
     }
@@ -208,6 +210,19 @@ impl<'a> Gatherer<'a> {
                 for query in queries {
                     let answer = self.exposed_ports(query.clone()).await;
                     facts.exposed_ports.insert(query, answer);
+                }
+            }
+            // Each listing starts an agent, and the first failure ends the apply.
+            Need::Backups(queries)
+                if queries.iter().all(|query| query.purpose == ListPurpose::Restore) =>
+            {
+                for query in queries {
+                    let answer = self.list_backups(&query).await;
+                    let has_failed = answer.is_err();
+                    facts.backups.insert(query, answer);
+                    if has_failed {
+                        break;
+                    }
                 }
             }
             Need::Backups(queries) => {

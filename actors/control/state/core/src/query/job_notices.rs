@@ -8,8 +8,13 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level}
 
 impl State {
     /// Returns the warnings of the current revision if it is a rollback: the routes that it opens
-    /// or closes, the jobs whose effects stay, and those that it ran without success.
-    pub fn rollback_warnings(&self, name: &DeploymentName) -> Vec<Warning> {
+    /// or closes, the jobs whose effects stay, and those that it ran without success. They name
+    /// another deployment only if it `is_visible`.
+    pub fn rollback_warnings(
+        &self,
+        name: &DeploymentName,
+        is_visible: &dyn Fn(&DeploymentName) -> bool,
+    ) -> Vec<Warning> {
         let current = self.current(name).filter(|record| record.restored_from.is_some());
         let Some(current) = current else { return Vec::new() };
         let undone = self
@@ -19,7 +24,7 @@ impl State {
         let mut warnings = Vec::new();
         if let Some(undone) = undone {
             warnings.extend(self.guard_warnings(&undone.spec, &current.spec));
-            warnings.extend(self.closed_routes(&undone.spec, Some(&current.spec), &|_| true));
+            warnings.extend(self.closed_routes(&undone.spec, Some(&current.spec), is_visible));
         }
         if self.feature_level() < level::JOBS {
             return warnings;

@@ -26,14 +26,17 @@ pub(super) fn select(
     let state = state_after(facts, command)?;
     state.check_target_reach(rights, [name, name], target)?;
     let groups = state.groups_of(name);
+    let mut without_data = Vec::new();
+    for group in groups.iter().filter(|group| !is_being_restored(&state, group)) {
+        match presence(facts, &state, &command.spec, group)? {
+            Presence::Present(warning) => findings.warn(warning),
+            Presence::Absent => without_data.push(group),
+        }
+    }
+
     let mut restores = Vec::new();
     let mut without_backup = Vec::new();
-    for group in groups.iter().filter(|group| !is_being_restored(&state, group)) {
-        if let Presence::Present(warning) = presence(facts, &state, &command.spec, group)? {
-            findings.warn(warning);
-            continue;
-        }
-        let listing = listing(facts, group, target)?;
+    for (group, listing) in without_data.iter().zip(listings(facts, &without_data, target)?) {
         match restore_of(&state, rights, group, listing, &restores, findings)? {
             Some(restore) => restores.push(restore),
             None => without_backup.push(group.key.to_string()),
@@ -60,16 +63,23 @@ fn is_being_restored(state: &State, group: &DataGroup) -> bool {
     operation.is_some_and(|operation| matches!(operation.work, DataWork::Restore(_)))
 }
 
-fn listing<'a>(
+/// Returns the backups of each group, or the fault of the first that could not be listed.
+fn listings<'a>(
     facts: &'a Facts,
-    group: &DataGroup,
+    groups: &[&DataGroup],
     target: &str,
-) -> Result<&'a Listing, Undecided> {
-    let query = query(group, target, ListPurpose::Restore);
-    let Some(answer) = facts.backups.get(&query) else {
-        return Err(Need::Backups(vec![query]).into());
-    };
-    answer.as_ref().map_err(|fault| fault.clone().into())
+) -> Result<Vec<&'a Listing>, Undecided> {
+    let queries =
+        Vec::from_iter(groups.iter().map(|group| query(group, target, ListPurpose::Restore)));
+    let mut listings = Vec::new();
+    for (index, query) in queries.iter().enumerate() {
+        match facts.backups.get(query) {
+            Some(Ok(listing)) => listings.push(listing),
+            Some(Err(fault)) => return Err(fault.clone().into()),
+            None => return Err(Need::Backups(queries[index..].to_vec()).into()),
+        }
+    }
+    Ok(listings)
 }
 
 /// Returns the restore of the latest backup with files, if there is one. It avoids the nodes of the

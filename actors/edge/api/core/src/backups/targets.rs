@@ -4,7 +4,7 @@ use jaco_endpoints::view::Warning;
 use jaco_model::entity::BackupTarget;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
-use jaco_state::{State, host_of};
+use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
 
 /// Returns the target `name`, or a fault that suggests a similar one.
@@ -17,10 +17,11 @@ pub fn find_target<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget,
 /// and about groups that leave their backups behind.
 pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
     let mut warnings = state.renamed_group_warnings(spec);
+    let groups = state.groups_of(&spec.name);
     for service in spec.services.values() {
         let Some(backup) = &service.backup else { continue };
         let group = format!("{}/{}", spec.name, service.name);
-        let nodes = data_nodes(state, spec, &service.name);
+        let nodes = data_nodes(state, &groups, &service.name);
         warnings.extend(
             nodes.iter().find_map(|node| same_node_warning(state, &backup.to, &group, node)),
         );
@@ -36,10 +37,9 @@ pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warni
 }
 
 /// Returns the nodes that have the data of a service, or are certain to get it.
-fn data_nodes(state: &State, spec: &DeploymentSpec, service: &ServiceName) -> BTreeSet<NodeId> {
-    let groups = state.groups_of(&spec.name).into_iter();
-    let own = groups.filter(|group| group.services.contains(service));
-    let mut nodes: BTreeSet<NodeId> = own.filter_map(|group| group.node).collect();
+fn data_nodes(state: &State, groups: &[DataGroup], service: &ServiceName) -> BTreeSet<NodeId> {
+    let own = groups.iter().filter(|group| group.services.contains(service));
+    let mut nodes: BTreeSet<NodeId> = own.filter_map(|group| group.node.clone()).collect();
     if state.nodes.len() == 1 {
         nodes.extend(state.nodes.keys().cloned());
     }
