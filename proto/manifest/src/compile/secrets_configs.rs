@@ -246,10 +246,9 @@ fn inherit_execute_bits(
 ) {
     let name = file.source.to_string();
     let Some(content) = input.executable.and_then(|executable| executable(&name)) else { return };
-    if input.cluster.failed_service == Some(service.as_str()) {
-        return;
-    }
-    let deployed = input.cluster.current.and_then(|spec| spec.services.get(service));
+    let has_failed = input.cluster.failed_service == Some(service.as_str());
+    let working_spec = if has_failed { None } else { input.cluster.current };
+    let deployed = working_spec.and_then(|spec| spec.services.get(service));
     if deployed.is_some_and(|service| {
         service.container.files.contains(&FileMount { content, ..file.clone() })
     }) {
