@@ -43,6 +43,7 @@ pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation
         backup: backup(1),
         copies: Vec::new(),
         is_first: false,
+        has_incomplete_files: false,
         skips_jobs: false,
         overwritten: Vec::new(),
     };

@@ -24,6 +24,11 @@ pub struct DataOperation {
 }
 
 impl DataOperation {
+    /// Returns true if the services would find incomplete files unless this operation succeeds.
+    pub fn has_incomplete_files(&self) -> bool {
+        matches!(&self.work, DataWork::Restore(restore) if restore.has_incomplete_files)
+    }
+
     /// Returns true for a restore or a promotion, which stop the group's services for a switch.
     pub fn replaces_data(&self) -> bool {
         matches!(self.work, DataWork::Restore(_) | DataWork::Promote(_))
@@ -84,6 +89,9 @@ pub struct RestoreWork {
     /// The parts that get no new copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overwritten: Vec<OverwrittenPart>,
+    /// This or an earlier restore has begun to overwrite the files, and none has succeeded since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_incomplete_files: bool,
 }
 
 /// A user's choices for a restore.

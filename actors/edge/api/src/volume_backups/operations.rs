@@ -71,7 +71,7 @@ async fn cancel(
             return Err(not_found("operation", &group.to_string(), message).into());
         };
         let mut warnings = Vec::new();
-        if is_first(operation) {
+        if is_first(operation) && !operation.has_incomplete_files() {
             let message = format!("the services of {group} no longer wait for their data");
             warnings.push(Fault::new(ErrorCode::Canceled, message));
         }

@@ -145,7 +145,7 @@ pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
             "the restore of {key} from {target} has failed, so its services do not start: {}",
             fault.message
         );
-        let next = if restore.overwritten().is_empty() {
+        let next = if restore.overwritten().is_empty() && !restore.has_incomplete_files() {
             format!(
                 "` then tries again, and `{again} --cancel` starts the services without the data"
             )

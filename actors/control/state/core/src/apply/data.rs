@@ -109,9 +109,24 @@ fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
         return Err(fault.with("hint", "another restore brings other data back"));
     }
     let cause = Fault::new(ErrorCode::RunCanceled, format!("canceled by {}", tx.identity));
-    abandon(tx, &operation, cause);
+    if !operation.has_incomplete_files() {
+        abandon(tx, &operation, cause);
+    } else if operation.phase.has_ended() {
+        return Err(incomplete_files(&operation));
+    } else {
+        // Only this attempt ends. The services go on waiting for one that succeeds.
+        fail(tx, &operation, cause);
+    }
     audit(tx, AuditType::VolumeCancel, key, &[("operation", kind.to_owned())]);
     Ok(operation.id)
+}
+
+fn incomplete_files(operation: &DataOperation) -> Fault {
+    let key = &operation.group;
+    let message = format!("the files of {key} are incomplete since an overwrite has failed");
+    let restore = command_for("restore", key);
+    let hint = format!("`{restore} --target {} --overwrite` tries again", operation.target);
+    Fault::new(ErrorCode::InUse, message).with("operation", "restore").with("hint", hint)
 }
 
 /// Returns the group with this key.

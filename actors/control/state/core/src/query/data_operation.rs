@@ -148,7 +148,10 @@ impl<'a> RestoreLock<'a> {
         let DataOperation { id, group, node, target, fault, .. } = self.operation;
         let host = host_of(self.state, node);
         let reason = match fault {
-            Some(cause) if !self.operation.overwritten().is_empty() => {
+            Some(cause)
+                if !self.operation.overwritten().is_empty()
+                    || self.operation.has_incomplete_files() =>
+            {
                 let message = format!("the restore of its data has failed: {}", cause.message);
                 let restore = command_for("restore", group);
                 let hint = format!(

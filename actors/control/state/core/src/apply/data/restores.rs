@@ -83,6 +83,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
         backup: new.backup.clone(),
         copies: add_copies(tx, new, copied),
         is_first: is_first || failed_first.is_some(),
+        has_incomplete_files: failed_first.is_some_and(|failed| failed.has_incomplete_files()),
         skips_jobs: new.options.skips_jobs,
         overwritten: in_place.into_iter().map(overwritten_part).collect(),
     };

@@ -45,8 +45,11 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
     move_slots(tx, &before, group, node);
     let mut switched = operation.clone();
     // An overwrite leaves no data to go back to, so its failure must lock the services.
-    if let DataWork::Restore(restore) = &mut switched.work {
-        restore.is_first |= !restore.overwritten.is_empty();
+    if let DataWork::Restore(restore) = &mut switched.work
+        && !restore.overwritten.is_empty()
+    {
+        restore.is_first = true;
+        restore.has_incomplete_files = true;
     }
     advance(tx, &switched, DataPhase::Switched);
     let facts = [("epoch", epoch.to_string()), ("host", host_of(&before, node))];
