@@ -247,12 +247,15 @@ impl Node {
     /// The condition of a node whose runtime keeps failing, so that nothing watches its containers.
     pub const RUNTIME_FAILING: &str = "runtime_failing";
 
+    /// The condition of a node whose disk is nearly full.
+    pub const DISK_PRESSURE: &str = "disk_pressure";
+
     /// The conditions of its network under which a node gets no new replica.
     pub const NETWORK_CONDITIONS: [&str; 2] = ["isolation_unavailable", "pool_conflict"];
 
     /// The conditions of its engine under which a node gets no new replica.
     pub const ENGINE_CONDITIONS: [&str; 3] =
-        [Node::ENGINE_UNAVAILABLE, Node::RUNTIME_FAILING, "disk_pressure"];
+        [Node::ENGINE_UNAVAILABLE, Node::RUNTIME_FAILING, Node::DISK_PRESSURE];
 
     /// Creates the record of a joining node that has not reported any facts yet.
     pub fn new(id: NodeId, name: NodeName, raft_id: u64) -> Node {

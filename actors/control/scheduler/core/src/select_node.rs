@@ -6,7 +6,7 @@ use crate::capacity::{ClusterCapacity, NodeCapacity, NodeIndex};
 use crate::filter::{self, Freed, Reason};
 use crate::requirements::ReplicaDemand;
 use crate::volume_affinity::{VolumeAffinity, volume_affinity};
-use jaco_model::entity::{Instance, NodeFacts, Slot};
+use jaco_model::entity::{Instance, Node, NodeFacts, Slot};
 use jaco_model::spec::{PlacementPolicy, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeName, WallMs};
 use jaco_state::location::DataTies;
@@ -228,7 +228,7 @@ impl<'a> NodeSelector<'a> {
         let reason = candidate.engine.as_ref()?;
         // A nearly full disk must not block the update that would free it.
         let has_no_choice = request.prefer == Some(node) || cluster.nodes().len() == 1;
-        if reason.code == "disk_pressure" && has_no_choice {
+        if reason.code == Node::DISK_PRESSURE && has_no_choice {
             return None;
         }
         Some(reason.clone())

@@ -7,7 +7,7 @@ use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_model::command::{DataReport, DataStep, Step};
-use jaco_model::entity::{InstanceState, NodeStatus};
+use jaco_model::entity::{InstanceState, Node, NodeStatus};
 use std::sync::Arc;
 
 fn plan(body: RestoreRequest) -> PlanRestore {
@@ -31,6 +31,22 @@ fn finish(server: &Server, node: &str, operation: u64) {
         let marked = DataReport::Marked { copy: copy.key.clone(), role: copy.role };
         report(server, copy.key.node.as_str(), marked);
     }
+}
+
+#[actix_web::test]
+async fn disk_pressure_keeps_a_restore_only_from_other_nodes() {
+    let server = shop().await;
+    server.daemon.change(|state| {
+        for id in ["a", "b"] {
+            let node = Arc::make_mut(state.nodes.get_mut(id).unwrap());
+            node.facts.conditions.push(Node::DISK_PRESSURE.to_owned());
+        }
+    });
+    let on = |node: &str| plan(RestoreRequest { node: Some(node.into()), ..of_db() });
+
+    assert_eq!(server.call(on("a")).await.unwrap().node, "a");
+    let refusal = server.call(on("b")).await.unwrap_err();
+    assert_eq!(refusal.message, "b cannot run shop/db: disk_pressure");
 }
 
 #[actix_web::test]

@@ -12,8 +12,6 @@ use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, Millis, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
-const DISK_PRESSURE: &str = "disk_pressure";
-
 /// A backup that has not succeeded this long after its time is overdue.
 const BACKUP_GRACE: Millis = Millis::secs(2 * 3_600);
 const MONTH: Millis = Millis::secs(31 * 86_400);
@@ -106,13 +104,13 @@ fn schedulable_link(node: &Node) -> Link {
 
 /// Returns a broken link if the engine's disk is nearly full.
 pub(crate) fn disk_link(node: &Node) -> Option<Link> {
-    node.has_condition(DISK_PRESSURE).then(|| {
+    node.has_condition(Node::DISK_PRESSURE).then(|| {
         let detail = format!("Docker's disk on {} is nearly full", node.name);
         let fix = format!(
             "free space on {}; `du -xhd2 /var/lib/docker` there shows the usage",
             node.name
         );
-        broken(DISK_PRESSURE, detail, fix)
+        broken(Node::DISK_PRESSURE, detail, fix)
     })
 }
 
@@ -161,7 +159,7 @@ fn engine(node: &Node) -> Link {
     let facts = &node.facts;
     // Other links report a port in use and a full disk, and a missing witness breaks nothing.
     let is_fault = |word: &&String| {
-        !matches!(word.as_str(), "port_in_use" | DISK_PRESSURE | "witness_missing")
+        !matches!(word.as_str(), "port_in_use" | Node::DISK_PRESSURE | "witness_missing")
     };
     let conditions: Vec<_> = facts.conditions.iter().filter(is_fault).collect();
     let lacks_files = node.has_condition(Node::OPEN_FILES_EXHAUSTED);

@@ -41,7 +41,7 @@ impl Condition {
             Condition::FirewallMissing => Node::FIREWALL_MISSING,
             Condition::PoolConflict => "pool_conflict",
             Condition::PortInUse => "port_in_use",
-            Condition::DiskPressure => "disk_pressure",
+            Condition::DiskPressure => Node::DISK_PRESSURE,
             Condition::WitnessMissing => "witness_missing",
             Condition::IptablesFailed => "iptables_failed",
             Condition::DnsPortInUse => "dns_port_in_use",

@@ -54,7 +54,10 @@ impl State {
         }
         obstacles.extend(self.barring_defect(node).map(Obstacle::Defect));
         for condition in Node::NETWORK_CONDITIONS.into_iter().chain(Node::ENGINE_CONDITIONS) {
-            if node.has_condition(condition) {
+            // The group may stay on a full disk, and the agent checks that the backup fits there.
+            let is_tolerated =
+                condition == Node::DISK_PRESSURE && group.node.as_ref() == Some(&node.id);
+            if node.has_condition(condition) && !is_tolerated {
                 obstacles.push(Obstacle::Condition(condition));
             }
         }
