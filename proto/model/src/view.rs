@@ -7,7 +7,7 @@ mod deploy;
 mod image;
 mod node;
 mod open_enum;
-mod overview;
+mod problem;
 mod recovery;
 mod resource;
 mod route;
@@ -21,7 +21,7 @@ pub use deploy::{
 };
 pub use image::{EngineImage, Login};
 pub use node::{SettingView, SettingsView};
-pub use overview::{Problem, ProblemKind};
+pub use problem::{Problem, ProblemKind};
 pub use recovery::{RecoverRequest, RecoveryView, SurvivorView};
 pub use resource::{PathKind, ProjectFiles, VolumeChoice};
 pub use route::{RouteAction, RouteChange};

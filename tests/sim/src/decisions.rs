@@ -4,8 +4,8 @@
 
 use crate::engine::Mode;
 use crate::world::World;
-use jaco_apply_core::backups::Listing;
-use jaco_apply_core::{
+use jaco_api_core::backups::Listing;
+use jaco_api_core::{
     Compiled, Facts, ImageQuery, Inventory, InventoryRequest, Need, Options, Request, Requester,
     Undecided, decide, rollback,
 };

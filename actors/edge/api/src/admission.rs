@@ -1,6 +1,6 @@
 //! Admission rules that limit a manifest's access to the hosts.
 
-use jaco_apply_core::AdmissionRules;
+use jaco_api_core::AdmissionRules;
 use jaco_model::spec::{DeploymentSpec, MountKind};
 use jaco_model::{ErrorCode, Fault};
 use std::path::{Path, PathBuf};

@@ -3,10 +3,10 @@
 //! | step | where | I/O |
 //! |---|---|---|
 //! | gather the facts | `gather` | reads the state, the nodes, the registries and the targets |
-//! | decide | [`jaco_apply_core::decide`] | none |
+//! | decide | [`jaco_api_core::decide`] | none |
 //! | act | `act` | copies files and images, and proposes the revision |
 //!
-//! `plan` has [`jaco_apply_core::plan`] in place of the last step.
+//! `plan` has [`jaco_api_core::plan`] in place of the last step.
 
 mod act;
 pub(crate) mod gather;
@@ -25,7 +25,7 @@ use crate::schedules;
 use crate::volume_backups::operations;
 use act::Staged;
 use gather::{Gatherer, Goal};
-use jaco_apply_core::{Facts, Options, Scenario, images, without_credentials};
+use jaco_api_core::{Facts, Options, Scenario, images, without_credentials};
 use jaco_endpoints::view::{
     AppliedView, ApplyRequest, OperationView, PlanRequest, PreviewView, ProjectFiles, ResolveImage,
     Warning,
@@ -113,7 +113,7 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         gather::decide(cluster, caller, wanted.documents, options, Goal::Preview).await?;
     let preview = compute(move || {
         let spec = &decision.command.spec;
-        let mut preview = jaco_apply_core::plan(&facts.state, &decision, &scenario)?;
+        let mut preview = jaco_api_core::plan(&facts.state, &decision, &scenario)?;
         preview.plan.schedules = schedules::planned(&facts.state, spec, facts.cluster_time);
         preview.plan.warnings.extend(schedules::removals(&facts.state, spec));
         Ok::<_, Fault>(preview)

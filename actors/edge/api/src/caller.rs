@@ -1,6 +1,6 @@
 //! The caller of a request: a local user, the holder of a token, or nobody known.
 
-use jaco_apply_core::Requester;
+use jaco_api_core::Requester;
 use jaco_model::access::{Rights, TokenScope};
 use jaco_model::entity::Token;
 use jaco_model::{Fault, Identity, TokenId};

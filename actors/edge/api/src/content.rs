@@ -5,7 +5,7 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::upload_ledger::confined_token;
-use jaco_apply_core::{drop_host_claim, kept_files};
+use jaco_api_core::{drop_host_claim, kept_files};
 use jaco_content::ChunkOwner;
 use jaco_endpoints::view::ContentView;
 use jaco_endpoints::{

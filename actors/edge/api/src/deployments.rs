@@ -173,7 +173,7 @@ pub(crate) fn applied(
         services: Vec::new(),
         uploads: state
             .revision(deployment, revision)
-            .map(|record| jaco_apply_core::files::uploads(&record.spec))
+            .map(|record| jaco_api_core::files::uploads(&record.spec))
             .unwrap_or_default(),
         warnings,
         restores: Vec::new(),

@@ -9,7 +9,7 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::target::find_deployment;
 use crate::{files, schedules};
-use jaco_apply_core::{Facts, rollback};
+use jaco_api_core::{Facts, rollback};
 use jaco_endpoints::view::{AppliedView, RollbackPreviewView, RollbackRequest};
 use jaco_endpoints::{PlanRollback, Rollback};
 use jaco_model::command::Command;

@@ -10,7 +10,7 @@
 //! | `switch` | the consequences of both, for their plans |
 //! | `operations` | backups and restores in progress |
 //!
-//! The rules that an apply follows too are in [`jaco_apply_core::backups`].
+//! The rules that an apply follows too are in [`jaco_api_core::backups`].
 
 mod groups;
 pub(crate) mod operations;
@@ -26,7 +26,7 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use crate::stream::Downloading;
 use futures_util::{StreamExt, TryStreamExt};
-use jaco_apply_core::backups::{Listing, check_access, forecast, same_node_warning};
+use jaco_api_core::backups::{Listing, check_access, forecast, same_node_warning};
 use jaco_endpoints::view::{
     AcknowledgedView, ExportView, OperationView, VolumeBackupView, VolumeBackupsView,
 };

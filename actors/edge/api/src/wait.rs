@@ -247,7 +247,7 @@ impl Watcher {
                 "revision {} failed; its predecessor runs again as revision {}",
                 self.revision, deployment.revision
             );
-            for warning in jaco_apply_core::rollback::earlier_version_warnings(state, &self.name) {
+            for warning in jaco_api_core::rollback::earlier_version_warnings(state, &self.name) {
                 message += &format!("; {}", warning.message);
             }
             let fault = Fault::new(ErrorCode::RolledBack, message)

@@ -2,7 +2,7 @@
 
 use crate::VolumeNames;
 use futures_util::future::{join_all, try_join};
-use jaco_apply_core::{ComposeVolume, Inventory, InventoryRequest, LeftVolume};
+use jaco_api_core::{ComposeVolume, Inventory, InventoryRequest, LeftVolume};
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::InUse;
 use jaco_peers::rpc::{Call, Method};

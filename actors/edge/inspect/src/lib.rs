@@ -15,7 +15,7 @@ mod why;
 
 pub use facts::FactSources;
 pub use inventory::TakeInventory;
-pub use jaco_apply_core::{Inventory, InventoryRequest};
+pub use jaco_api_core::{Inventory, InventoryRequest};
 pub use jaco_runtime::LogQuery;
 pub use logs::{
     LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,

@@ -52,11 +52,11 @@ impl Volumes {
             Work::Recover => repeat(&work, || recover::run(self)).await,
             Work::Mark(name) => repeat(&work, || copies::mark(self, name)).await,
             Work::Remove(key) => repeat(&work, || copies::remove(self, key)).await,
-            Work::Operate(id, _) | Work::Abandon(id) => {
+            Work::Operate(id, _) | Work::FailInterrupted(id) => {
                 let operation = self.state().data_operations.get(id).cloned();
                 let Some(operation) = operation else { return work };
                 let result = match work {
-                    Work::Abandon(_) => Err(self.interrupted(&operation, "was restarted")),
+                    Work::FailInterrupted(_) => Err(self.interrupted(&operation, "was restarted")),
                     _ => self.worker.run(self.clone().operate(operation.clone())).await,
                 };
                 self.conclude(&operation, result).await;

@@ -19,7 +19,7 @@ pub(crate) enum Work {
     /// Performs a backup, prepares the switch of a restore or promotion, or overwrites after it.
     Operate(u64, GroupKey),
     /// Fails an operation that has begun and that nothing performs.
-    Abandon(u64),
+    FailInterrupted(u64),
     /// Gives the copies of a volume or directory their roles on the disk.
     Mark(String),
     Remove(CopyKey),
@@ -44,7 +44,7 @@ pub(crate) fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) ->
             }
             let has_room = busy.len() < OPERATIONS_MAX;
             if is_performed(operation.phase) {
-                next.insert(Work::Abandon(operation.id));
+                next.insert(Work::FailInterrupted(operation.id));
             } else if is_urgent(state, operation) || (has_room && may_begin(state, operation)) {
                 busy.push(&operation.group);
                 next.insert(Work::Operate(operation.id, operation.group.clone()));

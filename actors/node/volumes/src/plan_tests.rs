@@ -48,8 +48,8 @@ fn a_restarted_daemon_recovers_and_then_fails_only_what_needs_an_agent() {
         restore(4, "d", Switched),
     ];
     assert_eq!(plan(&all, &[], &[Work::Recover]), []);
-    assert_eq!(plan(&all, &[], &[]), [Work::Abandon(1), Work::Abandon(2)]);
-    assert_eq!(plan(&all, &[], &[operate(1, "a"), Work::Abandon(2)]), []);
+    assert_eq!(plan(&all, &[], &[]), [Work::FailInterrupted(1), Work::FailInterrupted(2)]);
+    assert_eq!(plan(&all, &[], &[operate(1, "a"), Work::FailInterrupted(2)]), []);
 }
 
 #[test]

@@ -27,7 +27,8 @@ const SYSTEM_PATHS: [&str; 18] = [
 /// Directories inside [`SYSTEM_PATHS`] that do hold data.
 const DATA_PATHS: [&str; 2] = ["/dev/shm", "/run/media"];
 
-/// Directories that hold the data of many unrelated programs.
+/// Directories that hold the data of many unrelated programs. The state machine reads this list, so a
+/// change needs a feature level.
 const BROAD_PATHS: [&str; 12] = [
     "/", "/etc", "/home", "/media", "/mnt", "/opt", "/root", "/srv", "/tmp", "/var", "/var/lib",
     "/var/log",

@@ -114,7 +114,7 @@ impl World {
                     failed(*id, cause)
                 })
             }
-            Work::Abandon(id) => failed(*id, "the daemon was restarted"),
+            Work::FailInterrupted(id) => failed(*id, "the daemon was restarted"),
             _ if self.host(host).engine.mode != Mode::Up => (Step::Begin, None),
             Work::Recover => (Step::Done, None),
             Work::Mark(name) => (Step::Done, self.mark_copy(host, state, name, me)),

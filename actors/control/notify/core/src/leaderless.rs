@@ -1,6 +1,6 @@
 //! The incident of a member that has no leader. Nothing can be written then, so it is in memory.
 
-use crate::settings::Hold;
+use crate::settings::Delays;
 use crate::tracker::wall_time;
 use jaco_kit_core::{Mono, Now};
 use jaco_model::Fault;
@@ -37,7 +37,7 @@ impl Leaderless {
     /// Returns the time at which an incident begins or ends unless the leader changes.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         let is_open = self.incidents.last().is_some_and(|incident| incident.end.is_none());
-        let Hold { begin, end } = Hold::of(ProblemKind::NoLeader);
+        let Delays { begin, end } = Delays::of(ProblemKind::NoLeader);
         (is_open == self.has_leader).then(|| self.since.plus(if is_open { end } else { begin }))
     }
 

@@ -1,5 +1,7 @@
 //! Decides when an incident begins and ends, and which alerts are due.
 //!
+//! The problems themselves are found by `problems.rs` of `jaco_why`.
+//!
 //! The leader turns the problems that last into incidents in the replicated state, sends their
 //! alerts, and records each delivery there, so that its successor repeats none. A member without a
 //! leader cannot write, and keeps the incident about that in memory.

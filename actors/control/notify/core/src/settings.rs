@@ -35,13 +35,13 @@ pub(crate) const BATCH: usize = 100;
 
 /// The times for which a problem must be present to begin an incident, and absent to end it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Hold {
+pub(crate) struct Delays {
     pub(crate) begin: Duration,
     pub(crate) end: Duration,
 }
 
-impl Hold {
-    pub(crate) const fn of(kind: ProblemKind) -> Hold {
+impl Delays {
+    pub(crate) const fn of(kind: ProblemKind) -> Delays {
         let (begin, end) = match kind {
             ProblemKind::NodeLost | ProblemKind::RolloutFailed => (5, 10),
             // The defect itself has lasted before the state lists it.
@@ -59,6 +59,6 @@ impl Hold {
             | ProblemKind::JobOverdue
             | ProblemKind::BackupOverdue => (60, 10),
         };
-        Hold { begin: Duration::from_secs(begin), end: Duration::from_secs(end) }
+        Delays { begin: Duration::from_secs(begin), end: Duration::from_secs(end) }
     }
 }

@@ -1,6 +1,6 @@
 //! The leader's decision to open and end incidents, once a problem has come or gone for long enough.
 
-use crate::settings::{BATCH, CHECK_EVERY, CHECK_GAP, FLAP_WINDOW, FLAPS_MAX, Hold};
+use crate::settings::{BATCH, CHECK_EVERY, CHECK_GAP, Delays, FLAP_WINDOW, FLAPS_MAX};
 use jaco_kit_core::{Mono, Now};
 use jaco_model::WallMs;
 use jaco_model::command::IncidentChange;
@@ -61,9 +61,9 @@ impl Tracker {
             };
             let key = key(&incident.problem);
             let mut timer = Timer::next(earlier.remove(&key), ending.is_none(), now.mono);
-            let hold = Hold::of(key.0).end / speed * 2_u32.pow(*timer.flaps.get_or_insert(0));
+            let delay = Delays::of(key.0).end / speed * 2_u32.pow(*timer.flaps.get_or_insert(0));
             if let Some(summary) = ending
-                && self.is_due(timer.since.plus(hold))
+                && self.is_due(timer.since.plus(delay))
             {
                 let id = incident.id.clone();
                 let noticed = wall_time(now, timer.since);
@@ -78,7 +78,7 @@ impl Tracker {
         for problem in problems {
             let key = key(&problem);
             let timer = Timer::next(earlier.remove(&key), true, now.mono);
-            if room > 0 && self.is_due(timer.since.plus(Hold::of(key.0).begin / speed)) {
+            if room > 0 && self.is_due(timer.since.plus(Delays::of(key.0).begin / speed)) {
                 room -= 1;
                 changes.push(IncidentChange::Open { problem, since: wall_time(now, timer.since) });
             }

@@ -1,6 +1,7 @@
 //! Restores and promotions: locks their slots, and switches once nothing uses the old data.
 //!
-//! A *locked* slot has its instances stopped and gets no new one until the operation has ended.
+//! A *locked* slot has its instances stopped and gets no new one until the operation has ended. The
+//! timeouts of all operations are in `backups.rs`.
 //!
 //! As with `jaco stop`, a service stops after those that depend on it, a job at work is stopped too,
 //! and a one-shot that has done its work stays. An instance whose node cannot report is not

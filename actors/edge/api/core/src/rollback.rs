@@ -1,7 +1,7 @@
 //! Decides and previews a rollback.
 //!
-//! Only the state machine chooses the revision to restore. Both functions learn its choice by
-//! applying the command to a copy of the state.
+//! Only the state machine chooses the revision to restore, in `apply/deploy.rs`. Both functions
+//! learn its choice by applying the command to a copy of the state.
 
 use crate::backups::forecast;
 use crate::facts::{Facts, Undecided};

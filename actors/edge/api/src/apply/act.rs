@@ -3,8 +3,8 @@
 use crate::cluster_handle::Cluster;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use jaco_apply_core::images::Pins;
-use jaco_apply_core::{Decision, FoundImage, GivenUp};
+use jaco_api_core::images::Pins;
+use jaco_api_core::{Decision, FoundImage, GivenUp};
 use jaco_endpoints::view::{Login, Warning};
 use jaco_images::ResolvedImage;
 use jaco_model::command::{Command, ResourceChange};

@@ -8,8 +8,8 @@ use crate::response::{ApiError, ApiResult};
 use crate::volume_backups::source::Source;
 use crate::{custom_certificate, files};
 use futures_util::future::join_all;
-use jaco_apply_core::backups::Listing;
-use jaco_apply_core::{
+use jaco_api_core::backups::Listing;
+use jaco_api_core::{
     BackupQuery, Compiled, Decision, Facts, FilePair, FoundImage, Home, ImageQuery, Inventories,
     InventoryQuery, InventoryRequest, ListPurpose, Need, Options, PortQuery, Rejection, Request,
     Search, Undecided,
@@ -57,7 +57,7 @@ pub(super) async fn decide(
     goal: Goal,
 ) -> ApiResult<(Facts, Decision)> {
     if let Some(project) = &mut documents.project {
-        jaco_apply_core::drop_host_claim(&caller.rights, project);
+        jaco_api_core::drop_host_claim(&caller.rights, project);
     }
     let project = documents.project.clone().unwrap_or_default();
     let name = DeploymentName::new(&documents.name);
@@ -69,7 +69,7 @@ pub(super) async fn decide(
     let gatherer = Gatherer::new(cluster, caller, &name, goal).with_project(&facts.state, project);
     let project = gatherer.project().clone();
     let request = Request { requester: caller.requester(), compiled, project, options };
-    Ok(gatherer.run(facts, move |facts| jaco_apply_core::decide(&request, facts)).await?)
+    Ok(gatherer.run(facts, move |facts| jaco_api_core::decide(&request, facts)).await?)
 }
 
 /// Returns the facts that this node has without asking.
@@ -100,7 +100,7 @@ async fn home(
     name: &DeploymentName,
     project: &ProjectFiles,
 ) -> ApiResult<Option<Home>> {
-    if !jaco_apply_core::is_on_host(project, &facts.host_id) {
+    if !jaco_api_core::is_on_host(project, &facts.host_id) {
         return Ok(None);
     }
     let membership = cluster.membership.borrow().clone();
@@ -123,7 +123,7 @@ async fn compile(
     let rights = rights.clone();
     let work = move || -> ApiResult<Compiled> {
         let rules = config.admission.rules();
-        let compiled = jaco_apply_core::compile(&state, home.as_ref(), rules, &rights, documents)
+        let compiled = jaco_api_core::compile(&state, home.as_ref(), rules, &rights, documents)
             .map_err(|Rejection(faults)| ApiError::from_faults(faults))?;
         config.admission.check_mounts(&compiled.spec)?;
         custom_certificate::check(&compiled.spec, now)?;

@@ -23,7 +23,7 @@ use super::{apply, compute, plan};
 use crate::caller::Caller;
 use crate::request::RequestContext;
 use crate::testing::TestDaemon;
-use jaco_apply_core::{ComposeVolume, LeftVolume, Options};
+use jaco_api_core::{ComposeVolume, LeftVolume, Options};
 use jaco_endpoints::view::{
     ApplyRequest, DocumentsRequest, PathKind, PlanRequest, ProjectFiles, ResolveImage, VolumeChoice,
 };

@@ -2,7 +2,7 @@
 
 use crate::apply::gather::search;
 use crate::context::Api;
-use jaco_apply_core::{InventoryRequest, Search};
+use jaco_api_core::{InventoryRequest, Search};
 use jaco_model::access::Rights;
 use jaco_model::command::SessionKind;
 use jaco_model::entity::Instance;

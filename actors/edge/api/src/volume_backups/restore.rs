@@ -7,7 +7,7 @@ use crate::context::{Api, Handle};
 use crate::nodes::find_node;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field};
-use jaco_apply_core::backups::{Listing, check_access, image_warning, omissions, restore_node};
+use jaco_api_core::backups::{Listing, check_access, image_warning, omissions, restore_node};
 use jaco_endpoints::view::{OperationView, RestorePlanView, RestoreRequest, Warning};
 use jaco_endpoints::{PlanRestore, RestoreVolumes};
 use jaco_model::access::TokenScope;

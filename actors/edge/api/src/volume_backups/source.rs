@@ -4,7 +4,7 @@ use super::groups;
 use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::response::{ApiResult, rfc3339};
-use jaco_apply_core::backups::{Listing, find_target};
+use jaco_api_core::backups::{Listing, find_target};
 use jaco_endpoints::view::VolumeBackupView;
 use jaco_model::catalog::Catalog;
 use jaco_model::entity::{Backup, GroupKey};

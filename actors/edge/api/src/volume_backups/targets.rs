@@ -4,7 +4,7 @@ use super::{command, groups};
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field};
-use jaco_apply_core::backups::{find_target, read_only_warning};
+use jaco_api_core::backups::{find_target, read_only_warning};
 use jaco_endpoints::view::{AddTargetRequest, AddedTargetView, RemovedView, TargetView, Warning};
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
 use jaco_model::command::DataChange;

@@ -3,6 +3,7 @@
 //! A [`ZoneInput`] is a plain value. Equal inputs produce equal zones, so the core compares inputs
 //! to skip a rebuild.
 
+use crate::settings::TTL_MAX;
 use ipnet::Ipv4Net;
 use jaco_model::DeploymentName;
 use jaco_model::entity::Scope;
@@ -29,7 +30,7 @@ impl Default for ZoneInput {
     fn default() -> ZoneInput {
         ZoneInput {
             pool: None,
-            ttl: 5,
+            ttl: TTL_MAX,
             deployments: BTreeSet::new(),
             services: Vec::new(),
             containers: Vec::new(),

@@ -6,6 +6,7 @@
 //! other network is not in the table.
 
 use crate::name::{Key, key};
+use crate::settings::TTL_MAX;
 use crate::tlds::is_top_level;
 use crate::view::View;
 use crate::zone_input::{ContainerEntry, ZoneInput};
@@ -91,7 +92,7 @@ impl Zones {
         let names = input.deployments.iter();
         let internal_suffixes = names.filter(|name| !is_top_level(name.as_str()));
         let internal_suffixes = internal_suffixes.filter_map(|name| key(name.as_str())).collect();
-        Zones { sources, internal_suffixes, pool: input.pool, ttl: input.ttl.min(5), serial }
+        Zones { sources, internal_suffixes, pool: input.pool, ttl: input.ttl.min(TTL_MAX), serial }
     }
 
     /// Returns the local container that has `address`.

@@ -52,7 +52,8 @@ pub struct Settings {
     pub port_wait: Duration,
     /// Time that a replica may stay degraded before it is restarted.
     pub unhealthy_grace: Duration,
-    /// Initial and maximum back-off after failures.
+    /// Initial and maximum back-off after failures: of a container that crashes, of a request to the
+    /// engine, and of the removal of an orphan.
     pub retry: (Duration, Duration),
     /// Time that a replica must stay ready before its restart back-off is reset.
     pub backoff_reset_after: Duration,

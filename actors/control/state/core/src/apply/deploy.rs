@@ -219,7 +219,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     Ok(Reply::Revised { revision, previous: Some(failed), changed: true, restored })
 }
 
-/// Returns the requested revision, or the previous one by default.
+/// Returns the requested revision, or else the one that [`revision_before`] finds.
 fn rollback_target(
     tx: &Tx<'_>,
     deployment: &Deployment,

@@ -38,7 +38,7 @@ pub(super) fn free_node(
     let mut fitting = Vec::new();
     let mut reasons = Vec::new();
     for node in state.nodes.values() {
-        match unfitness(state, group, node) {
+        match describe_obstacle(state, group, node) {
             Some(reason) => reasons.push(format!("{}: {reason}", node.name)),
             None => fitting.push(&**node),
         }
@@ -64,7 +64,7 @@ pub fn target_warning(state: &State, group: &DataGroup, node: &NodeId) -> Option
 }
 
 fn accept(state: &State, group: &DataGroup, node: &Node) -> Result<NodeId, Fault> {
-    let Some(reason) = unfitness(state, group, node) else { return Ok(node.id.clone()) };
+    let Some(reason) = describe_obstacle(state, group, node) else { return Ok(node.id.clone()) };
     let message = format!("{} cannot run {}: {reason}", node.name, group.key);
     let hint = "change that, or choose another node with --node NAME";
     Err(invalid_field("node", "unfit", message).with("hint", hint))
@@ -75,9 +75,9 @@ fn obstacles(state: &State, group: &DataGroup, node: &Node) -> Vec<Obstacle> {
     state.switch_obstacles(group, &arriving, node)
 }
 
-/// Names the first obstacle that is a `validation_failed`, in the words of the scheduler's filters.
-/// The state machine refuses for the others, with `unschedulable`.
-fn unfitness(state: &State, group: &DataGroup, node: &Node) -> Option<String> {
+/// Describes the first obstacle for which the API itself refuses, in the words of the scheduler's
+/// filters. `None` leaves the others to the state machine, which refuses with `unschedulable`.
+fn describe_obstacle(state: &State, group: &DataGroup, node: &Node) -> Option<String> {
     let is_global = matches!(group.key.slot, Slot::Node(_));
     let describe = |obstacle| match obstacle {
         Obstacle::NotReady(NodeStatus::Down) => Some("node_down".to_owned()),

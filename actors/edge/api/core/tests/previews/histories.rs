@@ -2,7 +2,7 @@
 
 use crate::outcome::Outcome;
 use crate::world::{NODES, World, shop};
-use jaco_apply_core::{Options, Requester, Scenario, plan, rollback};
+use jaco_api_core::{Options, Requester, Scenario, plan, rollback};
 use jaco_endpoints::view::RollbackRequest;
 use jaco_fixtures as fixtures;
 use jaco_kit_core::hash::splitmix64;

@@ -6,7 +6,7 @@ mod histories;
 mod outcome;
 mod world;
 
-use jaco_apply_core::{Options, Scenario, plan};
+use jaco_api_core::{Options, Scenario, plan};
 use jaco_fixtures as fixtures;
 use jaco_model::Millis;
 use jaco_model::entity::NodeStatus;

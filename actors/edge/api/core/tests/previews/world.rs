@@ -1,6 +1,6 @@
 //! A cluster of the real state machine and scheduler, whose nodes converge at once.
 
-use jaco_apply_core::{
+use jaco_api_core::{
     Compiled, Decision, Facts, Inventory, Need, Options, Request, Requester, Undecided, decide,
     rollback,
 };

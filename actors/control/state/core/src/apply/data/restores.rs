@@ -157,7 +157,7 @@ fn add_copy(tx: &mut Tx<'_>, new: &NewRestore, to: Destination, number: u32) -> 
     (saved, key)
 }
 
-/// Has the services stopped, unless the switch could not follow. `anonymous` names the anonymous
+/// Enters the phase `stopping`, unless the switch could not follow. `anonymous` names the anonymous
 /// volumes that the copies replace.
 pub(super) fn filled(tx: &mut Tx<'_>, operation: &DataOperation, anonymous: &[(Part, String)]) {
     if let Err(fault) = check_again(tx.state, operation) {

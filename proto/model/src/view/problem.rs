@@ -37,7 +37,7 @@ pub enum ProblemKind {
     EngineDown,
     /// No replica of a service serves.
     ServiceDown,
-    /// The first restore of a data group has failed, so its services do not start.
+    /// The first restore or an overwrite of a data group has failed, so its services do not start.
     RestoreFailed,
     RolloutFailed,
     DiskFull,
