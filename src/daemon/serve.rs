@@ -141,7 +141,6 @@ async fn serve(
     }
     start_inspect_tasks(&cluster, engine.clone());
     let stop = options.stop.take();
-    let ready = options.ready.take();
     let cluster =
         super::api_backend::cluster(cluster, content.clone(), &host, options.file.clone());
     let settings = host.node_dir().settings();
@@ -168,12 +167,7 @@ async fn serve(
     let server = jaco_api::serve(cluster.clone(), listener)?;
     let handle = api_socket::spawn_server("api", server);
     let metrics_server = start_metrics_server(&daemon.host.config, cluster)?;
-    sd_notify::ready();
-    tracing::info!(socket = %daemon.host.config.unix_socket.display(), "daemon is ready");
-    if let Some(ready) = ready {
-        // The receiver may have timed out.
-        let _ = ready.send(());
-    }
+    announce_ready(&mut daemon);
     let watchdog = sd_notify::watchdog(supervisor, daemon.channels.health.subscribe());
     let watchdog = actix::spawn(task::essential(Branch::Root, "watchdog", watchdog));
     let code = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
@@ -188,6 +182,15 @@ async fn serve(
     }
     tracing::info!("daemon has stopped");
     Ok(code)
+}
+
+fn announce_ready(daemon: &mut Daemon) {
+    sd_notify::ready();
+    tracing::info!(socket = %daemon.host.config.unix_socket.display(), "daemon is ready");
+    if let Some(ready) = daemon.options.ready.take() {
+        // The receiver may have timed out.
+        let _ = ready.send(());
+    }
 }
 
 fn start_volume_keeper(volumes: jaco_volumes::Volumes) {

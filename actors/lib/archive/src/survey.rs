@@ -42,7 +42,7 @@ pub fn survey(
                 dangling.push(in_project.clone());
             }
             describe(entry, &mut hasher);
-            count = count + 1;
+            count += 1;
             newest = found.ctime().max(found.mtime()).max(newest);
         }
     }

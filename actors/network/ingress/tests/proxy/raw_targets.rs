@@ -174,7 +174,7 @@ async fn a_client_may_refer_to_paths_as_long_as_they_are_in_its_table() {
     for turn in 0..400 {
         let path = splitmix64(&mut random) % 60;
         let agent = splitmix64(&mut random) % 9;
-        let end = if path % 3 == 0 { "x" } else { "\"" };
+        let end = if path.is_multiple_of(3) { "x" } else { "\"" };
         let target = format!("/{path}?{}{end}", "y".repeat(path as usize));
         let path = table.write(4, target.as_bytes());
         referred += u32::from(path.len() == 1);

@@ -208,8 +208,8 @@ fn gso_batch_len(packets: &[(Packet, SocketAddr)]) -> usize {
         if destination != to || packet.len() > first.len() || bytes + packet.len() > BYTES_MAX {
             break;
         }
-        count = count + 1;
-        bytes = bytes + packet.len();
+        count += 1;
+        bytes += packet.len();
         // Only the last may be shorter.
         if packet.len() < first.len() {
             break;

@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     fn elect(&mut self, name: &str) {
-        self.term = self.term + 1;
+        self.term += 1;
         self.is_cut = false;
         for core in 0..self.cores.len() {
             let leader = match name {
@@ -173,7 +173,7 @@ impl Cluster {
 
     fn apply(&mut self, command: Command) {
         self.earlier = self.state.clone();
-        self.written = self.written + 1;
+        self.written += 1;
         let index = self.state.applied_index + 1;
         let envelope = fixtures::envelope(index.into(), self.clocks().wall.0, "system", command);
         jaco_state::apply(&mut self.state, index, &envelope).result.unwrap();
