@@ -52,8 +52,8 @@ endpoints! {
     Rollback { path: name, body: RollbackRequest } -> Json<AppliedView>
         = post("/v1/deployments/{name}/rollback", Operate), on Deployment(name);
     /// Previews a rollback.
-    PlanRollback { path: name, body: RollbackRequest } -> Json<RollbackPreviewView>
-        = post("/v1/deployments/{name}/rollback/plan", Read), on Deployment(name);
+    PlanRollback { path: name, query: RollbackRequest } -> Json<RollbackPreviewView>
+        = get("/v1/deployments/{name}/rollback/plan", Read), on Deployment(name);
     /// Overrides the replica counts of the files.
     Scale { path: name, body: ScaleRequest } -> Json<ScaledView>
         = post("/v1/deployments/{name}/scale", Operate), on Deployment(name);

@@ -76,7 +76,7 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
 /// Prints the revision that the daemon would restore, and the plan for it.
 fn preview(globals: &Globals, client: &Client, name: &str, body: RollbackRequest) -> Outcome {
     let to = body.to;
-    let mut view = match client.call(PlanRollback { name: name.to_owned(), body }) {
+    let mut view = match client.call(PlanRollback { name: name.to_owned(), query: body }) {
         Err(failure) if transfer::is_unknown_endpoint(&failure) => {
             return preview_from_history(globals, client, name, to);
         }

@@ -38,7 +38,7 @@ impl Handle for PlanRollback {
         request: RequestContext,
     ) -> ApiResult<RollbackPreviewView> {
         let (facts, decision) =
-            decide(&api, &request.caller, &self.name, &self.body, Goal::Preview).await?;
+            decide(&api, &request.caller, &self.name, &self.query, Goal::Preview).await?;
         let state = facts.state.clone();
         let requester = request.caller.requester();
         let (restored, mut preview) =

@@ -32,8 +32,8 @@ async fn shop(guard: &str) -> Server {
 }
 
 async fn preview_rollback(server: &Server, to: Option<u64>) -> Result<RollbackPreviewView, Fault> {
-    let body = RollbackRequest { to, ..Default::default() };
-    server.call(PlanRollback { name: "shop".into(), body }).await
+    let query = RollbackRequest { to, ..Default::default() };
+    server.call(PlanRollback { name: "shop".into(), query }).await
 }
 
 #[actix_web::test]

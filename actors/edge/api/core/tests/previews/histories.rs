@@ -8,7 +8,10 @@ use jaco_fixtures as fixtures;
 use jaco_kit_core::hash::splitmix64;
 use jaco_model::command::{Command, NodeAction, Reply, Rollback};
 use jaco_model::entity::NodeStatus;
-use jaco_model::spec::{DeploymentSpec, NodeLossAction, ServiceMode, ServiceSpec, UpdateOrder};
+use jaco_model::spec::{
+    DeploymentSpec, NodeLossAction, Placement, PlacementPolicy, ServiceMode, ServiceSpec,
+    UpdateOrder,
+};
 use jaco_model::{ErrorCode, Fault, Revision};
 use std::collections::BTreeSet;
 
@@ -127,8 +130,11 @@ impl History {
             1 if name != "db" => {
                 service.mode = ServiceMode::Replicated { replicas: self.below(5) as u32 };
             }
-            2..=4 => service.placement.hosts = vec![self.pick(&NODES).into()],
-            5 => service.placement.hosts.clear(),
+            2..=4 => {
+                service.placement.policy = PlacementPolicy::Hosts;
+                service.placement.hosts = vec![self.pick(&NODES).into()];
+            }
+            5 => service.placement = Placement::default(),
             6 => service.labels = [("edit".to_owned(), self.below(9).to_string())].into(),
             _ => service.container.image = format!("{name}:{}", self.below(3)),
         }
