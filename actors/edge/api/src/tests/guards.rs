@@ -3,7 +3,7 @@
 use super::Server;
 use crate::testing::TestDaemon;
 use jaco_endpoints::view::{AppliedView, ApplyRequest, DocumentsRequest, RollbackRequest};
-use jaco_endpoints::{Apply, Rollback};
+use jaco_endpoints::{Apply, PlanRollback, Rollback};
 use jaco_model::{ErrorCode, Fault};
 
 const SSO: &str = "{services: {auth: {image: auth, networks: [auth]}}, \
@@ -69,4 +69,23 @@ async fn a_token_puts_back_the_auth_service_of_any_retained_revision_and_no_othe
     let with_headers = GUARD.replace("9091", "9091, copy_headers: X-Token");
     assert_eq!(token.refusal(wiki("web", &with_headers, false)).await, ErrorCode::Forbidden);
     token.call(wiki("web", GUARD, false)).await.unwrap();
+}
+
+#[actix_web::test]
+async fn a_rollback_that_closes_an_auth_service_names_only_routes_that_the_caller_may_read() {
+    let socket = Server::of(TestDaemon::member_of(&["a"]));
+    socket.call(apply("sso", &SSO.replace("true", "false"), false)).await.unwrap();
+    socket.call(apply("sso", SSO, false)).await.unwrap();
+    socket.call(wiki("web", GUARD, false)).await.unwrap();
+    let token = socket.with_token("deploy:sso");
+
+    for (caller, route) in
+        [(&socket, "the route wiki.example.com of wiki"), (&token, "a route of another deployment")]
+    {
+        let preview = PlanRollback { name: "sso".into(), query: RollbackRequest::default() };
+        let warnings = caller.call(preview).await.unwrap().preview.plan.warnings;
+        let messages = Vec::from_iter(warnings.iter().map(|warning| warning.message.as_str()));
+        let expected = format!("{route} gets 503: it can no longer ask its auth service sso/auth");
+        assert_eq!(messages, [expected]);
+    }
 }
