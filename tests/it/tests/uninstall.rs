@@ -61,6 +61,14 @@ fn volumes(node: &Node) -> Result<Vec<String>> {
     }
 }
 
+/// Leaves the network of a daemon that has ended in the middle of a trial start. It may really have.
+fn leave_a_trial(node: &Node) -> Result<()> {
+    match node.host().run_docker(&["network", "create", "jaco-trial"]) {
+        Err(error) if format!("{error:#}").contains("already exists") => Ok(()),
+        outcome => outcome,
+    }
+}
+
 /// Checks that nothing of JACO is left except volumes.
 fn is_clean(node: &Node) -> Result<()> {
     let containers = node.engine().containers()?;
@@ -135,6 +143,7 @@ fn a_purge_leaves_the_deployments_to_the_other_hosts() -> Result<()> {
         uninstall(c.node(last), &["--force", "--purge", "--yes"])?.exits(0)?;
         // There is no systemd to stop the daemon, which would keep writing files.
         c.node_mut(last).daemon().stop()?;
+        leave_a_trial(c.node(last))?;
         uninstall(c.node(last), &["--force", "--purge", "--yes"])?.exits(0)?;
         is_clean(c.node(last))?;
         ensure!(volumes(c.node(last))?.len() == 1, "{:?}", volumes(c.node(last)));

@@ -65,8 +65,8 @@ impl Engine {
         started.map_err(|error| fault("start a container", &error))
     }
 
-    /// Ignores errors: most often there is nothing to remove, and the next trial tries again.
-    async fn remove_trial(&self) {
+    /// Removes what a trial has made. Ignores errors, because most often there is nothing to remove.
+    pub async fn remove_trial(&self) {
         let docker = self.command_client();
         let force = RemoveContainerOptionsBuilder::new().force(true).build();
         drop(docker.remove_container(NAME, Some(force)).await);

@@ -8,22 +8,28 @@ use std::path::Path;
 
 /// Removes the cluster's Docker objects. Returns a warning for each that remains.
 pub(super) fn purge(data_dir: &Path, options: &Purge) -> Vec<String> {
-    let Some(cluster) = cluster_of(data_dir) else { return Vec::new() };
-    match clear(&options.docker_host, &cluster, options.volumes) {
-        Ok(left) => left,
-        Err(why) => {
+    let cluster = cluster_of(data_dir);
+    match (clear(options, cluster.as_deref()), cluster) {
+        (Ok(left), _) => left,
+        (Err(why), Some(cluster)) => {
             let label = format!("label=jaco.cluster_id={cluster}");
             vec![format!("cannot remove the Docker objects with {label}: {why}")]
         }
+        // A host without a cluster need not have Docker.
+        (Err(_), None) => Vec::new(),
     }
 }
 
-fn clear(docker_host: &str, cluster: &str, volumes: bool) -> Result<Vec<String>, String> {
+fn clear(options: &Purge, cluster: Option<&str>) -> Result<Vec<String>, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| error.to_string())?;
     runtime.block_on(async {
-        let engine = Engine::connect(docker_host).await.map_err(|error| error.to_string())?;
-        let left = engine.purge(cluster, volumes).await.map_err(|fault| fault.reason)?;
+        let engine =
+            Engine::connect(&options.docker_host).await.map_err(|error| error.to_string())?;
+        // The daemon may have ended in the middle of a trial, whose objects belong to no cluster.
+        engine.remove_trial().await;
+        let Some(cluster) = cluster else { return Ok(Vec::new()) };
+        let left = engine.purge(cluster, options.volumes).await.map_err(|fault| fault.reason)?;
         Ok(left.into_iter().map(|fault| format!("{}: {}", fault.op, fault.reason)).collect())
     })
 }
