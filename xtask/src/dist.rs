@@ -114,7 +114,7 @@ fn processor(name: &str) -> Result<Processor, String> {
     found.ok_or_else(|| "expected amd64 or arm64".to_owned())
 }
 
-/// Builds all binaries at once, because the last steps of a build do not use all cores.
+/// Builds all binaries at once, because optimisation at link time uses only one core.
 fn build(toolchains: &[Toolchain], key: &SigningKey) -> Result<Vec<Binary>> {
     let source = &Source::of_commit()?;
     thread::scope(|scope| {
