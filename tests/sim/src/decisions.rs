@@ -43,7 +43,7 @@ impl World {
             options: Options { expected_revision: wish.expected_revision, ..Options::default() },
         };
         let decision = self.gather(facts, |facts| decide(&request, facts))?;
-        decision.check_unopposed()?;
+        decision.objections.check()?;
         Ok(Command::Apply(Box::new(decision.command)))
     }
 
@@ -55,7 +55,7 @@ impl World {
         let decision = self.gather(facts, |facts| {
             rollback::decide(&Requester::local(), &wish.deployment, &request, facts)
         })?;
-        decision.check_unopposed()?;
+        decision.objections.check()?;
         Ok(Command::Rollback(decision.command))
     }
 
@@ -87,7 +87,7 @@ impl World {
                 }
             }
             // Each scenario applies its groups once, before their first backup.
-            Need::Backups(queries) => {
+            Need::Backups(queries) | Need::BackupsToRestore(queries) => {
                 for query in queries {
                     let target = query.target.clone();
                     let group = query.group.clone();

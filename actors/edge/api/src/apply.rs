@@ -82,7 +82,7 @@ async fn apply(
         cluster.require_majority().await?;
         let (facts, decision) =
             gather::decide(cluster, &request.caller, wanted.documents, options, Goal::Act).await?;
-        decision.check_unopposed()?;
+        decision.objections.check()?;
         act::stage(cluster, &request, &facts.state, decision).await
     };
     let (reply, Staged(warnings, given_up, started)) =

@@ -22,7 +22,7 @@ impl Handle for Rollback {
         let prepare = async {
             let (_, decision) =
                 decide(&api, &request.caller, &self.name, &self.body, Goal::Act).await?;
-            decision.check_unopposed()?;
+            decision.objections.check()?;
             let deployment = decision.command.deployment.clone();
             Ok((Command::Rollback(decision.command), (deployment, decision.warnings)))
         };

@@ -15,9 +15,8 @@ pub type GivenUp = Vec<(String, NodeId)>;
 pub struct Decision {
     pub command: ApplyDeployment,
     pub warnings: Vec<Warning>,
-    /// The faults that stop the apply but not its plan. One with the detail `confirm` is a question,
-    /// which the option of that name answers. The warnings state each of them too.
-    pub objections: Vec<Fault>,
+    /// The warnings state each of them too.
+    pub objections: Objections,
     /// The images, which other nodes may need a copy of.
     pub pins: Pins,
     /// The absolute paths of the files that are bound in place for the first time.
@@ -28,10 +27,30 @@ pub struct Decision {
     pub waiting: BTreeSet<ServiceName>,
 }
 
-impl Decision {
+/// The faults that stop an apply or a rollback, but not its plan. One with the detail `confirm` is
+/// a question, which the option of that name answers.
+#[derive(Clone, Debug, Default)]
+pub struct Objections(Vec<Fault>);
+
+impl Objections {
     /// Fails with the first objection.
-    pub fn check_unopposed(&self) -> Result<(), Fault> {
-        self.objections.first().cloned().map_or(Ok(()), Err)
+    pub fn check(&self) -> Result<(), Fault> {
+        match self.0.first() {
+            Some(objection) => Err(objection.clone()),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn push(&mut self, objection: Fault) {
+        self.0.push(objection);
+    }
+
+    pub(crate) fn extend(&mut self, objections: impl IntoIterator<Item = Fault>) {
+        self.0.extend(objections);
+    }
+
+    pub(crate) fn to_vec(&self) -> Vec<Fault> {
+        self.0.clone()
     }
 }
 
@@ -39,7 +58,7 @@ impl Decision {
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) warnings: Vec<Warning>,
-    pub(crate) objections: Vec<Fault>,
+    pub(crate) objections: Objections,
 }
 
 impl Findings {
@@ -49,10 +68,7 @@ impl Findings {
 
     /// Fails with the first objection, if the request wants no decision that has one.
     pub(crate) fn stop_if_opposed(&self, options: &Options) -> Result<(), Fault> {
-        match self.objections.first() {
-            Some(objection) if options.stops_at_objection => Err(objection.clone()),
-            _ => Ok(()),
-        }
+        if options.stops_at_objection { self.objections.check() } else { Ok(()) }
     }
 
     /// Adds an objection that is its own warning.

@@ -55,8 +55,9 @@ pub enum Need {
     /// Those after a failed one need no answer.
     Images(Vec<ImageQuery>),
     ExposedPorts(Vec<PortQuery>),
-    /// They have one purpose. For a restore, those after a failed one need no answer.
     Backups(Vec<BackupQuery>),
+    /// Like `Backups`, but those after a failed one need no answer.
+    BackupsToRestore(Vec<BackupQuery>),
 }
 
 /// The content that a revision mounts, and the upload that would replace it.

@@ -39,7 +39,7 @@ mod testing;
 
 pub use compile::{AdmissionRules, Compiled, Rejection, compile, without_credentials};
 pub use decide::decide;
-pub use decision::{Decision, GivenUp};
+pub use decision::{Decision, GivenUp, Objections};
 pub use facts::{
     Answers, BackupQuery, Facts, FilePair, FoundImage, ImageQuery, InventoryQuery, ListPurpose,
     Need, PortQuery, Undecided,

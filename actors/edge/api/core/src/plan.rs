@@ -36,7 +36,7 @@ pub fn plan(state: &State, decision: &Decision, scenario: &Scenario) -> Result<P
     plan.warnings.extend(decision.warnings.iter().cloned());
     plan.warnings.extend(decision.pins.availability_warnings(state, spec));
     plan.warnings.extend(backups::renamed_volume_warnings(state, spec));
-    Ok(PreviewView { plan, objections: decision.objections.clone() })
+    Ok(PreviewView { plan, objections: decision.objections.to_vec() })
 }
 
 /// Returns the changes that follow from `commands`, which make `spec` the current one.

@@ -4,6 +4,7 @@
 //! learn its choice by applying the command to a copy of the state.
 
 use crate::backups::forecast;
+use crate::decision::Objections;
 use crate::facts::{Facts, Undecided};
 use crate::plan::{Scenario, simulate};
 use crate::request::Requester;
@@ -21,14 +22,7 @@ use std::sync::Arc;
 pub struct Decision {
     pub command: Rollback,
     pub warnings: Vec<Warning>,
-    pub objections: Vec<Fault>,
-}
-
-impl Decision {
-    /// Fails with the first objection.
-    pub fn check_unopposed(&self) -> Result<(), Fault> {
-        self.objections.first().cloned().map_or(Ok(()), Err)
-    }
+    pub objections: Objections,
 }
 
 /// Decides a rollback.
@@ -51,7 +45,8 @@ pub fn decide(
         expected_revision: request.expect_revision.map(Revision),
     };
     let trial = facts.try_command(&Requester::local(), Command::Rollback(command.clone()));
-    let mut decision = Decision { command, warnings: Vec::new(), objections: Vec::new() };
+    let mut decision =
+        Decision { command, warnings: Vec::new(), objections: Objections::default() };
     let Ok((after, _)) = trial else { return Ok(decision) };
     let (Some(current), Some(restored)) = (state.current(deployment), after.current(deployment))
     else {
@@ -93,7 +88,7 @@ pub fn plan(
     // Only an apply starts stopped services.
     plan.started.clear();
     plan.warnings.extend(decision.warnings.iter().cloned());
-    Ok((restored.clone(), PreviewView { plan, objections: decision.objections.clone() }))
+    Ok((restored.clone(), PreviewView { plan, objections: decision.objections.to_vec() }))
 }
 
 /// Warns of each external secret and config that the current revision has taken back to an earlier

@@ -10,9 +10,9 @@ use crate::{custom_certificate, files};
 use futures_util::future::join_all;
 use jaco_api_core::backups::Listing;
 use jaco_api_core::{
-    BackupQuery, Compiled, Decision, Facts, FilePair, FoundImage, Home, ImageQuery, Inventories,
-    InventoryQuery, InventoryRequest, ListPurpose, Need, Options, PortQuery, Rejection, Request,
-    Search, Undecided,
+    Answers, BackupQuery, Compiled, Decision, Facts, FilePair, FoundImage, Home, ImageQuery,
+    Inventories, InventoryQuery, InventoryRequest, ListPurpose, Need, Options, PortQuery,
+    Rejection, Request, Search, Undecided,
 };
 use jaco_endpoints::view::{DocumentsRequest, ProjectFiles};
 use jaco_images::{Lookup, ResolvedImage, WantedImage};
@@ -197,14 +197,8 @@ impl<'a> Gatherer<'a> {
                 facts.inventories.insert(*query, answers);
             }
             Need::Images(queries) => {
-                for query in queries {
-                    let answer = self.resolve_image(query.clone()).await;
-                    let has_failed = answer.is_err();
-                    facts.images.insert(query, answer);
-                    if has_failed {
-                        break;
-                    }
-                }
+                let resolve = |query| self.resolve_image(query);
+                ask_until_one_fails(queries, &mut facts.images, resolve).await;
             }
             Need::ExposedPorts(queries) => {
                 for query in queries {
@@ -212,21 +206,13 @@ impl<'a> Gatherer<'a> {
                     facts.exposed_ports.insert(query, answer);
                 }
             }
-            // Each listing starts an agent, and the first failure ends the apply.
-            Need::Backups(queries)
-                if queries.iter().all(|query| query.purpose == ListPurpose::Restore) =>
-            {
-                for query in queries {
-                    let answer = self.list_backups(&query).await;
-                    let has_failed = answer.is_err();
-                    facts.backups.insert(query, answer);
-                    if has_failed {
-                        break;
-                    }
-                }
+            Need::BackupsToRestore(queries) => {
+                let list = |query| self.list_backups(query);
+                ask_until_one_fails(queries, &mut facts.backups, list).await;
             }
             Need::Backups(queries) => {
-                let answers = join_all(queries.iter().map(|query| self.list_backups(query))).await;
+                let listings = queries.iter().map(|query| self.list_backups(query.clone()));
+                let answers = join_all(listings).await;
                 for (query, answer) in queries.into_iter().zip(answers) {
                     facts.backups.insert(query, answer);
                 }
@@ -259,7 +245,7 @@ impl<'a> Gatherer<'a> {
         if may_pull { ports } else { Ok(ports.unwrap_or_default()) }
     }
 
-    async fn list_backups(&self, query: &BackupQuery) -> Result<Listing, Fault> {
+    async fn list_backups(&self, query: BackupQuery) -> Result<Listing, Fault> {
         let source = Source::of_services(&query.group, &query.services, &query.target);
         let limit = match (query.purpose, self.goal) {
             (ListPurpose::Restore, _) => return source.read(self.cluster).await,
@@ -270,6 +256,25 @@ impl<'a> Gatherer<'a> {
         let listed = tokio::time::timeout(limit, source.read(self.cluster)).await;
         listed
             .map_err(|_| Fault::new(ErrorCode::TargetUnavailable, "it has not answered in time"))?
+    }
+}
+
+/// Asks one query after the other, so that the first failure saves the work of the rest.
+async fn ask_until_one_fails<Query, Answer, Asking>(
+    queries: Vec<Query>,
+    answers: &mut Answers<Query, Result<Answer, Fault>>,
+    ask: impl Fn(Query) -> Asking,
+) where
+    Query: Clone + PartialEq,
+    Asking: Future<Output = Result<Answer, Fault>>,
+{
+    for query in queries {
+        let answer = ask(query.clone()).await;
+        let has_failed = answer.is_err();
+        answers.insert(query, answer);
+        if has_failed {
+            return;
+        }
     }
 }
 

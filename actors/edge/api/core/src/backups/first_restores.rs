@@ -76,7 +76,7 @@ fn listings<'a>(
         match facts.backups.get(query) {
             Some(Ok(listing)) => listings.push(listing),
             Some(Err(fault)) => return Err(fault.clone().into()),
-            None => return Err(Need::Backups(queries[index..].to_vec()).into()),
+            None => return Err(Need::BackupsToRestore(queries[index..].to_vec()).into()),
         }
     }
     Ok(listings)
