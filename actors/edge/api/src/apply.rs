@@ -176,7 +176,7 @@ fn first_restores(
     let applied_at = state.requests.get(&request.id).map(|record| record.at);
     let is_listed = |operation: &DataOperation| {
         operation.group.deployment == *name
-            && operations::is_first(operation)
+            && operation.blocks_start()
             && (!operation.phase.has_ended() || applied_at == Some(operation.created_at))
     };
     let listed = state.data_operations.values().filter(|operation| is_listed(operation));

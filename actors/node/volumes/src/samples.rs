@@ -42,7 +42,7 @@ pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation
         repository: group(service).to_string(),
         backup: backup(1),
         copies: Vec::new(),
-        is_first: false,
+        blocks_start: false,
         has_incomplete_files: false,
         skips_jobs: false,
         overwritten: Vec::new(),

@@ -29,6 +29,11 @@ impl DataOperation {
         matches!(&self.work, DataWork::Restore(restore) if restore.has_incomplete_files)
     }
 
+    /// Returns true for a restore without whose success the group's services do not start.
+    pub fn blocks_start(&self) -> bool {
+        matches!(&self.work, DataWork::Restore(restore) if restore.blocks_start)
+    }
+
     /// Returns true for a restore or a promotion, which stop the group's services for a switch.
     pub fn replaces_data(&self) -> bool {
         matches!(self.work, DataWork::Restore(_) | DataWork::Promote(_))
@@ -83,7 +88,8 @@ pub struct RestoreWork {
     pub copies: Vec<(Part, CopyKey)>,
     /// The group has no data yet, or it is being overwritten. So its services do not start before
     /// the end, nor after a failure.
-    pub is_first: bool,
+    #[serde(rename = "is_first")]
+    pub blocks_start: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_jobs: bool,
     /// The parts that get no new copy.

@@ -71,7 +71,7 @@ async fn cancel(
             return Err(not_found("operation", &group.to_string(), message).into());
         };
         let mut warnings = Vec::new();
-        if is_first(operation) && !operation.has_incomplete_files() {
+        if operation.blocks_start() && !operation.has_incomplete_files() {
             let message = format!("the services of {group} no longer wait for their data");
             warnings.push(Fault::new(ErrorCode::Canceled, message));
         }
@@ -175,11 +175,6 @@ fn maintenance_warning(fault: Fault) -> Warning {
         _ => "forgetting or checking old backups has failed:",
     };
     Fault { message: format!("{lead} {}", fault.message), ..fault }
-}
-
-/// Returns true for a restore that fills a group before its first start.
-pub(crate) fn is_first(operation: &DataOperation) -> bool {
-    matches!(&operation.work, DataWork::Restore(work) if work.is_first)
 }
 
 fn unknown(id: &str) -> Fault {

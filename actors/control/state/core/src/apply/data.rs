@@ -241,7 +241,7 @@ fn fail(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
 fn abandon(tx: &mut Tx<'_>, operation: &DataOperation, cause: Fault) {
     let mut operation = operation.clone();
     if let DataWork::Restore(restore) = &mut operation.work {
-        restore.is_first = false;
+        restore.blocks_start = false;
     }
     if operation.phase.has_ended() {
         store(tx, operation);

@@ -182,7 +182,7 @@ fn is_locking(operation: &DataOperation) -> bool {
     match operation.phase {
         DataPhase::Stopping | DataPhase::Switched => operation.replaces_data(),
         DataPhase::Succeeded => false,
-        _ => restore_of(operation).is_some_and(|restore| restore.is_first),
+        _ => operation.blocks_start(),
     }
 }
 

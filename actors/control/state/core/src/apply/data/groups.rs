@@ -7,7 +7,7 @@ use super::{abandon, copies, fail, restores};
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
-use crate::query::{DataGroup, command_for, restore_of};
+use crate::query::{DataGroup, command_for};
 use jaco_model::data::{linked_services, rivals_of_backup};
 use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
 use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
@@ -40,15 +40,11 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
     for lock in &locks {
         let key = &lock.operation.group;
         let keeps_name = groups.iter().any(|services| services[0].name == key.service);
-        if is_first_restore(lock.operation) && !keeps_name {
+        if lock.operation.blocks_start() && !keeps_name {
             return Err(awaits_first_restore(key));
         }
     }
     Ok(())
-}
-
-fn is_first_restore(operation: &DataOperation) -> bool {
-    restore_of(operation).is_some_and(|restore| restore.is_first)
 }
 
 fn awaits_first_restore(key: &GroupKey) -> Fault {
@@ -146,7 +142,7 @@ pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
 
 /// Returns true for an operation that a change of its group can still end or give up.
 fn follows_group(operation: &DataOperation) -> bool {
-    let is_failed_first = operation.phase == DataPhase::Failed && is_first_restore(operation);
+    let is_failed_first = operation.phase == DataPhase::Failed && operation.blocks_start();
     operation.phase < DataPhase::Switched || is_failed_first
 }
 

@@ -28,8 +28,7 @@ pub(in crate::apply) fn start_first(
             return Err(crate::apply::node::invalid(message, "restores", "conflict"));
         }
         // The same command, run again while the restore goes on.
-        let running = tx.state.open_operation(key).and_then(restore_of);
-        if running.is_some_and(|restore| restore.is_first) {
+        if tx.state.open_operation(key).is_some_and(DataOperation::blocks_start) {
             continue;
         }
         check_no_data(tx.state, &find(tx, key)?, &new.node)?;
@@ -55,7 +54,7 @@ fn check_no_data(state: &State, group: &DataGroup, onto: &NodeId) -> Result<(), 
     Err(fault.with("name", key).with("hint", hint))
 }
 
-pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result<u64, Fault> {
+pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Result<u64, Fault> {
     let key = &new.group;
     let node = &new.node;
     let group = find(tx, key)?;
@@ -82,7 +81,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, is_first: bool) -> Result
         repository: new.from.to_string(),
         backup: new.backup.clone(),
         copies: add_copies(tx, new, copied),
-        is_first: is_first || failed_first.is_some(),
+        blocks_start: blocks_start || failed_first.is_some(),
         has_incomplete_files: failed_first.is_some_and(|failed| failed.has_incomplete_files()),
         skips_jobs: new.options.skips_jobs,
         overwritten: in_place.into_iter().map(overwritten_part).collect(),

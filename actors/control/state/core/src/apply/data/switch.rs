@@ -48,7 +48,7 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
     if let DataWork::Restore(restore) = &mut switched.work
         && !restore.overwritten.is_empty()
     {
-        restore.is_first = true;
+        restore.blocks_start = true;
         restore.has_incomplete_files = true;
     }
     advance(tx, &switched, DataPhase::Switched);
