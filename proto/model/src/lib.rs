@@ -29,6 +29,7 @@ pub mod time;
 pub mod timetable;
 pub mod trace;
 pub mod view;
+pub mod work;
 
 pub use error::{ErrorCode, Fault};
 pub use id::{

@@ -53,6 +53,7 @@ mod ticket_secret;
 mod visible;
 mod volume_copy;
 mod wildcard;
+mod work;
 mod written_file;
 
 pub use acme::{
@@ -93,4 +94,5 @@ pub use switch_obstacles::Obstacle;
 pub use ticket_secret::{TicketSecret, ticket_secret};
 pub use volume_copy::FREE_COPY_DETAIL;
 pub use wildcard::{Wildcard, Wildcards};
+pub use work::{Work, WorkEntity, disruption_of};
 pub(crate) use written_file::mounts_file;

@@ -1,0 +1,103 @@
+//! The rules for the disruptions that a user asks for.
+
+use super::Outcome::{Awaited, Continues, Ended, Repeated};
+use super::Report::{Named, Progress};
+use super::WorkKind::{
+    Backup, Job, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session, Singleton,
+};
+use super::{Rule, WorkKind};
+
+/// An apply or a rollback, for the services that it changes or removes.
+pub(super) const fn new_revision(kind: WorkKind) -> Rule {
+    match kind {
+        Replica => Repeated.rule(Progress, "A rollout replaces it, unless its service is removed."),
+        Singleton => Repeated.rule(Progress, "It stops before its successor starts."),
+        Job => Continues.rule(Named, "It runs to its end, and the changed job starts after it."),
+        ScheduledRun | OneOffRun => {
+            Continues.rule(Named, "It runs to its end with the revision that it began with.")
+        }
+        ReplicaCommand => Ended.rule(Named, "It ends with its replica, and the run fails."),
+        Session => Ended.rule(Named, "It ends with its replica. A `port-forward` takes the next."),
+        Backup => Continues.rule(Named, "It ends only if its target changes or its group is gone."),
+        Restore => Continues.rule(Named, "It fails only if the group's volumes change."),
+    }
+}
+
+pub(super) const fn stop(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Singleton => {
+            Ended.rule(Progress, "Its container is removed, and its data stays.")
+        }
+        Job => Ended.rule(Named, "The run fails, and `jaco start` begins it anew."),
+        ScheduledRun => Ended.rule(Named, "The run is canceled, and its schedule rests."),
+        OneOffRun => Continues.rule(Named, "It runs to its end, or until `jaco job cancel`."),
+        ReplicaCommand => Ended.rule(Named, "It ends with its replica, and its schedule rests."),
+        Session => Ended.rule(Named, "It ends with its replica."),
+        Backup => {
+            Continues.rule(Named, "It goes on, but a dump or `tar` fails with its container.")
+        }
+        Restore => Continues.rule(Named, "It goes on, and the services stay stopped after it."),
+    }
+}
+
+pub(super) const fn delete(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Singleton => Ended.rule(Progress, "Its container is removed."),
+        Job | ScheduledRun | OneOffRun => Ended.rule(Named, "The run is canceled."),
+        ReplicaCommand | Session => Ended.rule(Named, "It ends with its replica."),
+        Backup => Ended.rule(Named, "It ends without an alert. Earlier backups stay."),
+        Restore => Ended.rule(Named, "It fails, unless it has switched to the new data."),
+    }
+}
+
+pub(super) const fn drain(kind: WorkKind) -> Rule {
+    match kind {
+        Replica => {
+            Repeated.rule(Progress, "It moves. One with data on the node refuses the drain.")
+        }
+        Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
+        Job | ScheduledRun | OneOffRun | Restore => Awaited.rule(Named, "It runs to its end."),
+        ReplicaCommand => Awaited.rule(Named, "It runs to its end, and then its replica moves."),
+        Session => Ended.rule(Named, "It ends with its replica. A `port-forward` takes the next."),
+        Backup => Awaited.rule(Named, "It runs to its end. Later ones still start at their times."),
+    }
+}
+
+pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Singleton => {
+            Repeated.rule(Progress, "It moves, or stops and waits if its data is on the node.")
+        }
+        Job => Ended.rule(Named, "The run is canceled. Only an apply or a restart repeats it."),
+        ScheduledRun | OneOffRun => Ended.rule(Named, "The run is canceled."),
+        ReplicaCommand | Session => Ended.rule(Named, "It ends with its replica."),
+        Backup => Awaited.rule(Named, "It runs to its end. Later ones still start at their times."),
+        Restore => Awaited.rule(Named, "It runs to its end."),
+    }
+}
+
+pub(super) const fn node_remove(kind: WorkKind) -> Rule {
+    match kind {
+        Replica => {
+            Repeated.rule(Progress, "It moves. One with data on the node refuses the removal.")
+        }
+        Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
+        Job | ScheduledRun | OneOffRun | Backup | Restore => {
+            Awaited.rule(Named, "It runs to its end.")
+        }
+        ReplicaCommand => Awaited.rule(Named, "It runs to its end, and then its replica moves."),
+        Session => Ended.rule(Named, "It ends with its replica. A `port-forward` takes the next."),
+    }
+}
+
+pub(super) const fn forced_remove(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Singleton => {
+            Repeated.rule(Progress, "It starts on another node, or waits if its data was there.")
+        }
+        Job => Ended.rule(Named, "Its result is `unknown`. An apply or a restart repeats it."),
+        ScheduledRun | OneOffRun | ReplicaCommand => Ended.rule(Named, "Its result is `unknown`."),
+        Session => Ended.rule(Named, "Its connection is cut."),
+        Backup | Restore => Ended.rule(Named, "It fails."),
+    }
+}

@@ -1,0 +1,77 @@
+//! The rules for restarts and failures, and for the rescue of a cluster.
+
+use super::Outcome::{Awaited, Continues, Ended, Repeated};
+use super::Report::{Alert, Client, Nothing, Status};
+use super::WorkKind::{
+    Backup, Job, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session, Singleton,
+};
+use super::{Rule, WorkKind};
+
+const FAILED_BACKUP: Rule = Repeated.rule(Alert, "It fails, and is tried again after 5 minutes.");
+const FAILED_RESTORE: Rule =
+    Ended.rule(Alert, "It fails and changes nothing, unless it has switched to the new data.");
+
+pub(super) const fn daemon_restart(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Job | ScheduledRun => {
+            Continues.rule(Nothing, "The new daemon adopts its container.")
+        }
+        Singleton => Continues.rule(Nothing, "It stops only if its lease expires, after 15 s."),
+        OneOffRun => Continues.rule(Client, "It goes on without its client, but its input is cut."),
+        ReplicaCommand => Continues.rule(Nothing, "The new daemon finds it, and reports its end."),
+        Session => Ended.rule(Client, "Its connection is cut."),
+        Backup => FAILED_BACKUP,
+        Restore => FAILED_RESTORE,
+    }
+}
+
+pub(super) const fn engine_restart(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Singleton => Repeated.rule(Status, "Its container is started again."),
+        Job | ScheduledRun => {
+            Ended.rule(Status, "The attempt fails. Another follows only if the job has one left.")
+        }
+        OneOffRun => Ended.rule(Client, "The run fails."),
+        ReplicaCommand => Ended.rule(Status, "It ends with its replica's container."),
+        Session => Ended.rule(Client, "It ends with its replica's container."),
+        Backup => FAILED_BACKUP,
+        Restore => FAILED_RESTORE,
+    }
+}
+
+pub(super) const fn node_loss(kind: WorkKind) -> Rule {
+    match kind {
+        Replica => Repeated.rule(Status, "It starts on another node, or waits for its data."),
+        Singleton => Repeated.rule(Status, "It starts elsewhere once its lease has expired."),
+        Job | ScheduledRun | OneOffRun | ReplicaCommand => {
+            Awaited.rule(Status, "It is `unknown` until the node reports, or `jaco job cancel`.")
+        }
+        Session => Ended.rule(Client, "Its connection is cut."),
+        Backup => FAILED_BACKUP,
+        Restore => FAILED_RESTORE,
+    }
+}
+
+pub(super) const fn leader_loss(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Session => Continues.rule(Nothing, "It needs no leader."),
+        Singleton => {
+            Continues.rule(Nothing, "It stops only if no leader renews its lease in time.")
+        }
+        Job | ScheduledRun | OneOffRun | ReplicaCommand | Backup | Restore => {
+            Continues.rule(Nothing, "Its node reports to the next leader.")
+        }
+    }
+}
+
+pub(super) const fn rescue(kind: WorkKind) -> Rule {
+    match kind {
+        Replica | Job | ScheduledRun | OneOffRun | ReplicaCommand => {
+            Continues.rule(Nothing, "It goes on, and is not started a second time.")
+        }
+        Singleton => Repeated.rule(Status, "It starts again if its lease has expired."),
+        Session => Ended.rule(Client, "Its connection is cut, because the daemon restarts."),
+        Backup => FAILED_BACKUP,
+        Restore => FAILED_RESTORE,
+    }
+}
