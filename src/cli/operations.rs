@@ -17,8 +17,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The time for which a lost daemon or leader is waited for, which allows for a reboot.
 const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
-/// Updates `operation` until it has ended, and prints each new phase. Ctrl-C ends the wait, but not
-/// the operation.
+/// Updates `operation` until it has ended, and prints each new phase and each wait for the target.
+/// Ctrl-C does not end the operation.
 pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut OperationView) -> Outcome {
     let outcome = client.until_interrupted(poll(globals, client, operation));
     outcome.unwrap_or_else(|| {
@@ -34,7 +34,7 @@ pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut Operati
 async fn poll(globals: &Globals, client: &Client, operation: &mut OperationView) -> Outcome {
     let mut pause = PAUSE_MIN;
     let mut answered_at = Instant::now();
-    let mut line = format!("  {} {}", operation.group, operation.phase);
+    let mut line = progress(operation);
     let mut shown = String::new();
     while !operation.ended {
         if line != shown && globals.output == Format::Table {
@@ -46,7 +46,7 @@ async fn poll(globals: &Globals, client: &Client, operation: &mut OperationView)
         match client.request(GetOperation { id: operation.id.to_string() }).await {
             Ok(current) => {
                 answered_at = Instant::now();
-                line = format!("  {} {}", current.group, current.phase);
+                line = progress(&current);
                 update(operation, current);
             }
             Err(failure) if passing(&failure).is_some() && answered_at.elapsed() < OUTAGE_MAX => {
@@ -56,6 +56,13 @@ async fn poll(globals: &Globals, client: &Client, operation: &mut OperationView)
         }
     }
     Ok(())
+}
+
+fn progress(OperationView { group, phase, target_wait, .. }: &OperationView) -> String {
+    match target_wait {
+        Some(cause) => format!("  {group} {phase}; waiting for the target: {}", cause.message),
+        None => format!("  {group} {phase}"),
+    }
 }
 
 /// Keeps the warnings about the start of an operation, which only the first response has.
@@ -120,6 +127,14 @@ mod tests {
         assert_eq!((canceled.code.exit_code(), canceled.detail("reason")), (1, Some("canceled")));
         assert_eq!(canceled.detail("hint"), Some("what to do"));
         assert_eq!(fault(&OperationView::default()), None);
+    }
+
+    #[test]
+    fn the_progress_names_the_cause_of_a_wait() {
+        let mut operation = OperationView { group: "shop/db".to_owned(), ..Default::default() };
+        let phase = progress(&operation);
+        operation.target_wait = Some(Fault::new(ErrorCode::TargetUnavailable, "HTTP 503"));
+        assert_eq!(progress(&operation), format!("{phase}; waiting for the target: HTTP 503"));
     }
 
     #[test]

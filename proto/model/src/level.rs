@@ -201,6 +201,12 @@ pub const BACKUP_FINDINGS: u32 = 7;
 /// A backup target can get another URL.
 pub const TARGET_MOVES: u32 = 7;
 
+/// Enables [`crate::entity::DataOperation::target_wait`].
+pub const TARGET_WAITS: u32 = 7;
+
+/// The URL of an S3 target can have the parameter `style`.
+pub const ADDRESS_STYLES: u32 = 7;
+
 /// Enables [`crate::entity::Node::defects`].
 pub const DEFECTS: u32 = 7;
 

@@ -62,7 +62,9 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
     match report {
         DataReport::Phase { operation, phase } => has_reached(operation, *phase),
         // Nothing on this node reads it before the next operation.
-        DataReport::Opened { .. } | DataReport::Damaged { .. } => true,
+        DataReport::Opened { .. } | DataReport::Damaged { .. } | DataReport::TargetWait { .. } => {
+            true
+        }
         DataReport::Filled { operation, .. } => has_reached(operation, DataPhase::Stopping),
         DataReport::BackedUp { operation, .. }
         | DataReport::Failed { operation, .. }

@@ -34,6 +34,7 @@ pub(crate) fn operation(id: u64, service: &str, phase: DataPhase) -> DataOperati
         created_at: WallMs(0),
         changed_at: WallMs(0),
         fault: None,
+        target_wait: None,
     }
 }
 

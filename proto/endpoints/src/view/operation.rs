@@ -26,6 +26,9 @@ pub struct OperationView {
     /// The older backups that were forgotten after the group's last backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forgotten: Vec<ForgottenView>,
+    /// The failure of a request to the target, while the node waits and repeats it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_wait: Option<Fault>,
     /// The reason why it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Fault>,

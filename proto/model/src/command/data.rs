@@ -104,6 +104,11 @@ pub enum DataReport {
     Opened {
         operation: u64,
     },
+    /// The operation waits for its target because of `cause`, or with `None` no longer does.
+    TargetWait {
+        operation: u64,
+        cause: Option<Fault>,
+    },
     /// A backup is whole. `maintenance` is the outcome of forgetting and pruning after it.
     BackedUp {
         operation: u64,
@@ -143,11 +148,14 @@ pub enum DataReport {
 
 impl DataReport {
     pub(crate) fn feature(&self) -> Feature {
-        let has_findings = match self {
-            DataReport::BackedUp { maintenance, .. } => !maintenance.forgotten.is_empty(),
-            other => matches!(other, DataReport::Damaged { .. }),
+        let level = match self {
+            DataReport::BackedUp { maintenance, .. } if !maintenance.forgotten.is_empty() => {
+                level::BACKUP_FINDINGS
+            }
+            DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
+            DataReport::TargetWait { .. } => level::TARGET_WAITS,
+            _ => level::VOLUME_BACKUPS,
         };
-        let level = if has_findings { level::BACKUP_FINDINGS } else { level::VOLUME_BACKUPS };
         Feature { level, name: "a backup of volumes" }
     }
 }

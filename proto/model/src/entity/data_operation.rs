@@ -21,6 +21,9 @@ pub struct DataOperation {
     pub changed_at: WallMs,
     /// The reason why it has failed.
     pub fault: Option<Fault>,
+    /// The failure of a request to the target that its node is repeating.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_wait: Option<Fault>,
 }
 
 impl DataOperation {

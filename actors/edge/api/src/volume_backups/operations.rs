@@ -115,6 +115,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         ended: operation.phase.has_ended(),
         backup: backup.map(backup_view),
         forgotten: forgotten.collect(),
+        target_wait: operation.target_wait.clone(),
         error: operation.fault.clone(),
         undo: state.undo_command(operation),
         warnings,

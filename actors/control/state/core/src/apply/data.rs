@@ -194,6 +194,7 @@ fn begin(tx: &mut Tx<'_>, group: &GroupKey, target: &str, node: &NodeId, work: D
         created_at: tx.now,
         changed_at: tx.now,
         fault: None,
+        target_wait: None,
     };
     store(tx, operation);
     drop_old_operations(tx, group);
@@ -223,7 +224,10 @@ fn advance(tx: &mut Tx<'_>, operation: &DataOperation, phase: DataPhase) {
     store(tx, DataOperation { phase, changed_at: tx.now, ..operation.clone() });
 }
 
-fn store(tx: &mut Tx<'_>, operation: DataOperation) {
+fn store(tx: &mut Tx<'_>, mut operation: DataOperation) {
+    if operation.phase.has_ended() {
+        operation.target_wait = None;
+    }
     events::data_operation(tx, &operation);
     tx.mark_changed(&operation.group.deployment);
     tx.state.put(operation);

@@ -58,3 +58,24 @@ fn a_target_that_no_operation_uses_gets_another_url() {
     let stored = &world.state().backup_targets["offsite"];
     assert!(stored.url == "dir://new/backups" && stored.repositories.contains("shop/db"));
 }
+
+#[test]
+fn a_wait_for_the_target_needs_its_level_and_ends_with_the_operation() {
+    let mut world = World::running(mount("data"), "read");
+    let away = Some(Fault::new(ErrorCode::TargetUnavailable, "away"));
+    let wait =
+        |cause: &Option<Fault>| DataReport::TargetWait { operation: 1, cause: cause.clone() };
+    let stored = |world: &World| world.state().data_operations[&1].target_wait.clone();
+    let needs = report(&"n1".into(), wait(&away)).describe().needs;
+    assert_eq!(needs.unwrap().level, level::TARGET_WAITS);
+    raise_level(&mut world.0, level::TARGET_WAITS);
+    world.local(back_up("shop"));
+    for cause in [&away, &None, &away] {
+        world.report(wait(cause));
+        assert_eq!(stored(&world), *cause);
+    }
+    world.local(change(DataChange::Cancel { group: group_key("shop", "db", 0) }));
+    assert_eq!(stored(&world), None);
+    world.report(wait(&away));
+    assert_eq!(stored(&world), None);
+}

@@ -2,7 +2,7 @@
 //!
 //! Reports are idempotent: one that repeats or precedes what the state has changes nothing.
 
-use super::{advance, backups, copies, fail, restores, targets};
+use super::{advance, backups, copies, fail, restores, store, targets};
 use crate::apply::Tx;
 use crate::apply::node::unknown_node;
 use crate::apply::schedule::not_found;
@@ -39,6 +39,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         DataReport::Phase { operation, .. }
         | DataReport::Overwritten { operation }
         | DataReport::Opened { operation }
+        | DataReport::TargetWait { operation, .. }
         | DataReport::BackedUp { operation, .. }
         | DataReport::Filled { operation, .. }
         | DataReport::Failed { operation, .. } => operation,
@@ -64,6 +65,9 @@ fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
         // The repository exists, whatever has become of the operation.
         DataReport::Opened { .. } if is_backup => {
             targets::record_repository(tx, &operation.target, operation.group.to_string());
+        }
+        DataReport::TargetWait { cause, .. } if !reached.has_ended() => {
+            store(tx, DataOperation { target_wait: cause.clone(), ..operation.clone() });
         }
         DataReport::BackedUp { backup, maintenance, .. } if is_backup && reached != Succeeded => {
             backups::succeed(tx, operation, backup, maintenance);

@@ -1,6 +1,6 @@
 //! Parses HTTP dates and `Retry-After` (RFC 9110 §5.6.7, §10.2.3).
 
-use jaco_model::WallMs;
+use crate::WallMs;
 use std::time::Duration;
 
 const MONTHS: [&str; 12] =
