@@ -27,6 +27,7 @@ use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{BackupSchedule, BackupTarget, ClusterMeta, GroupKey, Instance};
 use jaco_model::spec::SecretText;
+use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
 use jaco_netmesh_core::PathCondition;
 use jaco_peers::NodeFiles;
@@ -298,6 +299,10 @@ impl Backend for DaemonBackend {
 
     fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream {
         jaco_sessions::open(&self.channels.rpc, instance, work, input)
+    }
+
+    fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>> {
+        Box::pin(jaco_sessions::list(&self.channels.rpc, node))
     }
 
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {

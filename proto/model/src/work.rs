@@ -6,6 +6,9 @@
 
 mod command_rules;
 mod failure_rules;
+mod session;
+
+pub use session::{OpenSession, SessionKind};
 
 /// Declares an enum with the list of its variants, and a title for each.
 macro_rules! listed_enum {

@@ -138,6 +138,8 @@ numbers! {
         LendState = 27,
         /// Have the peer send packets to the caller's containers.
         ReachContainers = 28,
+        /// List the sessions in the peer's containers.
+        ListSessions = 29,
     }
 }
 

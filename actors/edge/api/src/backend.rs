@@ -14,6 +14,7 @@ use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{BackupSchedule, BackupTarget, GroupKey, Instance};
 use jaco_model::spec::SecretText;
+use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
 use jaco_sessions::Work;
 use jaco_state::State;
@@ -198,6 +199,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Opens a session with an instance. Takes pieces of frames, and returns whole ones.
     fn session(&self, instance: &Instance, work: Work, input: ByteStream) -> ByteStream;
+
+    /// Lists the sessions in the containers of `node`, or none if it cannot answer.
+    fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>>;
 
     /// Measures what containers on `node` use.
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>>;

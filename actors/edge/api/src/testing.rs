@@ -20,6 +20,7 @@ use jaco_model::entity::{
     Backup, BackupSchedule, BackupTarget, GroupKey, ImagePin, Instance, Node,
 };
 use jaco_model::spec::SecretText;
+use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
@@ -36,6 +37,7 @@ pub(crate) struct TestDaemon {
     directory: tempfile::TempDir,
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
+    pub(crate) sessions: Mutex<BTreeMap<NodeId, Vec<OpenSession>>>,
     pub(crate) suspects: Mutex<BTreeSet<NodeId>>,
     /// The reason why this daemon applies no entries.
     pub(crate) stall: Mutex<Option<Fault>>,
@@ -58,6 +60,7 @@ impl TestDaemon {
             },
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
+            sessions: Mutex::default(),
             suspects: Mutex::default(),
             stall: Mutex::default(),
             backups: Mutex::default(),
@@ -297,6 +300,10 @@ impl Backend for TestDaemon {
 
     fn session(&self, _: &Instance, _: jaco_sessions::Work, input: ByteStream) -> ByteStream {
         input
+    }
+
+    fn open_sessions(&self, node: &NodeId) -> BoxFuture<Vec<OpenSession>> {
+        Box::pin(ready(self.sessions.lock().unwrap().get(node).cloned().unwrap_or_default()))
     }
 
     fn test_channels(&self, _: Option<&str>) -> BoxFuture<Vec<crate::ChannelResult>> {

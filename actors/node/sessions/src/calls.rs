@@ -1,6 +1,7 @@
 //! The streams between the node that admits a session and the node of its container.
 
 use crate::attach::{self, Progress};
+use crate::list::ListSessions;
 use crate::session::Sessions;
 use crate::{copy, exec, forward};
 use futures_util::{StreamExt, TryStreamExt};
@@ -8,10 +9,12 @@ use jaco_endpoints::{AttachRequest, CopyRequest, ExecRequest};
 use jaco_images::Images;
 use jaco_model::access::Rights;
 use jaco_model::entity::Instance;
+use jaco_model::work::SessionKind;
 use jaco_model::{DeploymentName, InstanceId};
 use jaco_peers::rpc::{Handlers, Items, Method, Raw, Rpc, StreamCall};
 use jaco_runtime::DriverHandle;
 use serde::{Deserialize, Serialize};
+use std::future::ready;
 use std::sync::Arc;
 
 /// The purpose of a session that has been admitted.
@@ -95,7 +98,7 @@ impl Sessions {
             (self.clone(), driver.clone(), progress),
             |(all, driver, progress), _, call: Call<AttachRequest>, input| {
                 let progress = progress(call.container.instance.clone());
-                all.start(driver, call.container, input, |session, input| {
+                all.start(driver, call.container, None, input, |session, input| {
                     attach::run(session, input, call.request, progress)
                 })
             },
@@ -104,18 +107,23 @@ impl Sessions {
         handlers.stream(
             context.clone(),
             |(all, driver, images), _, call: Call<exec::Command>, input| {
-                all.start(driver, call.container, input, |session, input| {
-                    exec::run(session, input, call.request, images)
-                })
+                all.start(
+                    driver,
+                    call.container,
+                    Some(call.request.kind()),
+                    input,
+                    |session, input| exec::run(session, input, call.request, images),
+                )
             },
         );
         handlers.stream(context.clone(), |(all, driver, _), _, call: Call<CopyRequest>, input| {
-            all.start(driver, call.container, input, |session, input| {
+            all.start(driver, call.container, Some(SessionKind::Copy), input, |session, input| {
                 copy::run(session, input, call.request)
             })
         });
         handlers.stream(context, |(all, driver, _), _, call: Call<forward::Ports>, input| {
-            all.start(driver, call.container, input, forward::run)
+            all.start(driver, call.container, Some(SessionKind::PortForward), input, forward::run)
         });
+        handlers.call(self.list.clone(), |list, _, _: ListSessions| ready(Ok(list.all())));
     }
 }

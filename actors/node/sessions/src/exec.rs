@@ -7,6 +7,7 @@ use jaco_endpoints::frame::{Control, Frame, STDERR, STDIN, STDOUT, Signal};
 use jaco_endpoints::view::ProjectFiles;
 use jaco_images::{Images, Lookup};
 use jaco_model::access::Rights;
+use jaco_model::work::SessionKind;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::process::{self, NotStarted, Process, ProcessSpec};
 use jaco_runtime::{DebugContainer, WantedImage};
@@ -30,6 +31,10 @@ pub(crate) struct Command {
 impl Command {
     pub(crate) fn new(request: ExecRequest, rights: &Rights) -> Command {
         Command { request, sees_all_images: rights.deploys_all(), may_trace: rights.privileged }
+    }
+
+    pub(crate) fn kind(&self) -> SessionKind {
+        if self.request.image.is_some() { SessionKind::Debug } else { SessionKind::Exec }
     }
 }
 

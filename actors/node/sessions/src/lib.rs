@@ -10,8 +10,10 @@ mod calls;
 mod copy;
 mod exec;
 mod forward;
+mod list;
 mod session;
 
 pub use attach::Progress;
 pub use calls::{Work, open};
+pub use list::list;
 pub use session::Sessions;

@@ -1,10 +1,12 @@
 //! The life of a session: its task, its frames, and the ways in which it ends.
 
 use crate::calls::Container;
+use crate::list::SessionList;
 use futures_util::{StreamExt, stream};
 use jaco_endpoints::frame::{Control, Decoder, Frame};
 use jaco_kit::task;
 use jaco_link::{CLIENT_SILENCE_MAX, next_or_ping, unless_silent};
+use jaco_model::work::{OpenSession, SessionKind};
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::{Items, Raw};
 use jaco_runtime::{DriverHandle, Engine, EngineFault};
@@ -23,6 +25,7 @@ const QUEUED_FRAMES: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub struct Sessions {
     is_closed: watch::Sender<bool>,
+    pub(crate) list: SessionList,
 }
 
 /// The means of one session.
@@ -53,11 +56,13 @@ impl Sessions {
         let _ = timeout(CLOSE_WITHIN, self.is_closed.closed()).await;
     }
 
-    /// Runs `work`, which returns an exit code, and returns the frames for the client.
+    /// Runs `work`, which returns an exit code, and returns the frames for the client. With a
+    /// `kind`, the session is listed meanwhile.
     pub(crate) fn start<F: Future<Output = Result<u8, Fault>> + Send + 'static>(
         &self,
         driver: DriverHandle,
         container: Container,
+        kind: Option<SessionKind>,
         input: Items<Raw>,
         work: impl FnOnce(Session, Input) -> F,
     ) -> Items<Raw> {
@@ -68,6 +73,8 @@ impl Sessions {
         let (sender, frames) = mpsc::channel(QUEUED_FRAMES);
         let input = Input { pieces: input, decoder: Decoder::default() };
         let output = Output(sender.clone());
+        let instance = container.instance.clone();
+        let listed = kind.map(|kind| self.list.add(OpenSession { instance, kind }));
         let work = Box::pin(work(Session { driver, engine, container, output }, input));
         let mut is_closed = self.is_closed.subscribe();
         tokio::spawn(task::isolated("session", async move {
@@ -77,6 +84,7 @@ impl Sessions {
                 () = sender.closed() => return,
                 ended = work => ended,
             };
+            drop(listed);
             drop(is_closed);
             let last =
                 ended.map_or_else(|error| Control::Failed { error }, |code| Control::Exit { code });
