@@ -71,7 +71,7 @@ pub use resource::{
 };
 pub use route::{PathMatch, RouteEntry, RouteRow, RouteView, UpstreamRow};
 pub use run::{RunRequest, ScheduleRequest};
-pub use status::{DeploymentRow, RolloutState, RolloutView, StatusView};
+pub use status::{ClosedPortRow, DeploymentRow, RolloutState, RolloutView, StatusView};
 pub use token::{CaView, IssuedTokenView, RevokedTokenView, TokenRequest, TokenView, WhoamiView};
 pub use volume::{AdoptVolumeRequest, CopyRole, RemovedVolumeView, UnsavedFiles, VolumeView};
 pub use volume_backup::{

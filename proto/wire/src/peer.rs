@@ -140,6 +140,8 @@ numbers! {
         ReachContainers = 28,
         /// List the sessions in the peer's containers.
         ListSessions = 29,
+        /// Check that the peer listens on published ports and on those of the ingress.
+        CheckListeners = 30,
     }
 }
 

@@ -96,6 +96,7 @@ fn status_view(
         backup_problems,
         warnings: warnings.into_iter().chain(problems).collect(),
         schedules,
+        closed_ports: Vec::new(),
     }
 }
 

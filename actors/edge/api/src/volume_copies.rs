@@ -83,6 +83,7 @@ pub(crate) fn with_copy(view: VolumeView, copy: &VolumeCopy) -> VolumeView {
     VolumeView {
         copy: copy.key.number,
         role: copy.role.into(),
+        removing: view.removing || copy.role == Role::Removing,
         location: Some(copy.location()).filter(|location| *location != copy.key.name),
         data_as_of: Some(copy.data_as_of.to_string()),
         ..view

@@ -122,6 +122,7 @@ pub(crate) fn view(state: &State, volume: &Volume) -> VolumeView {
         in_use_by: users.map(|instance| instance.id.to_string()).chain(stopped).collect(),
         adopted: state.is_adopted(volume),
         lost: !state.nodes.contains_key(&volume.node),
+        removing: volume.removing,
         role: CopyRole::Primary,
         ..VolumeView::default()
     };

@@ -22,7 +22,8 @@ pub struct StatusView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certs: Vec<CertificateView>,
     /// `quorum_lost` or `no_leader` if this node's state may be out of date, then the problem of
-    /// each schedule, which has the detail `schedule`.
+    /// each schedule, which has the detail `schedule`, and of each port that a node cannot open,
+    /// which has the detail `port`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
     /// Uploaded files that containers have written to.
@@ -37,6 +38,21 @@ pub struct StatusView {
     /// The schedules of the deployments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleView>,
+    /// The ports of the deployments that some node cannot open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closed_ports: Vec<ClosedPortRow>,
+}
+
+/// A port of a deployment that is not open on every node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ClosedPortRow {
+    pub deployment: String,
+    /// A published port, as in `8080/tcp` or `127.0.0.1:53/udp`, or `http` or `https` for routes.
+    pub port: String,
+    /// The nodes at whose address the port leads to the deployment.
+    pub open_on: Vec<String>,
+    /// The nodes at whose address it does not.
+    pub closed_on: Vec<String>,
 }
 
 /// One deployment in `status`.

@@ -23,6 +23,9 @@ pub struct VolumeView {
     /// The node was removed from the cluster.
     #[serde(default)]
     pub lost: bool,
+    /// The node has yet to delete it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub removing: bool,
     /// The number of this copy of the volume; 0 for the original.
     #[serde(default)]
     pub copy: u32,

@@ -28,6 +28,11 @@ impl State {
         Arc::new(view)
     }
 
+    /// Returns true for the view of a token that may not read all deployments.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
     /// Returns the nodes, the deployments that `rights` name, and what those use.
     fn part_of(&self, rights: &Rights) -> State {
         let mut view = State {
