@@ -213,6 +213,18 @@ pub const DEFECTS: u32 = 7;
 /// New local volumes get an option that keeps `docker volume prune` away from them.
 pub const PRUNE_GUARD: u32 = 7;
 
+/// A scheduled run that cannot have started can get another node or replica.
+pub const MOVING_RUNS: u32 = 7;
+
+/// A run, backup or restore that is ended records the command that has ended it.
+pub const CAUSES_OF_ENDS: u32 = 7;
+
+/// A rescue cancels the runs that may have started in the part of the log that it loses.
+pub const RESCUED_RUNS: u32 = 7;
+
+/// A restore outlasts the drain of its node, and refuses one that would keep its services stopped.
+pub const DRAINED_RESTORES: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

@@ -49,6 +49,11 @@ pub enum RunStep {
     Place { run: RunId, node: NodeId, slot: Slot },
     /// Assigns a pending run to the replica in which its command runs.
     Assign { run: RunId, instance: InstanceId },
+    /// Replaces the instance of a scheduled run that cannot have started by one on another node.
+    /// Needs [`crate::level::MOVING_RUNS`].
+    Move { run: RunId, node: NodeId, slot: Slot },
+    /// Gives a command that cannot have started to another replica, from the same level on.
+    Reassign { run: RunId, instance: InstanceId },
     /// Records the reason why a run is still pending.
     Explain { run: RunId, waiting: Fault },
     /// Stops a run. With the code `run_missed`, only one that has not started in time.

@@ -7,6 +7,9 @@ use super::WorkKind::{
 };
 use super::{Rule, WorkKind};
 
+const AWAITED_RESTORE: Rule = Awaited
+    .rule(Named, "It runs to its end. One whose replicas will need the node refuses the command.");
+
 /// An apply or a rollback, for the services that it changes or removes.
 pub(super) const fn new_revision(kind: WorkKind) -> Rule {
     match kind {
@@ -56,7 +59,8 @@ pub(super) const fn drain(kind: WorkKind) -> Rule {
             Repeated.rule(Progress, "It moves. One with data on the node refuses the drain.")
         }
         Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
-        Job | ScheduledRun | OneOffRun | Restore => Awaited.rule(Named, "It runs to its end."),
+        Job | ScheduledRun | OneOffRun => Awaited.rule(Named, "It runs to its end."),
+        Restore => AWAITED_RESTORE,
         ReplicaCommand => Awaited.rule(Named, "It runs to its end, and then its replica moves."),
         Session => Ended.rule(Named, "It ends with its replica. A `port-forward` takes the next."),
         Backup => Awaited.rule(Named, "It runs to its end. Later ones still start at their times."),
@@ -82,9 +86,8 @@ pub(super) const fn node_remove(kind: WorkKind) -> Rule {
             Repeated.rule(Progress, "It moves. One with data on the node refuses the removal.")
         }
         Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
-        Job | ScheduledRun | OneOffRun | Backup | Restore => {
-            Awaited.rule(Named, "It runs to its end.")
-        }
+        Job | ScheduledRun | OneOffRun | Backup => Awaited.rule(Named, "It runs to its end."),
+        Restore => AWAITED_RESTORE,
         ReplicaCommand => Awaited.rule(Named, "It runs to its end, and then its replica moves."),
         Session => Ended.rule(Named, "It ends with its replica. A `port-forward` takes the next."),
     }

@@ -275,7 +275,7 @@ fn check_quorum_without(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> {
         .with("hint", "bring the nodes that are down back first"))
 }
 
-/// Rejects a drain if a replica has data that exists only on this node.
+/// Rejects a drain if a replica has data that exists only on this node, or is about to.
 pub(super) fn check_not_pinned(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> {
     super::written_file::check_movable(tx.state, member)?;
     let mounts_local = |instance: &Instance| {
@@ -301,7 +301,7 @@ pub(super) fn check_not_pinned(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> 
         .map(|instance| instance.id.replica.to_string())
         .collect();
     if pinned.is_empty() {
-        return Ok(());
+        return super::data::check_not_pinning(tx.state, member);
     }
     let list = pinned.join(", ");
     let message = format!("node hosts pinned replicas: [{list}]");

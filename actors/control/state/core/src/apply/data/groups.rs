@@ -3,7 +3,7 @@
 //! Groups follow from the spec and the slots, which many commands change. So every command ends
 //! with [`follow_changes`], instead of each handler knowing about backups.
 
-use super::{abandon, copies, fail, restores};
+use super::{abandon, copies, fail, failure, restores};
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
@@ -11,7 +11,7 @@ use crate::query::{DataGroup, command_for};
 use jaco_model::data::{linked_services, rivals_of_backup};
 use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
 use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs, level};
 
 pub(super) fn new_record(key: &GroupKey, now: WallMs) -> GroupRecord {
     GroupRecord {
@@ -162,6 +162,10 @@ fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) 
 
 /// Ends an operation whose group is gone, or has another target or other parts.
 fn follow_group(tx: &mut Tx<'_>, operation: &DataOperation, group: Option<&DataGroup>) {
+    let is_deleted = tx.state.live_spec(&operation.group.deployment).is_none();
+    if is_deleted && tx.state.feature_level() >= level::CAUSES_OF_ENDS {
+        return abandon(tx, operation, failure(operation, "its deployment is deleted"));
+    }
     let cause = restores::changed(operation);
     let Some(group) = group else { return abandon(tx, operation, cause) };
     if operation.replaces_data() {

@@ -4,12 +4,12 @@ use super::destinations::{self, Destination};
 use super::{abandon, advance, audit, begin, copies, fail, find, lost_backup, promotions, targets};
 use crate::apply::Tx;
 use crate::apply::restart::request_replacement;
-use crate::query::{DataGroup, command_for, restore_of};
+use crate::query::{DataGroup, command_for, kind_of, restore_of};
 use crate::{State, host_of};
 use jaco_model::command::NewRestore;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, OverwrittenPart, Part,
+    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, Node, OverwrittenPart, Part,
     PartKind, RestoreWork, Role, VolumeCopy,
 };
 use jaco_model::name::replica_in;
@@ -191,6 +191,33 @@ pub(super) fn overwritten(tx: &mut Tx<'_>, operation: &DataOperation) {
         }
     }
     advance(tx, operation, DataPhase::Succeeded);
+}
+
+/// Rejects a drain or removal of a node on which a restore or promotion is about to pin replicas:
+/// it brings their data there, or they start there after it.
+pub(in crate::apply) fn check_not_pinning(state: &State, node: &Node) -> Result<(), Fault> {
+    if state.feature_level() < level::DRAINED_RESTORES {
+        return Ok(());
+    }
+    let pins = |group: &DataGroup| {
+        let mut services = state.following_services(group).into_iter();
+        group.node.as_ref() != Some(&node.id)
+            || services.any(|service| !state.is_stopped(&group.key.deployment, &service.name))
+    };
+    let pinning = state.open_operations().find(|open| {
+        open.replaces_data()
+            && open.node == node.id
+            && state.group(&open.group).is_some_and(|group| pins(&group))
+    });
+    let Some(operation) = pinning else { return Ok(()) };
+    let key = &operation.group;
+    let message = format!(
+        "a {} of {key} puts its data on {}, and its replicas will need that node",
+        kind_of(operation),
+        node.name
+    );
+    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
+    Err(fault.with("name", &node.name).with("by", key))
 }
 
 /// Repeats the checks of the start of a restore or promotion.

@@ -5,11 +5,12 @@ use super::destinations::Destination;
 use super::mounted_volumes;
 use crate::apply::node::unknown_node;
 use crate::query::{DataGroup, Obstacle};
-use crate::{State, assess_instance, host_of};
+use crate::{State, assess_instance, disruption_of, host_of};
 use jaco_model::data::data_of;
 use jaco_model::entity::{Defect, Instance, InstanceState, Node};
 use jaco_model::template::Task;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_model::work::{Outcome, WorkKind};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
 use std::fmt::Display;
 
 /// Stands for a name that the caller may not read.
@@ -60,6 +61,7 @@ impl Switch<'_> {
         for obstacle in self.state.switch_obstacles(self.group, &arriving, self.node) {
             let reason = match obstacle {
                 Obstacle::NotReady(status) => format!("it is {}", status.as_str()),
+                Obstacle::Cordoned if self.is_awaited_by_drain() => continue,
                 Obstacle::Cordoned => "it is cordoned or drained".to_owned(),
                 Obstacle::OtherHost => "the replica belongs to another node".to_owned(),
                 Obstacle::Placement(service, _) | Obstacle::OtherData(service) => {
@@ -72,6 +74,16 @@ impl Switch<'_> {
             return Err(self.unschedulable(&reason));
         }
         Ok(())
+    }
+
+    /// Returns true if the operation began before a drain or removal, which waits for its end.
+    fn is_awaited_by_drain(&self) -> bool {
+        let open = self.state.open_operation(&self.group.key);
+        let has_begun = open.is_some_and(|open| open.replaces_data() && open.node == self.node.id);
+        let outcome = disruption_of(self.node).map(|drain| WorkKind::Restore.outcome(drain));
+        has_begun
+            && outcome == Some(Outcome::Awaited)
+            && self.state.feature_level() >= level::DRAINED_RESTORES
     }
 
     /// Rejects data that an instance outside the group mounts.
