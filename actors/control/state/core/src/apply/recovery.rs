@@ -17,6 +17,7 @@ pub(super) fn rescue(tx: &mut Tx<'_>, rescue: &Rescue) -> Result<Reply, Fault> {
     let others = tx.state.nodes.clone().without(id);
     let absent = others.values().map(|node| (node.id.clone(), node.raft_id)).collect();
     begin_lineage(tx, Recovery { absent, ..recovery.clone() })?;
+    super::runs::cancel_unconfirmed(tx, id);
     membership::add_tombstone(tx, &survivor, true);
     // A node that was being removed is needed now.
     tx.state.put(Node { raft_id: *raft_id, voter: true, leaving: None, ..Node::clone(&survivor) });

@@ -5,6 +5,7 @@
 //! | none | `jaco run`, a time of a schedule, or an instance of a job | pending |
 //! | none | a time whose previous run goes on, or whose deadline has passed | skipped, missed |
 //! | pending | no start before its deadline, or its schedule is suspended or removed | missed |
+//! | pending | its node is silent before it can have started | pending, on another node |
 //! | pending | its process starts | running |
 //! | pending, running | its process exits, or cannot start | succeeded, failed |
 //! | pending, running | it is canceled or takes too long, and its process has stopped | failed |
@@ -14,12 +15,14 @@
 
 mod commands;
 mod history;
+mod interruptions;
 mod progress;
 mod schedules;
 mod steps;
 
 pub(super) use commands::change;
 pub(super) use history::purge;
+pub(super) use interruptions::{cancel_unconfirmed, stop_commands_in};
 pub(super) use progress::{follow, follow_all, follow_new_jobs, instance_ended, report_exec};
 pub(super) use schedules::{forget_due, set_back, skip_to_now, sync_schedules};
 pub(super) use steps::step;

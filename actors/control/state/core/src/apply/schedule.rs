@@ -232,6 +232,7 @@ fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
     {
         mark_lost(&mut instance.status, tx.now);
     }
+    runs::stop_commands_in(tx, &instance);
     tx.put_instance(instance, Some(state));
     Ok(())
 }

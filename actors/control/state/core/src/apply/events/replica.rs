@@ -111,7 +111,8 @@ fn why_placed(state: &State, new: &Instance) -> String {
     node_problem(state, old).or_else(requested).unwrap_or_else(|| format!("replaces {}", old.id))
 }
 
-fn why_retired(state: &State, instance: &Instance) -> String {
+/// Returns the reason for the retirement of an instance. From feature level 7, runs store it too.
+pub(in crate::apply) fn why_retired(state: &State, instance: &Instance) -> String {
     if let Some(cause) = state.stop_cause(instance) {
         return cause.message.clone();
     }
@@ -127,6 +128,9 @@ fn why_retired(state: &State, instance: &Instance) -> String {
     };
     if deployment.stopped.contains(service) {
         return "the service is stopped".to_owned();
+    }
+    if state.restore_locking_slot(&instance.id.replica).is_some() {
+        return "a restore replaces its data".to_owned();
     }
     if target_hash(state, name, service) != Some(instance.spec_hash.as_str()) {
         return format!("update to revision {}", deployment.revision);

@@ -1,8 +1,8 @@
 //! Keeps runs in step with the reports of their instances, and of their commands in replicas.
 
 use super::{end, end_lost, history, new_run, store};
-use crate::apply::Tx;
 use crate::apply::schedule::not_found;
+use crate::apply::{Tx, events};
 use crate::host_of;
 use jaco_model::command::{ExecReport, Reply};
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Run, RunState, Trigger};
@@ -165,9 +165,15 @@ fn stop_reason(tx: &Tx<'_>, run: &Run, instance: &Instance) -> String {
     if run.in_replica {
         return "its replica was replaced or stopped".to_owned();
     }
+    let has_known_cause = tx.state.feature_level() >= level::CAUSES_OF_ENDS
+        && instance.desired == Desired::Stop
+        && instance.run.is_none();
     match instance.status.exit_code {
         Some(code) if instance.status.restarts > 0 => {
             format!("it was stopped after {} attempts, the last with code {code}", run.attempts)
+        }
+        _ if has_known_cause => {
+            format!("its container was stopped: {}", events::why_retired(tx.state, instance))
         }
         _ => "its container was stopped".to_owned(),
     }
