@@ -243,7 +243,7 @@ fn subject_of<'a>(
     let id = match step {
         Step::Place { replica, generation, .. } => instance_id(replica, *generation),
         Step::Retire { instance } => instance.clone(),
-        Step::Run { change: RunStep::Place { run, .. } } => {
+        Step::Run { change: RunStep::Place { run, .. } | RunStep::Move { run, .. } } => {
             state.runs.get(run)?.instance.clone()?
         }
         Step::AddReplica { deployment, service, .. } => return about(deployment, service),

@@ -37,6 +37,8 @@ pub struct LivenessCore {
     stall: StallDetector,
     /// The set from the last `Effect::Suspects`.
     reported_suspects: BTreeSet<NodeId>,
+    /// The set from the last `Effect::Restarting`.
+    reported_restarting: BTreeSet<NodeId>,
     /// The time at which a rebuilt core has probed enough to replace its predecessor's reports.
     report_at: Option<Mono>,
     proposals: Proposals,
@@ -59,6 +61,7 @@ impl LivenessCore {
             reports: Reports::default(),
             stall: StallDetector::default(),
             reported_suspects: BTreeSet::new(),
+            reported_restarting: BTreeSet::new(),
             report_at: None,
             proposals: Proposals::default(),
             ops: OpIds::default(),
@@ -229,6 +232,7 @@ impl LivenessCore {
         ));
         let detector = self.detector(self.is_impaired());
         let suspects = detector.suspects();
+        let restarting = detector.restarting();
         let decisions = self.decisions(detector);
         let must_report = self.report_at.take_if(|at| *at <= self.now).is_some();
         if must_report {
@@ -237,6 +241,10 @@ impl LivenessCore {
         if must_report || suspects != self.reported_suspects {
             self.reported_suspects.clone_from(&suspects);
             effects.push(Effect::Suspects(suspects));
+        }
+        if must_report || restarting != self.reported_restarting {
+            self.reported_restarting.clone_from(&restarting);
+            effects.push(Effect::Restarting(restarting));
         }
         for (node, up, epoch, evidence) in decisions {
             let op = self.proposals.begin(node.clone(), &mut self.ops);

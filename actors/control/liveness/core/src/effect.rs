@@ -15,6 +15,9 @@ pub enum Effect {
     /// The peers that routing should avoid, because this node or at least half of their observers
     /// cannot reach them. Emitted only when the set changes.
     Suspects(BTreeSet<NodeId>),
+    /// The peers that have announced a restart. They are no suspects, because their containers go
+    /// on serving, but they start nothing. Emitted only when the set changes.
+    Restarting(BTreeSet<NodeId>),
     /// Probe the default gateway or the configured witness. `WitnessProbed` follows within a
     /// second.
     ProbeWitness,

@@ -51,6 +51,11 @@ impl<'a> FailureDetector<'a> {
         peers.filter(suspect).cloned().collect()
     }
 
+    /// Returns the peers that have announced a restart, until they are back or overdue.
+    pub(crate) fn restarting(&self) -> BTreeSet<NodeId> {
+        self.reports.pausing(self.now, self.settings).cloned().collect()
+    }
+
     /// Returns the agreeing observers if a node can be declared down.
     ///
     /// Call only on the leader, whose own probes of the node must fail too.

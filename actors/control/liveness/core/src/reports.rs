@@ -101,6 +101,13 @@ impl Reports {
         self.by_peer.get(peer)
     }
 
+    /// Returns the peers whose announced restart is within its grace period.
+    pub(crate) fn pausing(&self, now: Mono, settings: &Settings) -> impl Iterator<Item = &NodeId> {
+        let pausing =
+            self.by_peer.iter().filter(move |(_, report)| report.is_pausing(now, settings));
+        pausing.map(|(peer, _)| peer)
+    }
+
     /// Returns the suspects of all reports, with duplicates.
     pub(crate) fn suspects(&self) -> impl Iterator<Item = &NodeId> {
         self.by_peer.values().flat_map(|report| report.suspects.keys())

@@ -47,6 +47,8 @@ pub(crate) struct NodeCapacity<'a> {
     pub(crate) allocated: Cow<'a, NodeAllocation>,
     /// The node went down repeatedly, so placement avoids it.
     pub(crate) is_flapping: bool,
+    /// Its daemon does not answer now, so placement avoids it.
+    pub(crate) is_silent: bool,
     /// Result of filters 1 and 2, which is the same for all services.
     pub(crate) rejection: Option<Reason>,
     /// Result of filter 11.
@@ -63,6 +65,7 @@ impl<'a> ClusterCapacity<'a> {
                 node,
                 allocated,
                 is_flapping: node.steadiness.damped_until(at).is_some(),
+                is_silent: snapshot.silent.contains(&node.id),
                 rejection: filter::check_available(state, node),
                 engine: filter::check_fitness(state, node),
             }

@@ -4,7 +4,6 @@
 //! a node that was down once would stay empty.
 
 use crate::decisions::Decisions;
-use crate::filter;
 use crate::optional_moves::{has_data, is_busy, may_move, would_overload};
 use crate::placer::Placer;
 use crate::revisit::Revisit;
@@ -12,6 +11,7 @@ use crate::scale::loads;
 use crate::service::Service;
 use crate::slot_view::SlotView;
 use crate::snapshot::Snapshot;
+use crate::{awaited, filter};
 use jaco_model::entity::{Instance, Node};
 use jaco_model::spec::PlacementPolicy;
 use jaco_model::{Millis, WallMs};
@@ -65,9 +65,12 @@ fn best_move<'a>(snapshot: Snapshot<'a>, service: &Service<'a>) -> Option<Move<'
     if most < 2 {
         return None;
     }
-    let is_there =
-        |slot: &SlotView<'a>| slot.current.is_some_and(|current| current.node == *fullest);
-    let index = service.slots.iter().rposition(is_there)?;
+    let may_leave = |slot: &SlotView<'a>| {
+        slot.current.is_some_and(|current| {
+            current.node == *fullest && !awaited::delays_move(snapshot.state, current)
+        })
+    };
+    let index = service.slots.iter().rposition(may_leave)?;
     let instance = service.slots[index].current?;
     if has_data(snapshot, instance) {
         return None;

@@ -19,6 +19,10 @@ pub enum Input {
     Settings(Settings),
     /// A load sample of this node or of a peer.
     LoadSampled(NodeId, NodeLoad),
+    /// The peers that do not answer probes, whether or not they are declared down.
+    Suspects(BTreeSet<NodeId>),
+    /// The peers whose daemons have announced a restart.
+    Restarting(BTreeSet<NodeId>),
     /// A proposal was applied or rejected.
     Proposed { op: OpId, result: Result<(), Fault> },
 }
@@ -30,6 +34,8 @@ impl Queued for Input {
             Input::Leadership(_) => Policy::Change("leadership"),
             Input::Settings(_) => Policy::Newest("settings"),
             Input::LoadSampled(..) => Policy::Drop,
+            Input::Suspects(_) => Policy::Newest("suspects"),
+            Input::Restarting(_) => Policy::Newest("restarting"),
             Input::Proposed { .. } => Policy::Keep,
         }
     }

@@ -10,11 +10,13 @@
 //! Tested by `tests/testdata/50_jobs.txt` to `53_job_node_loss.txt`.
 
 use crate::decisions::Decisions;
+use crate::node_status::cancels;
 use crate::rollout;
 use crate::rollout_health::ReplicaHealth;
 use crate::service::Service;
 use crate::slot_view::SlotView;
-use jaco_model::entity::{Drain, Instance, RevisionRecord, Rollout, RolloutState, Trigger};
+use jaco_model::entity::{Instance, RevisionRecord, Rollout, RolloutState, Trigger};
+use jaco_model::work::WorkKind;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_state::State;
 
@@ -43,7 +45,7 @@ pub(crate) fn cancel_drained(state: &State, name: &DeploymentName, decisions: &m
     for run in state.active_runs_of(name).filter(|run| run.trigger == Trigger::Revision) {
         if let Some(instance) = run.instance.as_ref().and_then(|id| state.instances.get(id))
             && let Some(node) = state.nodes.get(&instance.node)
-            && node.drain == Some(Drain::Stop)
+            && cancels(node, WorkKind::Job)
             && state.is_running_job(instance)
             && state.lost_instance(run).is_none()
         {

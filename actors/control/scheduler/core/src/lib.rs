@@ -38,6 +38,7 @@ mod timers;
 mod visit;
 
 // Rules for the number of slots and their instances.
+mod awaited;
 mod dependencies;
 mod fill_slots;
 mod jobs;

@@ -1,8 +1,23 @@
 //! Questions about a node that several rules ask.
 
 use jaco_model::NodeId;
-use jaco_model::entity::NodeStatus;
-use jaco_state::State;
+use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::work::{Disruption, Outcome, WorkKind};
+use jaco_state::{State, disruption_of};
+use std::collections::BTreeSet;
+
+/// The nodes whose daemons do not answer now, which the state shows only once they are down.
+#[derive(Debug, Default)]
+pub(crate) struct SilentNodes {
+    pub(crate) suspects: BTreeSet<NodeId>,
+    pub(crate) restarting: BTreeSet<NodeId>,
+}
+
+impl SilentNodes {
+    pub(crate) fn contains(&self, node: &NodeId) -> bool {
+        self.suspects.contains(node) || self.restarting.contains(node)
+    }
+}
 
 /// Returns true if the node exists and is not down, so that its reports are current.
 pub(crate) fn is_alive(state: &State, node: &NodeId) -> bool {
@@ -17,4 +32,13 @@ pub(crate) fn is_drained(state: &State, node: &NodeId) -> bool {
 /// Returns true if the node is down, is removed, or has lost its engine.
 pub(crate) fn has_failed(state: &State, node: &NodeId) -> bool {
     !is_alive(state, node) || state.nodes.get(node).is_some_and(|node| node.lacks_engine())
+}
+
+/// Returns true if the node is drained or removed in a way that cancels work of this kind.
+pub(crate) fn cancels(node: &Node, kind: WorkKind) -> bool {
+    match disruption_of(node) {
+        // The end of the removal ends the work, with a result that no node reports.
+        None | Some(Disruption::ForcedRemove) => false,
+        Some(disruption) => kind.outcome(disruption) == Outcome::Ended,
+    }
 }

@@ -64,8 +64,8 @@ pub(crate) fn plan(
     names: &[DeploymentName],
     steps_max: usize,
 ) -> Plan {
-    let LocalState { pressure, rebalancer, deployments } = local;
-    let snapshot = Snapshot { state, settings, allocations, pressure, now };
+    let LocalState { pressure, silent, rebalancer, deployments } = local;
+    let snapshot = Snapshot { state, settings, allocations, pressure, silent, now };
     let mut decisions = Decisions::new(state, steps_max);
     let mut placer = Placer::new(snapshot);
     let mut replacer = Replacer::new(snapshot);

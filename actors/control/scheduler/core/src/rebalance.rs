@@ -5,6 +5,7 @@
 //!
 //! Tested by `tests/testdata/23_pressure.txt`.
 
+use crate::awaited;
 use crate::capacity::NodeIndex;
 use crate::decisions::{Decisions, Rollouts};
 use crate::node_load::{PERCENT, Pressure, Usage};
@@ -287,7 +288,8 @@ fn candidate<'a>(
     let spec = record.spec.services.get(&instance.service)?;
     let service = Service::from_state(state, rollouts, deployment, record, spec);
     let index = service.slots.iter().position(|slot| slot.id == instance.id.replica)?;
-    if !may_move(snapshot, rollouts, &service) || has_data(snapshot, instance) {
+    let is_tied = has_data(snapshot, instance) || awaited::delays_move(state, instance);
+    if is_tied || !may_move(snapshot, rollouts, &service) {
         return None;
     }
     Some(Candidate { service, index, instance })

@@ -44,6 +44,7 @@ fn is_candidate(service: &Service<'_>, rollout: &Rollout, slot: &SlotView<'_>) -
         && !slot.outdated.is_empty()
         && slot.leaving.is_empty()
         && slot.running_job.is_none()
+        && slot.awaited_commands.is_empty()
         && !slot.is_interrupted()
         && !slot.was_tried(&service.wanted, rollout.started_at)
 }

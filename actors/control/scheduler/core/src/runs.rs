@@ -4,27 +4,30 @@
 //! |---|---|
 //! | waits, and can start | place it, or assign it to a replica |
 //! | waits, and cannot start, or is scheduled and lacks a dependency | explain why |
+//! | is scheduled, cannot have started, and its node is silent or down | move it, if it can go elsewhere |
 //! | cannot have started by its starting deadline | stop it as missed |
 //! | is past its `active_deadline`, or on a node that is drained by force | stop it |
 //! | may have started on a down node | none, unless it was canceled: then it is given up |
 //!
 //! A lost run is never repeated here. Only the slot of a job does that.
 //!
-//! Tested by `tests/testdata/60_runs.txt` and `61_run_dependencies.txt`.
+//! Tested by `tests/testdata/60_runs.txt` to `63_silent_nodes.txt`.
 
 mod dependencies;
 mod placement;
+mod replicas;
 
 use crate::decisions::{Decisions, Rollouts};
-use crate::node_status::{is_alive, is_drained};
+use crate::node_status::{cancels, is_alive};
 use crate::placer::Placer;
 use crate::revisit::Revisit;
 use crate::snapshot::Snapshot;
 use jaco_model::command::{RunStep, Step};
-use jaco_model::entity::{Deployment, Desired, Drain, Instance, Node, Run, Trigger};
+use jaco_model::entity::{Deployment, Instance, Node, Run, Trigger};
 use jaco_model::spec::Concurrency;
+use jaco_model::work::WorkKind;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
-use jaco_state::{State, shown_state};
+use jaco_state::State;
 
 /// Time that a node which was down gets to report that its runs have ended in time.
 const REPORT_TIME: Millis = Millis::secs(10);
@@ -45,6 +48,12 @@ pub(crate) fn reconcile<'a>(
             start(snapshot, deployment, run, placer, decisions, revisit);
         } else if let Some(cause) = cause_to_abort(snapshot.state, run, revisit) {
             decisions.abort_run(&run.id, cause);
+        } else if is_stranded(snapshot, run) {
+            revisit.mark_contending();
+            let rollouts = decisions.rollouts();
+            if let Some(change) = moving_step(snapshot, deployment, run, placer, rollouts) {
+                decisions.push(Step::Run { change });
+            }
         }
     }
 }
@@ -106,7 +115,8 @@ fn starting_step<'a>(
 ) -> Result<RunStep, Fault> {
     check_earlier_stopped(snapshot.state, run)?;
     if run.in_replica {
-        return assign(snapshot.state, run);
+        let replica = replicas::select(snapshot, run)?;
+        return Ok(RunStep::Assign { run: run.id.clone(), instance: replica.id.clone() });
     }
     dependencies::check_new_container(snapshot.state, run)?;
     placement::place(snapshot, rollouts, deployment, run, placer)
@@ -126,19 +136,29 @@ fn check_earlier_stopped(state: &State, run: &Run) -> Result<(), Fault> {
     }
 }
 
-fn assign(state: &State, run: &Run) -> Result<RunStep, Fault> {
-    let key = (run.deployment.clone(), run.service.clone());
-    let ready = state.instances_of_service(&key).filter(|instance| {
-        instance.desired == Desired::Run && shown_state(state, instance).is_ready()
-    });
-    // During a rollout, the command is meant for the new version.
-    let best = ready.min_by_key(|instance| {
-        (instance.revision != run.revision, is_drained(state, &instance.node))
-    });
-    // A dependency that blocks the replicas is the better explanation.
-    dependencies::check_in_replica(state, run, best.map(AsRef::as_ref))?;
-    let instance = best.ok_or_else(|| no_ready_replica(run))?;
-    Ok(RunStep::Assign { run: run.id.clone(), instance: instance.id.clone() })
+/// Returns true for a run that may move, on a node that is not about to start it.
+fn is_stranded(snapshot: Snapshot<'_>, run: &Run) -> bool {
+    run.node.as_ref().is_some_and(|node| !snapshot.is_responsive(node))
+        && snapshot.state.is_movable(run)
+}
+
+/// Returns the step that gives a stranded run to a responsive node, if there is one for it.
+fn moving_step<'a>(
+    snapshot: Snapshot<'a>,
+    deployment: &'a Deployment,
+    run: &Run,
+    placer: &mut Placer<'a>,
+    rollouts: &Rollouts<'_>,
+) -> Option<RunStep> {
+    if !run.in_replica {
+        dependencies::check_new_container(snapshot.state, run).ok()?;
+        return placement::move_elsewhere(snapshot, rollouts, deployment, run, placer);
+    }
+    let replica = replicas::select(snapshot, run).ok()?;
+    if !snapshot.is_responsive(&replica.node) {
+        return None;
+    }
+    Some(RunStep::Reassign { run: run.id.clone(), instance: replica.id.clone() })
 }
 
 /// Returns the reason why a run that has an instance must not go on.
@@ -153,8 +173,10 @@ fn cause_to_abort(state: &State, run: &Run, revisit: &mut Revisit) -> Option<Fau
     }
     let instance = state.instances.get(run.instance.as_ref()?)?;
     let node = state.nodes.get(&instance.node)?;
+    let kind =
+        if run.in_replica { WorkKind::ReplicaCommand } else { state.instance_work(instance).kind };
     // `jobs::cancel_drained` does this for the instances of slots.
-    if node.drain == Some(Drain::Stop) && instance.run.is_some() {
+    if run.trigger != Trigger::Revision && cancels(node, kind) {
         return Some(drained_by_force(node));
     }
     passed_deadline(state, run, instance, node, revisit)
@@ -200,10 +222,6 @@ fn deployment_deleted() -> Fault {
 fn awaits_earlier(earlier: &Run) -> Fault {
     let message = format!("waits until {} has stopped", earlier.id);
     Fault::new(ErrorCode::InUse, message).with("by", &earlier.id)
-}
-
-fn no_ready_replica(run: &Run) -> Fault {
-    Fault::new(ErrorCode::Unschedulable, format!("no replica of {} is ready", run.service))
 }
 
 fn drained_by_force(node: &Node) -> Fault {

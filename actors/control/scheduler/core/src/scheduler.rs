@@ -157,6 +157,16 @@ impl Scheduler {
         self.trigger = Some(Trigger { first: now.mono, due });
     }
 
+    /// Has the deployments visited whose runs may now be better off on another node.
+    fn revisit_runs(&mut self, now: Now) {
+        let movable = self.state.active_runs().filter(|run| self.state.is_movable(run));
+        let names: BTreeSet<_> = movable.map(|run| run.deployment.clone()).collect();
+        if self.leader && !names.is_empty() {
+            self.dirty.add(Dirty::Deployments(names));
+            self.trigger(now);
+        }
+    }
+
     /// Handles a change of role. Pending work is reset, because another leader may have acted in
     /// the meantime.
     fn set_leader(&mut self, now: Now, leader: bool) {
@@ -419,6 +429,14 @@ impl Core for Scheduler {
                 if self.settings.rebalances && self.state.feature_level() >= level::REBALANCING {
                     self.local.rebalancer.watch(&self.local.pressure, now.mono);
                 }
+            }
+            Input::Suspects(nodes) => {
+                self.local.silent.suspects = nodes;
+                self.revisit_runs(now);
+            }
+            Input::Restarting(nodes) => {
+                self.local.silent.restarting = nodes;
+                self.revisit_runs(now);
             }
             Input::Proposed { op, result } => self.on_proposed(now, op, result),
         }

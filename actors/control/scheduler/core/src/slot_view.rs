@@ -1,9 +1,11 @@
 //! A slot as seen by a pass, with its instances classified as current, outdated, lost or stopping.
 
+use crate::awaited;
 use crate::decisions::Decisions;
 use crate::node_status::is_alive;
 use crate::rollout_health::ReplicaHealth;
-use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Slot};
+use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Run, Slot};
+use jaco_model::work::Disruption;
 use jaco_model::{ErrorCode, Fault, Generation, ReplicaId, WallMs, level};
 use jaco_state::State;
 use std::sync::Arc;
@@ -39,6 +41,8 @@ pub(crate) struct SlotView<'a> {
     pub(crate) is_job: bool,
     /// An active or lost instance that must not be stopped, because it is a job at work.
     pub(crate) running_job: Option<&'a Instance>,
+    /// A command in each outdated instance that must not be stopped before that has ended.
+    pub(crate) awaited_commands: Vec<&'a Run>,
     /// The reason why the slot waits for its node, or the data there, and is not rescheduled.
     pub(crate) stranded: Option<Fault>,
     /// Retired instances that are draining or stopping.
@@ -100,6 +104,10 @@ impl<'a> SlotView<'a> {
         let evicted = all.filter(|old| was_evicted(state, old));
         view.evicted = evicted.map(|old| old.id.generation).max();
         view.choose_current(state, up_to_date);
+        let awaited_command = |old: &&Instance| {
+            awaited::command(state, old, cause_of_replacement(state, old, replica, wanted))
+        };
+        view.awaited_commands = view.outdated.iter().filter_map(awaited_command).collect();
         let has_failed = |old: &&Instance| {
             let is_removed = state.nodes.get(&old.node).is_some_and(|node| node.leaving.is_some());
             old.status.state == InstanceState::Failed && (is_removed || must_move(state, old))
@@ -121,6 +129,7 @@ impl<'a> SlotView<'a> {
             abandoned: Vec::new(),
             is_job: false,
             running_job: None,
+            awaited_commands: Vec::new(),
             stranded: None,
             leaving: Vec::new(),
             evicted: None,
@@ -170,9 +179,13 @@ impl<'a> SlotView<'a> {
         self.waiting_reason = self.stored_reason();
     }
 
-    /// Retires the outdated instances, except for running jobs.
+    /// Retires the outdated instances, except for running jobs and those with an awaited command.
     pub(crate) fn retire_outdated(&mut self, state: &State, decisions: &mut Decisions<'_>) {
-        for old in self.outdated.extract_if(.., |old| !state.is_running_job(old)) {
+        let is_awaited = |old: &Instance| {
+            state.is_running_job(old)
+                || self.awaited_commands.iter().any(|run| run.instance.as_ref() == Some(&old.id))
+        };
+        for old in self.outdated.extract_if(.., |old| !is_awaited(old)) {
             self.leaving.push(old);
             decisions.retire(old);
         }
@@ -280,8 +293,28 @@ impl<'a> SlotView<'a> {
 }
 
 fn is_up_to_date(instance: &Instance, replica: &Replica, wanted: &DesiredSpec<'_>) -> bool {
+    has_wanted_spec(instance, wanted) && instance.restart_nonce >= replica.restart_nonce
+}
+
+fn has_wanted_spec(instance: &Instance, wanted: &DesiredSpec<'_>) -> bool {
     let in_time = wanted.placed_after.is_none_or(|after| instance.created_at > after);
-    instance.spec_hash == wanted.hash && instance.restart_nonce >= replica.restart_nonce && in_time
+    instance.spec_hash == wanted.hash && in_time
+}
+
+/// Returns the disruption whose rules apply to the replacement of an outdated instance.
+fn cause_of_replacement(
+    state: &State,
+    instance: &Instance,
+    replica: &Replica,
+    wanted: &DesiredSpec<'_>,
+) -> Disruption {
+    // The removal of a node requests the replacement as a restart does.
+    let is_removed = state.nodes.get(&instance.node).is_some_and(|node| node.leaving.is_some());
+    let is_restarted = instance.restart_nonce < replica.restart_nonce && !is_removed;
+    if is_restarted || !has_wanted_spec(instance, wanted) {
+        return Disruption::Apply;
+    }
+    awaited::kind_of_move(state, instance)
 }
 
 /// Returns true if the instance's node is the reason for its end.
@@ -297,7 +330,7 @@ fn was_evicted(state: &State, instance: &Instance) -> bool {
 
 /// Returns true if the instance must be evicted from a draining node, or from an unfit one on which
 /// it does not start. Global services are removed last, in `scale.rs`. A running job finishes or is
-/// canceled, because its successor would repeat its work.
+/// canceled, because its successor would repeat its work. A replica stays while its command runs.
 fn must_move(state: &State, instance: &Instance) -> bool {
     let Some(node) = state.nodes.get(&instance.node) else { return false };
     // The removal of a node requests a replacement for all instances but jobs.
@@ -310,6 +343,7 @@ fn must_move(state: &State, instance: &Instance) -> bool {
     };
     let may_finish = || {
         state.is_running_job(instance)
+            || awaited::delays_move(state, instance)
             || (node.drain == Some(Drain::Move)
                 && instance.status.state.has_process()
                 && is_awaited())

@@ -3,9 +3,10 @@
 use crate::Settings;
 use crate::allocations::Allocations;
 use crate::node_load::Pressure;
+use crate::node_status::{SilentNodes, has_failed};
 use crate::proposal_timer;
 use jaco_kit_core::Now;
-use jaco_model::WallMs;
+use jaco_model::{NodeId, WallMs};
 use jaco_state::State;
 
 /// One version of the state, with the leader's local facts at the start of the pass.
@@ -15,6 +16,7 @@ pub(crate) struct Snapshot<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) allocations: &'a Allocations,
     pub(crate) pressure: &'a Pressure,
+    pub(crate) silent: &'a SilentNodes,
     pub(crate) now: Now,
 }
 
@@ -22,5 +24,10 @@ impl Snapshot<'_> {
     /// Returns the timestamp that a command proposed by this pass would get.
     pub(crate) fn timestamp(self) -> WallMs {
         proposal_timer::timestamp(self.state, self.now)
+    }
+
+    /// Returns true if the node would start work at once, as far as the leader can tell.
+    pub(crate) fn is_responsive(self, node: &NodeId) -> bool {
+        !self.silent.contains(node) && !has_failed(self.state, node)
     }
 }

@@ -4,6 +4,7 @@
 //! early.
 
 use crate::node_load::Pressure;
+use crate::node_status::SilentNodes;
 use crate::rebalance::Rebalancer;
 use crate::rollout_health::{Phase, exits};
 use jaco_kit_core::Mono;
@@ -15,12 +16,13 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct LocalState {
     pub(crate) pressure: Pressure,
+    pub(crate) silent: SilentNodes,
     pub(crate) rebalancer: Rebalancer,
     pub(crate) deployments: DeploymentRecords,
 }
 
 impl LocalState {
-    /// Clears everything except the load samples.
+    /// Clears everything except the load samples and the silent nodes.
     pub(crate) fn reset(&mut self) {
         self.rebalancer = Rebalancer::default();
         self.deployments = DeploymentRecords::default();

@@ -11,8 +11,8 @@ use crate::service::Service;
 use crate::snapshot::Snapshot;
 use crate::timers::VisitTimers;
 use crate::{
-    crash_loop, data_handover, dependencies, even_spread, fill_slots, handover, jobs, lost_data,
-    node_loss, removal, restores, rollout_monitor, rollout_steps, runs, scale, stop,
+    awaited, crash_loop, data_handover, dependencies, even_spread, fill_slots, handover, jobs,
+    lost_data, node_loss, removal, restores, rollout_monitor, rollout_steps, runs, scale, stop,
     waiting_reasons,
 };
 use jaco_model::Revision;
@@ -104,6 +104,7 @@ impl<'p, 'a> Visit<'p, 'a> {
         crash_loop::move_replicas(snapshot, service, placer, decisions);
         even_spread::even_out(snapshot, service, placer, decisions, revisit);
         jobs::explain_running(service);
+        awaited::explain(service);
     }
 
     fn reconcile_rollout(&mut self, service: &mut Service<'a>) {

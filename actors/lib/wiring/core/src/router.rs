@@ -243,13 +243,18 @@ impl EffectRouter {
                 let silent = jaco_dns_core::Input::Suspects(suspects.clone());
                 let avoided = jaco_ingress_core::Input::Suspects(suspects.clone());
                 let redirected = jaco_firewall_core::Input::Suspects(suspects.clone());
+                let passed_over = jaco_scheduler::Input::Suspects(suspects.clone());
                 vec![
                     deliver(Delivery::Netmesh(suspected)),
                     deliver(Delivery::Firewall(redirected)),
                     deliver(Delivery::Dns(silent)),
                     deliver(Delivery::Ingress(avoided)),
+                    deliver(Delivery::Scheduler(passed_over)),
                     Step::Io(Io::PublishSuspects(suspects)),
                 ]
+            }
+            jaco_liveness_core::Effect::Restarting(peers) => {
+                vec![deliver(Delivery::Scheduler(jaco_scheduler::Input::Restarting(peers)))]
             }
             jaco_liveness_core::Effect::ProbeWitness => vec![Step::Io(Io::ProbeWitness)],
             jaco_liveness_core::Effect::WitnessMissing(holds) => {

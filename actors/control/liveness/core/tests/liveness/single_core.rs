@@ -80,7 +80,7 @@ fn run_with_replies(
                     }
                 }
                 Effect::Propose { command, .. } => commands.push(command),
-                Effect::Suspects(_) => {}
+                Effect::Suspects(_) | Effect::Restarting(_) => {}
             }
         }
     }
@@ -260,6 +260,17 @@ fn a_restart_that_does_not_come_is_announced_for_thirty_seconds() {
     assert!(core.heartbeat().pausing);
     run_without_replies(&mut core, 30_700);
     assert!(!core.heartbeat().pausing);
+}
+
+#[test]
+fn a_peer_that_has_announced_a_restart_is_reported_until_it_is_overdue() {
+    let mut core = core(3, 3);
+    let heartbeat = Heartbeat { pausing: true, ..Heartbeat::default() };
+    let effects = core.step(at(5), Input::ProbeReceived { from: id(1), heartbeat });
+    assert!(effects.contains(&Effect::Restarting([id(1)].into())), "{effects:?}");
+    let emitted = run_without_replies(&mut core, 31_000);
+    let withdrawn = emitted.iter().find(|(_, effect)| *effect == Effect::Restarting([].into()));
+    assert!(withdrawn.is_some_and(|(time, _)| *time > 30_000), "{emitted:?}");
 }
 
 #[test]

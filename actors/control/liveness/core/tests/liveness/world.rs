@@ -306,6 +306,7 @@ impl World {
                     self.deliver(by, Input::WitnessProbed { is_reached: self.witness })
                 }
                 Effect::WitnessMissing(is_so) => self.note(&format!("witness missing: {is_so}")),
+                Effect::Restarting(_) => {}
                 Effect::Suspects(peers) => {
                     let peers: BTreeSet<usize> =
                         peers.iter().map(|peer| self.raft.index(peer)).collect();

@@ -14,8 +14,25 @@ use crate::{dependencies, lost_data, waiting_reasons};
 use jaco_model::command::RunStep;
 use jaco_model::entity::{Deployment, Run, Slot};
 use jaco_model::spec::{Mount, ServiceMode};
-use jaco_model::{ErrorCode, Fault, ReplicaId};
+use jaco_model::{ErrorCode, Fault, NodeId, ReplicaId};
 use jaco_state::State;
+
+/// The node of a run, and the slot whose data it gets.
+struct Destination {
+    node: NodeId,
+    slot: Slot,
+}
+
+/// The nodes among which a run is placed.
+#[derive(Clone, Copy)]
+enum Choice {
+    /// Any that fits, and a silent one only if no other does.
+    Any,
+    /// The one that the user has asked for.
+    Asked(NodeIndex),
+    /// Any that fits and is not silent.
+    Responsive,
+}
 
 /// Returns the step that places a run, or the reason why it waits.
 pub(super) fn place<'a>(
@@ -26,15 +43,55 @@ pub(super) fn place<'a>(
     placer: &mut Placer<'a>,
 ) -> Result<RunStep, Fault> {
     let state = snapshot.state;
+    let service = service_of(state, rollouts, deployment, run)?;
+    let is_own_schedule = run.schedule_name() == Some("");
+    state.check_second_server(&service.record.spec, service.spec, &run.options, is_own_schedule)?;
+    let choice = match &run.node {
+        Some(node) => Choice::Asked(placer.cluster().index_of(node).ok_or_else(node_removed)?),
+        None => Choice::Any,
+    };
+    let Destination { node, slot } = reserve(snapshot, &service, run, choice, placer)?;
+    Ok(RunStep::Place { run: run.id.clone(), node, slot })
+}
+
+/// Returns the step that moves a placed run to a responsive node, if one fits.
+pub(super) fn move_elsewhere<'a>(
+    snapshot: Snapshot<'a>,
+    rollouts: &Rollouts<'_>,
+    deployment: &'a Deployment,
+    run: &Run,
+    placer: &mut Placer<'a>,
+) -> Option<RunStep> {
+    let service = service_of(snapshot.state, rollouts, deployment, run).ok()?;
+    let Destination { node, slot } =
+        reserve(snapshot, &service, run, Choice::Responsive, placer).ok()?;
+    Some(RunStep::Move { run: run.id.clone(), node, slot })
+}
+
+/// Returns the service as the revision of the run has it.
+fn service_of<'a>(
+    state: &'a State,
+    rollouts: &Rollouts<'_>,
+    deployment: &'a Deployment,
+    run: &Run,
+) -> Result<Service<'a>, Fault> {
     let record = state.revision(&run.deployment, run.revision).ok_or_else(revision_gone)?;
     let spec = record.spec.runnable(run.service.as_str()).ok_or_else(revision_gone)?;
-    state.check_second_server(&record.spec, spec, &run.options, run.schedule_name() == Some(""))?;
-    let asked = match &run.node {
-        Some(node) => Some(placer.cluster().index_of(node).ok_or_else(node_removed)?),
-        None => None,
-    };
-    let service = Service::from_state(state, rollouts, deployment, record, spec);
-    let selector = selector_for_run(state, &service, placer)?;
+    Ok(Service::from_state(state, rollouts, deployment, record, spec))
+}
+
+/// Selects the destination of a run, and counts the run against the capacity there.
+fn reserve<'a>(
+    snapshot: Snapshot<'a>,
+    service: &Service<'a>,
+    run: &Run,
+    choice: Choice,
+    placer: &mut Placer<'a>,
+) -> Result<Destination, Fault> {
+    let state = snapshot.state;
+    let Service { deployment, record, spec, .. } = *service;
+    let asked = if let Choice::Asked(node) = choice { Some(node) } else { None };
+    let selector = selector_for_run(state, service, placer)?;
     let cluster = placer.cluster();
     let mut first_reason = None;
     for slot in slots_to_try(cluster, &selector, asked) {
@@ -42,10 +99,11 @@ pub(super) fn place<'a>(
         let found = unlocked
             .and_then(|()| find_node(snapshot, cluster, deployment, &selector, &slot, asked));
         match found {
+            Ok(node) if matches!(choice, Choice::Responsive) && cluster.nodes()[node].is_silent => {
+            }
             Ok(node) => {
                 cluster.place(node, &selector.claims, &ReplicaId::new(run.id.as_str()), &slot);
-                let node = cluster.nodes()[node].node.id.clone();
-                return Ok(RunStep::Place { run: run.id.clone(), node, slot });
+                return Ok(Destination { node: cluster.nodes()[node].node.id.clone(), slot });
             }
             Err(reason) => first_reason = first_reason.or(Some(reason)),
         }
@@ -101,7 +159,7 @@ fn slots_to_try(
         slots.extend(names.map(Slot::Node).zip(0..));
     }
     // One slot for each node is enough, and bounds the work for a large service.
-    slots.sort_by_key(|(_, node)| (Some(*node) != asked, *node));
+    slots.sort_by_key(|(_, node)| (Some(*node) != asked, cluster.nodes()[*node].is_silent, *node));
     slots.dedup_by_key(|(_, node)| *node);
     slots.into_iter().map(|(slot, _)| slot).collect()
 }

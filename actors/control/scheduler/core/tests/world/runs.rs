@@ -1,18 +1,24 @@
 //! The script commands for runs, and the description of their steps.
 
 use super::World;
-use jaco_model::command::{Command, NewRun, RunChange, RunStep};
-use jaco_model::entity::{ImagePin, ScheduleKey};
+use jaco_kit_core::Core;
+use jaco_model::command::{Command, ExecReport, NewRun, Rescue, RunChange, RunStep};
+use jaco_model::entity::{ImagePin, Lineage, LogOutline, Recovery, RecoveryKind, ScheduleKey};
 use jaco_model::spec::{Concurrency, DeploymentSpec, RunOptions, Schedule};
-use jaco_model::{Millis, Revision};
+use jaco_model::{Millis, NodeId, Revision};
+use jaco_scheduler::Input;
+use std::collections::BTreeSet;
 
 /// Runs what follows `runs` in a script:
 ///
 /// - `start <service> [plain] [attached] [node=<host>] [deadline=<seconds>]`
 /// - `cron <service> new|replica` adds the yearly schedule `tidy`, and `command <service> <program>`
-///   changes its command
+///   changes its command; `overlap <service>` lets its runs overlap
 /// - `now <service>` runs the first schedule of the service
 /// - `pause` pauses all schedules, whose timer would keep `settle` from ending
+/// - `exec <run> created|ended`: the report of the node that has a command in a replica
+/// - `suspects <host>…` and `restarting <host>…` tell the scheduler which nodes are silent
+/// - `rescue <host>` rescues the cluster on that node alone
 /// - `disable <service>`, `cancel <run>`, `revision <run>`, `list`
 pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
@@ -35,6 +41,10 @@ pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> S
             spec.services.get_mut(service).unwrap().schedules.push(yearly(place == "replica"));
             return String::new();
         }
+        ["overlap", service] => {
+            spec.services.get_mut(service).unwrap().schedules[0].concurrency = Concurrency::Allow;
+            return String::new();
+        }
         ["disable", service] => {
             spec.disabled.extend(spec.services.remove_entry(service));
             return String::new();
@@ -44,11 +54,48 @@ pub(crate) fn run(world: &mut World, spec: &mut DeploymentSpec, text: &str) -> S
             schedule.command = Some(vec![program.to_owned()]);
             return String::new();
         }
+        ["exec", run, event] => return report_exec(world, run, event),
+        ["suspects", ref hosts @ ..] => return report_silent(world, Input::Suspects, hosts),
+        ["restarting", ref hosts @ ..] => return report_silent(world, Input::Restarting, hosts),
+        ["rescue", host] => return rescue(world, host),
         ["list"] => return list(world),
         ["revision", run] => return format!("revision {}\n", world.state.runs[run].revision),
         _ => panic!("no such command: {text}"),
     };
     let result = world.send(Command::ChangeRuns { change: Box::new(change) });
+    result.err().map(|fault| format!("refused: {fault}\n")).unwrap_or_default()
+}
+
+fn report_exec(world: &mut World, run: &str, event: &str) -> String {
+    let report = match event {
+        "created" => ExecReport::Created { exec_id: run.to_owned() },
+        _ => ExecReport::Ended { exit_code: Some(0), fault: None },
+    };
+    let node = world.state.runs[run].node.clone().unwrap();
+    let result = world.send(Command::ReportExec { node, run: run.into(), report });
+    result.err().map(|fault| format!("refused: {fault}\n")).unwrap_or_default()
+}
+
+fn report_silent(
+    world: &mut World,
+    input: fn(BTreeSet<NodeId>) -> Input,
+    hosts: &[&str],
+) -> String {
+    let nodes = hosts.iter().map(|host| world.node_id(host)).collect();
+    let effects = world.scheduler.step(world.clock(), input(nodes));
+    let commands = world.run(effects);
+    super::describe(world, &commands)
+}
+
+fn rescue(world: &mut World, host: &str) -> String {
+    let recovery = Recovery {
+        lineage: Lineage { epoch: 2, id: 7 },
+        kind: RecoveryKind::Rescue,
+        from: LogOutline::default(),
+        absent: [].into(),
+    };
+    let rescue = Rescue { node: world.node_id(host), raft_id: 99, recovery, reachable: [].into() };
+    let result = world.send(Command::Rescue(Box::new(rescue)));
     result.err().map(|fault| format!("refused: {fault}\n")).unwrap_or_default()
 }
 
@@ -101,6 +148,8 @@ pub(crate) fn describe_step(world: &World, step: &RunStep) -> String {
             format!("place {run} on {} with the data of {slot:?}", world.node_name(node))
         }
         RunStep::Assign { run, instance } => format!("assign {run} to {instance}"),
+        RunStep::Move { run, node, .. } => format!("move {run} to {}", world.node_name(node)),
+        RunStep::Reassign { run, instance } => format!("reassign {run} to {instance}"),
         RunStep::Explain { run, waiting } => format!("explain {run}: {waiting}"),
         RunStep::Abort { run, cause } => format!("abort {run}: {cause}"),
     }

@@ -2,13 +2,14 @@
 //!
 //! Below [`level::JOBS`] there are none, and an awaited service is handled like any other.
 
-use super::{host_of, is_up_to_date, target_hash};
+use super::{disruption_of, host_of, is_up_to_date, target_hash};
 use crate::State;
 use jaco_model::entity::{
     Desired, Instance, InstanceState, NodeStatus, Replica, RevisionRecord, RevisionStatus, Rollout,
     RolloutState, RunState, Slot, Trigger,
 };
 use jaco_model::spec::{JobSpec, ServiceSpec};
+use jaco_model::work::{Disruption, Outcome};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, ServiceName, level};
 
 impl State {
@@ -70,13 +71,17 @@ impl State {
             && self.job_of(instance).is_some()
     }
 
-    /// Returns true if a drain has nothing to wait for. Global replicas do not move, and end with
-    /// their node unless they are running jobs.
+    /// Returns true if a drain or removal has nothing to wait for. Global replicas do not move, and
+    /// end with their node unless they are running jobs.
     pub fn has_only_global_replicas(&self, node: &NodeId) -> bool {
-        self.unfinished_on(node).all(|instance| {
-            matches!(instance.slot, Slot::Node(_))
-                && instance.run.is_none()
-                && !self.is_running_job(instance)
+        let disruption = self.nodes.get(node).and_then(|node| disruption_of(node));
+        self.work_on(node).all(|work| match work.instance() {
+            Some(instance) => {
+                matches!(instance.slot, Slot::Node(_))
+                    && instance.run.is_none()
+                    && !self.is_running_job(instance)
+            }
+            None => work.outcome(disruption.unwrap_or(Disruption::Drain)) != Outcome::Awaited,
         })
     }
 

@@ -4,7 +4,7 @@ use super::assessment::with_node_reasons;
 use super::{host_of, shown_state};
 use crate::{ServiceKey, State};
 use jaco_model::entity::{Desired, Instance, InstanceState, Run, RunState, Trigger};
-use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use std::sync::Arc;
 
 impl State {
@@ -76,6 +76,30 @@ impl State {
             || own.is_some_and(|status| {
                 status.container_id.is_some() && (is_lost || status.fault.is_none())
             })
+    }
+
+    /// Returns true if a placed run waits for a report without which its node does not start it:
+    /// that of its container, or of its command in a replica.
+    pub fn is_unstarted(&self, run: &Run) -> bool {
+        let instance = run.instance.as_ref().and_then(|id| self.instances.get(id));
+        let Some(status) = instance.map(|instance| &instance.status) else { return false };
+        let is_reported = if run.in_replica {
+            run.exec_id.is_some()
+        } else {
+            status.container_id.is_some() || status.restarts > 0
+        };
+        run.state == RunState::Pending && run.stop_cause().is_none() && !is_reported
+    }
+
+    /// Returns true if a placed run may get another node or replica. A one-off run may have asked
+    /// for its node, and a container that writes data was placed where that data is.
+    pub fn is_movable(&self, run: &Run) -> bool {
+        let instance = run.instance.as_ref().and_then(|id| self.instances.get(id));
+        let own_spec = instance.and_then(|instance| instance.run.as_ref());
+        self.feature_level() >= level::MOVING_RUNS
+            && run.schedule_name().is_some()
+            && self.is_unstarted(run)
+            && own_spec.is_none_or(|spec| !spec.service.writes_data())
     }
 
     /// Returns the instance of an active run, if its node or that node's engine is down.

@@ -4,6 +4,7 @@ use super::{Choice, choices, pick, play_with};
 use crate::fixture::{self, START};
 use crate::runs::{change, new_run, place, set, step};
 use jaco_model::command::{Command, ExecReport, NewRun, RunChange, RunStep};
+use jaco_model::entity::Slot;
 use jaco_model::entity::{NodeFacts, NodeStatus, RunState};
 use jaco_model::{ErrorCode, Fault, RunId, WallMs, level};
 use jaco_state::State;
@@ -57,7 +58,11 @@ fn of_run(choice: Choice, state: &State) -> Option<Command> {
             let start_by = WallMs(time.0 + 100_000);
             step(RunStep::Record { schedule: schedule()?, time, start_by })
         }
+        16 if choice.b < 128 => {
+            step(RunStep::Move { run, node: choice.node(), slot: Slot::Index(0) })
+        }
         12..=16 => place(run.as_str(), choice.node().as_str()),
+        18 if choice.b < 64 => step(RunStep::Reassign { run, instance: choice.instance(state) }),
         17 | 18 => step(RunStep::Assign { run, instance: choice.instance(state) }),
         19 => {
             let code = *pick(&[ErrorCode::RunMissed, ErrorCode::DeadlineExceeded], choice.b);
