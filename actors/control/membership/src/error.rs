@@ -14,6 +14,9 @@ pub enum Error {
     State(#[from] jaco_wiring::Error),
     #[error("cannot use this node's certificate")]
     Identity(#[from] jaco_peers::Error),
+    /// A file of the data directory keeps the daemon from starting.
+    #[error("{finding}; {remedy}")]
+    Damaged { finding: String, remedy: String },
     #[error("the address pool {pool} overlaps {other}")]
     Pool { pool: Ipv4Net, other: InUse },
     #[error("cannot rescue the cluster: {0}")]

@@ -9,7 +9,7 @@ use jaco_membership_core::Fence;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_peers::NodeFiles;
 use jaco_raft::Error::{NeedsNewer, StorageCorrupt, StorageIncomplete};
-use jaco_raft::{HostDisk, Loaded, Store, last_own_snapshot};
+use jaco_raft::{HostDisk, Loaded, Marker, Store, last_own_snapshot};
 use jaco_wiring::decode_state;
 use std::os::unix::fs::DirBuilderExt;
 use std::sync::Arc;
@@ -36,7 +36,10 @@ pub fn open(host: &Host) -> Result<Found, Error> {
     std::fs::DirBuilder::new().recursive(true).mode(0o711).create(&host.config.data_dir)?;
     let error = match Store::open(Arc::new(HostDisk), &host.config.data_dir) {
         Ok(None) => return Ok(Found::Nothing),
-        Ok(Some(storage)) => return Ok(Found::Member(Box::new(storage))),
+        Ok(Some(storage)) => {
+            check_identity(host)?;
+            return Ok(Found::Member(Box::new(storage)));
+        }
         Err(error) => error,
     };
     let text = error_chain(&error);
@@ -46,16 +49,57 @@ pub fn open(host: &Host) -> Result<Found, Error> {
             .with("need", format!("a version that reads format {found}"))
             .with("hint", "install the newer version again; nothing was changed"),
         StorageCorrupt { .. } | StorageIncomplete { .. } => {
-            let Some(fault) = advise_rejoin(host, text) else {
-                let advice = "move it away, then run `jaco restore` with a backup or begin again";
-                tracing::error!(advice, "the data directory cannot be used");
-                return Err(error.into());
+            let marker = Marker::load(&HostDisk, &host.config.data_dir);
+            if host.node_dir().has_peers() && !matches!(marker, Ok(Some(_))) {
+                return Err(Error::Damaged { finding: text, remedy: join_anew(host) });
+            }
+            let Some(fault) = advise_rejoin(host, text.clone()) else {
+                let remedy = format!(
+                    "put an intact copy back; or move node/ and raft/ out of {}, and run `jaco \
+                     restore` with a backup, or `jaco cluster init` to begin again",
+                    host.config.data_dir.display()
+                );
+                return Err(Error::Damaged { finding: text, remedy });
             };
             fault.with("hint", "jaco node rejoin")
         }
         _ => return Err(error.into()),
     };
     Ok(Found::Unusable(fault.with("host", node_name(&host.config))))
+}
+
+/// Fails if the certificates or the key of a member cannot open its ports.
+fn check_identity(host: &Host) -> Result<(), Error> {
+    if !host.opens_ports {
+        return Ok(());
+    }
+    let certificate = NodeFiles::certificate_path(&host.config.data_dir);
+    let has_peers = host.node_dir().has_peers();
+    let finding = match NodeFiles::read(&host.config.data_dir) {
+        Ok(None) if has_peers => format!("{} is missing", certificate.display()),
+        Ok(_) => return Ok(()),
+        Err(error) => error_chain(&error),
+    };
+    let renewal = if has_peers {
+        join_anew(host)
+    } else {
+        format!("remove {}, and the next start issues all three anew", certificate.display())
+    };
+    let remedy = format!(
+        "put back an intact ca.crt, node.crt and node.key, of which ca.crt is the same on every \
+         member; or {renewal}"
+    );
+    Err(Error::Damaged { finding, remedy })
+}
+
+/// Returns the remedy for a member that can no longer prove who it is.
+fn join_anew(host: &Host) -> String {
+    format!(
+        "run `jaco node remove --force {}` on another member, move node/ and raft/ out of {}, and \
+         join again under the same name, which takes this host's volumes back",
+        node_name(&host.config),
+        host.config.data_dir.display()
+    )
 }
 
 /// Returns the error for corrupt data if a rejoin can recover it.
@@ -100,16 +144,45 @@ mod tests {
     use super::*;
     use crate::{create_cluster, rejoin};
 
+    const PEERS: &str =
+        r#"[{"node":"a","raft_id":1,"address":""},{"node":"b","raft_id":2,"address":""}]"#;
+
+    fn standalone_host(data_dir: &std::path::Path) -> Option<Host> {
+        let variables = [("JACO_DATA_DIR".to_owned(), data_dir.display().to_string())].into();
+        let loaded = jaco_config::load_with(Some("/dev/null".as_ref()), &variables, &[].into());
+        let version = concat!("v", env!("CARGO_PKG_VERSION"));
+        let clock = jaco_kit::Clock::new();
+        Some(Host { config: loaded.ok()?.config, version, opens_ports: false, clock })
+    }
+
+    #[test]
+    fn a_damaged_file_is_named_with_a_remedy_that_fits_the_cluster() {
+        for (file, peers, remedy) in [
+            ("node/node.crt", "[]", "the next start issues all three anew"),
+            ("node/node.crt", PEERS, "`jaco node remove --force "),
+            ("node/id", "[]", "`jaco restore`"),
+            ("node/id", PEERS, "`jaco node remove --force "),
+            ("node/next.json", PEERS, "repeat the join or the rescue"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let data_dir = dir.path().join("data");
+            let standalone = standalone_host(&data_dir).unwrap();
+            drop(create_cluster(&standalone, None, &[].into()).unwrap());
+            for name in ["node/ca.crt", "node/node.key", file] {
+                std::fs::write(data_dir.join(name), "").unwrap();
+            }
+            std::fs::write(data_dir.join("node/peers.json"), peers).unwrap();
+            let error = open(&Host { opens_ports: true, ..standalone }).unwrap_err().to_string();
+            let path = data_dir.join(file).display().to_string();
+            assert!(error.starts_with(&path) && error.contains(remedy), "{error}");
+        }
+    }
+
     #[tokio::test]
     async fn a_single_node_recovers_from_its_snapshot() {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = dir.path().join("data");
-        let variables = [("JACO_DATA_DIR".to_owned(), data_dir.display().to_string())].into();
-        let loaded = jaco_config::load_with(Some("/dev/null".as_ref()), &variables, &[].into());
-        let config = loaded.unwrap().config;
-        let clock = jaco_kit::Clock::new();
-        let version = concat!("v", env!("CARGO_PKG_VERSION"));
-        let standalone = Host { config, version, opens_ports: false, clock };
+        let standalone = standalone_host(&data_dir).unwrap();
         let host = Host { opens_ports: true, ..standalone.clone() };
         assert!(matches!(open(&host), Ok(Found::Nothing)));
         let before = create_cluster(&standalone, None, &[].into()).unwrap().0.1.snapshot;
@@ -122,9 +195,7 @@ mod tests {
         assert!(matches!(open(&host), Ok(Found::Member(_))));
 
         // A node that had peers must rejoin through them.
-        let peers =
-            r#"[{"node":"a","raft_id":1,"address":""},{"node":"b","raft_id":2,"address":""}]"#;
-        std::fs::write(data_dir.join("node/peers.json"), peers).unwrap();
+        std::fs::write(data_dir.join("node/peers.json"), PEERS).unwrap();
         assert!(!is_single_node(&host));
         assert!(rejoin(&host, false).await.is_err());
         std::fs::remove_file(data_dir.join("node/peers.json")).unwrap();

@@ -49,6 +49,13 @@ impl Transition {
     }
 }
 
+fn damaged(path: &std::path::Path) -> Error {
+    Error::Damaged {
+        finding: format!("{} is empty or damaged", path.display()),
+        remedy: "remove it, start the daemon, and repeat the join or the rescue".to_owned(),
+    }
+}
+
 /// Carries out the prepared transition, if there is one.
 pub(crate) fn complete(host: &Host) -> Result<(), Error> {
     let node_dir = host.node_dir();
@@ -58,7 +65,7 @@ pub(crate) fn complete(host: &Host) -> Result<(), Error> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         bytes => Zeroizing::new(bytes?),
     };
-    let Transition { marker, kind } = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
+    let Transition { marker, kind } = serde_json::from_slice(&bytes).map_err(|_| damaged(&path))?;
     if !Store::finish_replace(&HostDisk, data_dir, &marker)? {
         let file = match kind {
             // The majority may have returned since, and the rescue would stop it.

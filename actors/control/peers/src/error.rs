@@ -19,6 +19,9 @@ pub enum Error {
     },
     #[error("cannot start the thread of the peer transport")]
     Thread(#[source] io::Error),
+    /// An identity file does not hold what its name says.
+    #[error("{} is empty or damaged", path.display())]
+    Damaged { path: PathBuf },
     /// An identity file cannot be read or written.
     #[error("cannot {action} {}", path.display())]
     File {

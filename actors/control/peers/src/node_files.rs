@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
+use crate::pki;
 use crate::tls::Identity;
 
 const DIRECTORY: &str = "node";
@@ -88,7 +89,7 @@ impl NodeFiles {
     /// Reads the three files, or `None` if this node has no certificate.
     ///
     /// # Errors
-    /// If a file is unreadable, or the certificate exists but another file is missing.
+    /// If a file is unreadable or damaged, or the certificate exists but another file is missing.
     pub fn read(data_dir: &Path) -> Result<Option<NodeFiles>, Error> {
         let directory = data_dir.join(DIRECTORY);
         let Some(certificate) = read_optional(&directory, CERTIFICATE)? else { return Ok(None) };
@@ -103,7 +104,28 @@ impl NodeFiles {
             }
         }
         files.key = read_optional(&directory, KEY)?.ok_or_else(|| missing(&directory, KEY))?.into();
-        Ok(Some(files))
+        match files.damaged_file() {
+            Some(name) => Err(Error::Damaged { path: directory.join(name) }),
+            None => Ok(Some(files)),
+        }
+    }
+
+    /// Returns the path of the certificate.
+    pub fn certificate_path(data_dir: &Path) -> PathBuf {
+        data_dir.join(DIRECTORY).join(CERTIFICATE)
+    }
+
+    /// Returns the name of the file that keeps the three from being an identity.
+    fn damaged_file(&self) -> Option<&'static str> {
+        let error = self.identity().err()?;
+        if pki::validity(&self.certificate).is_err() {
+            return Some(CERTIFICATE);
+        }
+        match error {
+            Error::Pki(pki::Error::Key { .. }) => Some(KEY),
+            Error::Pki(_) if pki::spki_digest(&self.roots).is_ok() => Some(CERTIFICATE),
+            _ => Some(ROOTS),
+        }
     }
 }
 
@@ -127,6 +149,7 @@ fn read_optional(directory: &Path, name: &str) -> Result<Option<String>, Error> 
     match fs::read_to_string(&path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(Error::Damaged { path }),
         Err(error) => Err(file_error("read", &path)(error)),
     }
 }
@@ -230,5 +253,20 @@ mod tests {
         fs::remove_file(dir.path().join(DIRECTORY).join(KEY)).unwrap();
         let error = NodeFiles::read(dir.path()).unwrap_err();
         assert!(error.to_string().ends_with("node/node.key"), "{error}");
+    }
+
+    #[test]
+    fn an_empty_cut_or_garbled_file_is_named() {
+        for name in [ROOTS, CERTIFICATE, KEY] {
+            let dir = tempfile::tempdir().unwrap();
+            issue(&ca()).write(dir.path()).unwrap();
+            let path = dir.path().join(DIRECTORY).join(name);
+            let whole = fs::read(&path).unwrap();
+            for content in [&[][..], &whole[..whole.len() / 2], &[0; 64], &[0xff; 64]] {
+                fs::write(&path, content).unwrap();
+                let error = NodeFiles::read(dir.path()).unwrap_err();
+                assert_eq!(error.to_string(), format!("{} is empty or damaged", path.display()));
+            }
+        }
     }
 }

@@ -14,7 +14,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The key file at this path is malformed.
-    #[error("{0} does not contain a valid private key")]
+    #[error("{0} is empty or damaged; remove it and restart the daemon, which makes a new key")]
     InvalidKey(String),
     /// The helper process reported an error or violated the protocol.
     #[error("mesh helper: {0}")]

@@ -29,12 +29,12 @@ impl KeyPair {
     /// Reads the key of a data directory.
     pub(crate) fn read(data_dir: &Path) -> Result<KeyPair, Error> {
         let path = key_path(data_dir);
-        let mut text = Zeroizing::new(String::with_capacity(512));
+        let mut bytes = Zeroizing::new(Vec::with_capacity(512));
         let file = File::open(&path).map_err(Error::io("open the mesh key"))?;
         // A key is much shorter; the limit avoids reading a large file.
-        file.take(256).read_to_string(&mut text).map_err(Error::io("read the mesh key"))?;
-        let key: PublicKey =
-            text.trim_end().parse().map_err(|_| Error::InvalidKey(path.display().to_string()))?;
+        file.take(256).read_to_end(&mut bytes).map_err(Error::io("read the mesh key"))?;
+        let key = str::from_utf8(&bytes).ok().and_then(|text| text.trim_end().parse().ok());
+        let key: PublicKey = key.ok_or_else(|| Error::InvalidKey(path.display().to_string()))?;
         Ok(KeyPair::new(StaticSecret::from(key.0)))
     }
 
@@ -108,5 +108,7 @@ mod tests {
         std::fs::write(&path, "something else").unwrap();
         assert!(matches!(KeyPair::read_or_generate(home.path()), Err(Error::InvalidKey(_))));
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "something else");
+        std::fs::write(&path, [0xff; 44]).unwrap();
+        assert!(matches!(KeyPair::read(home.path()), Err(Error::InvalidKey(_))));
     }
 }
