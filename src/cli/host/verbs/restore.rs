@@ -218,7 +218,7 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
         .iter()
         .map(|volume| format!("{} of {}, on {}", volume.name, volume.deployment, volume.host));
     let data = "Replicas wait for this data until its host is a member. `jaco volume adopt` takes \
-                a copy, and `jaco volume rm` starts empty";
+                a copy, `jaco volume restore` a backup, and `jaco volume rm` starts empty";
     let take_over = "No backup is stored in these targets until this cluster takes them over. Unless \
                      this is a drill, run, with the new URL if a target has moved";
     let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };

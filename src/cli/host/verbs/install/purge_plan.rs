@@ -189,9 +189,11 @@ impl PurgePlan {
             });
             let effect =
                 if deletes_volumes { "is deleted" } else { "stays in Docker on this host" };
+            let rejoin = if deletes_volumes { "" } else { "this host joins again, or " };
             lines.push(format!(
                 "The data of these volumes does not move and {effect}: {}. Replicas that use them \
-                 start on other nodes with empty volumes.",
+                 wait until {rejoin}you run `jaco volume restore` for a backup, `jaco volume \
+                 adopt` for a copy, or `jaco volume rm` to start empty.",
                 volumes.collect::<Vec<_>>().join(", ")
             ));
         }
@@ -236,5 +238,16 @@ mod tests {
             let alone = kind(leader, &[me, ("b", Some(9), word)]);
             assert!(alone.starts_with("a: CannotLeave"), "{alone}");
         }
+    }
+
+    #[test]
+    fn replicas_are_said_to_wait_for_their_data() {
+        let volume = VolumeView { name: "data".to_owned(), ..VolumeView::default() };
+        let kind = Kind::Leave { others: vec!["b".to_owned()] };
+        let plan = PurgePlan { host: "a".to_owned(), kind, volumes: vec![volume] };
+        let kept = plan.consequences(false).join(" ");
+        assert!(kept.contains("wait until this host joins again, or you run"), "{kept}");
+        let deleted = plan.consequences(true).join(" ");
+        assert!(deleted.contains("wait until you run `jaco volume restore`"), "{deleted}");
     }
 }
