@@ -83,7 +83,7 @@ impl Run<'_, '_> {
         let listings = listings?;
         let time = self.captured()?;
         let pass = self.listed_pass(first, parts, listings)?;
-        Ok(Point { pass, time, paused: Some(paused) })
+        Ok(Point { pass, time, paused })
     }
 
     fn live(&mut self, parts: &[Part]) -> Result<Point, Fault> {
@@ -172,10 +172,11 @@ impl Run<'_, '_> {
         items::joined(self.dump.as_ref().map(|dump| &dump.entry), parts.collect())
     }
 
-    /// Ends the pause, and returns its length.
-    fn resume(&self) -> Result<Millis, Fault> {
+    /// Ends the pause, and returns its length unless nothing was running.
+    fn resume(&self) -> Result<Option<Millis>, Fault> {
         match self.daemon.call(&Request::Resume, &[])? {
-            (Answer::Held(length), _) => Ok(length),
+            (Answer::Held(length), _) => Ok(Some(length)),
+            (Answer::Done, _) => Ok(None),
             _ => Err(Fault::new(ErrorCode::Internal, "the daemon has sent no length")),
         }
     }

@@ -126,6 +126,9 @@ pub struct RestartPlanView {
     pub skipped_jobs: Vec<String>,
     /// The group's services and `jobs`, each after those that it depends on.
     pub order: Vec<String>,
+    /// The group's services that `jaco stop` has stopped. They stay so.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stopped: Vec<String>,
 }
 
 /// A backup of a data group.

@@ -19,8 +19,8 @@ pub enum Request {
     Phase(DataPhase),
     /// Pauses or stops the writers. Returns [`Answer::Time`], the time of the point.
     Pause,
-    /// Lets the writers go on, and returns [`Answer::Held`]. Fails if the pause was broken, which
-    /// voids the point.
+    /// Lets the writers go on, and returns [`Answer::Held`], or [`Answer::Done`] if there were none.
+    /// Fails if the pause was broken, which voids the point.
     Resume,
     /// The volumes are no longer read, and the `after` hook can run. Returns [`Answer::Time`], the
     /// time of the point: that of the pause, or else of the task's start.

@@ -7,7 +7,9 @@ use crate::verbs::apply::print_warning;
 use crate::verbs::stats::size;
 use crate::{Failure, Globals, Outcome, operations};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{AcknowledgedView, ForgottenView, OperationView, VolumeBackupView};
+use jaco_endpoints::view::{
+    AcknowledgedView, CaptureMethod, ForgottenView, OperationView, VolumeBackupView,
+};
 use jaco_endpoints::{
     AcknowledgeBackups, BackUpVolumes, BackupsQuery, CancelVolumeBackup, CheckVolumeBackups,
     ListVolumeBackups,
@@ -107,7 +109,8 @@ fn result(operation: &OperationView) -> String {
     let name = operations::name(backup);
     let whole = size(backup.size);
     let added = size(backup.added);
-    let paused = backup.paused_ms.map(|ms| format!(", paused for {ms} ms")).unwrap_or_default();
+    let held = if backup.capture == CaptureMethod::Stop { "stopped" } else { "paused" };
+    let paused = backup.paused_ms.map(|ms| format!(", {held} for {ms} ms")).unwrap_or_default();
     format!("Backed up {group} to {target}: {name}, {whole}, {added} added{paused}")
 }
 

@@ -56,8 +56,15 @@ impl Switch<'_> {
         } else {
             "the present data stays as a retired copy"
         };
-        let mut text = format!("This restarts {}; {data}.", self.services.join(", "));
-        let RestartPlanView { jobs, skipped_jobs, .. } = self.restart;
+        let RestartPlanView { jobs, skipped_jobs, stopped, .. } = self.restart;
+        let mut started = self.services.to_vec();
+        started.retain(|service| !stopped.contains(service));
+        let effect = match (started.join(", "), stopped.join(", ")) {
+            (started, stopped) if stopped.is_empty() => format!("restarts {started}"),
+            (started, stopped) if started.is_empty() => format!("leaves {stopped} stopped"),
+            (started, stopped) => format!("restarts {started}, and leaves {stopped} stopped"),
+        };
+        let mut text = format!("This {effect}; {data}.");
         if !jobs.is_empty() {
             text +=
                 &format!(" Jobs that run again, unless you add --skip-jobs: {}.", jobs.join(", "));
@@ -145,6 +152,11 @@ mod tests {
             consequences(RestartPlanView { skipped_jobs: jobs, ..Default::default() }, true),
             "This restarts db; the present data is deleted, and only a backup brings it back. Jobs \
              that are skipped: migrate, seed."
+        );
+        let stopped = RestartPlanView { stopped: services.to_vec(), ..Default::default() };
+        assert_eq!(
+            consequences(stopped, false),
+            "This leaves db stopped; the present data stays as a retired copy."
         );
     }
 }

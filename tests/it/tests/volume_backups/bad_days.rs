@@ -184,5 +184,10 @@ fn a_stop_starts_the_service_again(node: &Node, shop: &Shop) -> Result<()> {
     let before = started_at()?;
     let backup = node.ok(&["volume", "backup", GROUP])?["backup"].take();
     ensure!(backup["capture"] == "stop", "{backup:#}");
-    until("the service", TIMEOUT, || Ok(started_at().ok().filter(|time| *time != before))).map(drop)
+    until("the service", TIMEOUT, || Ok(started_at().ok().filter(|time| *time != before)))?;
+
+    node.ok(&["stop", "shop"])?;
+    let backup = node.ok(&["volume", "backup", GROUP])?["backup"].take();
+    ensure!(backup["paused_ms"].is_null(), "nothing ran, so nothing was held: {backup:#}");
+    node.ok(&["start", "shop"]).map(drop)
 }

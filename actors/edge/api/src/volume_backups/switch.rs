@@ -60,6 +60,8 @@ pub(super) fn restart_plan(
         |services: &BTreeSet<ServiceName>| services.iter().map(ToString::to_string).collect();
     let repeated = state.repeated_jobs(group, point);
     let mut view = RestartPlanView::default();
+    let stopped = group.services.iter().filter(|service| state.is_stopped(&spec.name, service));
+    view.stopped = stopped.map(ToString::to_string).collect();
     let mut started = BTreeSet::from_iter(&group.services);
     if skips_jobs {
         view.skipped_jobs = names(&repeated);

@@ -35,6 +35,8 @@ struct Point {
     time: WallMs,
     /// `None` before the pause and after it.
     hold: Option<Hold>,
+    /// False if the pause found nothing to hold, as in a stopped service.
+    had_writers: bool,
 }
 
 impl<'a> BackupSession<'a> {
@@ -54,7 +56,7 @@ impl<'a> BackupSession<'a> {
             parts,
             is_repository_recorded,
             phase: watch::Sender::new(DataPhase::Capturing),
-            point: Mutex::new(Point { time: now, hold: None }),
+            point: Mutex::new(Point { time: now, hold: None, had_writers: false }),
             dump: Mutex::default(),
             tar: Mutex::default(),
             results,
@@ -84,7 +86,8 @@ impl<'a> BackupSession<'a> {
         let sources = Vec::from_iter(self.parts.iter().map(|found| found.source.clone()));
         let hold = self.volumes.driver()?.hold(&writers, &sources, kind, limit.std()).await?;
         let now = self.volumes.cluster.now();
-        *self.point.lock().await = Point { time: now, hold: Some(hold) };
+        let had_writers = writers.iter().any(|writer| !writer.status.state.has_ended());
+        *self.point.lock().await = Point { time: now, hold: Some(hold), had_writers };
         Ok(now)
     }
 
@@ -169,7 +172,14 @@ impl Session for BackupSession<'_> {
                 Answer::Done
             }
             Request::Pause => Answer::Time(self.pause().await?),
-            Request::Resume => Answer::Held(self.resume().await?),
+            Request::Resume => {
+                let length = self.resume().await?;
+                if self.point.lock().await.had_writers {
+                    Answer::Held(length)
+                } else {
+                    Answer::Done
+                }
+            }
             Request::Captured => {
                 if let Err(fault) = hooks::after(self.volumes, &self.group.key).await {
                     self.results.failed_hook.get_or_init(|| fault);
