@@ -40,16 +40,24 @@ impl State {
     }
 
     /// Returns an error if the latest result of a schedule is no success, or if its last two times
-    /// were skipped. A run that the next one has replaced is no problem.
+    /// were skipped. One run that the next has replaced is no result, but two in a row are: the job
+    /// no longer ends in time.
     pub fn schedule_problem(&self, key: &ScheduleKey) -> Option<Fault> {
         let mut follows_skip = false;
+        let mut replaced = None;
         for run in self.runs_of_schedule(key).rev() {
             let (state, cause) = self.shown_run(run);
             let is_replaced =
                 run.stop_cause().and_then(|cause| cause.detail("reason")) == Some("replaced");
+            if state == RunState::Failed && is_replaced {
+                if replaced.is_some() || self.keeps_one_run(key) {
+                    return Some(never_ends(key, replaced.unwrap_or(run)));
+                }
+                replaced = Some(run);
+                continue;
+            }
             let result = match state {
                 RunState::Succeeded => return None,
-                RunState::Failed if is_replaced => return None,
                 RunState::Failed => "has failed",
                 RunState::Missed => "was missed",
                 RunState::Unknown => "has an unknown result",
@@ -66,4 +74,22 @@ impl State {
         }
         None
     }
+
+    /// Returns true if the history of a schedule is too short to show two runs in a row.
+    fn keeps_one_run(&self, key: &ScheduleKey) -> bool {
+        self.job(&key.deployment, &key.service).is_some_and(|job| job.history < 2)
+    }
+}
+
+fn never_ends(key: &ScheduleKey, run: &Run) -> Fault {
+    let id = &run.id;
+    let message = format!(
+        "the runs of {key} do not end before the next one replaces them; the last was {id}"
+    );
+    let hint = format!(
+        "`jaco job logs {id}` shows how far it got; if it needs more time, give it a longer \
+         interval or `concurrency: forbid`"
+    );
+    let fault = Fault::new(ErrorCode::DeadlineExceeded, message).with("hint", hint);
+    fault.with("schedule", key).with("run", id)
 }
