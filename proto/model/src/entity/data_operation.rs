@@ -37,6 +37,11 @@ impl DataOperation {
         matches!(&self.work, DataWork::Restore(restore) if restore.blocks_start)
     }
 
+    /// Returns true if another attempt at this restore needs `--overwrite`.
+    pub fn needs_overwrite(&self) -> bool {
+        !self.overwritten().is_empty() || self.has_incomplete_files()
+    }
+
     /// Returns true for a restore or a promotion, which stop the group's services for a switch.
     pub fn replaces_data(&self) -> bool {
         matches!(self.work, DataWork::Restore(_) | DataWork::Promote(_))

@@ -4,7 +4,7 @@ use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::is_down;
 use crate::replica::in_progress;
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupKey, GroupRecord, Slot};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupRecord};
 use jaco_model::view::ProblemKind;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::DataGroup;
@@ -34,7 +34,7 @@ pub(crate) fn findings(cx: Context<'_>, group: &DataGroup) -> Vec<(ProblemKind, 
         return Vec::new();
     }
     let Some(record) = cx.state.data_groups.get(&group.key) else { return Vec::new() };
-    let back_up = command(cx, "backup", &group.key);
+    let back_up = cx.state.command_for_group("backup", &group.key);
     let all = [
         (ProblemKind::BackupFailed, read_only(cx, group).or_else(|| failed(record, &back_up))),
         (ProblemKind::BackupOverdue, overdue(cx, group, record, &back_up)),
@@ -81,13 +81,14 @@ fn overdue(
         (Some(node), _) => format!(
             "bring back {}, which has the data, or run `{} --node NODE` to go on from the last backup",
             node.name,
-            command(cx, "restore", key)
+            cx.state.command_for_group("restore", key)
         ),
         (None, Some(open)) => format!(
-            "an operation on {} is in the phase {} since {}; `{back_up} --cancel` ends it",
+            "an operation on {} is in the phase {} since {}; {}",
             cx.host(&open.node),
             open.phase.as_str(),
-            open.changed_at
+            open.changed_at,
+            cx.state.advice_to_wait(open)
         ),
         (None, None) => format!("`{back_up}` makes one now, or says why it cannot"),
     };
@@ -105,7 +106,7 @@ fn shrank(cx: Context<'_>, record: &GroupRecord, back_up: &str) -> Option<Broken
     let fix = format!(
         "if data was lost, choose a backup with `{}` and restore it; otherwise run `{back_up} \
          --acknowledge`",
-        command(cx, "backups", key)
+        cx.state.command_for_group("backups", key)
     );
     Some(BrokenLink::new(ProblemKind::BackupShrank.as_str(), detail, fix))
 }
@@ -139,36 +140,28 @@ pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
     let key = &restore.group;
     let target = &restore.target;
     let host = cx.host(&restore.node);
-    let again = command(cx, "restore", key);
     if let Some(fault) = &restore.fault {
         let detail = format!(
             "the restore of {key} from {target} has failed, so its services do not start: {}",
             fault.message
         );
-        let next = if restore.overwritten().is_empty() && !restore.has_incomplete_files() {
-            format!(
-                "` then tries again, and `{again} --cancel` starts the services without the data"
-            )
-        } else {
-            " --overwrite` then tries again; until then the files may be incomplete".to_owned()
-        };
-        let fix = format!("{}; `{again} --target {target}{next}", remedy(fault));
+        let fix = format!("{}; {}", remedy(fault), cx.state.ways_after_failure(restore));
         return Err(BrokenLink::new(ProblemKind::RestoreFailed.as_str(), detail, fix));
     }
-    let (doing, cancel) = match restore.phase {
-        _ if restore.is_overwriting() => (format!("{host} overwrites its files"), None),
-        DataPhase::Switched => (format!("{host} puts the new copies in place"), None),
-        DataPhase::Stopping => ("its services stop for the switch".to_owned(), Some(again)),
-        _ => (format!("new copies are filled on {host}"), Some(again)),
+    let doing = match restore.phase {
+        _ if restore.is_overwriting() => format!("{host} overwrites its files"),
+        DataPhase::Switched => format!("{host} puts the new copies in place"),
+        DataPhase::Stopping => "its services stop for the switch".to_owned(),
+        _ => format!("new copies are filled on {host}"),
     };
     let source = match &restore.work {
         DataWork::Promote(promotion) => format!("its copy {}", promotion.number),
         _ => target.clone(),
     };
     let detail = format!("{key} is being restored from {source}: {doing}");
-    let cancel = cancel
-        .map(|command| format!("; `{command} --cancel` ends the restore"))
-        .unwrap_or_default();
+    let cancel = cx.state.cancel_command(restore);
+    let cancel =
+        cancel.map(|command| format!("; `{command}` ends the restore")).unwrap_or_default();
     if cx.state.nodes.get(&restore.node).is_none_or(|node| is_down(node)) {
         let fix = format!("bring {host} back{cancel}");
         return broken(ErrorCode::NodeLost, format!("{detail}, but {host} is down"), fix);
@@ -196,18 +189,4 @@ fn remedy(fault: &Fault) -> &str {
         ErrorCode::NodeLost => "bring the node back",
         _ => "remove the cause",
     })
-}
-
-/// Returns the command line of a verb of `jaco volume` for a group.
-fn command(cx: Context<'_>, verb: &str, key: &GroupKey) -> String {
-    let is_one_of_several = || {
-        let groups = cx.state.groups_of(&key.deployment);
-        groups.iter().any(|other| other.key.service == key.service && other.key != *key)
-    };
-    let replica = match &key.slot {
-        Slot::Index(0) if !is_one_of_several() => String::new(),
-        Slot::Index(index) => format!(" --replica {index}"),
-        Slot::Node(node) => format!(" --replica {node}"),
-    };
-    format!("jaco volume {verb} {}/{}{replica}", key.deployment, key.service)
 }

@@ -35,7 +35,7 @@ pub(super) use restores::{check_not_pinning, start_first};
 
 use super::schedule::stale;
 use super::{Tx, events};
-use crate::query::{DataGroup, command_for, kind_of};
+use crate::query::{DataGroup, kind_of};
 use crate::{State, host_of};
 use jaco_model::command::{DataChange, DataStep, Reply};
 use jaco_model::entity::{AuditType, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus};
@@ -112,7 +112,7 @@ fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     if !operation.has_incomplete_files() {
         abandon(tx, &operation, cause);
     } else if operation.phase.has_ended() {
-        return Err(incomplete_files(&operation));
+        return Err(incomplete_files(tx.state, &operation));
     } else {
         // Only this attempt ends. The services go on waiting for one that succeeds.
         fail(tx, &operation, cause);
@@ -121,11 +121,10 @@ fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     Ok(operation.id)
 }
 
-fn incomplete_files(operation: &DataOperation) -> Fault {
+fn incomplete_files(state: &State, operation: &DataOperation) -> Fault {
     let key = &operation.group;
     let message = format!("the files of {key} are incomplete since an overwrite has failed");
-    let restore = command_for("restore", key);
-    let hint = format!("`{restore} --target {} --overwrite` tries again", operation.target);
+    let hint = state.ways_after_failure(operation);
     Fault::new(ErrorCode::InUse, message).with("operation", "restore").with("hint", hint)
 }
 
@@ -157,11 +156,7 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
         DataPhase::Switched if is_down(state, &open.node) => {
             format!("bring {host} back, or run `jaco node remove --force {host}`")
         }
-        DataPhase::Switched => "wait for its end".to_owned(),
-        _ => {
-            let verb = if open.replaces_data() { "restore" } else { "backup" };
-            format!("wait for its end, or run `{} --cancel`", command_for(verb, key))
-        }
+        _ => state.advice_to_wait(open),
     };
     let message = format!("a {kind} of {key} is in progress on {host}");
     Err(Fault::new(ErrorCode::InUse, message).with("operation", kind).with("hint", hint))

@@ -94,6 +94,46 @@ impl State {
         locks.iter().flat_map(RestoreLock::instances).any(|stopped| stopped.id == instance.id)
     }
 
+    /// Returns the ways out of a failed restore that keeps its services stopped. Incomplete files
+    /// have only one, because the state machine refuses to cancel then.
+    pub fn ways_after_failure(&self, restore: &DataOperation) -> String {
+        let command = self.command_for_group("restore", &restore.group);
+        let again = format!("{command} --target {}", restore.target);
+        if restore.needs_overwrite() {
+            return format!(
+                "`{again} --overwrite` tries again; until then the files may be incomplete"
+            );
+        }
+        format!("`{again}` tries again, and `{command} --cancel` starts without the data")
+    }
+
+    /// Returns the command that ends an open operation, unless it has replaced the data already.
+    pub fn cancel_command(&self, open: &DataOperation) -> Option<String> {
+        if open.phase == DataPhase::Switched {
+            return None;
+        }
+        let verb = if open.replaces_data() { "restore" } else { "backup" };
+        Some(format!("{} --cancel", self.command_for_group(verb, &open.group)))
+    }
+
+    /// Returns the advice for a command that has to wait for an open operation.
+    pub fn advice_to_wait(&self, open: &DataOperation) -> String {
+        match self.cancel_command(open) {
+            Some(cancel) => format!("wait for its end, or run `{cancel}`"),
+            None => "wait for its end".to_owned(),
+        }
+    }
+
+    /// Like [`command_for`], but also names the first replica if there are others with own data.
+    pub fn command_for_group(&self, verb: &str, key: &GroupKey) -> String {
+        let command = command_for(verb, key);
+        let is_sibling = |other: &DataGroup| other.key.service == key.service && other.key != *key;
+        if key.slot == Slot::Index(0) && self.groups_of(&key.deployment).iter().any(is_sibling) {
+            return format!("{command} --replica 0");
+        }
+        command
+    }
+
     /// Fails with the reason to wait if a restore locks data that a run would mount.
     pub fn check_run_not_locked(
         &self,
@@ -145,27 +185,12 @@ impl<'a> RestoreLock<'a> {
 
     /// Returns the waiting reason of the locked slots.
     pub fn reason(&self) -> Fault {
-        let DataOperation { id, group, node, target, fault, .. } = self.operation;
+        let DataOperation { id, node, fault, .. } = self.operation;
         let host = host_of(self.state, node);
         let reason = match fault {
-            Some(cause)
-                if !self.operation.overwritten().is_empty()
-                    || self.operation.has_incomplete_files() =>
-            {
-                let message = format!("the restore of its data has failed: {}", cause.message);
-                let restore = command_for("restore", group);
-                let hint = format!(
-                    "its files may be incomplete; `{restore} --target {target} --overwrite` tries again"
-                );
-                Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
-            }
             Some(cause) => {
                 let message = format!("the restore of its data has failed: {}", cause.message);
-                let restore = command_for("restore", group);
-                let hint = format!(
-                    "`{restore} --target {target}` tries again, and `{restore} --cancel` starts \
-                     without the data"
-                );
+                let hint = self.state.ways_after_failure(self.operation);
                 Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
             }
             None => {

@@ -1,6 +1,5 @@
 //! Volumes that were removed from a member's engine behind the cluster's back, as by a prune.
 
-use super::command_for;
 use crate::State;
 use jaco_model::entity::{Instance, Volume};
 use jaco_model::spec::VolumeSpec;
@@ -46,8 +45,10 @@ impl State {
         let Some(group) = group.ok().filter(|group| self.has_repository(group)) else {
             return fault;
         };
-        let restore =
-            format!("`{}` brings its last backup back", command_for("restore", &group.key));
+        let restore = format!(
+            "`{}` brings its last backup back",
+            self.command_for_group("restore", &group.key)
+        );
         let message = format!(
             "volume {name} was removed from this node's Docker, as by a prune; {restore}, and \
              `jaco volume rm {name}` starts empty"

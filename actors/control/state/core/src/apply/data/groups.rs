@@ -7,7 +7,7 @@ use super::{abandon, copies, fail, failure, restores};
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
-use crate::query::{DataGroup, command_for};
+use crate::query::DataGroup;
 use jaco_model::data::{linked_services, rivals_of_backup};
 use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
 use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};
@@ -41,15 +41,23 @@ pub(in crate::apply) fn check_spec(state: &State, spec: &DeploymentSpec) -> Resu
         let key = &lock.operation.group;
         let keeps_name = groups.iter().any(|services| services[0].name == key.service);
         if lock.operation.blocks_start() && !keeps_name {
-            return Err(awaits_first_restore(key));
+            return Err(awaits_restore(state, lock.operation));
         }
     }
     Ok(())
 }
 
-fn awaits_first_restore(key: &GroupKey) -> Fault {
-    let message = format!("{key} waits for its first restore, and the files no longer have it");
-    let hint = format!("`{} --cancel` gives the restore up", command_for("restore", key));
+fn awaits_restore(state: &State, restore: &DataOperation) -> Fault {
+    let key = &restore.group;
+    let keep = "keep the service in the files until a restore has succeeded";
+    let command = state.command_for_group("restore", key);
+    let (awaited, hint) = if restore.has_incomplete_files() {
+        let again = format!("{command} --target {} --overwrite", restore.target);
+        ("a restore of its incomplete files", format!("{keep}, such as `{again}`"))
+    } else {
+        ("its first restore", format!("{keep}; `{command} --cancel` gives the restore up"))
+    };
+    let message = format!("{key} waits for {awaited}, and the files no longer have it");
     Fault::new(ErrorCode::InUse, message).with("name", key).with("hint", hint)
 }
 

@@ -7,7 +7,7 @@ use super::destinations::Destination;
 use super::switch_checks::Work;
 use super::{abandon, audit, begin, find, lost_backup, switch_checks};
 use crate::apply::Tx;
-use crate::query::{DataGroup, RetiredSet, command_for};
+use crate::query::{DataGroup, RetiredSet};
 use crate::{State, host_of};
 use jaco_model::command::NewPromotion;
 use jaco_model::entity::{
@@ -49,13 +49,14 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
 
 /// Rejects a group that waits for a restore. A failed promotion would let it start without data.
 fn check_not_locked(state: &State, key: &GroupKey) -> Result<(), Fault> {
-    if state.restore_locking_group(key).is_none() {
-        return Ok(());
-    }
+    let Some(failed) = state.restore_locking_group(key) else { return Ok(()) };
     let message = format!("{key} waits for a restore that has failed");
-    let restore = command_for("restore", key);
-    let hint =
-        format!("stop its services, give the restore up with `{restore} --cancel`, and try again");
+    let restore = state.command_for_group("restore", key);
+    let hint = if failed.has_incomplete_files() {
+        state.ways_after_failure(failed)
+    } else {
+        format!("stop its services, give the restore up with `{restore} --cancel`, and try again")
+    };
     Err(Fault::new(ErrorCode::InUse, message).with("operation", "restore").with("hint", hint))
 }
 
@@ -101,8 +102,10 @@ fn check_whole(state: &State, group: &DataGroup, set: &RetiredSet<'_>) -> Result
     };
     let Some(name) = needed.into_iter().find(is_lacking) else { return Ok(()) };
     let message = format!("copy {} of {} lacks {name}", set.number(), group.key);
-    let hint =
-        format!("`{}` brings all parts back from a backup", command_for("restore", &group.key));
+    let hint = format!(
+        "`{}` brings all parts back from a backup",
+        state.command_for_group("restore", &group.key)
+    );
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
     Err(fault.with("name", name).with("hint", hint))
 }

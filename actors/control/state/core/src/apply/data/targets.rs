@@ -3,7 +3,7 @@
 use crate::State;
 use crate::apply::Tx;
 use crate::apply::node::invalid;
-use crate::query::{command_for, kind_of};
+use crate::query::kind_of;
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, BackupTarget};
 use jaco_model::{ErrorCode, Fault, level};
@@ -45,7 +45,7 @@ fn check_movable(state: &State, old: &BackupTarget) -> Result<(), Fault> {
     let kind = kind_of(open);
     let group = &open.group;
     let message = format!("a {kind} of {group} uses backup target \"{name}\" at its present URL");
-    let hint = format!("wait for its end, or run `{} --cancel`", command_for(kind, group));
+    let hint = state.advice_to_wait(open);
     let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target");
     Err(fault.with("name", name).with("hint", hint))
 }
