@@ -7,7 +7,7 @@ use crate::reconnect::or_too_old;
 use crate::{Failure, Format, Globals, Outcome, project, runs};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::GetRun;
-use jaco_endpoints::view::WaitFor;
+use jaco_endpoints::view::{DeploymentState, WaitFor};
 use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 
@@ -64,7 +64,11 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Wait) -> Outcome {
     // A rollout ends without the replicas that wait for a down node, but the deployment is not
     // active without them.
     let is_short = ended.services.iter().any(|service| service.running < service.wanted);
-    if goal == WaitFor::Active && revision.is_none() && ended.error.is_none() && is_short {
+    let is_active = match wanted.query.service {
+        Some(_) => !is_short,
+        None => ended.status == DeploymentState::Active,
+    };
+    if goal == WaitFor::Active && revision.is_none() && ended.error.is_none() && !is_active {
         let left = limit.0.saturating_sub(clock.mono().0).max(1);
         wanted.query.timeout_ms = if limit.0 == 0 { 0 } else { left };
         wanted.query.goal = WaitFor::Healthy;

@@ -27,7 +27,10 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
         }
     }
     for deployment in state.deployments.values() {
-        for service in deployment_status(state, deployment).services {
+        let summary = deployment_status(state, deployment);
+        gauge!("jaco_deployment_active", "deployment" => deployment.name.to_string())
+            .set(u8::from(summary.status == jaco_state::DeploymentStatus::Active));
+        for service in summary.services {
             let key = (deployment.name.clone(), service.name);
             let labels = [("service", format!("{}/{}", key.0, key.1))];
             gauge!("jaco_replicas_wanted", &labels).set(service.wanted);

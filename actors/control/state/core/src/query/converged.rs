@@ -43,13 +43,7 @@ pub(super) fn is_service_converged(
     let slots = state.replicas_of(&key);
     let instances = slots.flat_map(|slot| state.instances_of(&slot.id).map(move |i| (slot, i)));
     let wanted_ones = instances.filter(|(_, i)| i.desired == Desired::Run);
-    // A global one-shot stays on a node that takes no work, where `wanted` does not count it.
-    let wanted_ones = wanted_ones.filter(|(_, instance)| {
-        let takes_work = |node: &Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
-        matches!(instance.slot, Slot::Index(_))
-            || !state.is_finished(instance)
-            || state.nodes.get(&instance.node).is_some_and(takes_work)
-    });
+    let wanted_ones = wanted_ones.filter(|(_, instance)| !is_left_over(state, instance));
     let (lost, running): (Vec<_>, Vec<_>) =
         wanted_ones.partition(|(_, instance)| down_node_of(state, instance).is_some());
     let rollout = state.rollouts.get(&key);
@@ -70,6 +64,15 @@ pub(super) fn is_service_converged(
         && !lost.iter().any(|(_, instance)| state.is_running_job(instance))
         && running.iter().all(good)
         && !rollout.is_some_and(|rollout| blocks_convergence(rollout, revision))
+}
+
+/// Returns true for a global one-shot that stays on a node which takes no work. The desired count
+/// leaves it out.
+pub(super) fn is_left_over(state: &State, instance: &Instance) -> bool {
+    let takes_work = |node: &Arc<Node>| node.status == NodeStatus::Ready && node.schedulable;
+    matches!(instance.slot, Slot::Node(_))
+        && state.is_finished(instance)
+        && !state.nodes.get(&instance.node).is_some_and(takes_work)
 }
 
 /// Returns true if the rollout is still running or has failed for `revision`.

@@ -1,9 +1,16 @@
-//! Computes the status of a deployment.
+//! Computes the status of a deployment, and defines "active".
+//!
+//! A deployment is active if every service that is not stopped has what its spec asks for
+//! ([`ServiceCount::is_complete`]), and no update is under way or paused. A replica that a user must
+//! mend therefore rules it out. The result of a scheduled run or of a backup does not: it is a
+//! problem of its own.
 
+use super::converged::is_left_over;
 use super::{Assessment, Verdict, assess, wanted_count};
 use crate::State;
 use jaco_model::entity::{
-    Deployment, InstanceState, NodeStatus, RevisionRecord, RevisionStatus, Rollout, RolloutState,
+    Deployment, Desired, InstanceState, NodeStatus, RevisionRecord, RevisionStatus, Rollout,
+    RolloutState,
 };
 use jaco_model::spec::{ServiceMode, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
@@ -15,7 +22,7 @@ use std::sync::Arc;
 pub enum DeploymentStatus {
     /// A replica cannot be placed or has not started yet.
     Pending,
-    /// All desired replicas are running or have completed.
+    /// Every service that is not stopped is complete.
     Active,
     /// A new revision is replacing the old one.
     Updating,
@@ -72,6 +79,9 @@ pub struct ServiceCount {
     pub updated: u32,
     /// Failed replicas that are not restarted automatically.
     pub failed: u32,
+    /// True if the desired replicas are available and up to date, and no other one that should run
+    /// is off. A surplus replica does not make up for one that is.
+    pub is_complete: bool,
 }
 
 pub fn deployment_status(state: &State, deployment: &Deployment) -> DeploymentStatusSummary {
@@ -112,10 +122,11 @@ impl State {
     }
 }
 
-fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceCount {
+pub(super) fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceCount {
     let wanted = wanted_count(state, deployment, spec);
     let name = spec.name.clone();
-    let mut count = ServiceCount { name, wanted, running: 0, updated: 0, failed: 0 };
+    let mut count =
+        ServiceCount { name, wanted, running: 0, updated: 0, failed: 0, is_complete: true };
     // A finished one-shot would make a stopped deployment look as if a part of it ran.
     let is_stopped = deployment.stopped.contains(&spec.name);
     // A global job is not wanted on a node that is down, so its earlier run there is no update due.
@@ -132,8 +143,19 @@ fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceC
         count.running += u32::from(replica.verdict.is_available());
         count.updated += u32::from(replica.is_done());
         count.failed += u32::from(matches!(replica.verdict, Verdict::Failed(_)));
+        count.is_complete &= !is_off(state, &replica);
     }
+    count.is_complete &= count.updated >= wanted;
     count
+}
+
+/// Returns true for a replica that should run, is known not to, and has not finished either.
+fn is_off(state: &State, assessed: &Assessment<'_>) -> bool {
+    assessed
+        .instance
+        .is_some_and(|instance| instance.desired == Desired::Run && !is_left_over(state, instance))
+        && assessed.state != InstanceState::Lost
+        && !assessed.verdict.is_available()
 }
 
 fn assessed<'a>(
@@ -182,12 +204,11 @@ fn classify(
     // Right after an apply there is no rollout yet, but replicas are already outdated.
     let outdated = services.iter().any(|service| service.updated < service.running);
     let is_updating = outdated || in_progress.iter().any(|rollout| rollout.from.is_some());
-    let missing = || services.iter().filter(|service| service.running < service.wanted);
+    let missing = || services.iter().filter(|service| !service.is_complete);
     if !is_updating && missing().next().is_none() {
         return (DeploymentStatus::Active, BTreeMap::new());
     }
-    let concerned =
-        services.iter().filter(|service| is_updating || service.running < service.wanted);
+    let concerned = services.iter().filter(|service| is_updating || !service.is_complete);
     let replicas: Vec<_> =
         concerned.flat_map(|service| assessed(state, deployment, &service.name)).collect();
     // A deployment in its first rollout is pending until it loses a replica: it was never complete.
@@ -209,11 +230,11 @@ fn has_dropped_out(state: &State, assessed: &Assessment<'_>) -> bool {
     let mut instances = state.instances_of(&replica.id).map(AsRef::as_ref).chain(&replica.past);
     let has_served = instances
         .any(|instance| instance.status.was_ready() || instance.status.last_health_at.is_some());
-    let is_off = match state.job(&replica.deployment, &replica.service) {
+    let is_down = match state.job(&replica.deployment, &replica.service) {
         Some(_) => assessed.verdict.obstacle().is_some(),
         None => !assessed.verdict.is_available(),
     };
-    is_off && (has_served || assessed.state == InstanceState::Lost)
+    is_down && (has_served || assessed.state == InstanceState::Lost)
 }
 
 /// Returns the most telling reason: an obstacle before a wait, and a cause before its dependents.

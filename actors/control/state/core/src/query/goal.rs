@@ -1,11 +1,12 @@
 //! Decides whether the goal of a wait is reached, held up, or out of reach.
 
 use super::converged::{is_converged, is_service_converged};
+use super::deployment_status::count;
 use super::restored_start::failing_replica;
-use super::{Assessment, Verdict, assess, host_of, stopped_fault, wanted_count};
+use super::{Assessment, Verdict, assess, host_of, stopped_fault};
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
-use jaco_model::entity::{Desired, InstanceState, RolloutState};
+use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::view::WaitFor;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
@@ -40,18 +41,9 @@ impl Goal<'_> {
                 None => is_converged(state, name, revision),
             },
             WaitFor::Healthy if is_injected(InjectedBug::AlwaysHealthy) => true,
-            WaitFor::Running | WaitFor::Healthy => self.started(state).all(|service| {
-                let replicas = self.replicas(state, service);
-                // A surplus replica must not make up for one that is off.
-                let is_off = |assessed: &Assessment<'_>| {
-                    assessed.instance.is_some_and(|instance| instance.desired == Desired::Run)
-                        && assessed.state != InstanceState::Lost
-                        && !assessed.verdict.is_available()
-                };
-                let done = replicas.iter().filter(|assessed| assessed.is_done()).count();
-                done >= wanted_count(state, deployment, service) as usize
-                    && !replicas.iter().any(is_off)
-            }),
+            WaitFor::Running | WaitFor::Healthy => {
+                self.started(state).all(|service| count(state, deployment, service).is_complete)
+            }
             WaitFor::Completed => {
                 let replicas =
                     self.services(state).flat_map(|service| self.replicas(state, service));
