@@ -71,6 +71,26 @@ async fn a_rollback_names_the_job_whose_effects_stay() {
 }
 
 #[actix_web::test]
+async fn a_failed_job_that_a_rollback_has_undone_is_not_shown_as_failed() {
+    let compose =
+        |image| format!("services: {{job: {{image: {image}, deploy: {{mode: replicated-job}}}}}}");
+    let server = shop(&compose("old")).await;
+    place_replica(&server, "job", InstanceState::Completed, Some(0));
+    apply(&server, &compose("new")).await;
+    let placed = jaco_fixtures::schedule(vec![jaco_fixtures::place("shop-job-0", 2, "a", 2)]);
+    server.daemon.commit(placed).unwrap();
+    super::runs::report(&server, "shop-job-0.g2", InstanceState::Failed, Some(1));
+    server.call(Rollback { name: "shop".into(), body: Default::default() }).await.unwrap();
+    apply(&server, &compose("old")).await;
+
+    let rows = server.call(ListReplicas { query: Default::default() }).await.unwrap();
+    let row = rows.iter().find(|row| row.instance == "shop-job-0.g2").unwrap();
+    assert_eq!((row.state.as_str(), row.code.as_deref()), ("stopped", Some("run_skipped")));
+    let message = row.message.as_deref().unwrap();
+    assert!(message.ends_with("`jaco restart shop/job` runs it again"), "{message}");
+}
+
+#[actix_web::test]
 async fn a_failed_job_ends_a_wait_with_its_instance_and_exit_code() {
     let server = shop("services: {job: {image: app, deploy: {mode: replicated-job}}}").await;
     place_replica(&server, "job", InstanceState::Failed, Some(7));

@@ -13,7 +13,8 @@
 //! | is starting or stopping without an error | progressing |
 //!
 //! A slot without an instance is judged by its waiting reason in the same way, unless its service is
-//! stopped. A job that was interrupted has failed, and one that a rollback has waived has finished.
+//! stopped. A job that was interrupted has failed, and one that a rollback has waived has finished,
+//! whatever became of its last run.
 
 use super::instances::{down_node_of, is_up_to_date};
 use super::{RestoreLock, dependency_met, stopped_fault, wanted_count};
@@ -167,6 +168,8 @@ impl<'a> Assessor<'a> {
         let (instance, state, verdict) =
             if self.state.is_waived(&replica.deployment, &replica.service) {
                 let (instance, state) = shown.unzip();
+                // A failure that holds nothing back is in the reason, and not in the state.
+                let state = state.filter(|state| *state != InstanceState::Failed);
                 (instance, state.unwrap_or(InstanceState::Stopped), Verdict::Finished)
             } else {
                 let (last, cause) = self.state.interruption(replica)?;
@@ -247,17 +250,15 @@ impl<'a> Assessor<'a> {
                 }
             }
         };
-        let waiting = self
-            .state
-            .replicas
-            .get(&instance.id.replica)
-            .and_then(|replica| replica.waiting.as_ref());
-        Some(
-            waiting.map_or_else(
-                || Fault::new(code, message).with("host", &node.name),
-                with_node_reasons,
-            ),
-        )
+        let replica = self.state.replicas.get(&instance.id.replica);
+        let waiting = replica.and_then(|replica| self.stored_reason(replica));
+        Some(waiting.unwrap_or_else(|| Fault::new(code, message).with("host", &node.name)))
+    }
+
+    /// Returns the scheduler's reason why a slot waits, completed for users.
+    fn stored_reason(self, replica: &Replica) -> Option<Fault> {
+        let reason = with_node_reasons(replica.waiting.as_ref()?);
+        Some(self.state.with_ways_to_data(replica, reason))
     }
 
     /// Judges an instance that is off, and that its node does not start again.
@@ -311,9 +312,9 @@ impl<'a> Assessor<'a> {
                 Verdict::Stuck(lock.reason())
             };
         }
-        let stored =
-            replica.waiting.as_ref().filter(|reason| reason.detail(RestoreLock::DETAIL).is_none());
-        let reason = stored.map(with_node_reasons);
+        let reason = self
+            .stored_reason(replica)
+            .filter(|reason| reason.detail(RestoreLock::DETAIL).is_none());
         reason.map_or(Verdict::Progressing(None), |fault| self.delayed(replica, &fault))
     }
 

@@ -47,6 +47,7 @@ mod runs;
 mod schedules;
 mod slot_address;
 mod stopped;
+mod stranded_data;
 mod switch_obstacles;
 mod template;
 mod ticket_secret;
@@ -90,6 +91,7 @@ pub use route::{DeploymentRoute, domain_owner, route_of_path, routed_specs, rout
 pub use route_changes::{check_guards_kept, route_changes};
 pub use slot_address::LocalAddresses;
 pub use stopped::stopped_fault;
+pub use stranded_data::RESTORE_COMMAND_DETAIL;
 pub use switch_obstacles::Obstacle;
 pub use ticket_secret::{TicketSecret, ticket_secret};
 pub use volume_copy::FREE_COPY_DETAIL;
