@@ -4,6 +4,7 @@ use crate::client::Client;
 use crate::output::one_line;
 use jaco_endpoints::view::{LogItem, LogLine};
 use jaco_endpoints::{GetLogs, LogsQuery};
+use jaco_model::exit::is_for_memory;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -49,5 +50,7 @@ pub(crate) fn text(failure: &BTreeMap<String, String>) -> String {
     let tail = failure.get("log_tail").into_iter().flat_map(|tail| tail.lines());
     let tail: String = tail.map(|line| format!("  | {line}\n")).collect();
     let message = one_line(message);
-    format!("Revision {revision} failed: {instance} on {host}: {code}: {message}\n{tail}")
+    let remedy = if is_for_memory(failure) { failure.get("hint") } else { None };
+    let remedy = remedy.map(|hint| format!("  hint: {hint}\n")).unwrap_or_default();
+    format!("Revision {revision} failed: {instance} on {host}: {code}: {message}\n{tail}{remedy}")
 }

@@ -225,6 +225,9 @@ pub const RESCUED_RUNS: u32 = 7;
 /// A restore outlasts the drain of its node, and refuses one that would keep its services stopped.
 pub const DRAINED_RESTORES: u32 = 7;
 
+/// Enables [`crate::entity::InstanceStatus::memory_killed_at`].
+pub const MEMORY_KILLS: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

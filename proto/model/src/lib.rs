@@ -15,6 +15,7 @@ pub mod data;
 pub mod entity;
 pub mod error;
 pub mod event;
+pub mod exit;
 pub mod http_date;
 pub mod id;
 pub mod image;

@@ -8,6 +8,7 @@ use crate::{Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ReplicaRow, ReplicaState};
 use jaco_endpoints::{ListReplicas, ReplicasQuery};
+use jaco_model::exit::is_for_memory;
 use std::collections::BTreeSet;
 
 /// list replicas with their images, ports and uptime
@@ -39,10 +40,19 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Ps) -> Outcome {
         rows.append(&mut found);
     }
     show(globals, &rows, || text(globals, &rows, all, now()));
+    rows.iter().filter_map(memory_warning).for_each(|warning| eprint_line(&warning));
     // The response is a list, so it has no place for warnings. The rows are useful without them.
     let cluster = client.recent_cluster().unwrap_or_default();
     stale_text(&cluster.warnings).lines().for_each(eprint_line);
     Ok(())
+}
+
+/// Names a kill for lack of memory, for which the table has no column.
+fn memory_warning(row: &ReplicaRow) -> Option<String> {
+    if !is_for_memory(&row.details) {
+        return None;
+    }
+    Some(format!("warning: {}: {}", row.id, row.message.as_ref()?))
 }
 
 fn text(globals: &Globals, rows: &[ReplicaRow], all: bool, now: u64) -> String {

@@ -15,6 +15,7 @@ use jaco_endpoints::view::{RunRequest, RunView};
 use jaco_endpoints::{
     AttachQuery, AttachRequest, AttachRun, CancelRun, GetRun, ListDeployments, StartRun,
 };
+use jaco_model::exit::Exit;
 use jaco_model::{ErrorCode, Fault};
 use std::pin::pin;
 use std::time::Duration;
@@ -210,6 +211,11 @@ async fn attached(
     };
     let outcome = match end {
         Ok(End::Exited(code)) => {
+            if i64::from(code) == Exit::KILLED
+                && let Ok(Some(cause)) = timeout(RESULT_WAIT, cause_of_kill(client, id)).await
+            {
+                notice(globals, &format!("{id}: {}", one_line(&cause)));
+            }
             let run = timeout(RESULT_WAIT, client.request(GetRun { id: id.clone() })).await;
             return run.ok().and_then(Result::ok).map_or(Ok(code), |run| check_stop(&run, code));
         }
@@ -220,6 +226,18 @@ async fn attached(
     };
     canceled.await;
     outcome
+}
+
+/// Waits for the node's report on a run that SIGKILL has ended, and returns its words for that exit.
+async fn cause_of_kill(client: &Client, id: &str) -> Option<String> {
+    loop {
+        let run = client.request(GetRun { id: id.to_owned() }).await.ok()?;
+        match run.code.as_deref() {
+            Some(code) if code == ErrorCode::ContainerExited.as_str() => return run.message,
+            None if !run.ended => tokio::time::sleep(RESULT_WAIT / 20).await,
+            Some(_) | None => return None,
+        }
+    }
 }
 
 /// Fails if JACO has stopped the run, because a program may answer SIGTERM with exit code 0.

@@ -11,6 +11,7 @@ use jaco_endpoints::view::{
     WrittenFileRow,
 };
 use jaco_endpoints::{GetStatus, StatusQuery};
+use jaco_model::exit::Exit;
 use std::collections::BTreeMap;
 
 /// show the status of deployments, replicas, routes and certificates
@@ -231,14 +232,15 @@ fn details(details: &BTreeMap<String, String>) -> String {
     reason.into_iter().chain(others).collect::<Vec<_>>().join(" ")
 }
 
-/// Formats `<code>`, `<code> (exit N)` or `<code>: <message>`.
+/// Formats `<code>`, `<code> (exit N)`, `<code>: <message>`, or a message that has no code.
 pub(super) fn reason(
     code: Option<&str>,
     message: Option<&str>,
     details: &BTreeMap<String, String>,
 ) -> String {
-    let Some(code) = code else { return String::new() };
-    match (details.get("exit_code"), message) {
+    let Some(code) = code else { return message.map(one_line).unwrap_or_default() };
+    let plain_exit = if Exit::is_plain(details) { details.get("exit_code") } else { None };
+    match (plain_exit, message) {
         (Some(exit), _) => format!("{code} (exit {exit})"),
         (None, Some(message)) if !message.is_empty() => format!("{code}: {}", one_line(message)),
         (None, _) => code.to_owned(),
@@ -303,6 +305,14 @@ Routes:
 DOMAIN  PATH  DEPLOYMENT  SERVICE  PORT  TLS  READY
 "
         );
+    }
+
+    #[test]
+    fn an_exit_with_a_known_cause_shows_its_message() {
+        let exited = |details: &[_]| reason(Some("container_exited"), Some("why"), &map(details));
+        assert_eq!(exited(&[("exit_code", "139")]), "container_exited: why");
+        assert_eq!(exited(&[("exit_code", "1"), ("oom_killed", "true")]), "container_exited: why");
+        assert_eq!(reason(None, Some("a child was killed"), &map(&[])), "a child was killed");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Failing containers: rollbacks, missing images, restart policies, health checks, dependencies.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -125,8 +126,52 @@ fn processes_that_end_are_treated_by_their_policy() -> Result<()> {
         ensure!(endless["details"]["next_attempt_at"].is_string(), "{endless:#}");
         let container = c.container("shop", "loop")?;
         ensure!(container.generation == 1, "a restart in place took a new generation");
-        Ok(())
+        a_kill_for_memory_names_the_limit(c).context("a kill for memory")
     })
+}
+
+/// The probe reads a file whole before it sends it, and `/dev/zero` has no end.
+fn a_kill_for_memory_names_the_limit(c: &Node) -> Result<()> {
+    const KILL: &str = "killed for lack of memory";
+    const LIMIT: &str = "its limit is 48 MiB";
+    let overfill = |port: u16| {
+        let url = format!("http://127.0.0.1:{port}/file?path=/dev/zero");
+        c.jaco(&["exec", "hog-web-0", "/probe", "client", "get", &url])
+    };
+    let web = json!({
+        "image": IMAGE, "pull_policy": "never", "restart": "no",
+        "mem_limit": "48m", "memswap_limit": "48m",
+    });
+    let stack = Stack::new("hog", json!({ "services": { "web": web } }))?;
+    c.ok(&["apply", &stack.path(), "--detach"])?;
+    c.replica_until("hog-web-0", TIMEOUT, |row| row["state"] == "running")?;
+    // An engine that cannot enforce the limit drops it, and the host's memory would be next.
+    let inspected = c.engine().inspect(&c.container("hog", "web")?.id)?;
+    ensure!(inspected["HostConfig"]["Memory"] == 48 << 20, "this host enforces no memory limit");
+
+    let second_server = ["exec", "-e", "PROBE_HTTP_PORT=9090", "hog-web-0", "/probe", "serve"];
+    let mut command = c.command(&second_server);
+    let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    until("the kill of the command", TIMEOUT, || {
+        overfill(9090)?;
+        Ok(child.try_wait()?)
+    })?;
+    let told = String::from_utf8(child.wait_with_output()?.stderr)?;
+    ensure!(told.contains(KILL) && told.contains(LIMIT), "exec said: {told}");
+    let is_told = |row: &Value| row["message"].as_str().is_some_and(|text| text.contains(LIMIT));
+    let survivor = c.replica_until("hog-web-0", TIMEOUT, is_told)?;
+    ensure!(survivor["state"] == "running", "{survivor:#}");
+
+    overfill(8080)?;
+    let killed = c.replica_until("hog-web-0", TIMEOUT, |row| row["state"] == "failed")?;
+    ensure!(killed["details"]["oom_killed"] == "true", "{killed:#}");
+    for args in [["status", "hog"], ["ps", "hog"], ["why", "hog-web-0"], ["events", "hog"]] {
+        let run = c.jaco(&args)?;
+        let text = run.stdout + &run.stderr;
+        let words = format!("process was {KILL} (code 137; {LIMIT})");
+        ensure!(text.contains(&words), "{args:?}: {text}");
+    }
+    Ok(())
 }
 
 #[test]

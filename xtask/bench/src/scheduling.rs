@@ -315,6 +315,7 @@ fn running(instance: &Instance, at: WallMs) -> InstanceReport {
         leased: false,
         listening: Vec::new(),
         has_anonymous_volumes: false,
+        memory_killed_at: None,
     }
 }
 

@@ -162,7 +162,19 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
     let fault = verdict.reason().or(status.fault.as_ref()).or_else(|| slot.as_ref()?.obstacle());
     let waived = waived(state, &instance.deployment, &instance.service, fault);
     let shown_fault = if slot.is_some() { waived.as_ref().or(fault) } else { fault };
-    let (code, message, details) = reason(shown_fault);
+    let (code, mut message, mut details) = reason(shown_fault);
+    // A kill that the replica has survived does not explain its state, and so has no code.
+    if shown_fault.is_none()
+        && let Some(kill) = state.memory_kill_in(instance)
+    {
+        message = Some(kill.message);
+        details = kill.details;
+    }
+    // The slot of a waived job shows no failure.
+    let shown = match &slot {
+        Some(slot) if waived.is_some() => slot.state,
+        _ => shown,
+    };
     let ports = state.spec_of(instance).into_iter().flat_map(|spec| &spec.ports);
     // The time of a restart is reported only with the next change, so use that of the transition.
     let restarted =
@@ -224,7 +236,10 @@ fn waived(
     last: Option<&Fault>,
 ) -> Option<Fault> {
     let waiver = state.waiver(deployment, service)?;
-    let last = last.map(|fault| format!("; its last run: {}", fault.message)).unwrap_or_default();
+    let again = format!("`jaco restart {deployment}/{service}` runs it again");
+    let last =
+        last.map(|fault| format!(", and counts as done; its last run: {}; {again}", fault.message));
+    let last = last.unwrap_or_default();
     Some(Fault::new(ErrorCode::RunSkipped, format!("{waiver}{last}")))
 }
 

@@ -13,6 +13,7 @@ use jaco_endpoints::view::{DeploymentState, Progress, ServiceProgress, WaitFor, 
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
 use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
+use jaco_model::exit::is_for_memory;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_state::{Goal, State};
 use std::sync::Arc;
@@ -311,7 +312,10 @@ fn with_cause(state: &State, name: &DeploymentName, failed: Revision, fault: Fau
             fault = fault.with(key, value);
         }
     }
-    fault
+    match cause.detail("hint") {
+        Some(remedy) if is_for_memory(&cause.details) => fault.with("hint", remedy),
+        _ => fault,
+    }
 }
 
 /// Builds the error of a wait on a node that applies no entries. It must not read like a failure of

@@ -55,7 +55,19 @@ impl FactSources {
         let stopped = self.children.into_iter().filter(|child| !child.is_running);
         let failing =
             stopped.filter_map(|child| Some((child.name.to_owned(), child.failure?))).collect();
-        Facts { index, suspects, filter, mesh, bridges, names, container, door, failing }
+        let scarce_memory = jaco_runtime::scarce_memory().await;
+        Facts {
+            index,
+            suspects,
+            filter,
+            mesh,
+            bridges,
+            names,
+            container,
+            door,
+            failing,
+            scarce_memory,
+        }
     }
 }
 
@@ -135,11 +147,16 @@ async fn container(look: &FactsRequest, driver: &DriverHandle) -> Option<Contain
     let pull = pull.map(|far| format!("{}/{} layers", far.layers_done, far.layers_total));
     let Some(engine) = driver.engine() else {
         let unread = Some("the Docker Engine does not answer".to_owned());
-        return Some(ContainerStatus { unread, state: None, pull });
+        return Some(ContainerStatus { unread, pull, ..ContainerStatus::default() });
     };
     Some(match engine.container_state(name).await {
-        Ok(state) => ContainerStatus { unread: None, state, pull },
-        Err(fault) => ContainerStatus { unread: Some(fault.reason), state: None, pull },
+        Ok(state) => {
+            let full_mounts = engine.full_mounts(name).await;
+            ContainerStatus { unread: None, state, pull, full_mounts }
+        }
+        Err(fault) => {
+            ContainerStatus { unread: Some(fault.reason), pull, ..ContainerStatus::default() }
+        }
     })
 }
 

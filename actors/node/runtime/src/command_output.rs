@@ -109,7 +109,9 @@ async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(
         code => {
             // On one line, and without escape sequences for a terminal.
             let text = last_512(&String::from_utf8_lossy(&stderr)).replace(char::is_control, " ");
-            let fault = failed(format!("exited with code {code}")).with("exit_code", code);
+            let exit = process.explain_exit(code).await;
+            let fault =
+                Fault { message: exit.to_string(), ..exit.fault(ErrorCode::BackupFailed, "") };
             Err(if text.is_empty() { fault } else { fault.with(jaco_state::OUTPUT_DETAIL, text) })
         }
     }

@@ -43,6 +43,7 @@ mod purge;
 mod run_log;
 mod runs;
 mod saved_logs;
+mod shortages;
 mod trial;
 mod usage;
 mod volume_agent;
@@ -71,6 +72,7 @@ pub use left_volumes::LeftVolume;
 pub use load_sampler::LoadSampler;
 pub use locks::CopyLock;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
+pub use shortages::scarce_memory;
 pub use usage::{Cgroup, Counters};
 pub use volume_agent::{
     AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, KEEPER_VERB, VolumeLayout,

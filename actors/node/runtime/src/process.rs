@@ -8,6 +8,7 @@ use crate::processes;
 use bollard::models::{ExecConfig, ExecInspectResponse};
 use bollard::query_parameters::{ResizeContainerTTYOptionsBuilder, ResizeExecOptionsBuilder};
 use jaco_kit::task;
+use jaco_model::exit::Exit;
 use jaco_runtime_core::{EngineFault, exit_code_of_failed_start};
 use rustix::process::Pid;
 pub use rustix::process::Signal;
@@ -287,6 +288,11 @@ impl Process {
         self.unbind();
         self.close_note().await;
         Ok(code.and_then(|code| code.try_into().ok()).unwrap_or(u8::MAX))
+    }
+
+    /// Explains the `code` with which the command has just ended.
+    pub async fn explain_exit(&self, code: u8) -> Exit {
+        self.engine.explain_exit(&self.container, code.into()).await
     }
 
     async fn state_when(

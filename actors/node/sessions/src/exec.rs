@@ -57,7 +57,10 @@ pub(crate) async fn run(
         code = pass_output(&process, container, output) => code?,
         Err(fault) = pass_input(&process, &mut input, has_terminal) => return Err(fault),
     };
-    if code == process::KILLED && !engine.keeps_running(&container.id).await {
+    let exit = process.explain_exit(code).await;
+    if exit.memory_kill.is_some() {
+        output.notice(format!("The command {exit}")).await?;
+    } else if code == process::KILLED && !engine.keeps_running(&container.id).await {
         output
             .notice(format!("{} has stopped, and the command with it", container.instance))
             .await?;

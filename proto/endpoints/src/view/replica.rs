@@ -38,7 +38,7 @@ pub struct ReplicaRow {
     /// Error code that explains the state, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
-    /// Message of that error.
+    /// Message of that error. Without one, the last kill for lack of memory in the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
     /// Details of that error.

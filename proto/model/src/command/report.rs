@@ -38,6 +38,9 @@ pub struct InstanceReport {
     /// True if the container has anonymous volumes, which the next instance inherits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_anonymous_volumes: bool,
+    /// As in [`crate::entity::InstanceStatus::memory_killed_at`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_killed_at: Option<WallMs>,
 }
 
 /// A volume that was created or removed on the reporting node.

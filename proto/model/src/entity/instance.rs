@@ -185,6 +185,10 @@ pub struct InstanceStatus {
     /// waits for the next instance to open the same ports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listening: Vec<u16>,
+    /// The time, to within a minute, of the last kill for lack of memory in the container, which
+    /// may have survived it. `None` below feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_killed_at: Option<WallMs>,
 }
 
 impl InstanceStatus {
@@ -239,6 +243,7 @@ impl InstanceStatus {
             history: Vec::new(),
             leased: false,
             listening: Vec::new(),
+            memory_killed_at: None,
         }
     }
 }

@@ -448,5 +448,6 @@ fn report(instance: &Instance, state: InstanceState) -> InstanceReport {
         leased: instance.status.leased,
         listening: Vec::new(),
         has_anonymous_volumes: false,
+        memory_killed_at: None,
     }
 }

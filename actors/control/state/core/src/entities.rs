@@ -156,7 +156,7 @@ impl Entity for Instance {
         visit(&mut self.created_at);
         visit(&mut status.since);
         status.started_at.iter_mut().for_each(&mut *visit);
-        status.last_health_at.iter_mut().for_each(&mut *visit);
+        status.last_health_at.iter_mut().chain(&mut status.memory_killed_at).for_each(&mut *visit);
         status.history.iter_mut().for_each(|step| visit(&mut step.ts));
     }
     fn digest(&self, level: u32) -> DigestSum {

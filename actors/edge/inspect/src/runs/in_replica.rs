@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use jaco_content::Cluster;
 use jaco_model::command::{Command, ExecReport};
 use jaco_model::entity::Run;
+use jaco_model::exit::Exit;
 use jaco_model::{ErrorCode, Fault, NodeId, RunId};
 use jaco_runtime::process::{NotStarted, ProcessSpec};
 use jaco_runtime::{DriverHandle, Engine, EngineFault, engine_unavailable};
@@ -35,6 +36,11 @@ pub(super) async fn carry_out(
     run: Arc<Run>,
 ) -> RunId {
     let ended = match execute(cluster, driver, &me, &run).await {
+        Ok(Some(code)) if code != 0 => {
+            let exit = explain_exit(driver, &run, code).await;
+            let fault = exit.fault(ErrorCode::ContainerExited, "the command");
+            ExecReport::Ended { exit_code: Some(code), fault: Some(fault) }
+        }
         Ok(exit_code) => ExecReport::Ended { exit_code, fault: None },
         Err(fault) => {
             let exit_code = fault.detail("exit_code").and_then(|code| code.parse().ok());
@@ -86,6 +92,13 @@ async fn execute(
         };
     let message = format!("the program of its `command` {problem} in the replica");
     Err(Fault::new(ErrorCode::ContainerExited, message).with("exit_code", code))
+}
+
+async fn explain_exit(driver: &DriverHandle, run: &Run, code: i64) -> Exit {
+    match (driver.engine(), &run.instance) {
+        (Some(engine), Some(replica)) => engine.explain_exit(&replica.to_string(), code).await,
+        _ => Exit::with_code(code),
+    }
 }
 
 async fn prepare(driver: &DriverHandle, state: &State, run: &Run) -> Result<Prepared, Fault> {

@@ -292,6 +292,7 @@ fn report(task: &Task, local: Status, at: WallMs) -> InstanceReport {
         last_health_at: task.last_health_at(),
         leased: local.leased,
         listening: local.listening,
+        memory_killed_at: local.memory_killed_at,
         has_anonymous_volumes: task.container().has_anonymous_volumes(),
     }
 }

@@ -76,7 +76,7 @@ async fn a_hold_always_ends_and_tells_whether_it_was_broken() {
     let usage = output(&harness.driver, &instance, &["/probe", "--help"]).await.unwrap();
     assert!(usage.contains("worker"), "{usage}");
     let fault = output(&harness.driver, &instance, &["/probe", "nonsense"]).await.unwrap_err();
-    assert_eq!(fault.message, "`/probe` in shop-web-0 exited with code 2");
+    assert_eq!(fault.message, "`/probe` in shop-web-0 ended with code 2");
     assert!(fault.detail("output").is_some(), "{fault:?}");
 
     let held = hold(&mut harness, &id, LONG).await.unwrap();

@@ -8,7 +8,7 @@ use super::volume::{release_volumes, report_volume};
 use super::{Tx, address, node::unknown_node};
 use jaco_model::command::{InstanceReport, Reply, VolumeReport};
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus, Replica, Transition};
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, level};
 
 pub(super) fn report(
     tx: &mut Tx<'_>,
@@ -61,8 +61,11 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if is_created || from.has_process() != report.state.has_process() {
         super::directories::record(tx, &instance);
     }
-    let instance =
+    let mut instance =
         Instance { status: next_status(&instance.status, report), ..(*instance).clone() };
+    if tx.state.feature_level() >= level::MEMORY_KILLS {
+        instance.status.memory_killed_at = report.memory_killed_at;
+    }
     if report.state == InstanceState::Stopped {
         end_instance(tx, instance, from);
     } else {
@@ -86,6 +89,7 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
         history: old.history.clone(),
         leased: report.leased,
         listening: report.listening.clone(),
+        memory_killed_at: old.memory_killed_at,
     };
     if old.state != report.state {
         let fault = report.fault.clone();

@@ -2,8 +2,17 @@
 
 use crate::State;
 use jaco_model::entity::{Desired, Instance, InstanceState, Node, NodeStatus, Replica};
-use jaco_model::{DeploymentName, NodeId, ServiceName};
+use jaco_model::exit::MemoryLimit;
+use jaco_model::{DeploymentName, Fault, NodeId, ServiceName};
 use std::sync::Arc;
+
+impl State {
+    /// Describes the last kill for lack of memory in the instance's container.
+    pub fn memory_kill_in(&self, instance: &Instance) -> Option<Fault> {
+        let time = instance.status.memory_killed_at?;
+        Some(MemoryLimit::of(self.spec_of(instance)?).kill_at(time))
+    }
+}
 
 /// Returns the current spec hash of a service, or `None` if it was removed.
 pub fn target_hash<'a>(

@@ -6,7 +6,7 @@ use jaco_model::command::{Command, InstanceReport, Step};
 use jaco_model::entity::{InstanceState, Node, NodeStatus, Rollout, RolloutState};
 use jaco_model::spec::{Condition, Dependency, ServiceSpec};
 use jaco_model::view::WaitFor;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, Revision, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, Revision, WallMs, level};
 use jaco_state::{DeploymentStatus, Goal, State, Verdict, assess, deployment_status};
 use std::sync::Arc;
 
@@ -242,4 +242,32 @@ fn a_wait_for_data_is_progress_only_while_the_other_writer_leaves() {
     assert!(!is_progress(&mut shop, "shop-old-0.g1"));
     shop.step(Step::Retire { instance: "shop-old-0.g1".parse().expect("an instance id") });
     assert!(is_progress(&mut shop, "shop-old-0.g1"));
+}
+
+#[test]
+fn a_surplus_replica_does_not_make_a_deployment_with_a_failed_one_active() {
+    let mut shop = Shop::serving();
+    shop.step(fixtures::add_replica("shop", "web", 1));
+    shop.step(fixtures::place("shop-web-1", 1, "n1", 1));
+    let id = "shop-web-1.g1".parse().unwrap();
+    let instances = vec![fixtures::instance_report(id, Running, WallMs(START))];
+    shop.send(Command::Report { node: "n1".into(), instances, volumes: Vec::new() });
+    shop.report("web", Failed, |_| {});
+    assert_eq!(shop.status(), (DeploymentStatus::Degraded, 1));
+    assert!(shop.wait(WaitFor::Healthy).is_err() && shop.wait(WaitFor::Active).is_err());
+}
+
+#[test]
+fn a_kill_for_memory_is_stored_and_an_event_only_from_its_feature_level_on() {
+    let kills = level::MEMORY_KILLS;
+    for (feature_level, is_stored) in [(kills - 1, false), (kills, true)] {
+        let mut shop = Shop::serving();
+        Arc::make_mut(shop.0.cluster.as_mut().unwrap()).feature_level = feature_level;
+        shop.report("web", Running, |report| report.memory_killed_at = Some(WallMs(START)));
+        let kill = shop.0.memory_kill_in(shop.0.instances.values().next().unwrap());
+        let mut events = shop.0.events.values();
+        let has_event = events.any(|event| event.message.contains("killed for lack of memory"));
+        assert_eq!((kill.is_some(), has_event), (is_stored, is_stored));
+        assert_eq!(shop.status(), (DeploymentStatus::Active, 1));
+    }
 }

@@ -1,13 +1,14 @@
 //! Adopts existing containers after a restart of the daemon, after an engine outage, and at each
 //! periodic observation.
 
-use super::attempts::{Attempts, Exit};
+use super::attempts::{Attempts, Ending};
 use super::health::{HealthMonitor, HealthStatus};
 use super::phase::{AfterStop, GracefulStop, Phase, Running, Startup, Unseen};
 use super::{Assignment, TrackedContainer, faults};
 use crate::ContainerFacts;
 use crate::context::Context;
 use jaco_model::entity::InstanceState;
+use jaco_model::exit::Exit;
 use jaco_model::spec::RestartCondition;
 
 /// The circumstances in which an instance takes over what an observation has found.
@@ -46,8 +47,8 @@ impl<'a> Adoption<'a> {
             if !self.has_lost_attempt() {
                 return Phase::without_container(self.before);
             }
-            let exit = Exit::new(attempts.assume_exit(self.assignment), container, health);
-            return attempts.exited(exit, self.assignment, cx);
+            let exit = Exit::with_code(attempts.assume_exit(self.assignment));
+            return attempts.exited(Ending::new(exit, health), self.assignment, cx);
         };
         let stop = self.pending_stop(facts, cx);
         if stop.is_none() && facts.running {
@@ -184,14 +185,14 @@ impl<'a> Adoption<'a> {
         }
 
         let code = facts.exit_code.unwrap_or_default();
-        let exit = Exit::new(code, container, health);
+        let exit = attempts.explain_exit(code, assignment, container, cx.now);
         // A restart of the daemon must not cut the back-off of a crash loop short.
         let is_looping = !was_engine_down && attempts.fault().is_some_and(faults::is_own_exit);
         let was_counted =
             after_outage && attempts.is_restart_due(before) && !assignment.has_one_attempt();
         let is_new_attempt = assignment.is_job() && !was_counted;
         if is_looping || is_new_attempt || !self.policy_restarts(code, attempts, health) {
-            return attempts.exited(exit, assignment, cx);
+            return attempts.exited(Ending::new(exit, health), assignment, cx);
         }
         attempts.excuse(exit);
         attempts.start_again(container)

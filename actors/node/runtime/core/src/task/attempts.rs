@@ -9,12 +9,13 @@ use crate::job::exit_code_of_failed_start;
 use crate::{EngineFault, PullFault, Settings};
 use jaco_kit_core::{Mono, Now};
 use jaco_model::entity::InstanceState;
+use jaco_model::exit::Exit;
 use jaco_model::spec::RestartCondition;
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 
 /// Exit code assumed when the real one is unknown: 128 + SIGKILL.
-pub(super) const UNKNOWN_EXIT_CODE: i64 = 137;
+pub(super) const UNKNOWN_EXIT_CODE: i64 = Exit::KILLED;
 
 /// The record of the attempts to run one instance.
 #[derive(Debug)]
@@ -43,22 +44,16 @@ enum Interruption {
 
 /// The end of a process that the core did not request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Exit {
-    code: i64,
-    oom_killed: bool,
+pub(super) struct Ending {
+    process: Exit,
     was_listening: bool,
     /// The time for which the process was ready.
     pub(super) ready_for: Duration,
 }
 
-impl Exit {
-    pub(super) fn new(code: i64, container: &TrackedContainer, health: &HealthMonitor) -> Exit {
-        Exit {
-            code,
-            oom_killed: container.get().is_some_and(|container| container.oom_killed),
-            was_listening: !health.listening().is_empty(),
-            ready_for: Duration::ZERO,
-        }
+impl Ending {
+    pub(super) fn new(process: Exit, health: &HealthMonitor) -> Ending {
+        Ending { process, was_listening: !health.listening().is_empty(), ready_for: Duration::ZERO }
     }
 }
 
@@ -294,17 +289,18 @@ impl Attempts {
 
     pub(super) fn exited(
         &mut self,
-        exit: Exit,
+        ending: Ending,
         assignment: &Assignment,
         cx: &Context<'_>,
     ) -> Phase {
+        let exit = ending.process;
         self.exit_code = Some(exit.code);
         // A command exits with 0 also after a part of its input.
         let is_input_cut = cx.clients.is_input_cut(assignment.id());
         if is_input_cut {
             self.mark_signalled();
         }
-        let fault = faults::exited(exit.code, exit.oom_killed, self.restarts);
+        let fault = faults::exited(exit, self.restarts);
         let fault = match self.interruption {
             Interruption::None => fault,
             _ if is_input_cut => faults::interrupted(fault, faults::INPUT_CUT),
@@ -317,9 +313,9 @@ impl Attempts {
         let policy = &assignment.service().restart;
         let is_stopped_server = policy.condition == RestartCondition::UnlessCompleted
             && !assignment.is_job()
-            && exit.was_listening;
+            && ending.was_listening;
         let succeeded = exit.code == 0 && !self.is_interrupted() && !is_stopped_server;
-        let decision = self.retries.after_exit(policy, succeeded, exit.ready_for, cx.settings);
+        let decision = self.retries.after_exit(policy, succeeded, ending.ready_for, cx.settings);
         self.record_decision(decision, fault, cx.now);
         match decision {
             RestartDecision::RestartAfter(wait) => Phase::Backoff { until: cx.now.mono.plus(wait) },
@@ -336,10 +332,26 @@ impl Attempts {
         self.exit_code.unwrap_or(UNKNOWN_EXIT_CODE)
     }
 
+    /// Explains an exit with `code` of the container's process.
+    pub(super) fn explain_exit(
+        &self,
+        code: i64,
+        assignment: &Assignment,
+        container: &TrackedContainer,
+        now: Now,
+    ) -> Exit {
+        container.memory_kills().explain(code, self.is_interrupted(), assignment, now.mono)
+    }
+
+    /// Names the cause of the last exit, if only its SIGKILL was known so far.
+    pub(super) fn amend_kill(&mut self, exit: Exit) {
+        self.fault = self.fault.take().map(|fault| faults::amend_kill(fault, exit));
+    }
+
     /// Records an exit that uses up no attempt.
     pub(super) fn excuse(&mut self, exit: Exit) {
         self.exit_code = Some(exit.code);
-        let mut fault = faults::exited(exit.code, exit.oom_killed, self.restarts);
+        let mut fault = faults::exited(exit, self.restarts);
         if self.is_interrupted() {
             fault = faults::interrupted(fault, faults::SIGNALLED);
         }

@@ -1,6 +1,7 @@
 //! [`TrackedContainer`]: an instance's container, and the facts that outlast one container.
 
 use super::Assignment;
+use super::memory_kills::MemoryKills;
 use crate::{ContainerFacts, plan};
 use jaco_model::WallMs;
 use jaco_model::entity::InstanceStatus;
@@ -26,6 +27,7 @@ pub(crate) struct TrackedContainer {
     has_anonymous_volumes: bool,
     /// In the last observation, the container ran without one of its networks.
     was_disconnected: bool,
+    memory_kills: MemoryKills,
 }
 
 /// A container that exists in the engine.
@@ -34,8 +36,6 @@ pub(crate) struct Container {
     /// The engine's id.
     pub(crate) id: String,
     pub(crate) running: bool,
-    /// The OOM killer killed a process during this run.
-    pub(crate) oom_killed: bool,
     /// Start of the process, by the engine's clock.
     pub(crate) started_at_ms: Option<u64>,
     /// End of the process, if an inspection has found it ended.
@@ -58,7 +58,11 @@ pub(crate) struct Run {
 
 impl TrackedContainer {
     pub(super) fn new(reported: &InstanceStatus) -> TrackedContainer {
-        TrackedContainer { started_at: reported.started_at, ..TrackedContainer::default() }
+        TrackedContainer {
+            started_at: reported.started_at,
+            memory_kills: MemoryKills::new(reported),
+            ..TrackedContainer::default()
+        }
     }
 
     pub(crate) fn get(&self) -> Option<&Container> {
@@ -157,7 +161,6 @@ impl TrackedContainer {
     pub(super) fn started(&mut self) {
         let Some(container) = &mut self.current else { return };
         container.running = true;
-        container.oom_killed = false;
         container.started_at_ms = None;
         container.finished_at = None;
     }
@@ -173,10 +176,12 @@ impl TrackedContainer {
         }
     }
 
-    pub(super) fn mark_oom_killed(&mut self) {
-        if let Some(container) = &mut self.current {
-            container.oom_killed = true;
-        }
+    pub(super) fn memory_kills(&self) -> &MemoryKills {
+        &self.memory_kills
+    }
+
+    pub(super) fn memory_kills_mut(&mut self) -> &mut MemoryKills {
+        &mut self.memory_kills
     }
 
     pub(super) fn mark_stale_network(&mut self) {
@@ -198,13 +203,13 @@ impl TrackedContainer {
         self.current = Some(Container {
             id: facts.id.clone(),
             running: facts.running,
-            oom_killed: facts.oom_killed,
             started_at_ms: facts.started_at_ms,
             finished_at: if facts.running { None } else { facts.finished_at_ms.map(WallMs) },
             addresses,
             volumes: facts.volumes.clone(),
             has_stale_network,
         });
+        self.memory_kills.update(facts);
         self.reserved_addresses = facts.all_addresses();
         self.has_anonymous_volumes = facts.has_anonymous_volumes;
         if let Some(started_at_ms) = facts.started_at_ms

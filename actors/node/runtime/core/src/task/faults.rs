@@ -4,6 +4,7 @@ use crate::copies::not_primary_fault;
 use crate::{EngineFault, ExecOutcome};
 use jaco_kit_core::Now;
 use jaco_model::entity::{Block, Scope};
+use jaco_model::exit::{Exit, is_for_memory};
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
 use jaco_state::missing_volume_fault;
 use std::time::Duration;
@@ -71,27 +72,35 @@ pub(super) fn no_client(within: Duration) -> Fault {
 
 pub(super) fn post_start_failed(result: Result<ExecOutcome, EngineFault>) -> Fault {
     match result {
-        Ok(outcome) => Fault::new(ErrorCode::HookFailed, "a post_start hook failed")
-            .with("hook", "post_start")
-            .with("exit_code", outcome.exit_code),
+        Ok(outcome) => Exit::with_code(outcome.exit_code)
+            .fault(ErrorCode::HookFailed, "a post_start hook")
+            .with("hook", "post_start"),
         Err(error) => Fault::new(ErrorCode::HookFailed, error.reason).with("hook", "post_start"),
     }
 }
 
-/// The fault for an exited process. Exit code 128 + n means signal n.
-pub(super) fn exited(code: i64, oom_killed: bool, restarts: u32) -> Fault {
-    let fault = Fault::new(ErrorCode::ContainerExited, format!("process ended with code {code}"))
-        .with("exit_code", code)
-        .with("oom_killed", oom_killed)
-        .with("restart_count", restarts);
-    match code {
-        129..=192 => fault.with("signal", code - 128),
-        _ => fault,
-    }
+pub(super) fn exited(exit: Exit, restarts: u32) -> Fault {
+    let fault = exit.fault(ErrorCode::ContainerExited, "process");
+    fault.with("oom_killed", exit.memory_kill.is_some()).with("restart_count", restarts)
 }
 
-/// Marks the fault of an exit whose code proves nothing, and appends the reason to its message.
+/// Rewrites the fault of an unexplained SIGKILL for `exit`, and keeps what was added to it since.
+/// Returns any other fault unchanged.
+pub(super) fn amend_kill(mut fault: Fault, exit: Exit) -> Fault {
+    let unexplained = Exit::with_code(Exit::KILLED).to_string();
+    if fault.message.ends_with(&unexplained) {
+        fault.message = fault.message.replace(&unexplained, &exit.to_string());
+        fault.details.extend(exit.fault(fault.code, "").details);
+    }
+    fault
+}
+
+/// Marks the fault of an exit whose code proves nothing, and appends the reason to its message
+/// unless that has the cause already.
 pub(super) fn interrupted(fault: Fault, reason: &str) -> Fault {
+    if is_for_memory(&fault.details) {
+        return fault.with(INTERRUPTED, true);
+    }
     let message = format!("{} {reason}", fault.message);
     Fault { message, ..fault }.with(INTERRUPTED, true)
 }

@@ -4,7 +4,7 @@
 
 use super::Task;
 use super::adopt::Adoption;
-use super::attempts::{Exit, UNKNOWN_EXIT_CODE};
+use super::attempts::{Ending, UNKNOWN_EXIT_CODE};
 use super::phase::{AfterStop, Phase, Provisioning, Running, Startup};
 use crate::context::Context;
 use crate::engine_outage::Search;
@@ -12,7 +12,8 @@ use crate::{
     Connections, ContainerFacts, EngineEvent, EngineFault, ExecOutcome, PullFault, Writer,
 };
 use jaco_kit_core::{Now, OpId};
-use jaco_model::WallMs;
+use jaco_model::exit::Exit;
+use jaco_model::{WallMs, level};
 use std::collections::BTreeSet;
 
 impl Task {
@@ -197,8 +198,11 @@ impl Task {
         match event {
             EngineEvent::Started => self.process_started(cx),
             EngineEvent::Died { exit_code } => self.process_died(*exit_code, cx),
-            EngineEvent::OutOfMemory => self.container.mark_oom_killed(),
-            EngineEvent::Signalled => self.attempts.mark_signalled(),
+            EngineEvent::OutOfMemory => self.process_killed_for_memory(cx),
+            EngineEvent::Signalled => {
+                self.attempts.mark_signalled();
+                self.container.memory_kills_mut().dismiss();
+            }
             EngineEvent::Paused(is_paused) => {
                 self.health.checks_mut().set_paused(*is_paused, cx.now.mono);
             }
@@ -209,6 +213,7 @@ impl Task {
 
     /// Takes note of a start that this core did not request, such as by `docker start`.
     fn process_started(&mut self, cx: &mut Context<'_>) {
+        self.container.memory_kills_mut().dismiss();
         // The event of a short job can arrive after its end.
         let is_revived = self.phase.is_after_exit() && !self.assignment.is_job();
         if is_revived {
@@ -217,6 +222,18 @@ impl Task {
         }
         if is_revived || self.is_unstarted_job() {
             self.phase = Startup::inspect(&self.assignment, &self.container, cx);
+        }
+    }
+
+    fn process_killed_for_memory(&mut self, cx: &Context<'_>) {
+        let Task { assignment, phase, container, attempts, .. } = self;
+        container.memory_kills_mut().record_event(cx.now);
+        if cx.state.feature_level() >= level::MEMORY_KILLS {
+            container.memory_kills_mut().report(cx.now);
+        }
+        // With cgroup v2, this event can follow that of the exit.
+        if phase.is_after_exit() {
+            attempts.amend_kill(attempts.explain_exit(Exit::KILLED, assignment, container, cx.now));
         }
     }
 
@@ -256,15 +273,16 @@ impl Task {
 
     /// Handles an exit that this core did not request.
     fn exited(&mut self, code: i64, cx: &Context<'_>) {
-        let mut exit = Exit::new(code, &self.container, &self.health);
+        let exit = self.attempts.explain_exit(code, &self.assignment, &self.container, cx.now);
+        let mut ending = Ending::new(exit, &self.health);
         // A long attempt of a job counts like a short one.
         if let Phase::Running(Running::Ready { since }) = self.phase
             && !self.assignment.is_job()
         {
-            exit.ready_for = cx.now.mono.since(since);
+            ending.ready_for = cx.now.mono.since(since);
         }
         self.container.set_running(false);
-        self.phase = self.attempts.exited(exit, &self.assignment, cx);
+        self.phase = self.attempts.exited(ending, &self.assignment, cx);
     }
 
     /// Returns true for a job that waits for its first start. The engine may still carry out the

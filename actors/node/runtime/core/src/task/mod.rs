@@ -12,6 +12,7 @@ mod data_guard;
 mod faults;
 mod health;
 mod inputs;
+mod memory_kills;
 mod phase;
 mod restart_policy;
 mod start_gate;
@@ -182,6 +183,7 @@ impl Task {
             in_place_done: self.attempts.in_place_done(),
             leased: self.lease.is_leased(),
             listening: self.health.listening().to_vec(),
+            memory_killed_at: self.container.memory_kills().reported_at(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! [`Status`]: the facts about an instance that its node keeps current in the replicated state.
 
-use jaco_model::Fault;
 use jaco_model::entity::{Instance, InstanceState};
+use jaco_model::{Fault, WallMs};
 use std::collections::BTreeMap;
 
 /// The part of an instance's status whose changes trigger a report.
@@ -16,6 +16,7 @@ pub(crate) struct Status {
     pub(crate) in_place_done: u64,
     pub(crate) leased: bool,
     pub(crate) listening: Vec<u16>,
+    pub(crate) memory_killed_at: Option<WallMs>,
 }
 
 impl Status {
@@ -32,6 +33,7 @@ impl Status {
             in_place_done: status.in_place_done,
             leased: status.leased,
             listening: status.listening.clone(),
+            memory_killed_at: status.memory_killed_at,
         }
     }
 }

@@ -56,6 +56,7 @@ fn adjust(spec: &mut ServiceSpec, key: &str, value: &str) {
     match key {
         "env" => _ = spec.container.environment.insert("A".to_owned(), value.to_owned()),
         "job" => spec.job = Some(JobSpec::default()),
+        "memory" => spec.container.resources.memory = value.parse().ok().map(|mib: i64| mib << 20),
         "singleton" => spec.singleton = true,
         "partition" => spec.partition_grace = Some(seconds()),
         "health" => spec.container.healthcheck = Some(healthcheck()),

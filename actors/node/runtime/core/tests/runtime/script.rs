@@ -181,6 +181,13 @@ impl Script {
                 world.emit_event(&container, EngineEvent::OutOfMemory);
                 world.exit(&instance(id), 137);
             }
+            ("oom", ["event"], Some(container)) => {
+                world.emit_event(&container, EngineEvent::OutOfMemory);
+            }
+            ("kill", [], Some(container)) => {
+                world.emit_event(&container, EngineEvent::Signalled);
+                world.exit(&instance(id), 137);
+            }
             ("destroy", [], Some(container)) => {
                 world.exit(&instance(id), 137);
                 world.engine.containers.remove(&container);

@@ -103,9 +103,21 @@ fn command_lines(now: u64, command: &Command) -> Vec<String> {
 fn instance(report: &InstanceReport) -> String {
     let mut text = format!("report {} {}", report.id, report.state.as_str());
     if let Some(fault) = &report.fault {
-        let details: Vec<String> =
-            fault.details.iter().map(|(key, value)| format!(" {key}={value}")).collect();
+        // The message of a kill for memory says more than its hint.
+        let is_memory = jaco_model::exit::is_for_memory(&fault.details);
+        let details: Vec<String> = fault
+            .details
+            .iter()
+            .filter(|(key, _)| *key != "hint" || !is_memory)
+            .map(|(key, value)| format!(" {key}={value}"))
+            .collect();
         text.push_str(&format!(" [{}{}]", fault.code, details.concat()));
+        if is_memory {
+            text.push_str(&format!(" {:?}", fault.message));
+        }
+    }
+    if let Some(time) = report.memory_killed_at {
+        text.push_str(&format!(" memory kill at {time}"));
     }
     if report.restarts > 0 {
         text.push_str(&format!(" restarts {}", report.restarts));

@@ -41,6 +41,10 @@ pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
         caused_by(about(tx, new, from, to, message), status.fault.as_ref())
     } else if new.in_place > old.in_place {
         about(tx, new, from, "restarting", format!("restart requested by {}", tx.identity))
+    } else if status.memory_killed_at != old.status.memory_killed_at
+        && let Some(kill) = state.memory_kill_in(new)
+    {
+        about(tx, new, from, to, format!("{to}: {}", kill.message))
     } else {
         return;
     };
