@@ -107,6 +107,21 @@ impl Chain {
         self.add(step, source, link);
     }
 
+    /// Adds a broken link that may be the cause of an earlier failure, and names it in the summary
+    /// and first in the hint. Does nothing without such a failure, or if the chain has the step.
+    pub(crate) fn add_suspect(&mut self, step: &str, source: &str, link: Link) {
+        let has_step = self.view.chain.iter().any(|known| known.step == step && !known.ok);
+        if self.view.ok || self.view.summary.starts_with(WAITING) || has_step {
+            return;
+        }
+        if let Err(BrokenLink { detail, fix, .. }) = &link {
+            self.view.summary = format!("{}; {detail}", self.view.summary);
+            let hints = [Some(fix.clone()), self.view.hint.take()];
+            self.view.hint = Some(Vec::from_iter(hints.into_iter().flatten()).join("; "));
+        }
+        self.add(step, source, link);
+    }
+
     /// Returns true if no link is broken so far.
     pub(crate) fn is_intact(&self) -> bool {
         self.view.ok

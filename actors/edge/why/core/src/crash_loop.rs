@@ -1,7 +1,7 @@
 //! Recognises an instance that keeps exiting, also while it runs between two exits.
 
 use jaco_model::entity::{Desired, Instance, Transition};
-use jaco_model::{ErrorCode, Millis, WallMs};
+use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 
 /// A loop has at least this many restarts.
 const RESTARTS_MIN: u32 = 3;
@@ -20,10 +20,19 @@ pub(crate) fn is_crash_looping(instance: &Instance, now: WallMs) -> bool {
 
 /// Returns the recorded times at which the process exited, the latest first.
 pub(crate) fn exits(instance: &Instance) -> impl Iterator<Item = WallMs> {
+    exit_steps(instance).map(|step| step.ts)
+}
+
+/// Returns the error of the last recorded exit.
+pub(crate) fn last_exit(instance: &Instance) -> Option<&Fault> {
+    exit_steps(instance).next()?.fault.as_ref()
+}
+
+fn exit_steps(instance: &Instance) -> impl Iterator<Item = &Transition> {
     let is_exit = |step: &&Transition| {
         step.from.has_process()
             && !step.to.has_process()
             && step.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::ContainerExited)
     };
-    instance.status.history.iter().rev().filter(is_exit).map(|step| step.ts)
+    instance.status.history.iter().rev().filter(is_exit)
 }

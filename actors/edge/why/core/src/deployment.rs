@@ -3,11 +3,12 @@
 
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
-use crate::replica::{broken_by, in_progress, stopped};
-use crate::{backup, job, route};
+use crate::replica::{broken_by, in_progress, is_failing, stopped};
+use crate::{backup, job, route, surroundings};
+use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::view::{SubjectKind, WhyView};
-use jaco_model::{DeploymentName, ErrorCode};
+use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::{
     Assessment, DeploymentStatus, ServiceCount, assess, deployment_status, stopped_fault,
 };
@@ -43,8 +44,13 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
         let broken = link.as_ref().err();
         broken.map(|link| (link.is_in_progress, link.code == ErrorCode::DependsOnUnmet.as_str()))
     });
+    let culprit = links.iter().find(|(_, link)| link.is_err()).map(|(service, _)| &service.name);
+    let node = culprit.and_then(|service| failing_node(cx, name, service));
     for (service, link) in links {
         chain.add(service.name.as_str(), "state", link);
+    }
+    if let Some(node) = node {
+        surroundings::add(cx, &mut chain, node);
     }
     for service in record.spec.services.values() {
         job::schedule_links(cx, &mut chain, name, service);
@@ -61,6 +67,21 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
         "are running or have completed"
     };
     chain.end(format!("{status}, {running} of {wanted} replicas {done}"))
+}
+
+/// Returns the node of the first replica that is held up, if the replica fails there.
+fn failing_node<'a>(
+    cx: Context<'a>,
+    name: &DeploymentName,
+    service: &ServiceName,
+) -> Option<&'a NodeId> {
+    let slots = cx.state.replicas_of(&(name.clone(), service.clone()));
+    let mut replicas = slots.map(|replica| assess(cx.state, replica));
+    let held_up = replicas.find(|assessed| assessed.obstacle().is_some())?;
+    if held_up.state == InstanceState::Lost || !is_failing(&held_up.verdict) {
+        return None;
+    }
+    Some(&held_up.instance?.node)
 }
 
 /// Adds each auth service that does not answer.

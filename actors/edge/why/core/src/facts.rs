@@ -60,6 +60,8 @@ pub struct Facts {
     pub door: Option<IngressFacts>,
     /// The daemon's cores and tasks that wait for their restart, each with its failure.
     pub failing: BTreeMap<String, String>,
+    /// Bytes of memory that the host has left, if it is short of them.
+    pub scarce_memory: Option<u64>,
 }
 
 /// The firewall status of a node.
@@ -188,6 +190,8 @@ pub struct ContainerStatus {
     pub state: Option<String>,
     /// Progress of the image pull.
     pub pull: Option<String>,
+    /// The paths in the container of its writable mounts whose file system is full.
+    pub full_mounts: Vec<String>,
 }
 
 /// The ingress status of a node.

@@ -1,6 +1,7 @@
 //! The advice for the errors that hold up a replica.
 
 use jaco_model::entity::Defect;
+use jaco_model::exit::is_for_memory;
 use jaco_model::{ErrorCode, Fault, ReplicaId};
 
 const MAKE_ROOM: &str = "lower reservations, change the constraint, or add a node";
@@ -14,6 +15,11 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
                 .to_owned()
         }
         _ if fault.detail("reason") == Some("paused") => "run `jaco cluster resume`".to_owned(),
+        ErrorCode::ContainerExited if is_unexplained_kill(fault) => format!(
+            "Docker reports no lack of memory; `dmesg` on the node shows if its kernel has killed \
+             the process, and {}",
+            fix_for(fault.code, replica)
+        ),
         ErrorCode::VolumeWaiting if fault.detail("missing_volume").is_some() => {
             "restore the volume on its node while the service is stopped".to_owned()
         }
@@ -33,6 +39,16 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
         ),
         code => fix_for(code, replica),
     }
+}
+
+/// With cgroup v1, the engine has no event for a kill that the whole host's memory has caused.
+fn is_unexplained_kill(fault: &Fault) -> bool {
+    fault.detail("signal") == Some("9") && fault.detail("interrupted").is_none()
+}
+
+/// Returns the fix for an error that a kill for lack of memory has caused.
+pub(crate) fn memory_remedy(fault: &Fault) -> Option<&str> {
+    if is_for_memory(&fault.details) { fault.detail("hint") } else { None }
 }
 
 /// Returns the suggested fix for an error code.

@@ -2,6 +2,7 @@
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
+use crate::fixes::memory_remedy;
 use jaco_model::entity::{Replica, Run, RunState, ScheduleKey, Trigger};
 use jaco_model::spec::{Schedule, ServiceSpec};
 use jaco_model::view::{SubjectKind, WhyView};
@@ -125,6 +126,9 @@ fn run_link(cx: Context<'_>, run: &Run) -> Link {
 
 fn fix_for(cx: Context<'_>, run: &Run) -> String {
     let Run { id, deployment, service, .. } = run;
+    if let Some(remedy) = run.fault.as_ref().and_then(memory_remedy) {
+        return remedy.to_owned();
+    }
     match cx.state.shown_run(run).0 {
         RunState::Pending | RunState::Running => {
             format!("run `jaco wait job/{id}`, or `jaco job cancel {id}`")

@@ -34,6 +34,7 @@ mod path;
 mod replica;
 mod rollout;
 mod route;
+mod surroundings;
 
 mod problems;
 
@@ -42,7 +43,9 @@ pub use facts::{
     FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,
     UpstreamResolver,
 };
-pub use problems::{backup_problems, ended_at, ending, no_leader, problems, stalled};
+pub use problems::{
+    Cause, backup_problems, cause_of, ended_at, ending, no_leader, problems, stalled,
+};
 
 use chain::Chain;
 use jaco_model::view::{WhyQuestion, WhyView};

@@ -1,11 +1,12 @@
-//! `jaco why node`: checks a node's reachability, defects, disk, engine, ingress, firewall, mesh,
-//! DNS responder and backups.
+//! `jaco why node`: checks a node's reachability, defects, disk, memory, engine, ingress, firewall,
+//! mesh, DNS responder and backups.
 
 use crate::chain::{Chain, Link, broken, list};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::is_down;
 use crate::facts::{Facts, FactsRequest};
 use crate::ingress::listener_link;
+use crate::surroundings::memory_link;
 use jaco_model::entity::{BackupSchedule, Defect, Node};
 use jaco_model::timetable::Timetable;
 use jaco_model::view::{SubjectKind, WhyView};
@@ -41,6 +42,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
     if let Some(link) = disk_link(node) {
         chain.add("disk", "state", link);
     }
+    if let Some(link) = memory_link(cx, node) {
+        chain.add("memory", &host, link);
+    }
     chain.add("engine", "state", engine(node));
     if let Some(ingress) = cx.facts(id).and_then(|facts| facts.door.as_ref()) {
         chain.add("listener", &host, listener_link(&host, ingress, None));
@@ -70,7 +74,7 @@ pub(crate) fn defect_link(node: &Node, defect: Defect) -> Link {
     broken(defect.as_str(), fault.message.as_str(), fault.detail("hint").unwrap_or_default())
 }
 
-fn step_of(defect: Defect) -> &'static str {
+pub(crate) fn step_of(defect: Defect) -> &'static str {
     match defect {
         Defect::DiskFailing => "data_disk",
         Defect::LogStalled => "log",
@@ -155,13 +159,17 @@ pub(crate) fn engine_down_link(node: &Node) -> Link {
     broken(Node::ENGINE_UNAVAILABLE, detail, fix)
 }
 
-fn engine(node: &Node) -> Link {
-    let facts = &node.facts;
-    // Other links report a port in use and a full disk, and a missing witness breaks nothing.
+/// Returns the conditions that have no link of their own. A missing witness breaks nothing.
+pub(crate) fn faulty_conditions(node: &Node) -> Vec<&String> {
     let is_fault = |word: &&String| {
         !matches!(word.as_str(), "port_in_use" | Node::DISK_PRESSURE | "witness_missing")
     };
-    let conditions: Vec<_> = facts.conditions.iter().filter(is_fault).collect();
+    node.facts.conditions.iter().filter(is_fault).collect()
+}
+
+fn engine(node: &Node) -> Link {
+    let facts = &node.facts;
+    let conditions = faulty_conditions(node);
     let lacks_files = node.has_condition(Node::OPEN_FILES_EXHAUSTED);
     if lacks_files || (node.lacks_engine() && conditions.len() == 1) {
         return engine_down_link(node);

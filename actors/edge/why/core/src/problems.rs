@@ -7,6 +7,7 @@ mod volumes;
 mod workload;
 
 pub use ending::{ended_at, ending};
+pub use workload::{Cause, cause_of};
 
 use crate::chain::{Chain, Link, list};
 use crate::checks::Context;

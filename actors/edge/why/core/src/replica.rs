@@ -1,23 +1,26 @@
 //! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
 //! manifest → restore → scheduling → node → engine → dependencies → isolation → pull → start →
-//! health → addresses → firewall → bridge → DNS → update → schedules. The replica's [`Verdict`]
-//! decides whether its current stage is in progress or broken.
+//! health → earlier exits → addresses → firewall → bridge → DNS → troubles of the node → update →
+//! schedules. The replica's [`Verdict`] decides whether its current stage is in progress or broken.
 
 use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
-use crate::crash_loop::is_crash_looping;
+use crate::crash_loop::{is_crash_looping, last_exit};
 use crate::endpoint::Endpoint;
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
-use crate::{backup, job};
+use crate::{backup, job, surroundings};
 use jaco_model::entity::{Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::view::{SubjectKind, WhyView};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId, WallMs};
-use jaco_state::{State, Verdict, assess, assess_instance};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
+use jaco_state::{RESTORE_COMMAND_DETAIL, State, Verdict, assess, assess_instance};
 use std::collections::BTreeMap;
+
+/// A kill for lack of memory that the replica has survived is a failure for this long.
+const KILL_MATTERS_FOR: Millis = Millis::secs(3_600);
 
 /// Requests facts from the replica's node.
 pub(crate) fn requests(state: &State, slot: &Slot) -> BTreeMap<NodeId, FactsRequest> {
@@ -53,6 +56,9 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     if is_current && let Some(link) = job::settled(cx, replica, &assessed.verdict) {
         let summary = link.as_ref().ok().cloned().unwrap_or_default();
         chain.add("job", "state", link);
+        if let Some(instance) = assessed.instance {
+            surroundings::add(cx, &mut chain, &instance.node);
+        }
         return chain.end(summary);
     }
     let Some(instance) = instance else {
@@ -81,10 +87,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     if shown == InstanceState::Lost
         && let Some(fault) = verdict.obstacle()
     {
-        let step = if fault.code == ErrorCode::DockerError { "engine" } else { "failover" };
-        if step != "engine" || !is_engine_silent {
-            chain.add(step, "state", Err(broken_by(fault, fault.message.clone(), &replica.id)));
-        }
+        loss_link(&mut chain, fault, replica, is_engine_silent);
     }
     // The last report of a lost replica says nothing about its stages.
     if is_engine_silent || shown == InstanceState::Lost {
@@ -92,12 +95,13 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     }
     let pull = container.and_then(|container| container.pull.as_deref());
     stages(cx, &mut chain, instance, &verdict, pull);
-    if verdict.obstacle().is_none() && is_crash_looping(instance, cx.observed.now) {
-        chain.add_overriding("restarts", "state", crash_loop_link(replica, instance));
-    }
+    runs(cx, &mut chain, instance, &verdict);
     if shown.has_process() {
         engine_link(cx, &mut chain, "container", &endpoint);
         network(cx, &mut chain, &endpoint);
+    }
+    if is_failing(&verdict) || is_crash_looping(instance, cx.observed.now) {
+        surroundings::add(cx, &mut chain, &instance.node);
     }
     if let Some(fault) = assessed.replacement.as_ref().and_then(Verdict::obstacle) {
         let detail = format!("{id} is not replaced: {}", fault.message);
@@ -110,9 +114,50 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     chain.end(format!("{id} is {} on {host}", shown.as_str()))
 }
 
-fn crash_loop_link(replica: &Replica, instance: &Instance) -> Link {
+/// Returns true if an instance is held up by its own pull, start or health, and not by a wait.
+pub(crate) fn is_failing(verdict: &Verdict) -> bool {
+    verdict.obstacle().is_some_and(|fault| Stage::of(fault) >= Stage::Pull)
+}
+
+/// Adds the reason why a lost replica is not replaced.
+fn loss_link(chain: &mut Chain, fault: &Fault, replica: &Replica, is_engine_silent: bool) {
+    let link = Err(broken_by(fault, fault.message.clone(), &replica.id));
+    if fault.detail(RESTORE_COMMAND_DETAIL).is_some() {
+        // It names the node too, and has the way out that needs none.
+        chain.add_overriding("failover", "state", link);
+    } else if fault.code != ErrorCode::DockerError {
+        chain.add("failover", "state", link);
+    } else if !is_engine_silent {
+        chain.add("engine", "state", link);
+    }
+}
+
+/// Adds the earlier troubles of an instance that has no error now.
+fn runs(cx: Context<'_>, chain: &mut Chain, instance: &Instance, verdict: &Verdict) {
+    if verdict.obstacle().is_some() {
+        return;
+    }
+    if is_crash_looping(instance, cx.observed.now) {
+        chain.add_overriding("restarts", "state", Err(crash_loop_link(instance)));
+    } else if let Some(kill) = cx.state.memory_kill_in(instance) {
+        let age = instance.status.memory_killed_at.map(|time| time.0.abs_diff(cx.observed.now.0));
+        let link = if age <= Some(KILL_MATTERS_FOR.0) {
+            let remedy = kill.detail("hint").unwrap_or_default();
+            broken("memory_kill", kill.message.as_str(), remedy)
+        } else {
+            Ok(kill.message)
+        };
+        chain.add("memory_kill", "state", link);
+    }
+}
+
+fn crash_loop_link(instance: &Instance) -> BrokenLink {
     let detail = format!("it keeps exiting, and was restarted {} times", instance.status.restarts);
-    broken("crash_loop", detail, fix_for(ErrorCode::ContainerExited, &replica.id))
+    let fix = fix_for(ErrorCode::ContainerExited, &instance.id.replica);
+    let exit = last_exit(instance);
+    let last = exit.map(|exit| format!("; last: {}", exit.message)).unwrap_or_default();
+    let fix = exit.and_then(|exit| exit.detail("hint")).unwrap_or(&fix);
+    BrokenLink::new("crash_loop", detail + &last, fix)
 }
 
 fn manifest(cx: Context<'_>, chain: &mut Chain, replica: &Replica, instance: Option<&Instance>) {
@@ -150,6 +195,7 @@ fn waiting(replica: &Replica, verdict: &Verdict) -> BrokenLink {
             // The message names only the first few nodes.
             let is_new = |(key, why): &(&String, &String)| {
                 *key != "hint"
+                    && fault.detail(RESTORE_COMMAND_DETAIL).is_none()
                     && fault.code != ErrorCode::DependsOnUnmet
                     && !fault.message.contains(&format!("{key}: {why}"))
                     && !(fault.code == ErrorCode::VolumeWaiting && why.contains(&fault.message))

@@ -1,5 +1,6 @@
 //! A failed rollout, which remains a problem after its automatic rollback.
 
+use crate::fixes::memory_remedy;
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus};
 use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, level};
@@ -11,7 +12,7 @@ pub(crate) struct Failure {
     pub(crate) outcome: String,
     /// The continuation of `outcome`, from its colon; empty if the cause is unknown.
     pub(crate) cause: String,
-    pub(crate) hint: &'static str,
+    pub(crate) hint: String,
 }
 
 /// Returns the failure that a user has yet to act on.
@@ -30,6 +31,7 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
         format!(": {}{}", place.unwrap_or_default(), fault.message)
     });
     let outcome = format!("revision {} of {} failed and {fate}", record.number, deployment.name);
+    let hint = record.failure.as_ref().and_then(memory_remedy).unwrap_or(hint).to_owned();
     Some(Failure { outcome, cause: cause.unwrap_or_default(), hint })
 }
 
@@ -41,7 +43,7 @@ pub(crate) fn lead_with_failure(state: &State, name: &DeploymentName, view: &mut
     // A broken link has a cause of its own, and the CLI reads its verdict before the first colon.
     let cause = if view.ok { cause.as_str() } else { "" };
     view.summary = format!("{outcome}{cause}; now {}", view.summary);
-    view.hint.get_or_insert_with(|| hint.to_owned());
+    view.hint.get_or_insert(hint);
 }
 
 /// Returns the current revision if it has failed, or the one that an automatic rollback has undone

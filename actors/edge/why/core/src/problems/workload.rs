@@ -6,13 +6,47 @@ use crate::rollout::{self, Failure};
 use crate::subject::Slot;
 use crate::{job, replica};
 use jaco_model::entity::{Deployment, Instance, InstanceState, Run, RunState, ScheduleKey};
+use jaco_model::exit::is_for_memory;
 use jaco_model::spec::{DeploymentSpec, Schedule, ServiceSpec};
-use jaco_model::view::{ProblemKind, WhyView};
+use jaco_model::view::{Problem, ProblemKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis};
 use jaco_state::{Assessment, State, Verdict, assess, shown_state, wanted_count};
 
 /// A scheduled run that has waited this long for its start is overdue.
 const PENDING_MAX: Millis = Millis::secs(15 * 60);
+
+/// The kind of trouble behind the outage of a service. Unlike the sentence of the problem, it stays
+/// the same while a replica goes through the steps of one failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Its node or that node's engine is out of reach.
+    Node,
+    Memory,
+    /// The program exits, or fails its checks.
+    Program,
+    Other(ErrorCode),
+}
+
+/// Returns the cause of a service's outage, or `None` for another problem or an unknown cause.
+pub fn cause_of(state: &State, problem: &Problem) -> Option<Cause> {
+    if problem.kind != ProblemKind::ServiceDown {
+        return None;
+    }
+    let (deployment, service) = problem.subject.split_once('/')?;
+    let slots = state.replicas_of(&(deployment.into(), service.into()));
+    let replicas = Vec::from_iter(slots.map(|replica| assess(state, replica)));
+    let held_up = replicas.iter().find(|assessed| assessed.verdict.obstacle().is_some())?;
+    let fault = held_up.verdict.obstacle()?;
+    Some(match fault.code {
+        _ if held_up.state == InstanceState::Lost => Cause::Node,
+        _ if is_for_memory(&fault.details) => Cause::Memory,
+        ErrorCode::ContainerExited
+        | ErrorCode::RestartExhausted
+        | ErrorCode::Unhealthy
+        | ErrorCode::StartTimeout => Cause::Program,
+        code => Cause::Other(code),
+    })
+}
 
 impl Search<'_> {
     pub(super) fn deployment(&mut self, deployment: &Deployment) {
@@ -21,7 +55,7 @@ impl Search<'_> {
         let Some(record) = state.current(name) else { return };
         if let Some(Failure { outcome, cause, hint }) = rollout::failure(state, deployment) {
             let summary = outcome + &cause;
-            let hint = Some(hint.to_owned());
+            let hint = Some(hint);
             let view = WhyView { summary, hint, ..WhyView::default() };
             self.add(ProblemKind::RolloutFailed, (name.as_str(), Some(name)), name.as_str(), view);
         }

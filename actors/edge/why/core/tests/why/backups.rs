@@ -4,12 +4,14 @@ use crate::world::World;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{
     ApplyDeployment, Command, DataChange, DataReport, DataStep, Maintenance, NewRestore, Step,
+    VolumeReport,
 };
 use jaco_model::entity::{
-    Backup, BackupTarget, Contents, DataPhase, GroupKey, InstanceState, Part, PartKind, Slot,
+    Backup, BackupTarget, Contents, DataPhase, GroupKey, InstanceState, NodeStatus, Part, PartKind,
+    Slot, Tombstone,
 };
 use jaco_model::spec::{BackupSpec, Mount, MountKind, Retention, VolumeSpec};
-use jaco_model::{ContentId, ErrorCode, Fault, Millis};
+use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, Millis};
 
 const TARGET: &str = "offsite";
 
@@ -31,12 +33,58 @@ impl World {
                 self.place("vault-db-0", "n2");
                 self.report("vault-db-0", InstanceState::Running, None);
             }
+            ["volume"] => self.report_volume(),
+            ["stranded"] => self.strand(),
+            ["removed"] => self.remove_node(),
             ["backup"] => self.change_data(DataChange::BackUp { group: group() }),
             ["restore"] => self.change_data(DataChange::Restore(self.restore())),
             ["cancel"] => self.change_data(DataChange::Cancel { group: group() }),
             ["acknowledge"] => self.change_data(DataChange::Acknowledge { group: group() }),
             _ => self.advance(words),
         }
+    }
+
+    fn report_volume(&mut self) {
+        let volume = VolumeReport {
+            name: "jaco_vault_data".to_owned(),
+            deployment: "vault".into(),
+            key: "data".to_owned(),
+            driver: "local".to_owned(),
+            present: true,
+        };
+        self.send(Command::Report { node: "n2".into(), instances: vec![], volumes: vec![volume] });
+    }
+
+    /// Takes `n2` down, with the scheduler's reason for not replacing the replica.
+    fn strand(&mut self) {
+        let now = self.state.cluster_time();
+        self.change("n2", |node| {
+            node.status = NodeStatus::Down;
+            node.liveness_since = Some(now);
+        });
+        let waiting =
+            Some(Fault::new(ErrorCode::VolumeWaiting, "its data is on n2, which is down"));
+        self.send(fixtures::schedule(vec![Step::Explain {
+            replica: "vault-db-0".into(),
+            waiting,
+        }]));
+    }
+
+    /// Drops `n2` and the replica's instance, and leaves the record of the volume.
+    fn remove_node(&mut self) {
+        let node = self.state.nodes.remove("n2").unwrap();
+        self.state.instances.remove(&"vault-db-0.g1".parse::<InstanceId>().unwrap());
+        let tombstone = Tombstone {
+            raft_id: node.raft_id,
+            node: node.id.clone(),
+            name: node.name.clone(),
+            removed_at: self.state.cluster_time(),
+            rejoined: false,
+            restored: false,
+            directories: Vec::new(),
+            mesh_address: None,
+        };
+        self.state.tombstones.insert(node.raft_id, tombstone.into());
     }
 
     /// Advances the open operation.

@@ -148,6 +148,8 @@ fn apply_override(facts: &mut Facts, words: &[&str]) {
                 ..ContainerStatus::default()
             });
         }
+        ["full", path] => facts.container.as_mut().unwrap().full_mounts.push((*path).to_owned()),
+        ["memory", mib] => facts.scarce_memory = Some(mib.parse::<u64>().unwrap() << 20),
         ["no", "responder"] => facts.names.is_there = false,
         ["deaf"] => facts.names.listening.clear(),
         ["suspects", node] => drop(facts.suspects.insert(NodeId::from(*node))),

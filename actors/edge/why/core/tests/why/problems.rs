@@ -4,13 +4,17 @@ use crate::ingress::{DAY, TODAY};
 use crate::world::World;
 use jaco_fixtures::{self as fixtures, START};
 use jaco_model::command::{Command, InstanceReport, Rollback};
-use jaco_model::entity::{BackupSchedule, Drain, InstanceState, RevisionRecord};
+use jaco_model::entity::{BackupSchedule, Drain, Instance, InstanceState, RevisionRecord};
+use jaco_model::exit::{Exit, MemoryKill, MemoryLimit};
 use jaco_model::spec::{SecretText, TlsMode};
 use jaco_model::view::Problem;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
+
+const MEMORY_KILL: Exit =
+    Exit { code: 137, memory_kill: Some(MemoryKill::Fatal(MemoryLimit::Bytes(64 << 20))) };
 
 impl World {
     /// Lists the problems at the time of the last command, and the fate of those in `open` that
@@ -44,7 +48,11 @@ impl World {
         match *words {
             ["later", seconds] => self.set_time(now.0 + 1_000 * seconds.parse::<u64>().unwrap()),
             ["today"] => self.set_time(TODAY),
-            ["crash", replica] => self.crash(replica),
+            ["crash", replica] => self.crash(replica, Exit::with_code(1)),
+            ["crash", replica, "memory"] => self.crash(replica, MEMORY_KILL),
+            ["exit", replica, "memory"] => self.exit(replica, MEMORY_KILL),
+            ["exit", replica, code] => self.exit(replica, Exit::with_code(code.parse().unwrap())),
+            ["child", replica, "killed"] => self.kill_child(replica),
             ["drain", node] => self.change(node, |node| node.drain = Some(Drain::Move)),
             ["delete", name] => {
                 self.send(Command::Delete { deployment: name.into(), volumes: false })
@@ -81,9 +89,9 @@ impl World {
         Arc::make_mut(self.state.cluster.as_mut().unwrap()).cluster_time = WallMs(time);
     }
 
-    fn crash(&mut self, replica: &str) {
+    fn crash(&mut self, replica: &str, exit: Exit) {
         let instance = self.state.instances_of(&replica.into()).next().unwrap().clone();
-        let exit = Fault::new(ErrorCode::ContainerExited, "process ended with code 1");
+        let exit = exit.fault(ErrorCode::ContainerExited, "process");
         for (state, fault) in [(InstanceState::Pending, Some(exit)), (InstanceState::Running, None)]
         {
             let at = WallMs(START + 1_000 * self.state.applied_index);
@@ -97,6 +105,19 @@ impl World {
             let node = instance.node.clone();
             self.send(Command::Report { node, instances: vec![report], volumes: Vec::new() });
         }
+    }
+
+    fn exit(&mut self, replica: &str, exit: Exit) {
+        let fault = exit.fault(ErrorCode::ContainerExited, "process");
+        self.report(replica, InstanceState::Pending, Some(fault));
+    }
+
+    fn kill_child(&mut self, replica: &str) {
+        let mut instance =
+            Instance::clone(self.state.instances_of(&replica.into()).next().unwrap());
+        self.ingress.now = self.state.cluster_time();
+        instance.status.memory_killed_at = Some(self.ingress.now);
+        self.state.instances.insert(instance.id.clone(), Arc::new(instance));
     }
 
     fn apply_again(&mut self, name: &str, image: &'static str) {
