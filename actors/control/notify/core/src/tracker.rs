@@ -7,13 +7,17 @@ use jaco_model::command::IncidentChange;
 use jaco_model::entity::Incident;
 use jaco_model::view::{Problem, ProblemKind};
 use jaco_state::State;
+use jaco_why::Cause;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Times the problems during one term of a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Tracker {
     timers: BTreeMap<(ProblemKind, String), Timer>,
+    /// By the id of an open incident.
+    courses: BTreeMap<String, Course>,
     last_check: Mono,
     next_check: Mono,
 }
@@ -28,6 +32,15 @@ struct Timer {
     flaps: Option<u32>,
     /// True if that change happened in this term.
     is_seen: bool,
+}
+
+/// The course of an open incident, which tells a flap from a new problem of the same subject.
+#[derive(Debug, Default)]
+struct Course {
+    /// The first cause that was seen in this term.
+    cause: Option<Cause>,
+    /// The last time at which the problem went, and the sentence about that.
+    interruption: Option<(WallMs, String)>,
 }
 
 impl Tracker {
@@ -53,24 +66,27 @@ impl Tracker {
         problems.retain(|problem| problem.kind != ProblemKind::ServiceDegraded);
         let mut earlier = std::mem::take(&mut self.timers);
         let mut changes = Vec::new();
-        for incident in state.incidents.values().filter(|incident| incident.end.is_none()) {
+        let open = state.incidents.values().filter(|incident| incident.end.is_none());
+        self.courses.retain(|id, _| state.incidents.contains_key(id));
+        for incident in open {
             let found = problems.iter().position(|problem| incident.is_open_for(problem));
-            let ending = match found.map(|at| problems.remove(at)) {
+            let problem = found.map(|at| problems.remove(at));
+            let ending = match problem {
                 Some(_) => None,
                 None => jaco_why::ending(state, &incident.problem),
             };
             let key = key(&incident.problem);
             let mut timer = Timer::next(earlier.remove(&key), ending.is_none(), now.mono);
-            let delay = Delays::of(key.0).end / speed * 2_u32.pow(*timer.flaps.get_or_insert(0));
-            if let Some(summary) = ending
-                && self.is_due(timer.since.plus(delay))
+            let delays = Delays::of(key.0);
+            let delay = delays.end / speed * 2_u32.pow(*timer.flaps.get_or_insert(0));
+            if let Some(summary) = ending {
+                changes.extend(self.end(now, state, incident, summary, (timer, delay)));
+            } else if let Some(problem) = problem
+                && let Some(end) = self.end_before_new_cause(state, incident, &problem)
+                && self.is_due(timer.since.plus(delays.begin / speed))
             {
-                let id = incident.id.clone();
-                let noticed = wall_time(now, timer.since);
-                let at = jaco_why::ended_at(state, &incident.problem)
-                    .filter(|at| !timer.is_seen && (incident.since..noticed).contains(at))
-                    .unwrap_or(noticed);
-                changes.push(IncidentChange::End { id, at, summary });
+                let since = wall_time(now, timer.since);
+                changes.extend([end, IncidentChange::Open { problem, since }]);
             }
             self.timers.insert(key, timer);
         }
@@ -92,6 +108,44 @@ impl Tracker {
         }
         changes.truncate(BATCH);
         changes
+    }
+
+    /// Ends an incident whose problem has been gone for `delay`.
+    fn end(
+        &mut self,
+        now: Now,
+        state: &State,
+        incident: &Incident,
+        summary: String,
+        (timer, delay): (Timer, Duration),
+    ) -> Option<IncidentChange> {
+        let id = incident.id.clone();
+        let noticed = wall_time(now, timer.since);
+        self.courses.entry(id.clone()).or_default().interruption = Some((noticed, summary.clone()));
+        if !self.is_due(timer.since.plus(delay)) {
+            return None;
+        }
+        let at = jaco_why::ended_at(state, &incident.problem)
+            .filter(|at| !timer.is_seen && (incident.since..noticed).contains(at))
+            .unwrap_or(noticed);
+        Some(IncidentChange::End { id, at, summary })
+    }
+
+    /// Returns the end of an incident whose problem went, and is back with another cause. The hold
+    /// of that end would otherwise hide the new cause for as long as the service flaps.
+    fn end_before_new_cause(
+        &mut self,
+        state: &State,
+        incident: &Incident,
+        problem: &Problem,
+    ) -> Option<IncidentChange> {
+        let cause = jaco_why::cause_of(state, problem)?;
+        let course = self.courses.entry(incident.id.clone()).or_default();
+        if *course.cause.get_or_insert(cause) == cause {
+            return None;
+        }
+        let (at, summary) = course.interruption.clone()?;
+        Some(IncidentChange::End { id: incident.id.clone(), at, summary })
     }
 
     /// Returns true if `time` has come. Either way, a check follows that sees the outcome.

@@ -3,7 +3,8 @@
 use jaco_fixtures::{self as fixtures, START};
 use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::command::Command;
-use jaco_model::entity::{Node, NodeStatus};
+use jaco_model::entity::{InstanceState, Node, NodeStatus};
+use jaco_model::exit::{Exit, MemoryKill, MemoryLimit};
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_notify_core::{Alert, Effect, Input, Leader, NotifyCore};
 use jaco_state::State;
@@ -83,6 +84,8 @@ impl Cluster {
             ["accept", name] => _ = self.rejected.remove(name),
             ["up", ref names @ ..] => self.set_status(names, NodeStatus::Ready),
             ["down", ref names @ ..] => self.set_status(names, NodeStatus::Down),
+            ["deploy"] => self.deploy(),
+            ["web", state] => self.report_web(state),
             ["remove", name] => _ = self.state.nodes.remove(name),
             ["level", level] => self.meta().feature_level = level.parse().unwrap(),
             ["paused", is_paused] => self.meta().paused = is_paused.parse().unwrap(),
@@ -90,6 +93,30 @@ impl Cluster {
         }
         self.tell_all(&Input::StateChanged(Arc::new(self.state.clone())));
         self.settle();
+    }
+
+    /// Places the only replica of `shop/web` on `n0`.
+    fn deploy(&mut self) {
+        self.apply(fixtures::apply(fixtures::deployment("shop", &[fixtures::service("web", &[])])));
+        let steps = vec![
+            fixtures::add_replica("shop", "web", 0),
+            fixtures::place("shop-web-0", 1, "n0", 1),
+        ];
+        self.apply(fixtures::schedule(steps));
+    }
+
+    /// Reports that it `serves`, `exits`, or is killed for lack of `memory`.
+    fn report_web(&mut self, word: &str) {
+        let exit = match word {
+            "serves" => None,
+            "exits" => Some(Exit::with_code(1)),
+            _ => Some(Exit { code: 137, memory_kill: Some(MemoryKill::Fatal(MemoryLimit::Node)) }),
+        };
+        let state = if exit.is_some() { InstanceState::Pending } else { InstanceState::Running };
+        let at = jaco_model::WallMs(self.clocks().wall.0);
+        let mut report = fixtures::instance_report("shop-web-0.g1".parse().unwrap(), state, at);
+        report.fault = exit.map(|exit| exit.fault(ErrorCode::ContainerExited, "process"));
+        self.apply(Command::Report { node: "n0".into(), instances: vec![report], volumes: vec![] });
     }
 
     fn meta(&mut self) -> &mut jaco_model::entity::ClusterMeta {
