@@ -16,7 +16,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 /// Maximum size of a document in bytes.
-pub const MAX_BYTES: usize = 4 << 20;
+pub const MAX_BYTES: usize = jaco_text::MAX_BYTES;
 /// Maximum number of keys and values in a document, after alias expansion.
 pub const MAX_NODES: usize = 100_000;
 /// Maximum nesting depth of maps and lists.
@@ -29,7 +29,6 @@ const MAX_INDICATORS: usize = 6 * MAX_NODES;
 const MAX_UNMETERED: usize = 256 << 10;
 /// Maximum number of times that a document is repaired and parsed again.
 const MAX_REPAIRS: usize = 256;
-const NOT_UTF8: &str = "not UTF-8 text; save the file as UTF-8";
 const TOO_DENSE: &str = "more than 600 000 brackets, commas, colons and quotes in one value";
 const TOO_MANY_NODES: &str = "more than 100 000 keys and values after alias expansion";
 /// Maximum key length in characters: enough for any label, and within YAML's limit for simple keys.
@@ -188,43 +187,9 @@ pub(crate) fn decode(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem
         let message = format!("file of {} bytes; the limit is 4 MiB", bytes.len());
         return Err(syntax(position(file, 1, 0), message));
     }
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes, file)?.into(),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes, file)?.into(),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => utf8(rest, file)?,
-    };
-    match text.split_once('\0') {
-        Some((before, _)) => Err(syntax(end_of(file, before), "binary file: it has a NUL byte")),
-        None => Ok(text),
-    }
-}
-
-/// Decodes UTF-8; comment lines may be in any encoding.
-fn utf8(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem> {
-    for (index, line) in bytes.split(|byte| *byte == b'\n').enumerate() {
-        if let Some(chunk) = line.utf8_chunks().next().filter(|chunk| !chunk.invalid().is_empty())
-            && !chunk.valid().trim_start().starts_with('#')
-        {
-            return Err(syntax(position(file, index + 1, chunk.valid().chars().count()), NOT_UTF8));
-        }
-    }
-    Ok(String::from_utf8_lossy(bytes))
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, file: FileId) -> Result<String, Problem> {
-    let (pairs, rest) = bytes.as_chunks();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    match text {
-        Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err(syntax(position(file, 1, 0), NOT_UTF8)),
-    }
-}
-
-/// The position just after `text`, which starts at the beginning of a file.
-fn end_of(file: FileId, text: &str) -> Position {
-    let line_start = text.rfind('\n').map_or(0, |newline| newline + 1);
-    let column = text.get(line_start..).unwrap_or_default().chars().count();
-    position(file, text.matches('\n').count() + 1, column)
+    jaco_text::decode(bytes).map_err(|error| {
+        syntax(position(file, error.line, error.column - 1), error.cause.to_string())
+    })
 }
 
 /// Converts a parser position, whose lines count from 1 and whose columns count from 0.

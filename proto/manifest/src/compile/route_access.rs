@@ -107,12 +107,8 @@ fn check_hash(cx: &mut Context, location: &Location, hash: &str) {
 /// Parses an htpasswd file (`name:hash` lines). The error is the number of the first invalid line.
 pub(super) fn password_file(text: &str) -> Result<BTreeMap<String, String>, usize> {
     let mut users = BTreeMap::new();
-    for (index, line) in text.lines().map(str::trim).enumerate() {
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let (name, hash) =
-            line.split_once(':').filter(|(_, hash)| is_hash(hash)).ok_or(index + 1)?;
+    for (number, line) in jaco_text::lines(text) {
+        let (name, hash) = line.split_once(':').filter(|(_, hash)| is_hash(hash)).ok_or(number)?;
         users.insert(name.to_owned(), hash.to_owned());
     }
     Ok(users)

@@ -79,7 +79,8 @@ impl Files for Salvaged<'_> {
         if !is_yaml || yaml::parse(&bytes, FileId(0)).is_ok() {
             return Ok(bytes);
         }
-        Ok(naming_sections(&String::from_utf8_lossy(&bytes)).into_bytes())
+        let text = jaco_text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
+        Ok(naming_sections(&text).into_bytes())
     }
 
     fn kind(&self, path: &Path) -> io::Result<FileKind> {

@@ -12,6 +12,7 @@ mod mounts;
 mod mutations;
 mod placement;
 mod project_paths;
+mod saved_files;
 mod shared_paths;
 mod support;
 mod templates;
