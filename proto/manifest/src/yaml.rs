@@ -5,6 +5,7 @@
 //! file cannot exhaust memory ("billion laughs"). Fields are not interpreted here.
 
 mod builder;
+mod explain;
 mod repair;
 
 use crate::node::{FileId, Node, Position};
@@ -99,7 +100,7 @@ pub(crate) fn parse(bytes: &[u8], file: FileId) -> Result<Parsed, Problem> {
         }
         (text, result) = (repaired.into(), next);
     }
-    result.map_err(|problem| repair::explain(&text, problem))
+    result.map_err(|problem| explain::explain(&text, problem))
 }
 
 fn parse_strictly(text: &str, file: FileId) -> Result<Parsed, Problem> {

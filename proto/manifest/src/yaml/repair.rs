@@ -61,21 +61,3 @@ fn quoted(text: &str) -> Option<&str> {
     }
     None
 }
-
-/// Extends the error message if an invisible no-break space replaces a space at or before the
-/// error.
-pub(super) fn explain(text: &str, mut problem: Problem) -> Problem {
-    let is_suspect = |line: &str| {
-        let line = line.trim_start_matches([' ', '-']);
-        let value = line.split_once(':').map_or("", |(_, value)| value);
-        !line.starts_with('#') && [line, value].iter().any(|part| part.starts_with('\u{a0}'))
-    };
-    if let Some(index) = text.lines().take(problem.at.line as usize).position(is_suspect) {
-        problem.message = format!(
-            "line {} has a no-break space (U+00A0); type a plain space there ({})",
-            index + 1,
-            problem.message
-        );
-    }
-    problem
-}

@@ -68,6 +68,7 @@ fn errors_have_positions() {
         ("a:\n  b: \"x\n  c: \"y\"\n", "f:2:6: "),
         ("a:\n  b: [\n  x\n  ]\n  b: 1\n", "f:5:3: a: duplicate key"),
         ("a: 'x\n", "f:"),
+        ("```yaml\na: 1\n```\n", "f:1:1: a code fence of Markdown"),
         ("!reset a: 1\n", "f:1:1: a merge tag must come before a value"),
         ("\"\\u0007\": 1\n", "f:1:1: a key has a control character"),
     ] {
@@ -75,6 +76,29 @@ fn errors_have_positions() {
         assert!(out.starts_with(error), "{text:?}: {out}");
     }
     assert!(parse_document("a: !reset 1\n", "f").is_err());
+}
+
+#[test]
+fn a_value_that_lacks_quotes_is_told_so() {
+    for (value, part) in [
+        ("*/5 * * * *", "begins with * must be in quotes, as in \"*/5 * * * *\""),
+        ("* * * * *", "begins with * must be in quotes"),
+        ("[*.example.com]", "begins with * must be in quotes"),
+        ("*hush", "no anchor of this name comes before the alias; a value that begins with *"),
+        ("@daily", "begins with @ must be in quotes, as in \"@daily\""),
+        ("%hush", "begins with % must be in quotes"),
+        ("`hush`", "begins with ` must be in quotes"),
+        ("|hush", "begins with | must be in quotes"),
+        (">hush", "begins with > must be in quotes"),
+        ("!important", "unknown tag `!important`; a value that begins with ! must be in quotes"),
+        ("{{.Task.Slot}}", "begins with {{ must be in quotes"),
+        ("[::]:80", "begins with [ must be in quotes"),
+        ("echo hush: 1", "contains \": \""),
+    ] {
+        let error = check(&format!("a:\n  b: {value}\n"));
+        assert!(error.starts_with("f:2:") && error.contains(part), "{value}: {error}");
+        assert!(!error.contains("hush"), "{error}");
+    }
 }
 
 #[test]
