@@ -87,6 +87,7 @@ pub use jaco_model::view::PathKind;
 pub use pipeline::compile;
 pub use project_paths::volume_key;
 pub use route_labels::{DefaultPort, ImagePort, check_removed_proxy};
+pub use schedule::six_fields_notice;
 pub use schema::Treatment;
 pub use secrets_configs::ObjectSource;
 pub use units::{Split, duration as parse_duration, split_command};

@@ -105,8 +105,30 @@ pub(super) fn expression(cx: &mut Context, item: &Item<'_>) -> String {
     let text = item.text(cx);
     if let Some(Err(message)) = text.map(|text| Timetable::parse(text, UTC)) {
         cx.fail(&item.location, Reason::Format, message);
+    } else if let Some(notice) = text.and_then(six_fields_notice) {
+        cx.notice(&item.location, &notice);
     }
     text.unwrap_or_default().trim().to_owned()
+}
+
+/// Says how a cron expression of six fields is read. Its author may have typed one `*` too many, or
+/// have meant the last field as the year.
+pub fn six_fields_notice(expression: &str) -> Option<String> {
+    let (_, times) = Timetable::split_zone(expression);
+    let fields = Vec::from_iter(times.split_whitespace());
+    let [second, minute, hour, day, month, weekday] = fields[..] else { return None };
+    if second.starts_with('@') {
+        return None;
+    }
+    let rate = match (minute, hour) {
+        ("*", "*") => ", so it runs every minute",
+        (_, "*") if minute.parse::<u8>().is_ok() => ", so it runs every hour",
+        _ => "",
+    };
+    Some(format!(
+        "\"{times}\" has six fields, which are read as second {second}, minute {minute}, hour \
+         {hour}, day {day}, month {month}, weekday {weekday}{rate}; five begin with the minute"
+    ))
 }
 
 pub(super) fn timezone(cx: &mut Context, item: &Item<'_>) -> Option<Spanned<String>> {

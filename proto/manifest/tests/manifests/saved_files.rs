@@ -76,3 +76,23 @@ fn a_byte_order_mark_is_no_part_of_the_first_user_of_a_route() {
     let users = &spec.routes[0].options.basic_auth.as_ref().unwrap().users;
     assert_eq!(Vec::from_iter(users.keys()), ["anna"]);
 }
+
+#[test]
+fn six_fields_of_a_schedule_get_a_notice_and_no_warning() {
+    let notices = |keys: &str| {
+        let text = format!("{{name: shop, services: {{web: {{image: web, x-jaco: {{{keys}}}}}}}}}");
+        let compose = parse_document(&text, "compose.yaml").unwrap();
+        let outcome = compile(&Input::new(&compose, vec!["compose.yaml".to_owned()]));
+        assert!(outcome.spec.is_some() && outcome.problems.warnings.is_empty(), "{keys}");
+        outcome.notices.concat()
+    };
+    assert_eq!(
+        notices("schedule: '0 3 * * * *'"),
+        "services.web.x-jaco.schedule: \"0 3 * * * *\" has six fields, which are read as second 0, \
+         minute 3, hour *, day *, month *, weekday *, so it runs every hour; five begin with the \
+         minute"
+    );
+    let entry = "cron: [{name: a, command: a, schedule: 'CRON_TZ=UTC 0 0 3 * * *'}]";
+    assert!(notices(entry).contains("hour 3, day *, month *, weekday *; five"));
+    assert_eq!(notices("schedule: 'CRON_TZ=UTC 0 3 * * *'"), "");
+}
