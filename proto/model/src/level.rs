@@ -168,6 +168,9 @@ pub const MOVED_PORTS: u32 = 6;
 /// Enables [`crate::spec::ForwardAuth`].
 pub const FORWARD_AUTH: u32 = 6;
 
+/// A manifest can name a node by its fully qualified host name.
+pub const QUALIFIED_HOSTNAMES: u32 = 7;
+
 /// A retired copy can be promoted, and the copies that one restore fills share their number.
 pub const PROMOTIONS: u32 = 7;
 

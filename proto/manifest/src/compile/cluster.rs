@@ -128,6 +128,9 @@ impl ClusterContext<'_> {
         if self.level >= level::CASELESS_CONSTRAINTS {
             super::constraints::ignore_case(draft);
         }
+        if self.level >= level::QUALIFIED_HOSTNAMES {
+            super::constraints::shorten_hostnames(cx, draft);
+        }
         let running = self.current.and_then(|spec| spec.services.get(&draft.name));
         // Keep the policy of a deployed service: a worker that exits after some jobs may rely on
         // being restarted.

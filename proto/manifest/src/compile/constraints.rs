@@ -4,7 +4,9 @@ use super::context::{Context, Fields, Item};
 use super::schema::{Schema, compose, honoured};
 use super::service::Draft;
 use crate::Reason;
+use jaco_model::NodeName;
 use jaco_model::spec::{Constraint, ConstraintKey, Preference};
+use std::net::IpAddr;
 
 const PREFERENCE: Schema = compose(&[honoured("spread")]);
 const KEYS: [(&str, ConstraintKey); 5] = [
@@ -57,6 +59,43 @@ pub(super) fn ignore_case(draft: &mut Draft) {
             constraint.key,
             ConstraintKey::Hostname | ConstraintKey::Id | ConstraintKey::Label(_)
         );
+    }
+}
+
+/// Replaces the host names in a service's constraints and `hosts` with the names of their nodes.
+pub(super) fn shorten_hostnames(cx: &mut Context, draft: &mut Draft) {
+    let mut notice = |host: &str, node: &str| {
+        cx.notice(&draft.location, &format!("the host {host} is taken as the node {node}"));
+    };
+    let own = draft.options.constraints.iter_mut().flatten();
+    for constraint in draft.deploy.constraints.iter_mut().chain(own) {
+        if constraint.key == ConstraintKey::Hostname && is_qualified(&constraint.value) {
+            let node = node_name(&constraint.value);
+            notice(&constraint.value, &node);
+            constraint.value = node;
+        }
+    }
+    let Some(hosts) = &mut draft.options.hosts else { return };
+    for host in std::mem::take(&mut hosts.value) {
+        let node = NodeName::new(node_name(host.as_str()));
+        if is_qualified(host.as_str()) {
+            notice(host.as_str(), node.as_str());
+        }
+        if !hosts.value.contains(&node) {
+            hosts.value.push(node);
+        }
+    }
+}
+
+fn is_qualified(host: &str) -> bool {
+    host.find('.').is_some_and(|dot| dot > 0) && host.parse::<IpAddr>().is_err()
+}
+
+/// A node is named after its host, in lower case and up to the first dot.
+fn node_name(host: &str) -> String {
+    match host.split_once('.') {
+        Some((first_label, _)) if is_qualified(host) => first_label.to_ascii_lowercase(),
+        _ => host.to_ascii_lowercase(),
     }
 }
 

@@ -32,6 +32,30 @@ fn constraints_ignore_the_case_of_values_but_not_of_label_names() {
 }
 
 #[test]
+fn a_node_is_found_by_the_name_of_its_host() {
+    let node = jaco_fixtures::node("n1", "web01", 1);
+    let older = level::QUALIFIED_HOSTNAMES - 1;
+    for (keys, level, is_admitted) in [
+        ("constraints: [node.hostname == Web01.example.com]", level::NEWEST, true),
+        ("constraints: [node.hostname != web01.example.com]", level::NEWEST, false),
+        ("constraints: [node.hostname == web02.example.com]", level::NEWEST, false),
+        ("placement: hosts, hosts: [WEB01]", level::NEWEST, true),
+        ("placement: hosts, hosts: [web01.example.com]", level::NEWEST, true),
+        ("constraints: [node.hostname == web01.example.com]", older, false),
+    ] {
+        let cluster = ClusterContext { level, ..ClusterContext::default() };
+        let spec = outcome(&format!("x-jaco: {{{keys}}}"), cluster).spec.unwrap();
+        assert_eq!(spec.services["app"].placement.admits(&node), is_admitted, "{keys}");
+    }
+    let notices = |host: &str| {
+        let keys = format!("deploy: {{placement: {{constraints: [node.hostname == {host}]}}}}");
+        outcome(&keys, ClusterContext::default()).notices.concat()
+    };
+    assert_eq!(notices("web01.lan"), "services.app: the host web01.lan is taken as the node web01");
+    assert_eq!(notices("10.0.0.1"), "");
+}
+
+#[test]
 fn network_mode_names_a_network_of_the_file_or_of_the_cluster() {
     let spec = |service: &str| outcome(service, ClusterContext::default()).spec;
     for (mode, key) in
