@@ -55,12 +55,12 @@ pub(crate) fn list<'a>(kind: Kind, items: impl Iterator<Item = &'a str>) -> Resu
     items.map(read).collect::<Result<Vec<Value>, String>>().map(Value::from)
 }
 
-/// Returns `true` or `false` for the other spellings that YAML has for them.
+/// Returns `true` or `false` for the other spellings that YAML 1.1 has for them.
 pub(crate) fn plain_boolean(text: &str) -> &str {
     match text {
-        "True" | "TRUE" => "true",
-        "False" | "FALSE" => "false",
-        other => other,
+        "True" | "TRUE" | "yes" | "Yes" | "YES" | "y" | "Y" | "on" | "On" | "ON" => "true",
+        "False" | "FALSE" | "no" | "No" | "NO" | "n" | "N" | "off" | "Off" | "OFF" => "false",
+        _ => text,
     }
 }
 

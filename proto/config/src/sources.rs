@@ -11,8 +11,10 @@ use figment::providers::Serialized;
 use figment::value::{Dict, Value};
 use jaco_manifest::node::{self, Node};
 use jaco_model::suggest::closest;
+use jaco_text::Form;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 /// A configuration that passed every check.
@@ -124,7 +126,8 @@ impl Overrides {
         let named =
             file.map(Path::to_owned).or_else(|| variables.get("JACO_CONFIG").map(PathBuf::from));
         let path = named.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_FILE));
-        let text = match std::fs::read_to_string(&path) {
+        let read = File::open(&path).and_then(|file| jaco_text::read(file, Form::Document));
+        let text = match read {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound && named.is_none() => {
                 return Ok(());
@@ -287,6 +290,12 @@ fn value(kind: Kind, node: &Node) -> Result<(String, Value), String> {
         (node::Value::Scalar { text, .. }, Kind::Bool) => {
             let text = parse::plain_boolean(text);
             Ok((text.to_owned(), parse::text(kind, text)?))
+        }
+        // A tool for YAML 1.1 rewrites `off` as `false`.
+        (node::Value::Scalar { text, .. }, Kind::Enum(words))
+            if words.contains(&"off") && parse::plain_boolean(text) == "false" =>
+        {
+            Ok(("off".to_owned(), Value::from("off")))
         }
         (node::Value::Scalar { text, .. }, kind) if !is_collection(kind) => {
             Ok((text.clone(), parse::text(kind, text)?))

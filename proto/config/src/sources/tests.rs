@@ -142,3 +142,35 @@ fn booleans_have_the_spellings_of_yaml() {
     assert_eq!([shown("acme_skip_staging"), shown("node_labels")], ["true", "db=True"]);
     assert!(load_text("acme_enabled: tRue\n", &[]).is_err());
 }
+
+#[test]
+fn the_file_means_the_same_in_each_saved_form() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("jacod.yaml");
+    let load = |bytes: &[u8]| {
+        std::fs::write(&file, bytes).unwrap();
+        load_with(Some(&file), &BTreeMap::new(), &Settings::new())
+    };
+    for (form, bytes) in jaco_text::samples::commented("data_dir: /données\nwg_port: 7\n") {
+        let config = load(&bytes).unwrap().config;
+        assert_eq!((config.data_dir.to_str(), config.wg_port), (Some("/données"), 7), "{form}");
+    }
+    let faults = load(b"wg_port: 7\ndata_dir: /donn\xe9es\n").unwrap_err();
+    assert!(faults[0].ends_with("jacod.yaml: line 2: not UTF-8 text; save the file as UTF-8"));
+}
+
+#[test]
+fn booleans_have_the_spellings_of_yaml_1_1() {
+    for (word, expected) in
+        [("no", false), ("Off", false), ("N", false), ("YES", true), ("on", true)]
+    {
+        let in_file = load_text(&format!("acme_enabled: {word}\ndashboard: {word}"), &[]);
+        let config = in_file.unwrap().config;
+        assert_eq!([config.acme_enabled, config.dashboard.enabled], [expected; 2], "{word}");
+        let in_variable = load_text("", &[("JACO_ACME_ENABLED", word)]);
+        assert_eq!(in_variable.unwrap().config.acme_enabled, expected, "{word}");
+    }
+    let config = load_text("rebalance: false\ningress: {access_log: no}", &[]).unwrap().config;
+    assert_eq!([config.rebalance, config.ingress.access_log], ["off", "off"]);
+    assert!(load_text("log_format: false", &[]).is_err());
+}
