@@ -59,9 +59,17 @@ pub struct Email {
     pub login: Option<(String, PathBuf)>,
     /// Root certificates to trust instead of the host's.
     pub ca_file: Option<PathBuf>,
-    pub from: String,
+    pub from: Mailbox,
     /// Not empty.
-    pub to: Vec<String>,
+    pub to: Vec<Mailbox>,
+}
+
+/// The sender or a recipient of an e-mail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mailbox {
+    /// The name that a mail program shows.
+    pub name: Option<String>,
+    pub address: String,
 }
 
 /// The encryption of an SMTP connection.
@@ -183,13 +191,13 @@ fn email(node: &Node) -> Result<Email, Invalid> {
         (Some(user), Some(path)) => Some((user.to_owned(), path)),
         _ => return Err((node.at, "user and password_file are required together".to_owned())),
     };
-    let from = address(node.get("from"), node.at, "from")?;
+    let from = mailbox(node.get("from"), node.at, "from")?;
     let to = match node.get("to") {
         Some(list) if !list.items().is_empty() => {
-            let each = list.items().iter().map(|item| address(Some(item), node.at, "to"));
+            let each = list.items().iter().map(|item| mailbox(Some(item), node.at, "to"));
             each.collect::<Result<_, _>>()?
         }
-        one => vec![address(one, node.at, "to")?],
+        one => vec![mailbox(one, node.at, "to")?],
     };
     let host = host.to_owned();
     let port = port.unwrap_or(usual_port);
@@ -213,20 +221,37 @@ fn host_and_port(text: &str) -> Option<(&str, Option<u16>)> {
     }
 }
 
-/// Reads a bare address. The local part is a dot-atom of RFC 5322.
-fn address(node: Option<&Node>, parent: Position, key: &str) -> Result<String, Invalid> {
+fn mailbox(node: Option<&Node>, parent: Position, key: &str) -> Result<Mailbox, Invalid> {
+    node.and_then(Node::text).and_then(parse_mailbox).ok_or_else(|| {
+        let at = node.map_or(parent, |node| node.at);
+        (at, format!("{key}: expected an address such as ops@example.com"))
+    })
+}
+
+/// Parses `address`, `Name <address>` or `"Name" <address>`.
+fn parse_mailbox(text: &str) -> Option<Mailbox> {
+    let text = text.trim();
+    let named = text.strip_suffix('>').and_then(|text| text.split_once('<'));
+    let (name, address) = named.unwrap_or(("", text));
+    let name = name.trim();
+    let quoted = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
+    // Before a comma, such a name is another address, which would get no mail.
+    let is_list = quoted.is_none() && name.contains('@') && name.contains([',', ';']);
+    if is_list || name.contains(char::is_control) || !is_address(address) {
+        return None;
+    }
+    let name = Some(quoted.unwrap_or(name).to_owned()).filter(|name| !name.is_empty());
+    Some(Mailbox { name, address: address.to_owned() })
+}
+
+/// The local part is a dot-atom of RFC 5322.
+fn is_address(text: &str) -> bool {
     let is_atom = |atom: &str| {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c);
         !atom.is_empty() && atom.chars().all(is_legal)
     };
-    let is_address = |text: &&str| {
-        text.split_once('@').is_some_and(|(local, domain)| {
-            local.split('.').all(is_atom) && parse::is_domain(&domain.to_ascii_lowercase())
-        })
-    };
-    node.and_then(Node::text).filter(is_address).map(str::to_owned).ok_or_else(|| {
-        let at = node.map_or(parent, |node| node.at);
-        (at, format!("{key}: expected an address such as ops@example.com"))
+    text.split_once('@').is_some_and(|(local, domain)| {
+        local.split('.').all(is_atom) && parse::is_domain(&domain.to_ascii_lowercase())
     })
 }
 
@@ -290,6 +315,22 @@ mod tests {
             assert_eq!((&*email.host, email.port, email.tls), (host, port, tls), "{keys}");
         }
         assert_eq!(email("server: m, to: [a@example.com, b+c@Example.com]").to.len(), 2);
+    }
+
+    #[test]
+    fn an_address_may_have_a_name() {
+        for (text, name) in [
+            ("Ops Team <a@example.com>", Some("Ops Team")),
+            ("\"Doe, Jane\"<a@example.com>", Some("Doe, Jane")),
+            ("<a@example.com>", None),
+        ] {
+            let name = name.map(str::to_owned);
+            let expected = Mailbox { name, address: "a@example.com".to_owned() };
+            assert_eq!(email(&format!("server: m, to: '{text}'")).to, [expected]);
+        }
+        for text in ["Ops <ops>", "a@x, B <b@x>", "A <a@x>, B <b@x>", "A\nBcc: b <a@x>"] {
+            assert_eq!(parse_mailbox(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ mod keys;
 mod parse;
 mod sources;
 
-pub use channels::{Channel, Channels, Email, Hook, HookFormat, HookUrl, SmtpTls};
+pub use channels::{Channel, Channels, Email, Hook, HookFormat, HookUrl, Mailbox, SmtpTls};
 pub use cluster_settings::{Settings, check_setting};
 pub use config::{
     AccountBinding, Admission, Api, Backup, Config, Dashboard, Dns, Ingress, Isolation, Metrics,

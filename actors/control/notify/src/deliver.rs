@@ -4,7 +4,7 @@ use crate::hook::Post;
 use crate::message::{Message, line};
 use crate::secret_files::{read, read_optional, read_url};
 use crate::smtp;
-use jaco_config::{Channel, Email, Hook};
+use jaco_config::{Channel, Email, Hook, Mailbox};
 use jaco_kit::task;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -60,7 +60,7 @@ pub fn fingerprint(channel: &Channel) -> Result<String, String> {
             read_optional(ca_file.as_deref())?,
         ],
         Channel::Email(Email { host, port, tls, login, ca_file, from, to }) => [
-            format!("{host} {port} {} {from} {}", *tls as u8, to.join(" ")),
+            format!("{host} {port} {} {} {}", *tls as u8, from.address, addresses(to)),
             match login {
                 Some((user, password_file)) => format!("{user}\0{}", read(password_file)?),
                 None => String::new(),
@@ -70,6 +70,10 @@ pub fn fingerprint(channel: &Channel) -> Result<String, String> {
     };
     let text = format!("{}\0{}", channel.kind(), parts.join("\0"));
     Ok(blake3::hash(text.as_bytes()).to_hex().to_string())
+}
+
+fn addresses(mailboxes: &[Mailbox]) -> String {
+    Vec::from_iter(mailboxes.iter().map(|mailbox| mailbox.address.as_str())).join(" ")
 }
 
 #[cfg(test)]

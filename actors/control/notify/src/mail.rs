@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 /// Builds the e-mail. A retry, also by another node, has the same `Message-ID`, and the end of an
 /// incident is a reply to its beginning.
 pub(crate) fn compose(email: &Email, message: &Message) -> Result<lettre::Message, String> {
-    let from = mailbox(Some("JACO"), &email.from)?;
+    let from = mailbox(&email.from, Some("JACO"))?;
     let incident = message.incident();
     let domain = from.email.domain().to_owned();
     let id = |status: Status| format!("<{incident}.{}@{domain}>", status.as_str());
@@ -17,7 +17,7 @@ pub(crate) fn compose(email: &Email, message: &Message) -> Result<lettre::Messag
     let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
     let mut mail = lettre::Message::builder().from(from);
     for recipient in &email.to {
-        mail = mail.to(mailbox(None, recipient)?);
+        mail = mail.to(mailbox(recipient, None)?);
     }
     if message.status() == Status::Resolved {
         mail = mail.in_reply_to(id(Status::Firing)).references(id(Status::Firing));
@@ -31,7 +31,8 @@ pub(crate) fn compose(email: &Email, message: &Message) -> Result<lettre::Messag
         .map_err(|error| error.to_string())
 }
 
-fn mailbox(name: Option<&str>, address: &str) -> Result<Mailbox, String> {
+fn mailbox(written: &jaco_config::Mailbox, default_name: Option<&str>) -> Result<Mailbox, String> {
+    let jaco_config::Mailbox { name, address } = written;
     let parsed = address.parse().map_err(|error| format!("{address}: {error}"))?;
-    Ok(Mailbox::new(name.map(str::to_owned), parsed))
+    Ok(Mailbox::new(name.as_deref().or(default_name).map(str::to_owned), parsed))
 }

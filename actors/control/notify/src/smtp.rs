@@ -44,7 +44,7 @@ fn submit(email: &Email, message: &Message) -> Result<(), String> {
         SmtpTls::None => Tls::None,
     };
     // Some servers refuse the default, which is the loopback address.
-    let domain = email.from.rsplit('@').next().unwrap_or_default();
+    let domain = email.from.address.rsplit('@').next().unwrap_or_default();
     let mut transport = SmtpTransport::builder_dangerous(host)
         .port(*port)
         .tls(tls)

@@ -111,3 +111,15 @@ fn fingerprints_follow_the_content_of_files() {
     assert!(!is_equal("type: slack, url: https://example.com/b"));
     assert!(!is_equal("type: ntfy, url: https://example.com/a"));
 }
+
+#[test]
+fn an_email_shows_the_names_of_its_addresses() {
+    let keys = "type: email, server: m, from: Prod <jaco@example.com>, to: Ops <a@example.com>";
+    let Channel::Email(email) = channel(keys) else { unreachable!() };
+    let mail = mail::compose(&email, &Message::test(origin("node-1"), SINCE)).unwrap();
+    let text = String::from_utf8(mail.formatted()).unwrap();
+    assert!(
+        text.contains("From: Prod <jaco@example.com>\r\nTo: Ops <a@example.com>\r\n"),
+        "{text}"
+    );
+}
