@@ -1,11 +1,12 @@
 //! Delivers a message through a channel of any kind. All that blocks runs on another thread.
 
 use crate::hook::Post;
-use crate::message::{Message, line};
-use crate::secret_files::{read, read_optional, read_url};
+use crate::message::{Message, Origin, line};
+use crate::secret_files::{read_optional, read_passwords, read_url};
 use crate::smtp;
 use jaco_config::{Channel, Email, Hook, Mailbox};
 use jaco_kit::task;
+use jaco_model::WallMs;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -47,6 +48,19 @@ async fn contain(delivery: impl Future<Output = Result<(), String>>) -> Result<(
     }
 }
 
+/// Does what a delivery does before it connects. It blocks.
+///
+/// # Errors
+/// Fails if a file of the channel cannot be read, or has the wrong content.
+pub fn check_files(channel: &Channel) -> Result<(), String> {
+    match channel {
+        Channel::Hook(hook) => {
+            Post::prepare(hook, &Message::test(Origin::default(), WallMs(0))).map(drop)
+        }
+        Channel::Email(email) => smtp::transports(email).map(drop),
+    }
+}
+
 /// Returns a digest that is equal on nodes whose channel has the same settings and whose files have
 /// the same content. It blocks. It covers a password, so it is for members only.
 ///
@@ -62,7 +76,9 @@ pub fn fingerprint(channel: &Channel) -> Result<String, String> {
         Channel::Email(Email { host, port, tls, login, ca_file, from, to }) => [
             format!("{host} {port} {} {} {}", *tls as u8, from.address, addresses(to)),
             match login {
-                Some((user, password_file)) => format!("{user}\0{}", read(password_file)?),
+                Some((user, password_file)) => {
+                    format!("{user}\0{}", read_passwords(password_file)?[0])
+                }
                 None => String::new(),
             },
             read_optional(ca_file.as_deref())?,

@@ -4,13 +4,13 @@
 
 use crate::forms::{self, Form};
 use crate::message::Message;
-use crate::secret_files::{read_optional, read_url};
+use crate::secret_files::{read_headers, read_url};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::USER_AGENT;
 use hyper::{Request, Uri};
 use jaco_config::Hook;
-use jaco_https::{CLIENT_NAME, HttpsClient, client_for, read_headers};
+use jaco_https::{CLIENT_NAME, HttpsClient, client_for};
 use jaco_kit::error_chain;
 use std::error::Error;
 use std::time::Duration;
@@ -36,7 +36,7 @@ impl Post {
         }
         let mut request = request.body(Full::from(body)).map_err(|error| error.to_string())?;
         // The user's headers replace those of the same name.
-        request.headers_mut().extend(read_headers(&read_optional(hook.headers_file.as_deref())?)?);
+        request.headers_mut().extend(read_headers(hook.headers_file.as_deref())?);
         Ok(Box::new(Post { client, request }))
     }
 

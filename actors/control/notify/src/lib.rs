@@ -15,5 +15,5 @@ mod smtp;
 #[cfg(test)]
 mod tests;
 
-pub use deliver::{fingerprint, send};
+pub use deliver::{check_files, fingerprint, send};
 pub use message::{Message, Origin};

@@ -1,24 +1,42 @@
 //! Reads the files that a channel names. They are read for each message, so a change needs no
 //! reload.
 
+use hyper::HeaderMap;
 use jaco_config::HookUrl;
+use jaco_text::Form;
+use std::fs::File;
+use std::io;
 use std::path::Path;
 
-/// Returns the text of a file without its final line break.
-pub(crate) fn read(path: &Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+pub(crate) fn read(path: &Path, form: Form) -> Result<String, String> {
+    open(path, |file| jaco_text::read(file, form))
 }
 
-/// Like [`read`], with empty text for no file.
+/// Returns the text of a file without its final line break, or empty text for no file.
 pub(crate) fn read_optional(path: Option<&Path>) -> Result<String, String> {
-    path.map_or(Ok(String::new()), read)
+    let Some(path) = path else { return Ok(String::new()) };
+    Ok(read(path, Form::Document)?.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 pub(crate) fn read_url(url: &HookUrl) -> Result<String, String> {
     match url {
         HookUrl::Inline(url) => Ok(url.reveal().to_owned()),
-        HookUrl::File(path) => Ok(read(path)?.trim().to_owned()),
+        HookUrl::File(path) => read(path, Form::Value),
     }
+}
+
+pub(crate) fn read_headers(path: Option<&Path>) -> Result<HeaderMap, String> {
+    let Some(path) = path else { return Ok(HeaderMap::new()) };
+    let headers = jaco_https::read_headers(&read(path, Form::Document)?);
+    headers.map_err(|reason| format!("{}: {reason}", path.display()))
+}
+
+/// Returns the passwords that a file can stand for, in the order in which to try them.
+pub(crate) fn read_passwords(path: &Path) -> Result<Vec<String>, String> {
+    open(path, |file| Ok(jaco_text::passwords(&jaco_text::read_bytes(file)?)?))
+}
+
+fn open<T>(path: &Path, read: impl FnOnce(File) -> io::Result<T>) -> Result<T, String> {
+    let content = File::open(path).and_then(read);
+    content.map_err(|error| format!("cannot read {}: {error}", path.display()))
 }

@@ -1,12 +1,14 @@
 //! The forms of all messages, as golden files, and the limits of their receivers.
 
 use crate::message::line;
-use crate::{Message, Origin, fingerprint, forms, mail};
-use jaco_config::{Channel, HookFormat};
+use crate::secret_files::{read_headers, read_passwords, read_url};
+use crate::{Message, Origin, check_files, fingerprint, forms, mail};
+use jaco_config::{Channel, HookFormat, HookUrl};
 use jaco_fixtures::golden;
 use jaco_model::WallMs;
 use jaco_model::view::ProblemKind;
 use jaco_notify_core::Alert;
+use jaco_text::samples;
 use serde_json::Value;
 
 const SINCE: WallMs = WallMs(1_767_225_600_000);
@@ -122,4 +124,36 @@ fn an_email_shows_the_names_of_its_addresses() {
         text.contains("From: Prod <jaco@example.com>\r\nTo: Ops <a@example.com>\r\n"),
         "{text}"
     );
+}
+
+#[test]
+fn each_file_of_a_channel_means_the_same_in_each_saved_form() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path();
+    for (form, bytes) in samples::commented("https://example.com/a\n") {
+        std::fs::write(path, bytes).unwrap();
+        let url = read_url(&HookUrl::File(path.to_owned()));
+        assert_eq!(url.as_deref(), Ok("https://example.com/a"), "{form}");
+    }
+    for (form, bytes) in samples::commented("Authorization: Bearer #1\nX-Team: ops\n") {
+        std::fs::write(path, bytes).unwrap();
+        let headers = read_headers(Some(path)).unwrap();
+        assert_eq!(Vec::from_iter(headers.values()), ["Bearer #1", "ops"], "{form}");
+    }
+    for (form, bytes) in samples::spaced("#two words\n") {
+        std::fs::write(path, bytes).unwrap();
+        assert_eq!(read_passwords(path).unwrap()[0], "#two words", "{form}");
+    }
+}
+
+#[test]
+fn a_wrong_file_is_named_with_its_line() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().display();
+    std::fs::write(&file, "# ours\nhttp://example.com/hush\nhush\n").unwrap();
+    let refusal = |keys: String| check_files(&channel(&keys)).unwrap_err();
+    let of_url = refusal(format!("type: slack, url_file: {path}"));
+    assert!(of_url.starts_with(&format!("cannot read {path}: line 3: a second value")), "{of_url}");
+    let of_headers = refusal(format!("type: slack, url: http://example.com, headers_file: {path}"));
+    assert_eq!(of_headers, format!("{path}: header line 3 is not `Name: value`"));
 }

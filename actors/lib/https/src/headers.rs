@@ -3,12 +3,11 @@
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 
-/// Parses one `Name: value` header per line. Errors do not quote the text, which is secret.
+/// Parses one `Name: value` header per line, besides comments. Errors do not quote the text, which is secret.
 pub fn read_headers(text: &str) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
-    let lines = text.lines().map(str::trim).enumerate();
-    for (index, line) in lines.filter(|(_, line)| !line.is_empty()) {
-        let invalid = || format!("header line {} is not `Name: value`", index + 1);
+    for (number, line) in jaco_text::lines(text) {
+        let invalid = || format!("header line {number} is not `Name: value`");
         let (name, value) = line.split_once(':').ok_or_else(invalid)?;
         let name: HeaderName = name.trim().parse().map_err(|_| invalid())?;
         let mut value: HeaderValue = value.trim().parse().map_err(|_| invalid())?;
@@ -24,7 +23,8 @@ mod tests {
 
     #[test]
     fn headers_are_lines_and_never_shown() {
-        let headers = read_headers("Authorization: Bearer x:y\n\n X-Key:  1 \n").unwrap();
+        let headers =
+            read_headers("\u{feff}Authorization: Bearer x:y\n\n# old\n X-Key:  1 \n").unwrap();
         assert_eq!(headers["authorization"], "Bearer x:y");
         assert_eq!(headers["x-key"], "1");
         assert!(!format!("{headers:?}").contains("x:y"));
