@@ -3,6 +3,8 @@
 //! The settings are stored in the replicated state. Each node caches them in a file, because it
 //! needs them before it has replayed its log.
 
+pub(crate) mod files;
+
 pub use jaco_config::*;
 
 use jaco_endpoints::view::SettingsView;

@@ -1,7 +1,7 @@
 //! Starts the drivers of the cluster network from the configuration, and derives the settings of
 //! their cores: firewall, DNS, ingress, ACME and mesh.
 
-use crate::config::{AccountBinding, Config};
+use crate::config::{AccountBinding, Config, files};
 use crate::hub::{Cores, Hub};
 use crate::socket_store::SocketStore;
 use ipnet::IpNet;
@@ -267,33 +267,19 @@ fn networks(texts: &[String]) -> Vec<IpNet> {
 
 /// Loads the external account binding. An unreadable key fails only when it is used.
 fn binding(configured: &AccountBinding) -> Option<jaco_acme::AccountBinding> {
-    let AccountBinding { key_id, hmac_key_file } = configured;
-    let read = || match std::fs::read_to_string(hmac_key_file) {
-        Ok(text) => Some(SecretText::new(text.trim())),
-        Err(error) => {
-            let file = hmac_key_file.display();
-            tracing::error!(%file, %error, "cannot read the account binding key");
-            None
-        }
-    };
-    let bound = || jaco_acme::AccountBinding { key_id: key_id.clone(), key: read() };
-    (!key_id.is_empty()).then(bound)
+    let key = files::binding_key(configured)?
+        .inspect_err(|error| tracing::error!(%error, "cannot read the account binding key"));
+    Some(jaco_acme::AccountBinding { key_id: configured.key_id.clone(), key: key.ok() })
 }
 
 /// Loads a provider's secret file. An unreadable secret fails only when it is used.
 fn with_secret(
     (name, provider): (&String, &DnsProvider),
 ) -> (String, (DnsProvider, Option<SecretText>)) {
-    let read = provider.method.secret().and_then(|file| match std::fs::read_to_string(file) {
-        Ok(text) => Some(SecretText::new(text.trim())),
-        Err(error) => {
-            tracing::error!(
-                provider = %name, file, %error, "cannot read the secret of a DNS provider"
-            );
-            None
-        }
+    let secret = files::provider_secret(provider).transpose().inspect_err(|error| {
+        tracing::error!(provider = %name, %error, "cannot read the secret of a DNS provider");
     });
-    (name.clone(), (provider.clone(), read))
+    (name.clone(), (provider.clone(), secret.ok().flatten()))
 }
 
 /// Parses resolver addresses that the configuration has already validated. The default port is 53.

@@ -115,14 +115,15 @@ impl Publisher {
             Resolvers::Listed(provider.resolvers.clone())
         };
         let content = |name| {
-            secret.ok_or_else(|| DnsError::Settings(format!("the secret {name} is missing")))
+            let missing = || DnsError::Settings(format!("the secret {name} is missing"));
+            secret.map(without_comments).ok_or_else(missing)
         };
         let method = match &provider.method {
             DnsMethod::Rfc2136 { server, zone, key_name, algorithm, .. } => {
                 let missing = || DnsError::Settings(format!("the key {key_name} is missing"));
-                let secret = secret.ok_or_else(missing)?;
+                let secret = without_comments(secret.ok_or_else(missing)?);
                 let zone = zone.as_deref().map(dns_client::name).transpose()?;
-                let key = rfc2136::signer(key_name, *algorithm, secret)?;
+                let key = rfc2136::signer(key_name, *algorithm, &secret)?;
                 let server = server.clone();
                 Method::Rfc2136(Box::new(Rfc2136 { server, zone, key, clock: context.clock }))
             }
@@ -132,11 +133,11 @@ impl Publisher {
             }
             DnsMethod::Exec { command } => Method::Exec(Exec::new(command)?),
             DnsMethod::Cloudflare { token_secret } => {
-                Method::Cloudflare(Box::new(Cloudflare::new(content(token_secret)?, context)?))
+                Method::Cloudflare(Box::new(Cloudflare::new(&content(token_secret)?, context)?))
             }
             DnsMethod::Route53 { credentials_secret, zone_id } => {
                 let credentials = content(credentials_secret)?;
-                Method::Route53(Box::new(Route53::new(credentials, zone_id.clone(), context)?))
+                Method::Route53(Box::new(Route53::new(&credentials, zone_id.clone(), context)?))
             }
         };
         Ok(Publisher { method, resolvers, follow_cname: provider.follow_cname })
@@ -255,4 +256,26 @@ impl Publisher {
 /// Returns true if `data` is a TXT record whose concatenated strings equal `value`.
 fn is_text(data: &RData, value: &str) -> bool {
     matches!(data, RData::TXT(text) if text.txt_data.concat() == value.as_bytes())
+}
+
+/// Returns the lines of a secret that count. A deployment's secret arrives as its file was saved.
+fn without_comments(secret: &SecretText) -> SecretText {
+    let lines = jaco_text::lines(secret.reveal()).map(|(_, line)| line);
+    SecretText::new(Vec::from_iter(lines).join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_text::{decode, samples};
+
+    #[test]
+    fn a_secret_means_the_same_in_each_saved_form() {
+        let keys = "export AWS_ACCESS_KEY_ID=id\nexport AWS_SECRET_ACCESS_KEY='key'\n";
+        for (form, bytes) in samples::commented(keys) {
+            let saved = SecretText::new(jaco_text::marked(&decode(&bytes).unwrap()));
+            let key = sigv4::AccessKey::read(&without_comments(&saved)).unwrap();
+            assert_eq!([key.id.reveal(), key.secret.reveal()], ["id", "key"], "{form}");
+        }
+    }
 }

@@ -30,7 +30,9 @@ impl AccessKey {
     pub(super) fn read(text: &SecretText) -> Result<AccessKey, DnsError> {
         let value = |name: &str| {
             let pairs = text.reveal().lines().filter_map(|line| line.split_once('='));
-            let named = pairs.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name));
+            let named = pairs.filter(|(key, _)| {
+                key.trim_start_matches("export ").trim().eq_ignore_ascii_case(name)
+            });
             let mut values = named.map(|(_, value)| value.trim().trim_matches(['"', '\'']));
             match (values.next(), values.next()) {
                 (Some(value), None) if !value.is_empty() => Ok(SecretText::new(value)),
