@@ -4,8 +4,10 @@
 //! needs them before it has replayed its log.
 
 pub(crate) mod files;
+mod review;
 
 pub use jaco_config::*;
+pub use review::{invalid_values, unusable_files};
 
 use jaco_endpoints::view::SettingsView;
 use jaco_membership::NodeDir;

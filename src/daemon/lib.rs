@@ -31,7 +31,6 @@ pub use api_socket::find_id;
 pub use logging::start as log;
 pub use serve::{Options, run};
 
-use config::Loaded;
 use jaco_runtime::Watchdog;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -92,7 +91,7 @@ pub fn main(args: &[String]) -> ExitCode {
 
 /// Loads the configuration, runs the daemon and returns the exit code.
 pub fn start(file: Option<&Path>) -> u8 {
-    let Loaded { config, warnings, .. } = match config::load(file, &variables()) {
+    let loaded = match config::load(file, &variables()) {
         Ok(loaded) => loaded,
         Err(faults) => {
             faults.iter().for_each(|fault| eprint_line(&format!("Error: {fault}")));
@@ -101,11 +100,14 @@ pub fn start(file: Option<&Path>) -> u8 {
     };
     #[cfg(target_env = "gnu")]
     sys::release_large_blocks();
-    logging::start(&config);
-    for warning in warnings {
+    logging::start(&loaded.config);
+    for warning in &loaded.warnings {
         tracing::warn!(warning, "configuration");
     }
-    run(config, Options::own_process(file.map(Path::to_owned)))
+    for fault in config::invalid_values(&loaded) {
+        tracing::error!(fault, "configuration");
+    }
+    run(loaded.config, Options::own_process(file.map(Path::to_owned)))
 }
 
 /// Returns the environment variables, skipping those that are not UTF-8.

@@ -90,7 +90,7 @@ mod tests {
         let settings = [("acme_email", "b@example.org"), ("raft_tick", "an hour"), ("later", "1")];
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let loaded = load_with(Some(&file), &BTreeMap::new(), &settings).unwrap();
-        let Loaded { config, effective, warnings } = loaded;
+        let Loaded { config, effective, warnings, .. } = loaded;
         assert_eq!(config.acme_email, "b@example.org");
         assert_eq!((config.reschedule_grace, config.raft_tick), (60_000, 100));
         let origin = |key| effective.iter().find(|one| one.key == key).unwrap().origin.clone();

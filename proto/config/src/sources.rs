@@ -25,6 +25,20 @@ pub struct Loaded {
     pub effective: Vec<Effective>,
     /// Unknown variables and keys without effect, for the log.
     pub warnings: Vec<String>,
+    /// The name of the file. It is empty without one.
+    pub file: String,
+}
+
+impl Loaded {
+    /// Returns the place at which a key is set: `FILE:LINE`, a variable, `cluster` or `default`.
+    pub fn place_of(&self, key: &str) -> String {
+        let found = self.effective.iter().find(|setting| setting.key == key);
+        let origin = found.map_or("default", |setting| &setting.origin);
+        match origin.strip_prefix("file:") {
+            Some(line) => format!("{}:{line}", self.file),
+            None => origin.trim_start_matches("env:").to_owned(),
+        }
+    }
 }
 
 /// The effective value of one key.
@@ -44,6 +58,7 @@ struct Overrides {
     /// Text form, origin and parsed value by key.
     values: BTreeMap<&'static str, (String, String, Value)>,
     channels: Channels,
+    file: String,
     /// Line, column and message.
     faults: Vec<(u32, u32, String)>,
     warnings: Vec<String>,
@@ -97,7 +112,7 @@ fn merge(mut overrides: Overrides) -> Result<Loaded, Vec<String>> {
     let is_explicit = |value: &Effective| value.key == "ipam_pool" && value.origin != "default";
     config.has_ipam_pool = effective.iter().any(is_explicit);
     config.notify = overrides.channels;
-    Ok(Loaded { config, effective, warnings: overrides.warnings })
+    Ok(Loaded { config, effective, warnings: overrides.warnings, file: overrides.file })
 }
 
 /// Checks that either both keys are set or neither.
@@ -141,6 +156,7 @@ impl Overrides {
         let root = jaco_manifest::parse_document(text, name).map_err(|problems| {
             problems.errors.iter().map(|problem| problem.text(name)).collect::<Vec<_>>()
         })?;
+        name.clone_into(&mut self.file);
         self.read_map("", &root);
         self.faults.sort();
         if self.faults.is_empty() {

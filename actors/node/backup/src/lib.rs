@@ -25,6 +25,7 @@ pub use extract::extract;
 pub use remote::Download;
 pub use report::{Report, WaitingData};
 pub use restore::{RestoreOptions, restore};
+pub use schedule::check_schedule;
 pub use take::{Backups, Member, Parts, Source};
 pub use unpack::check;
 

@@ -221,6 +221,11 @@ fn incomplete(first_missing: &str, others: usize) -> Fault {
     Fault::new(ErrorCode::BackupIncomplete, format!("the backup lacks {first_missing}{more}"))
 }
 
+/// Checks a value of `backup.schedule` that is not empty.
+pub fn check_schedule(text: &str) -> Result<(), Fault> {
+    parse(text, WallMs(0)).map(drop)
+}
+
 /// Parses a cron expression that has a next time.
 fn parse(text: &str, now: WallMs) -> Result<Cron, Fault> {
     let cron = text.parse().ok().filter(|cron| next_after(cron, now) != WallMs(u64::MAX));

@@ -19,8 +19,8 @@ pub(crate) fn checks() -> Vec<Check> {
 /// Like [`checks`], for a given configuration or its errors.
 pub(super) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<Check> {
     let mut checks = match loaded {
-        Ok(Loaded { config, warnings, .. }) => {
-            let always = [settings(warnings), docker(&config.docker_host), disk(&config.data_dir)];
+        Ok(loaded @ Loaded { config, .. }) => {
+            let always = [settings(loaded), docker(&config.docker_host), disk(&config.data_dir)];
             always.into_iter().chain(firewall::check(config)).collect()
         }
         Err(faults) => vec![Check::fail("config", faults.join("; "), "see jaco doctor --config")],
@@ -50,8 +50,9 @@ pub(crate) fn boot() -> Option<Check> {
     output.stdout.starts_with(b"disabled").then(|| on_this_host(check))
 }
 
-fn settings(warnings: &[String]) -> Check {
-    match warnings {
+fn settings(loaded: &Loaded) -> Check {
+    let warnings = [config::invalid_values(loaded), loaded.warnings.clone()].concat();
+    match warnings.as_slice() {
         [] => Check::ok("config", "the configuration is valid"),
         warnings => Check::warn("config", warnings.join("; "), "jaco doctor --config"),
     }

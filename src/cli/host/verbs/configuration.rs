@@ -3,6 +3,8 @@
 use crate::output::{Table, notice, print, show};
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_daemon::config::{self, Effective};
+use jaco_manifest::six_fields_notice;
+use jaco_model::{ErrorCode, Fault};
 use serde::Serialize;
 use std::path::Path;
 
@@ -16,17 +18,16 @@ pub(crate) struct Settings {
 }
 
 pub(crate) fn run(globals: &Globals, path: Option<&str>) -> Outcome {
-    let loaded = match config::load(path.map(Path::new), &jaco_daemon::variables()) {
-        Ok(loaded) => loaded,
-        Err(faults) => {
-            let faults = faults.into_iter().map(|fault| {
-                jaco_model::Fault::new(jaco_model::ErrorCode::ValidationFailed, fault)
-            });
-            return Err(Failure::manifest(faults.collect()));
-        }
-    };
-    for warning in &loaded.warnings {
+    let loaded = config::load(path.map(Path::new), &jaco_daemon::variables()).map_err(refusal)?;
+    let invalid = config::invalid_values(&loaded);
+    if !invalid.is_empty() {
+        return Err(refusal(invalid));
+    }
+    for warning in loaded.warnings.iter().chain(&config::unusable_files(&loaded)) {
         notice(globals, &format!("warning: {warning}"));
+    }
+    if let Some(reading) = six_fields_notice(&loaded.config.backup.schedule) {
+        notice(globals, &format!("notice: backup.schedule: {reading}"));
     }
     if globals.output != Format::Table {
         show(globals, &Settings { ok: true, settings: loaded.effective }, String::new);
@@ -39,4 +40,9 @@ pub(crate) fn run(globals: &Globals, path: Option<&str>) -> Outcome {
         .whole("VALUE");
     print(&table.fit(globals.width()));
     Ok(())
+}
+
+fn refusal(lines: Vec<String>) -> Failure {
+    let faults = lines.into_iter().map(|line| Fault::new(ErrorCode::ValidationFailed, line));
+    Failure::manifest(faults.collect())
 }
