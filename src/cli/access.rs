@@ -10,10 +10,12 @@ pub(crate) use command::Command;
 
 use crate::contexts::{Context, Contexts, io_fault};
 use crate::server::Server;
+use crate::user_file::{self, find_token};
 use jaco_endpoints::BearerToken;
 use jaco_kit::shell_quote;
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
+use jaco_text::Form;
 use std::path::{Path, PathBuf};
 
 const DEFAULT_SOCKET: &str = "/var/run/jaco/jaco.sock";
@@ -211,7 +213,7 @@ impl Access {
 
     fn token(&self, context: Option<&Context>) -> Result<Option<BearerToken>, Fault> {
         if let Some(path) = &self.flags.token_file {
-            return parse_token(&read(path)?, path).map(Some);
+            return parse_token(&read(path, Form::Document)?, path).map(Some);
         }
         let sources = [
             (self.flags.token.as_ref(), "--token"),
@@ -239,7 +241,8 @@ impl Access {
 
 /// Parses a token. The error names `origin` and leaves out the text.
 pub(crate) fn parse_token(text: &str, origin: &str) -> Result<BearerToken, Fault> {
-    text.parse().map_err(|fault: Fault| fault.with("source", origin))
+    let token = find_token(text).and_then(|token| token.parse());
+    token.map_err(|fault| fault.with("source", origin))
 }
 
 /// Returns true if `text` starts like a token.
@@ -247,8 +250,8 @@ pub(crate) fn resembles_token(text: &str) -> bool {
     text.trim_start().starts_with("JACOT-")
 }
 
-fn read(path: &str) -> Result<String, Fault> {
-    std::fs::read_to_string(path).map_err(|error| io_fault("read", Path::new(path), &error))
+fn read(path: &str, form: Form) -> Result<String, Fault> {
+    user_file::read(path, form).map_err(|error| io_fault("read", Path::new(path), &error))
 }
 
 fn usage(message: impl Into<String>, hint: &str) -> Fault {

@@ -57,6 +57,7 @@ mod unified_diff;
 mod upload;
 mod upload_cache;
 mod upload_checks;
+mod user_file;
 mod verbs;
 
 pub use host::jacod;

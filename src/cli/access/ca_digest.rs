@@ -18,7 +18,7 @@ impl CaDigest {
     }
 
     pub(crate) fn of_file(path: &str) -> Result<CaDigest, Fault> {
-        CaDigest::of_pem(&super::read(path)?, path)
+        CaDigest::of_pem(&super::read(path, jaco_text::Form::Lines)?, path)
     }
 }
 

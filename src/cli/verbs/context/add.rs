@@ -123,7 +123,7 @@ fn read_token(access: &Access, verb: &Add) -> Result<BearerToken, Failure> {
     let text = if io::stdin().is_terminal() {
         read_hidden("Token:")
     } else if verb.token_stdin {
-        io::read_to_string(io::stdin())
+        jaco_text::read(io::stdin(), jaco_text::Form::Document)
     } else {
         return Err(Failure::usage("TLS needs a token: use --token-stdin or JACO_TOKEN"));
     };

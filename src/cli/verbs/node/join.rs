@@ -2,9 +2,11 @@
 
 use super::list::members;
 use crate::client::Client;
+use crate::contexts::io_fault;
 use crate::host::warn_about_firewall;
 use crate::output::{eprint_line, notice, show};
 use crate::progress::parse_timeout;
+use crate::user_file::{self, find_token};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
@@ -14,8 +16,10 @@ use jaco_endpoints::{GetCluster, JoinCluster, RejoinCluster};
 use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_pki::JoinToken;
+use jaco_text::Form;
 use serde::Serialize;
 use std::io::{BufRead, IsTerminal};
+use std::path::Path;
 use std::time::Duration;
 
 /// create a single-use token for joining a new node
@@ -181,7 +185,7 @@ fn token(verb: &Join) -> Result<String, Failure> {
     }
     let given = verb.token.clone().or_else(|| std::env::var("JACO_JOIN_TOKEN").ok());
     if let Some(token) = given.filter(|token| !token.trim().is_empty()) {
-        return Ok(token);
+        return Ok(find_token(&token)?);
     }
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage("join needs a token: --token-file, JACO_JOIN_TOKEN or --token"));
@@ -204,12 +208,9 @@ fn read_wrapped(input: impl BufRead) -> std::io::Result<String> {
 }
 
 fn from_file(path: &str) -> Result<String, Failure> {
-    let text = match path {
-        "-" => std::io::read_to_string(std::io::stdin()),
-        path => std::fs::read_to_string(path),
-    };
-    let fault = |error| Fault::new(ErrorCode::PermissionDenied, format!("{path}: {error}"));
-    text.map_err(|error| fault(error).with("path", path).into())
+    let text = user_file::read(path, Form::Document)
+        .map_err(|error| io_fault("read", Path::new(path), &error).with("path", path))?;
+    Ok(find_token(&text).map_err(|fault| fault.with("source", path))?)
 }
 
 #[cfg(test)]
