@@ -1,12 +1,14 @@
 //! `jaco registry`: the cluster's credentials for private registries.
 
 use crate::client::Client;
-use crate::output::{Table, show};
+use crate::output::{Table, notice, show};
 use crate::prompt::read_hidden;
+use crate::user_file::Passwords;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view;
 use jaco_endpoints::{ListCredentials, LoginQuery, RemoveCredential, StoreCredential};
+use jaco_model::Fault;
 use jaco_model::entity::CredentialKey;
 use jaco_model::spec::SecretText;
 use std::io::{self, IsTerminal};
@@ -71,8 +73,17 @@ struct List {}
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Registry) -> Outcome {
     match verb.verb {
         Verb::Login(Login { registry, username, password_stdin, no_verify }) => {
-            let body = view::Login { registry, username, secret: password(password_stdin)? };
-            let created = client.call(StoreCredential { query: LoginQuery { no_verify }, body })?;
+            let store = |secret| {
+                let body =
+                    view::Login { registry: registry.clone(), username: username.clone(), secret };
+                client.call(StoreCredential { query: LoginQuery { no_verify }, body })
+            };
+            let passwords = passwords(password_stdin)?;
+            let created = if no_verify {
+                store(with_spaces(globals, passwords))?
+            } else {
+                passwords.try_each(is_wrong_login, store)?
+            };
             show(globals, &created, || {
                 format!("Stored credential for {} (user {})\n", created.registry, created.username)
             });
@@ -98,15 +109,27 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Registry) -> Outcome
     Ok(())
 }
 
-fn password(from_stdin: bool) -> Result<SecretText, Failure> {
-    let text = if from_stdin {
-        io::read_to_string(io::stdin())
+fn passwords(from_stdin: bool) -> Result<Passwords, Failure> {
+    let passwords = if from_stdin {
+        Passwords::read("-")
     } else if io::stdin().is_terminal() {
-        read_hidden("Password:")
+        read_hidden("Password:").map(|typed| Passwords::only(SecretText::new(typed)))
     } else {
         return Err(Failure::usage("registry login needs --password-stdin without a terminal"));
     };
-    let text =
-        text.map_err(|error| Failure::usage(format!("cannot read the password: {error}")))?;
-    Ok(SecretText::new(text.trim_end_matches(['\r', '\n'])))
+    passwords.map_err(|error| Failure::usage(format!("cannot read the password: {error}")))
+}
+
+fn is_wrong_login(fault: &Fault) -> bool {
+    fault.detail("reason") == Some("auth")
+}
+
+/// Keeps the spaces around a password that cannot be tried, as Docker does.
+fn with_spaces(globals: &Globals, Passwords { meant, others }: Passwords) -> SecretText {
+    let Some(spaced) = others.into_iter().find(|form| form.reveal().trim() == meant.reveal())
+    else {
+        return meant;
+    };
+    notice(globals, "notice: the password is stored with the white space around it");
+    spaced
 }

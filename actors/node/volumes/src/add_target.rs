@@ -131,13 +131,15 @@ impl Volumes {
         let kept = match old {
             Some(old) if request.password.is_none() => Some(self.secrets(old).await?),
             // The request may be the repair of secrets that are lost.
-            Some(old) if request.login == Login::None => self.secrets(old).await.ok(),
-            _ => None,
+            Some(old) => self.secrets(old).await.ok(),
+            None => None,
         };
         let mut password = request.password.clone();
         let mut login = request.login.clone();
         if let Some(kept) = kept {
-            password.get_or_insert(kept.password);
+            if password.as_ref().is_none_or(|given| lacks_only_the_mark(given, &kept.password)) {
+                password = Some(kept.password);
+            }
             if login == Login::None && old.is_some_and(|old| is_on_same_server(old, request)) {
                 login = kept.login;
             }
@@ -166,6 +168,12 @@ impl Volumes {
             Fault { message, ..fault }.with("host", host)
         })
     }
+}
+
+/// Returns true if `kept` is `given` after a byte order mark. The repositories open only with
+/// `kept`, so it must also go into an owner object that is written anew.
+fn lacks_only_the_mark(given: &SecretText, kept: &SecretText) -> bool {
+    jaco_text::marked(given.reveal()) == kept.reveal()
 }
 
 /// Checks the password of an existing target, and writes nothing.

@@ -2,17 +2,18 @@
 //! which every user of the machine can see.
 
 use crate::Failure;
+use crate::user_file::{self, Passwords};
 use crate::verbs::file_fault;
 use jaco_endpoints::view::TargetLogin;
 use jaco_model::spec::SecretText;
-use std::fs::File;
-use std::io::Read;
+use jaco_text::Form;
+use std::io;
 
 const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 
 /// A larger file was named by mistake.
-const FILE_MAX_BYTES: u64 = 64 << 10;
+const FILE_MAX_BYTES: usize = 64 << 10;
 
 /// The flags that say how to log in to a target's server.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,8 +44,10 @@ impl LoginFlags<'_> {
     ) -> Result<TargetLogin, Failure> {
         let scheme = url.split_once("://").map(|(scheme, _)| scheme);
         match (scheme, self.identity, self.ssh_password_file) {
-            (Some("sftp"), Some(path), None) => Ok(TargetLogin::SshKey(read_file(path)?)),
-            (Some("sftp"), None, Some(path)) => Ok(TargetLogin::SshPassword(read_password(path)?)),
+            (Some("sftp"), Some(path), None) => Ok(TargetLogin::SshKey(read_key(path)?)),
+            (Some("sftp"), None, Some(path)) => {
+                Ok(TargetLogin::SshPassword(read_passwords(path)?.meant))
+            }
             (Some("sftp"), ..) => Err(Failure::usage(
                 "an sftp:// target needs either --identity FILE or --ssh-password-file FILE",
             )),
@@ -79,28 +82,32 @@ fn expiring_keys() -> Failure {
     )
 }
 
-/// Reads a password from a file, or for `-` from standard input. As restic does, it omits the white
-/// space around it.
-pub(crate) fn read_password(path: &str) -> Result<SecretText, Failure> {
-    Ok(SecretText::new(read_file(path)?.reveal().trim()))
+/// Reads a password from a file, or for `-` from standard input.
+pub(super) fn read_passwords(path: &str) -> Result<Passwords, Failure> {
+    let passwords = Passwords::read(path).map_err(|error| unreadable(path, &error))?;
+    check_size(path, passwords.meant.reveal())?;
+    Ok(passwords)
 }
 
-fn read_file(path: &str) -> Result<SecretText, Failure> {
-    let mut text = String::new();
-    let mut read =
-        |source: &mut dyn Read| source.take(FILE_MAX_BYTES + 1).read_to_string(&mut text);
-    let size = match path {
-        "-" => read(&mut std::io::stdin()),
-        _ => File::open(path).and_then(|mut file| read(&mut file)),
-    };
-    let size = size.map_err(|error| file_fault(path, &error))?;
-    if size as u64 > FILE_MAX_BYTES {
-        return Err(Failure::usage(format!("{path} is too large for a password or key")));
+fn read_key(path: &str) -> Result<SecretText, Failure> {
+    let key = user_file::read(path, Form::Lines).map_err(|error| unreadable(path, &error))?;
+    check_size(path, &key)?;
+    Ok(SecretText::new(key))
+}
+
+fn check_size(path: &str, text: &str) -> Result<(), Failure> {
+    match text.len() {
+        0 => Err(Failure::usage(format!("{path} is empty"))),
+        1..=FILE_MAX_BYTES => Ok(()),
+        _ => Err(Failure::usage(format!("{path} is too large for a password or key"))),
     }
-    if text.trim().is_empty() {
-        return Err(Failure::usage(format!("{path} is empty")));
+}
+
+fn unreadable(path: &str, error: &io::Error) -> Failure {
+    match error.kind() {
+        io::ErrorKind::InvalidData => Failure::usage(format!("{path}: {error}")),
+        _ => file_fault(path, error).into(),
     }
-    Ok(SecretText::new(text))
 }
 
 #[cfg(test)]
@@ -143,5 +150,22 @@ mod tests {
         assert!(refusal(read(sftp, path, path)).contains("either"));
         assert_eq!(read("dir://node-1/backups", None, None).unwrap(), TargetLogin::None);
         assert!(refusal(read("dir://node-1/backups", path, None)).contains("for sftp://"));
+    }
+
+    #[test]
+    fn a_key_and_a_password_are_the_same_in_each_saved_form() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+        let key = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3Bl\n-----END OPENSSH PRIVATE KEY-----\n";
+        for (form, bytes) in jaco_text::samples::commented(key) {
+            std::fs::write(path, bytes).unwrap();
+            assert_eq!(read_key(path).unwrap().reveal(), key, "{form}");
+        }
+        for (form, bytes) in jaco_text::samples::spaced("#two wörds\n") {
+            std::fs::write(path, bytes).unwrap();
+            assert_eq!(read_passwords(path).unwrap().meant.reveal(), "#two wörds", "{form}");
+        }
+        std::fs::write(path, b"w\xf6rd").unwrap();
+        assert!(refusal(read_passwords(path)).starts_with(&format!("{path}: line 1: not UTF-8")));
     }
 }

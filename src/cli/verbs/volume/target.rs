@@ -1,14 +1,21 @@
 //! `jaco volume target`: the places that store backups.
 
-use super::login::{LoginFlags, read_password};
+use super::login::{LoginFlags, read_passwords};
 use crate::client::Client;
 use crate::output::{Table, show};
 use crate::prompt::confirm_removal;
+use crate::user_file::Passwords;
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{AddTargetRequest, AddedTargetView, TargetLogin, TargetView};
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
+use jaco_model::ErrorCode;
+use jaco_model::spec::SecretText;
+
+/// The beginning of the output of `add`, and of its line with the password.
+const ADDED: &str = "Added target ";
+const PASSWORD: &str = "Password: ";
 
 /// add, list and remove the places that hold backups
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -85,20 +92,51 @@ fn add(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
     if verb.prune && verb.no_prune {
         return Err(Failure::usage("--prune and --no-prune exclude each other"));
     }
-    let body = AddTargetRequest {
+    let passwords = verb.password_file.as_deref().map(target_passwords).transpose()?;
+    let request = AddTargetRequest {
         name: verb.name.clone(),
         url: verb.url.clone(),
-        password: verb.password_file.as_deref().map(read_password).transpose()?,
+        password: None,
         login: login(client, verb)?,
         host_key: verb.host_key.clone(),
         prune: !verb.no_prune,
         resume_pruning: verb.prune,
         take_over: verb.take_over,
     };
-    let added = client.call(AddBackupTarget { body })?;
+    let attempt = |password| {
+        client.call(AddBackupTarget { body: AddTargetRequest { password, ..request.clone() } })
+    };
+    let added = match passwords {
+        Some(passwords) => passwords.try_each(
+            |fault| fault.code == ErrorCode::WrongPassword,
+            |password| attempt(Some(password)),
+        )?,
+        None => attempt(None)?,
+    };
     added.warnings.iter().for_each(|warning| print_warning(globals, warning));
     show(globals, &added, || describe(&added));
     Ok(())
+}
+
+/// Reads the file with the password, which may be the saved output of `add`.
+fn target_passwords(path: &str) -> Result<Passwords, Failure> {
+    let mut passwords = read_passwords(path)?;
+    if let Some(printed) = printed_password(passwords.meant.reveal()).map(SecretText::new) {
+        let whole_file = std::mem::replace(&mut passwords.meant, printed);
+        passwords.others.insert(0, whole_file);
+    }
+    // The password of a target may begin with a byte order mark, which its user cannot type.
+    let marked = SecretText::new(jaco_text::marked(passwords.meant.reveal()));
+    if !passwords.others.contains(&marked) {
+        passwords.others.push(marked);
+    }
+    Ok(passwords)
+}
+
+fn printed_password(text: &str) -> Option<&str> {
+    let mut lines = jaco_text::lines(text).map(|(_, line)| line);
+    lines.find(|line| line.starts_with(ADDED))?;
+    lines.find_map(|line| line.strip_prefix(PASSWORD))
 }
 
 /// Returns the login to send. A target that the cluster has at this URL needs none.
@@ -118,12 +156,12 @@ fn login(client: &Client, verb: &Add) -> Result<TargetLogin, Failure> {
 }
 
 fn describe(AddedTargetView { name, url, host_key, password, .. }: &AddedTargetView) -> String {
-    let mut text = format!("Added target {name} at {url}\n");
+    let mut text = format!("{ADDED}{name} at {url}\n");
     if let Some(key) = host_key {
         text += &format!("Host key: {key}\n");
     }
     if let Some(password) = password {
-        text += &format!("Password: {}\n", password.reveal());
+        text += &format!("{PASSWORD}{}\n", password.reveal());
         text += "Store the password away from this cluster now. It is not shown again, and if the \
                  cluster is lost, no backup opens without it.\n";
     }
@@ -175,5 +213,20 @@ mod tests {
         assert_eq!(describe(&added), "Added target offsite at s3://bucket\n");
         added.password = Some(SecretText::new("sesame"));
         assert!(describe(&added).contains("\nPassword: sesame\nStore the password away from"));
+    }
+
+    #[test]
+    fn a_password_is_tried_in_each_form_that_may_have_made_the_target() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let tried = |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            let Passwords { meant, others } =
+                target_passwords(file.path().to_str().unwrap()).unwrap();
+            Vec::from_iter([meant].iter().chain(&others).map(|form| form.reveal().to_owned()))
+        };
+        assert_eq!(tried("\u{feff}sesame\r\n"), ["sesame", "\u{feff}sesame"]);
+        assert_eq!(tried("sesame\n"), ["sesame", "\u{feff}sesame"]);
+        let output = "Added target a at s3://b\nPassword: 1f\nStore the password.";
+        assert_eq!(tried(output)[..2], ["1f", output]);
     }
 }

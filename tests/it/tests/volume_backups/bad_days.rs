@@ -39,6 +39,33 @@ fn a_service_and_its_backups_survive_bad_days() -> Result<()> {
     })
 }
 
+/// Makes a target whose password begins with a byte order mark, and opens it with each file that
+/// its user may have.
+fn open_with_a_marked_password(node: &Node, store: &Node, file: &str) -> Result<()> {
+    let directory = store.host().data_dir().join("marked");
+    fs::create_dir(&directory)?;
+    let url = format!("dir://{}{}", store.name(), directory.display());
+    let request =
+        json!({ "name": "marked", "url": url, "password": "\u{feff}sesame", "prune": true });
+    node.api().post("/v1/backup-targets", &request)?;
+    let add = |text: &str| {
+        fs::write(file, text)?;
+        node.ok(&["volume", "target", "add", "marked", &url, "--password-file", file])
+    };
+    let remove = || node.ok(&["volume", "target", "rm", "marked", "--yes"]);
+    // An owner object that is written anew must have the password of the repositories.
+    fs::remove_file(directory.join("jaco-owner.json"))?;
+    add("\u{feff}sesame\r\n")?;
+    remove()?;
+    node.api().post("/v1/backup-targets", &request)?;
+    remove()?;
+    for text in ["\u{feff}sesame\r\n", "sesame\n"] {
+        add(text)?;
+        remove()?;
+    }
+    Ok(())
+}
+
 impl Shop {
     fn new(c: &Cluster) -> Result<Shop> {
         let (node, store) = (c.node(0), c.node(1));
@@ -60,6 +87,7 @@ impl Shop {
         let again = ["volume", "target", "add", "again", &url, "--password-file", &password];
         let error = node.fails(1, &again)?;
         ensure!(error["code"] == "wrong_password", "{error:#}");
+        open_with_a_marked_password(node, store, &password)?;
         Ok(shop)
     }
 
