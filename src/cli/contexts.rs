@@ -1,10 +1,13 @@
 //! `contexts.yaml`: the user's named clusters, with their servers and credentials.
 
+mod syntax;
+
 use crate::server::is_name;
 use crate::{Failure, output};
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
-use serde::{Deserialize, Serialize};
+use jaco_text::Form;
+use serde::Serialize;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -16,8 +19,7 @@ pub(crate) const DEFAULT: &str = "default";
 const FILE_NAME: &str = "contexts.yaml";
 
 /// The content of the file.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Contexts {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<String>,
@@ -25,7 +27,7 @@ pub(crate) struct Contexts {
 }
 
 /// One cluster.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Context {
     pub(crate) name: String,
     /// Tried in this order.
@@ -110,24 +112,12 @@ fn read(path: &Path) -> Result<Contexts, Fault> {
         let hint = format!("chmod 600 {shown}");
         return Err(Fault::new(ErrorCode::PermissionDenied, message).with("hint", hint));
     }
-    let text = fs::read_to_string(path).map_err(|error| io_fault("read", path, &error))?;
-    parse(&text).map_err(|reason| {
+    let text = File::open(path).and_then(|file| jaco_text::read(file, Form::Document));
+    let text = text.map_err(|error| io_fault("read", path, &error))?;
+    syntax::parse(&text).map_err(|reason| {
         Fault::new(ErrorCode::ParseFailed, format!("{shown}: {reason}"))
             .with("hint", "correct or remove the file; --server and --socket work without it")
     })
-}
-
-/// The error leaves out the parsers' messages, because they may quote a token.
-fn parse(text: &str) -> Result<Contexts, String> {
-    if text.trim().is_empty() {
-        return Ok(Contexts::default());
-    }
-    let document = jaco_manifest::parse_document(text, FILE_NAME).map_err(|problems| {
-        let line = problems.errors.first().map_or(1, |problem| problem.at.line);
-        format!("invalid YAML in line {line}")
-    })?;
-    serde_json::from_value(jaco_manifest::to_json(&document))
-        .map_err(|_| "expected {current: NAME, contexts: [{name: NAME, servers: […]}]}".to_owned())
 }
 
 fn update<T>(
@@ -201,7 +191,19 @@ mod tests {
     #[test]
     fn a_parse_error_does_not_quote_the_file() {
         for text in ["contexts: hunter2", "contexts: [{token: *hunter2", "hunter2"] {
-            assert!(!parse(text).unwrap_err().contains("hunter2"), "{text}");
+            assert!(!syntax::parse(text).unwrap_err().contains("hunter2"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_file_means_the_same_in_each_saved_form() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "current: 2026\ncontexts:\n- name: 2026\n  servers: [a, b]\n";
+        for (form, bytes) in jaco_text::samples::commented(text) {
+            fs::write(&file, bytes).unwrap();
+            let all = read(file.path()).unwrap();
+            assert_eq!(all.current.as_deref(), Some("2026"), "{form}");
+            assert_eq!(all.get("2026").unwrap().servers, ["a", "b"], "{form}");
         }
     }
 }
