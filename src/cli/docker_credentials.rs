@@ -95,13 +95,14 @@ fn read_config() -> Option<Config> {
 
 fn parse(origin: &str, json: &[u8]) -> Option<Config> {
     // The parser's message may quote a password.
-    let warn = |error: &serde_json::Error| {
+    let warn = |line: &usize| {
         eprint_line(&format!(
-            "Warning: {origin}:{} is malformed; its credentials are not used",
-            error.line()
+            "Warning: {origin}:{line} is malformed; its credentials are not used"
         ));
     };
-    serde_json::from_slice(json).inspect_err(warn).ok()
+    let text = jaco_text::decode(json).map_err(|error| error.line);
+    let config = text.and_then(|text| serde_json::from_str(&text).map_err(|error| error.line()));
+    config.inspect_err(warn).ok()
 }
 
 fn entry_for<'a, T>(entries: &'a BTreeMap<String, T>, registry: &str) -> Option<&'a T> {
@@ -135,5 +136,17 @@ impl Entry {
         }
         let pair = String::from_utf8(BASE64_STANDARD.decode(self.auth).ok()?).ok()?;
         pair.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_config_is_the_same_in_each_saved_form() {
+        for (form, bytes) in jaco_text::samples::spaced("{\n\"credsStore\": \"pass\"\n}\n") {
+            assert_eq!(parse("config.json", &bytes).unwrap().creds_store, "pass", "{form}");
+        }
     }
 }

@@ -168,7 +168,7 @@ fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Con
         return Ok((outcome, contents));
     }
     let mut problems = Problems { files: loaded.problems.files.clone(), ..Problems::default() };
-    let mut read = |word: &str, name: &String, source| match read_content(loaded, source) {
+    let mut read = |word: &str, name: &String, content: Result<String, String>| match content {
         Ok(text) => Some((name.clone(), text)),
         Err(why) => {
             let message = format!("{word} \"{name}\": {why}");
@@ -179,11 +179,11 @@ fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Con
         }
     };
     for (name, source) in &outcome.needed_secrets {
-        let text = read("secret", name, source);
+        let text = read("secret", name, read_object(loaded, source).and_then(route_secret));
         contents.secrets.extend(text.map(|(name, text)| (name, SecretText::new(text))));
     }
     for (name, source) in &outcome.needed_configs {
-        contents.configs.extend(read("config", name, source));
+        contents.configs.extend(read("config", name, read_object(loaded, source).and_then(page)));
     }
     problems.finish();
     if !problems.errors.is_empty() {
@@ -192,9 +192,18 @@ fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Con
     Ok((compile(loaded, rules, &contents), contents))
 }
 
-fn read_content(loaded: &Loaded, source: &ObjectSource) -> Result<String, String> {
-    String::from_utf8(read_object(loaded, source)?)
-        .map_err(|_| "the value is not valid UTF-8".to_owned())
+/// Returns the text of a certificate, a password list or credentials. A container that mounts the
+/// same secret gets its bytes.
+fn route_secret(bytes: Vec<u8>) -> Result<String, String> {
+    String::from_utf8(bytes).or_else(|not_utf8| {
+        jaco_text::parse(not_utf8.as_bytes(), jaco_text::Form::Document)
+            .map_err(|error| error.to_string())
+    })
+}
+
+/// A page is served exact to the byte.
+fn page(bytes: Vec<u8>) -> Result<String, String> {
+    String::from_utf8(bytes).map_err(|_| "not UTF-8 text; save the page as UTF-8".to_owned())
 }
 
 /// Reads the value of a secret or config. The error is a message for the user.
@@ -420,5 +429,17 @@ pub(crate) fn warn_from_server(globals: &Globals, local: &Problems, warnings: &[
     };
     for warning in warnings.iter().filter(|warning| !is_printed(warning)) {
         print_warning_line(globals, warning, &format!("warning: {}", warning.message));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_secret_that_is_not_utf8_is_decoded_for_a_route() {
+        assert_eq!(route_secret(b"\xff\xfea\0\r\0\n\0".to_vec()).unwrap(), "a\r\n");
+        assert_eq!(route_secret("\u{feff}a \r\n".into()).unwrap(), "\u{feff}a \r\n");
+        assert!(route_secret(b"\n\x30\x82".to_vec()).unwrap_err().starts_with("line 2: not UTF-8"));
     }
 }

@@ -1,6 +1,7 @@
 //! The signed list of a release's files.
 
 use crate::Error;
+use jaco_text::Form;
 use minisign_verify::{PublicKey, Signature};
 use sha2::{Digest, Sha256};
 
@@ -34,23 +35,28 @@ pub fn verify(
     signature: &[u8],
     keys: &[Key],
 ) -> Result<(), Error> {
-    let signature = Signature::decode(&String::from_utf8_lossy(signature));
-    let signature = signature.map_err(|_| Error::NoSignature)?;
-    // The legacy form, which signs the file without hashing it first, is as strong.
-    let results: Vec<_> = keys.iter().map(|key| key.0.verify(sums, &signature, true)).collect();
-    if !results.iter().any(Result::is_ok) {
-        let is_other_key =
-            |result: &_| matches!(result, Err(minisign_verify::Error::UnexpectedKeyId));
-        let is_unknown = results.iter().all(is_other_key);
-        return Err(if is_unknown { Error::UnknownKey } else { Error::Altered });
-    }
-    let sums = String::from_utf8_lossy(sums);
-    let mut lines = sums.lines().filter_map(|line| line.split_once(' '));
+    let signature = jaco_text::parse(signature, Form::Lines).map_err(|_| Error::NoSignature)?;
+    let signature = Signature::decode(&signature).map_err(|_| Error::NoSignature)?;
+    // A list that was saved again is trusted only if its lines are the signed ones.
+    let list = jaco_text::parse(sums, Form::Lines).unwrap_or_default();
+    check_signature(sums, &signature, keys)
+        .or_else(|_| check_signature(list.as_bytes(), &signature, keys))?;
+    let mut lines = list.lines().filter_map(|line| line.split_once(' '));
     match lines.find(|(_, name)| name.strip_prefix([' ', '*']) == Some(file)) {
-        Some((listed, _)) if listed == digest => Ok(()),
+        Some((listed, _)) if listed.eq_ignore_ascii_case(digest) => Ok(()),
         Some(_) => Err(Error::Digest(digest.to_owned())),
         None => Err(Error::Unlisted),
     }
+}
+
+fn check_signature(signed: &[u8], signature: &Signature, keys: &[Key]) -> Result<(), Error> {
+    // The legacy form, which signs the file without hashing it first, is as strong.
+    let results: Vec<_> = keys.iter().map(|key| key.0.verify(signed, signature, true)).collect();
+    if results.iter().any(Result::is_ok) {
+        return Ok(());
+    }
+    let is_other_key = |result: &_| matches!(result, Err(minisign_verify::Error::UnexpectedKeyId));
+    Err(if results.iter().all(is_other_key) { Error::UnknownKey } else { Error::Altered })
 }
 
 #[cfg(test)]
@@ -97,6 +103,15 @@ trusted comment: release
         for end in 0..SIGNED.trim_end().len() {
             let part = &SIGNED.as_bytes()[..end];
             assert!(verify("one.tar.gz", "aa", LIST.as_bytes(), part, &keys).is_err(), "{end}");
+        }
+    }
+
+    #[test]
+    fn the_list_and_its_signature_pass_in_each_saved_form() {
+        let keys = [Key::parse(KEY).unwrap()];
+        let lists = jaco_text::samples::commented(LIST);
+        for ((form, list), (_, signed)) in lists.iter().zip(jaco_text::samples::commented(SIGNED)) {
+            assert_eq!(verify("two.tar.gz", "bb", list, &signed, &keys), Ok(()), "{form}");
         }
     }
 }

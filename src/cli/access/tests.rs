@@ -119,3 +119,19 @@ fn another_command_gets_the_flag_that_selects_the_same_cluster() {
         assert_eq!(access.flags_for(&target), expected);
     }
 }
+
+#[test]
+fn the_files_of_the_token_and_the_ca_are_the_same_in_each_saved_form() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    for (form, bytes) in jaco_text::samples::commented(&format!("{}\n", "5".repeat(64))) {
+        std::fs::write(path, bytes).unwrap();
+        let line = format!("--token-file={path} status");
+        assert!(chosen(&line, contexts).ends_with(" #5"), "{form}");
+    }
+    let pem = include_str!("../../../tests/releases/c8c58d2f/node-1/node/ca.crt");
+    for (form, bytes) in jaco_text::samples::commented(pem) {
+        std::fs::write(path, bytes).unwrap();
+        assert_eq!(CaDigest::of_file(path), CaDigest::of_pem(pem, ""), "{form}");
+    }
+}

@@ -3,6 +3,7 @@
 use crate::Globals;
 use crate::output::notice;
 use jaco_release::Key;
+use jaco_text::Form;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -31,6 +32,7 @@ fn read(file: &Path) -> Result<Key, String> {
     if let Some(path) = file.ancestors().find(|path| !is_only_roots(path)) {
         return Err(format!("only root may own and write {}", path.display()));
     }
-    let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
+    let text = fs::File::open(file).and_then(|file| jaco_text::read(file, Form::Lines));
+    let text = text.map_err(|error| error.to_string())?;
     Key::parse(&text).ok_or_else(|| "it is not a public key of minisign".to_owned())
 }

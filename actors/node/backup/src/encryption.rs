@@ -42,7 +42,7 @@ pub struct Identities(pub(crate) Vec<Identity>);
 impl Identities {
     /// Parses the text of a key file as `age-keygen` writes it. Returns `None` if it has no key.
     pub fn parse(text: &str) -> Option<Identities> {
-        let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
+        let lines = jaco_text::lines(text).map(|(_, line)| line);
         let keys: Vec<Identity> = lines.filter_map(|line| line.parse().ok()).collect();
         (!keys.is_empty()).then_some(Identities(keys))
     }

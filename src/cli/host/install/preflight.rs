@@ -64,7 +64,8 @@ pub(crate) fn data_dir(target: &Target) -> PathBuf {
 /// Reads `data_dir` without validating the rest of the file, because the configuration of a newer
 /// version may have keys that this version rejects.
 fn configured_data_dir(target: &Target) -> Option<String> {
-    let text = std::fs::read_to_string(target.at(CONFIG_FILE)).ok()?;
+    let file = std::fs::File::open(target.at(CONFIG_FILE)).ok()?;
+    let text = jaco_text::read(file, jaco_text::Form::Document).ok()?;
     let root = jaco_manifest::parse_document(&text, CONFIG_FILE).ok()?;
     root.get("data_dir")?.text().map(str::to_owned)
 }

@@ -7,8 +7,9 @@ use jaco_daemon::config::{self, Loaded};
 /// file, the settings apply to the default one.
 pub(crate) fn configure(target: &Target, settings: &[String]) -> Result<(String, Loaded), Error> {
     let existing = files::read(&target.at(CONFIG_FILE))?;
+    let decoded = jaco_text::decode(existing.as_deref().unwrap_or(dist::CONFIG.as_bytes()));
     let mut text =
-        existing.map_or(dist::CONFIG.to_owned(), |bytes| String::from_utf8_lossy(&bytes).into());
+        decoded.map_err(|error| Error::Config(format!("{CONFIG_FILE}: {error}")))?.into_owned();
     for setting in settings {
         let is_key = |key: &str| {
             key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte))
@@ -53,5 +54,19 @@ mod tests {
         let appended = with_key(rest, "wireguard.mtu", "1300");
         assert_eq!(with_key(&appended, "wireguard.mtu", "1300"), appended);
         assert_eq!(config::load_text(&appended, "").unwrap().config.wireguard.mtu, 1300);
+    }
+
+    #[test]
+    fn an_existing_file_is_kept_in_each_saved_form() {
+        let root = tempfile::tempdir().unwrap();
+        let target = Target { root: root.path().into(), prefix: "/usr".into(), systemd: false };
+        let file = target.at(CONFIG_FILE);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        for (form, bytes) in jaco_text::samples::encodings("wg_port: 7\r\ndata_dir: /data\r\n") {
+            std::fs::write(&file, bytes).unwrap();
+            let (text, _) = configure(&target, &["wg_port=8".to_owned()]).unwrap();
+            assert_eq!(text, "wg_port: 8\ndata_dir: /data\n", "{form}");
+            assert_eq!(super::super::preflight::data_dir(&target), target.at("/data"), "{form}");
+        }
     }
 }

@@ -15,9 +15,6 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::PathBuf;
 
-/// The largest key file, in bytes.
-const KEY_FILE_MAX: u64 = 1 << 20;
-
 /// make this host the only node of a cluster from a backup
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "restore")]
@@ -186,10 +183,11 @@ fn options(verb: &Restore) -> RestoreOptions {
 }
 
 fn read_identities(path: &str) -> Result<Identities, Fault> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(KEY_FILE_MAX).read_to_end(&mut bytes));
-    read.map_err(|error| file_fault(path, &error))?;
-    Identities::parse(&String::from_utf8_lossy(&bytes)).ok_or_else(|| {
+    let bytes = File::open(path).and_then(jaco_text::read_bytes);
+    let bytes = bytes.map_err(|error| file_fault(path, &error))?;
+    // A key is ASCII, so the notes around it may be in any encoding.
+    let text = jaco_text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
+    Identities::parse(&text).ok_or_else(|| {
         let message = format!(
             "{path} has no private age key, which is a line that begins with AGE-SECRET-KEY-1"
         );
@@ -237,4 +235,21 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
         format!("Start the daemon: systemctl start jaco\n{resume}"),
     ]
     .concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_is_found_in_each_saved_form() {
+        let text = include_str!("../../../../tests/releases/c8c58d2f/kept/recovery.key");
+        let expected = format!("{:?}", Identities::parse(text).unwrap());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (form, bytes) in jaco_text::samples::commented(text) {
+            fs::write(&file, bytes).unwrap();
+            let identities = read_identities(file.path().to_str().unwrap()).unwrap();
+            assert_eq!(format!("{identities:?}"), expected, "{form}");
+        }
+    }
 }
