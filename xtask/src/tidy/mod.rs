@@ -6,6 +6,7 @@ mod links;
 mod logs;
 mod manifests;
 mod plain;
+mod readers;
 mod sources;
 mod spawns;
 
@@ -59,6 +60,9 @@ fn check_rust(path: &str, text: &str) -> Vec<String> {
     let mut found: Vec<_> = checks.into_iter().flat_map(|check| check(text)).collect();
     if plain::applies_to(path) {
         found.extend(plain::violations(text));
+    }
+    if readers::applies_to(path) {
+        found.extend(readers::violations(text));
     }
     if spawns::applies_to(path) {
         found.extend(spawns::violations(text));
