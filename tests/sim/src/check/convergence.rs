@@ -161,11 +161,10 @@ fn check_deployments(state: &State) -> Result<(), String> {
         let is_explained = match status {
             DeploymentStatus::Active | DeploymentStatus::Stopped => true,
             _ if [HOPELESS, RELEASE].contains(&deployment.name.as_str()) => !details.is_empty(),
-            DeploymentStatus::Paused => !details.is_empty(),
+            DeploymentStatus::Paused | DeploymentStatus::Stopping => !details.is_empty(),
             DeploymentStatus::Pending
             | DeploymentStatus::Degraded
             | DeploymentStatus::Updating
-            | DeploymentStatus::Stopping
             | DeploymentStatus::Deleting => false,
         };
         // Data on a node that is or was being removed waits for an operator.

@@ -49,7 +49,7 @@ pub use query::{DataGroup, FREE_COPY_DETAIL, Obstacle, RestoreLock, command_for}
 pub use query::{ForeignPath, PathOwner, RESTORE_COMMAND_DETAIL, RetiredSet};
 pub use query::{OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
 pub use query::{ReachItem, beyond_reach, check_guards_kept};
-pub use query::{Work, WorkEntity, disruption_of};
+pub use query::{Work, WorkEntity, being_deleted, disruption_of};
 pub use record::{AuditLine, Counter, RequestRecord};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

@@ -27,7 +27,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     }
     let applied = format!("revision {} by {}", record.number, record.identity);
     chain.add_since("manifest", "state", Some(record.applied_at), Ok(applied));
-    if summary.status == DeploymentStatus::Stopped && summary.details.is_empty() {
+    if summary.status == DeploymentStatus::Stopped {
         chain.add("services", "state", Err(stopped(&stopped_fault(name, None))));
         return chain.end("");
     }

@@ -3,8 +3,8 @@
 use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, being_deleted, conflicts, data, jobs, restart, shared_networks, stop, volume};
-use crate::Candidate;
+use super::{Tx, conflicts, data, jobs, restart, shared_networks, stop, volume};
+use crate::{Candidate, being_deleted};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{AuditType, Deployment, ImagePin, RevisionRecord, RevisionStatus};
 use jaco_model::spec::DeploymentSpec;

@@ -288,7 +288,7 @@ impl<'a> Tx<'a> {
             return Err(self.unknown_deployment(name));
         };
         if deployment.deleting.is_some() {
-            return Err(being_deleted(name));
+            return Err(crate::being_deleted(name));
         }
         Ok(deployment.clone())
     }
@@ -300,11 +300,6 @@ impl<'a> Tx<'a> {
         let known = self.state.deployments.keys().filter(|other| self.rights().reads(other));
         fault.suggesting(name.as_str(), known.map(DeploymentName::as_str))
     }
-}
-
-fn being_deleted(name: &DeploymentName) -> Fault {
-    let message = format!("deployment \"{name}\" is being deleted; try again when it is gone");
-    Fault::new(ErrorCode::Conflict, message).with("operation", "delete")
 }
 
 /// Returns the next generation, or `None` on overflow.

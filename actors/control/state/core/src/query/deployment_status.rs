@@ -30,7 +30,7 @@ pub enum DeploymentStatus {
     Degraded,
     /// A rollout failed and waits for an operator.
     Paused,
-    /// `jaco stop` has yet to end some containers.
+    /// `jaco stop` has yet to end some containers, or their node is down.
     Stopping,
     /// Runs nothing, because of `jaco stop`.
     Stopped,
@@ -167,19 +167,26 @@ fn assessed<'a>(
     slots.map(move |replica| assess(state, replica))
 }
 
-/// Returns the status of a stopped deployment. The details name a replica that may still run.
+/// Returns the status of a stopped deployment. The details name a replica or run that may still run.
 fn classify_stopped(
     state: &State,
     deployment: &Deployment,
 ) -> (DeploymentStatus, BTreeMap<String, String>) {
-    if deployment.stopped.iter().any(|service| state.is_stopping(&deployment.name, service)) {
+    if state.has_stopped(deployment, None) {
+        return (DeploymentStatus::Stopped, BTreeMap::new());
+    }
+    let name = &deployment.name;
+    let stopped = || deployment.stopped.iter();
+    if stopped().any(|service| state.is_stopping(name, service)) {
         return (DeploymentStatus::Stopping, BTreeMap::new());
     }
-    let mut replicas =
-        deployment.stopped.iter().flat_map(|service| assessed(state, deployment, service));
-    let lost = replicas
+    let lost_replica = stopped()
+        .flat_map(|service| assessed(state, deployment, service))
         .find_map(|assessed| Some(details(assessed.obstacle()?, "replica", &assessed.replica.id)));
-    (DeploymentStatus::Stopped, lost.unwrap_or_default())
+    let lost_run = stopped().find_map(|service| {
+        Some(details(&state.unconfirmed_stop(name, service)?, "service", service))
+    });
+    (DeploymentStatus::Stopping, lost_replica.or(lost_run).unwrap_or_default())
 }
 
 /// Returns the status and its details. Stopped services and rollouts to earlier revisions are

@@ -22,15 +22,14 @@ pub struct Goal<'a> {
 impl Goal<'_> {
     pub fn is_reached(&self, state: &State) -> bool {
         let Some(deployment) = state.deployments.get(self.deployment) else {
-            return self.condition == WaitFor::Deleted;
+            return self.condition == WaitFor::Deleted && state.is_deleted(self.deployment);
         };
         let name = self.deployment;
         let revision = deployment.revision;
         match self.condition {
-            WaitFor::Stopped => self.services(state).all(|service| {
-                deployment.stopped.contains(&service.name)
-                    && state.left_to_stop(name, &service.name).next().is_none()
-            }),
+            WaitFor::Stopped => {
+                self.started(state).next().is_none() && state.has_stopped(deployment, self.service)
+            }
             WaitFor::Active | WaitFor::Running | WaitFor::Healthy
                 if self.stopped(state).is_some() =>
             {
@@ -119,7 +118,7 @@ impl Goal<'_> {
             .any(|rollout| rollout.state == RolloutState::Aborted)
     }
 
-    /// Returns the error for a service that was started again, or that waits only for lost replicas.
+    /// Returns the error for a service that was started again, or that waits only for lost work.
     fn failure_of_stop(&self, state: &State) -> Option<Fault> {
         let name = self.deployment;
         if let Some(service) = self.started(state).next() {
@@ -131,7 +130,11 @@ impl Goal<'_> {
         }
         let replicas = self.services(state).flat_map(|service| self.replicas(state, service));
         let mut lost = replicas.filter(|assessed| assessed.obstacle().is_some());
-        let mut fault = described(state, &lost.next()?, "may still run")?;
+        let Some(first) = lost.next() else {
+            let mut services = self.services(state);
+            return services.find_map(|service| state.unconfirmed_stop(name, &service.name));
+        };
+        let mut fault = described(state, &first, "may still run")?;
         let others: Vec<&str> = lost.map(|assessed| assessed.replica.id.as_str()).collect();
         if !others.is_empty() {
             fault.message = format!("{}; so may {}", fault.message, others.join(", "));
@@ -155,10 +158,10 @@ impl Goal<'_> {
             .filter(move |service| !state.is_stopped(self.deployment, &service.name))
     }
 
-    /// Returns the error of the first replica that is held up.
+    /// Returns the error of the first replica that is held up, or of a deletion that is.
     pub fn obstacle(&self, state: &State) -> Option<Fault> {
         if self.condition == WaitFor::Deleted {
-            return None;
+            return state.deletion_obstacle(self.deployment);
         }
         let mut replicas = self.services(state).flat_map(|service| self.replicas(state, service));
         replicas.find_map(|assessed| described(state, &assessed, "is stuck"))

@@ -13,6 +13,7 @@ mod converged;
 mod data_group;
 mod data_operation;
 mod data_users;
+mod deleted;
 mod dependency;
 mod deployment_status;
 mod eligible;
@@ -74,6 +75,7 @@ pub use data_group::DataGroup;
 pub use data_operation::command_for;
 pub use data_operation::{OUTPUT_DETAIL, RestoreLock};
 pub(crate) use data_operation::{kind_of, restore_of};
+pub use deleted::being_deleted;
 pub use dependency::dependency_met;
 pub use deployment_status::{
     DeploymentStatus, DeploymentStatusSummary, ServiceCount, deployment_status, last_failure,

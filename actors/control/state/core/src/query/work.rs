@@ -4,7 +4,7 @@
 use crate::State;
 use jaco_model::entity::{DataOperation, Drain, Instance, Leaving, Node, Run, Trigger};
 use jaco_model::work::{Disruption, Outcome, WorkKind};
-use jaco_model::{DeploymentName, NodeId, ServiceName};
+use jaco_model::{DeploymentName, InstanceId, NodeId, ServiceName};
 
 /// A replica, run, backup or restore that has not ended, or whose container is yet to be removed.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +43,21 @@ impl<'a> Work<'a> {
         }
     }
 
+    /// Returns the kind and the name in words, such as `backup of shop/db`.
+    pub fn description(&self) -> String {
+        let title = self.kind.title();
+        match (self.entity, self.container()) {
+            (WorkEntity::Operation(_), _) => format!("{title} of {}", self.name()),
+            (WorkEntity::Run(run), Some(container)) => {
+                format!("command {} in {}", run.id, container.replica)
+            }
+            (WorkEntity::Run(run), None) if run.in_replica => format!("command {}", run.id),
+            (WorkEntity::Run(_) | WorkEntity::Instance { .. }, _) => {
+                format!("{title} {}", self.name())
+            }
+        }
+    }
+
     pub fn outcome(&self, disruption: Disruption) -> Outcome {
         self.kind.outcome(disruption)
     }
@@ -52,6 +67,15 @@ impl<'a> Work<'a> {
         match self.entity {
             WorkEntity::Instance { instance, .. } => Some(instance),
             WorkEntity::Run(_) | WorkEntity::Operation(_) => None,
+        }
+    }
+
+    /// Returns the instance in whose container it runs.
+    pub fn container(&self) -> Option<&'a InstanceId> {
+        match self.entity {
+            WorkEntity::Instance { instance, .. } => Some(&instance.id),
+            WorkEntity::Run(run) => run.instance.as_ref(),
+            WorkEntity::Operation(_) => None,
         }
     }
 
