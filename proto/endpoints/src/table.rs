@@ -42,6 +42,9 @@ endpoints! {
     /// Starts removing a deployment.
     DeleteDeployment { path: name, query: DeleteQuery } -> Json<DeletedView>
         = delete("/v1/deployments/{name}", Operate).accepted(), on Deployment(name);
+    /// Previews the removal of a deployment.
+    PlanDelete { path: name, query: DeleteQuery } -> Json<DeletedView>
+        = get("/v1/deployments/{name}/delete/plan", Documents), on Deployment(name);
     /// Lists the retained revisions, newest first.
     GetHistory { path: name } -> Json<Vec<RevisionView>>
         = get("/v1/deployments/{name}/history", Read), on Deployment(name);
@@ -202,6 +205,9 @@ endpoints! {
     /// Starts removing a node.
     RemoveNode { path: name, body: RemoveNodeRequest } -> Json<RemovedNodeView>
         = post("/v1/nodes/{name}/remove", Admin).accepted();
+    /// Previews the removal of a node.
+    PlanNodeRemoval { path: name, query: RemoveNodeRequest } -> Json<RemovedNodeView>
+        = get("/v1/nodes/{name}/remove/plan", Admin);
     /// Stops placing new replicas on a node.
     CordonNode { path: name } -> Json<NodeView> = post("/v1/nodes/{name}/cordon", Admin);
     /// Allows new replicas on a node again, and ends a drain.

@@ -30,6 +30,7 @@ mod status;
 mod token;
 mod volume;
 mod volume_backup;
+mod work;
 
 pub use certificate::{CaEnvironment, CertificateState, CertificateStep, CertificateView};
 pub use cluster::{
@@ -37,10 +38,10 @@ pub use cluster::{
     JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, SupervisorName, VersionView,
 };
 pub use deploy::{
-    AppliedView, ApplyRequest, DeletedView, DocumentsRequest, PlanRequest, PreviewView, Progress,
-    ResolveImage, RestartRequest, RestartedView, RestoredReason, RollbackPreviewView,
-    RollbackRequest, RollbackView, ScaleRequest, ScaledService, ScaledView, ServiceProgress,
-    SwitchRequest, SwitchedView,
+    AppliedView, ApplyRequest, DeletedView, DirectoryView, DocumentsRequest, PlanRequest,
+    PreviewView, Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason,
+    RollbackPreviewView, RollbackRequest, RollbackView, ScaleRequest, ScaledService, ScaledView,
+    ServiceProgress, SwitchRequest, SwitchedView,
 };
 pub use deployment::{
     DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,
@@ -79,6 +80,7 @@ pub use volume_backup::{
     PromoteRequest, PromotionPlanView, RestartPlanView, RestorePlanView, RestoreRequest,
     TargetView, VolumeBackupView, VolumeBackupsView,
 };
+pub use work::{WorkKind, WorkOutcome, WorkView};
 
 // The bodies that cores and drivers also build or read.
 pub use jaco_model::view::*;

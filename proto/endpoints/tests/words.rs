@@ -65,6 +65,12 @@ const WORDS: &[(&str, &str)] = &[
     ("Suffrage", "voter nonvoter unknown"),
     ("SupervisorName", "root control node network"),
     ("UnsavedFiles", "excluded written"),
+    (
+        "WorkKind",
+        "replica singleton job scheduled_run one_off_run replica_command session \
+        backup restore",
+    ),
+    ("WorkOutcome", "continues awaited ended repeated"),
 ];
 
 #[test]

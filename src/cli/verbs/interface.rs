@@ -170,7 +170,7 @@ fn list_commands(list: &mut List) {
 }
 
 fn preview(fill: Fill) -> PreviewView {
-    PreviewView { plan: fill.make(), objections: fill.make() }
+    PreviewView { plan: fill.make(), objections: fill.make(), work: fill.make() }
 }
 
 fn list_resources_and_hosts(list: &mut List) {

@@ -20,7 +20,7 @@ use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
 use crate::deployments::applied;
 use crate::request::RequestContext;
-use crate::response::ApiResult;
+use crate::response::{ApiError, ApiResult};
 use crate::schedules;
 use crate::volume_backups::operations;
 use act::Staged;
@@ -31,10 +31,11 @@ use jaco_endpoints::view::{
     Warning,
 };
 use jaco_endpoints::{Apply, Plan};
+use jaco_model::command::{Command, RestartTarget};
 use jaco_model::entity::{DataOperation, ImagePin};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision};
-use jaco_state::State;
+use jaco_state::{State, being_deleted};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -80,20 +81,46 @@ async fn apply(
     };
     let prepare = async {
         cluster.require_majority().await?;
+        check_not_deleting(&*cluster.state()?, &name)?;
         let (facts, decision) =
             gather::decide(cluster, &request.caller, wanted.documents, options, Goal::Act).await?;
         decision.objections.check()?;
         act::stage(cluster, &request, &facts.state, decision).await
     };
-    let (reply, Staged(warnings, given_up, started)) =
-        cluster.write(&request, Box::pin(prepare)).await?;
+    let written = cluster.disrupt(&request, Box::pin(prepare)).await;
+    let (reply, Staged(warnings, given_up, started), work) =
+        written.map_err(|error| with_deletion_obstacle(cluster, &name, error))?;
     act::give_up(cluster, &request, given_up).await?;
 
-    let mut view = AppliedView { started, ..applied(cluster, &name, reply, warnings, started_at)? };
+    let mut view =
+        AppliedView { started, work, ..applied(cluster, &name, reply, warnings, started_at)? };
     if is_restored {
         view.restores = first_restores(&*cluster.state()?, &name, &request);
     }
     Ok(view)
+}
+
+/// Fails before anything is compared with a deployment that is about to be gone.
+fn check_not_deleting(state: &State, name: &DeploymentName) -> Result<(), Fault> {
+    match state.deployments.get(name) {
+        Some(deployment) if deployment.deleting.is_some() => Err(being_deleted(name)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Adds to a conflict with a deletion what that deletion waits for.
+fn with_deletion_obstacle(
+    cluster: &Cluster,
+    name: &DeploymentName,
+    mut error: ApiError,
+) -> ApiError {
+    for fault in error.faults_mut().filter(|fault| fault.detail("operation") == Some("delete")) {
+        if let Some(obstacle) = cluster.states.current().deletion_obstacle(name) {
+            fault.details.extend(obstacle.details);
+            fault.details.insert("reason".to_owned(), obstacle.message);
+        }
+    }
+    error
 }
 
 /// Returns the effect that an apply would have. It changes nothing.
@@ -111,6 +138,12 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
     };
     let (facts, decision) =
         gather::decide(cluster, caller, wanted.documents, options, Goal::Preview).await?;
+    let mut commands = vec![decision.settled_command()];
+    if scenario.force_recreate {
+        let target = RestartTarget::Deployment { deployment: decision.command.spec.name.clone() };
+        commands.push(Command::Restart { target, in_place: false });
+    }
+    let work = cluster.work_met_by(&commands).await;
     let preview = compute(move || {
         let spec = &decision.command.spec;
         let mut preview = jaco_api_core::plan(&facts.state, &decision, &scenario)?;
@@ -118,7 +151,7 @@ async fn plan(cluster: &Cluster, caller: &Caller, wanted: PlanRequest) -> ApiRes
         preview.plan.warnings.extend(schedules::removals(&facts.state, spec));
         Ok::<_, Fault>(preview)
     });
-    Ok(preview.await??)
+    Ok(PreviewView { work, ..preview.await?? })
 }
 
 /// Pins the image of one service of `spec` as an apply would, and makes it available to the nodes.

@@ -1,18 +1,17 @@
-//! Handlers for `/v1/deployments`: list, inspect, history, scale and delete.
+//! Handlers for `/v1/deployments`: list, inspect, history and scale.
 //!
-//! Creating and updating are in `apply.rs`, going back is in `rollback.rs`, waiting is in `wait.rs`.
+//! `apply.rs`, `rollback.rs`, `stop.rs`, `delete.rs` and `wait.rs` have the others.
 
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
-use crate::volumes;
 use jaco_endpoints::view::{
-    AppliedView, DeletedView, DeploymentState, DeploymentSummary, DeploymentView, RevisionView,
-    ScaledService, ScaledView, ServiceMode, ServiceSummary, Warning,
+    AppliedView, DeploymentState, DeploymentSummary, DeploymentView, RevisionView, ScaledService,
+    ScaledView, ServiceMode, ServiceSummary, Warning,
 };
-use jaco_endpoints::{DeleteDeployment, GetDeployment, GetHistory, ListDeployments, Scale};
+use jaco_endpoints::{GetDeployment, GetHistory, ListDeployments, Scale};
 use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
 use jaco_model::spec::REPLICAS_MAX;
@@ -100,47 +99,14 @@ impl Handle for Scale {
             let services = self.body.services.iter().map(|(name, n)| (ServiceName::new(name), *n));
             Ok((Command::Scale { deployment, services: services.collect() }, ()))
         };
-        let (reply, ()) = api.write(&request.with_body(&self.body), prepare).await?;
+        let (reply, (), work) = api.disrupt(&request.with_body(&self.body), prepare).await?;
         let Reply::Scaled { services } = reply else {
             return Err(unexpected_reply());
         };
         let services = services.into_iter();
         let services =
             services.map(|(name, (from, to))| ScaledService { name: name.to_string(), from, to });
-        Ok(ScaledView { deployment: self.name, services: services.collect() })
-    }
-}
-
-impl Handle for DeleteDeployment {
-    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<DeletedView> {
-        let DeleteDeployment { name, query } = self;
-        let prepare = async {
-            let state = api.state()?;
-            // A retry without a receipt is recognised by its command, even if the deployment is gone.
-            let deployment = if state.requests.contains_key(&request.id) {
-                DeploymentName::new(name.as_str())
-            } else {
-                find_deployment(&state, &name)?
-            };
-            let held = state
-                .volumes
-                .values()
-                .filter(|volume| query.volumes && volume.deployment == deployment);
-            let (kept, removed): (Vec<_>, Vec<_>) =
-                held.map(|volume| volumes::view(&state, volume)).partition(|volume| volume.adopted);
-            let current = state.current(&deployment);
-            let closed = current.map(|record| state.closed_routes(&record.spec, None, &|_| true));
-            let view = DeletedView {
-                deployment: deployment.to_string(),
-                deleted: true,
-                volumes_removed: removed.into_iter().map(|volume| volume.name).collect(),
-                volumes_kept: kept,
-                warnings: closed.unwrap_or_default(),
-            };
-            Ok((Command::Delete { deployment, volumes: query.volumes }, view))
-        };
-        let (_, view) = api.write(&request, prepare).await?;
-        Ok(view)
+        Ok(ScaledView { deployment: self.name, services: services.collect(), work })
     }
 }
 
@@ -177,6 +143,7 @@ pub(crate) fn applied(
             .unwrap_or_default(),
         warnings,
         restores: Vec::new(),
+        work: Vec::new(),
         duration_seconds: elapsed_ms as f64 / 1_000.0,
     })
 }

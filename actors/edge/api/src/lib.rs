@@ -27,6 +27,7 @@ mod content;
 mod context;
 mod custom_certificate;
 mod dashboard;
+mod delete;
 mod deployments;
 mod dispatch;
 mod events;
@@ -80,6 +81,7 @@ mod volume_copies;
 mod volumes;
 mod wait;
 mod why;
+mod work;
 
 pub use admission::Admission;
 pub use backend::{Backend, BoxFuture, ByteStream, ChannelDigests, Membership, PeerReachability};

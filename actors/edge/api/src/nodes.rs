@@ -6,15 +6,15 @@ use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
 use jaco_endpoints::view::{
     CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeCondition,
-    NodeView, NodesView, PortCheckView, RemovedNodeView, Suffrage,
+    NodeView, NodesView, PortCheckView, RemoveNodeRequest, RemovedNodeView, Suffrage, WorkView,
 };
 use jaco_endpoints::{
-    CheckPorts, CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, RemoveNode,
-    UncordonNode,
+    CheckPorts, CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, PlanNodeRemoval,
+    RemoveNode, UncordonNode,
 };
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Capacity, Defect, Drain, Leaving, Node};
-use jaco_model::{ErrorCode, Fault, level};
+use jaco_model::{ErrorCode, Fault, NodeId, level};
 use jaco_state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,7 +91,6 @@ impl Handle for RemoveNode {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedNodeView> {
         let prepare = async {
             let node = find_node(&*api.state()?, &self.name)?.id.clone();
-            let leaving = if self.body.force { Leaving::Force } else { Leaving::Drain };
             if !self.body.force {
                 crate::files::collect_writes(&api, None).await;
                 // The node may hold the only copy of some content.
@@ -99,13 +98,36 @@ impl Handle for RemoveNode {
             }
             // Receipts of earlier releases have `null` here.
             let copies = Some(crate::volume_copies::retired_on(&*api.state()?, &node));
-            Ok((Command::RemoveNode { node, leaving }, copies.filter(|copies| !copies.is_empty())))
+            Ok((removal(node, &self.body), copies.filter(|copies| !copies.is_empty())))
         };
-        let (_, copies) = api.write(&request.with_body(&self.body), prepare).await?;
-        let host = self.name;
-        let abandoned_copies = copies.unwrap_or_default();
-        Ok(RemovedNodeView { hostname: host.clone(), host, removed: false, abandoned_copies })
+        let (_, copies, work) = api.disrupt(&request.with_body(&self.body), prepare).await?;
+        Ok(removal_view(self.name, copies.unwrap_or_default(), work))
     }
+}
+
+impl Handle for PlanNodeRemoval {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<RemovedNodeView> {
+        let state = api.state()?;
+        let node = &find_node(&state, &self.name)?.id;
+        let command = removal(node.clone(), &self.query);
+        api.checked_preview(&command)?;
+        let copies = crate::volume_copies::retired_on(&state, node);
+        let work = api.work_met_by(&[command]).await;
+        Ok(removal_view(self.name, copies, work))
+    }
+}
+
+fn removal(node: NodeId, request: &RemoveNodeRequest) -> Command {
+    let leaving = if request.force { Leaving::Force } else { Leaving::Drain };
+    Command::RemoveNode { node, leaving }
+}
+
+fn removal_view(
+    host: String,
+    abandoned_copies: Vec<String>,
+    work: Vec<WorkView>,
+) -> RemovedNodeView {
+    RemovedNodeView { hostname: host.clone(), host, removed: false, abandoned_copies, work }
 }
 
 impl Handle for CordonNode {
@@ -149,8 +171,8 @@ async fn manage(
         let after = api.preview(&command)?;
         Ok((command, row(&after, find_node(&after, name)?, &api.backend.peer_reachability())))
     };
-    let (_, member) = api.write(&request, prepare).await?;
-    Ok(member)
+    let (_, member, work) = api.disrupt(&request, prepare).await?;
+    Ok(NodeView { work, ..member })
 }
 
 pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {
@@ -200,6 +222,8 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
             .iter()
             .map(ToString::to_string)
             .collect(),
+        remaining: jaco_api_core::work::remaining_on(state, node),
+        work: Vec::new(),
         wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {
             ip: mesh_ip.clone(),
             address: mesh_ip,
@@ -220,9 +244,10 @@ pub(crate) fn conditions(
     if node.steadiness.damped_until(state.cluster_time()).is_some() {
         conditions.push(NodeCondition::Flapping);
     }
-    if node.drain.is_some() {
-        let is_empty = state.unfinished_on(&node.id).next().is_none();
-        conditions.push(if is_empty { NodeCondition::Drained } else { NodeCondition::Draining });
+    if state.is_drained(node) {
+        conditions.push(NodeCondition::Drained);
+    } else if node.drain.is_some() {
+        conditions.push(NodeCondition::Draining);
     }
     if state.is_absent(node) {
         conditions.push(NodeCondition::NotFollowed);

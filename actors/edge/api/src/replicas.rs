@@ -66,13 +66,13 @@ impl Handle for Restart {
             }
             Ok((command, (deployment.to_string(), started)))
         };
-        let (reply, (deployment, started)) =
-            api.write(&request.with_body(&self.body), prepare).await?;
+        let (reply, (deployment, started), work) =
+            api.disrupt(&request.with_body(&self.body), prepare).await?;
         let Reply::Restarted { instances } = reply else {
             return Err(unexpected_reply());
         };
         let restarted = instances.iter().map(ToString::to_string).collect();
-        Ok(RestartedView { deployment, restarted, started })
+        Ok(RestartedView { deployment, restarted, started, work })
     }
 }
 

@@ -26,8 +26,8 @@ impl Handle for Rollback {
             let deployment = decision.command.deployment.clone();
             Ok((Command::Rollback(decision.command), (deployment, decision.warnings)))
         };
-        let (reply, (deployment, warnings)) = api.write(&request, prepare).await?;
-        applied(&api, &deployment, reply, warnings, started_at)
+        let (reply, (deployment, warnings), work) = api.disrupt(&request, prepare).await?;
+        Ok(AppliedView { work, ..applied(&api, &deployment, reply, warnings, started_at)? })
     }
 }
 
@@ -40,9 +40,11 @@ impl Handle for PlanRollback {
         let (facts, decision) =
             decide(&api, &request.caller, &self.name, &self.query, Goal::Preview).await?;
         let state = facts.state.clone();
+        let work = api.work_met_by(&[Command::Rollback(decision.command.clone())]).await;
         let requester = request.caller.requester();
         let (restored, mut preview) =
             compute(move || rollback::plan(&requester, &decision, &facts)).await??;
+        preview.work = work;
         preview.plan.warnings.extend(schedules::removals(&state, &restored.spec));
         Ok(RollbackPreviewView { restored: revision(&state, &restored), preview })
     }

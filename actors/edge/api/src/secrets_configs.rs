@@ -159,11 +159,13 @@ async fn store(
         api.check_content(&*api.state()?, &request.caller, vec![content])?;
         accept(api, content).await.map(|()| (change.into(), ()))
     };
-    match api.write(request, prepare).await? {
-        (Reply::Stored { object, users }, ()) => Ok(view(&object, &users)),
+    let (reply, (), work) = api.disrupt(request, prepare).await?;
+    let stored = match reply {
+        Reply::Stored { object, users } => view(&object, &users),
         // Below feature level 6, the reply is empty.
-        _ => inspect(api, key),
-    }
+        _ => inspect(api, key)?,
+    };
+    Ok(ObjectView { work, ..stored })
 }
 
 /// Checks the size of a value, and replicates it to a second node.
@@ -188,6 +190,7 @@ fn view(object: &Object, users: &[ObjectUser]) -> ObjectView {
         created_at: object.created_at.to_string(),
         updated_at: object.updated_at.to_string(),
         labels: object.labels.clone(),
+        work: Vec::new(),
         used_by: named().map(|(name, _)| name).collect(),
         revisions: named().map(|(name, user)| (name, user.revision.0)).collect(),
         versions_in_use: named()

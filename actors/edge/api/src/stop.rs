@@ -15,7 +15,10 @@ use std::sync::Arc;
 impl Handle for StopServices {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<SwitchedView> {
         let command = |deployment, services| Command::Stop { deployment, services };
-        switch(&api, request, self.name, self.body, command).await
+        let view = switch(&api, request, self.name, self.body, command).await?;
+        let state = api.state()?;
+        let firing = state.firing_schedules(&DeploymentName::new(&view.deployment));
+        Ok(SwitchedView { schedules: firing.map(ToString::to_string).collect(), ..view })
     }
 }
 
@@ -39,12 +42,10 @@ async fn switch(
             .map_err(|unknown| names_replica(&state, &name).unwrap_or(unknown))?;
         Ok((command(deployment, body.services.iter().map(ServiceName::new).collect()), ()))
     };
-    let (Reply::Switched { services }, ()) = api.write(&request.with_body(&body), prepare).await?
-    else {
-        return Err(unexpected_reply());
-    };
+    let (reply, (), work) = api.disrupt(&request.with_body(&body), prepare).await?;
+    let Reply::Switched { services } = reply else { return Err(unexpected_reply()) };
     let services = services.iter().map(ToString::to_string).collect();
-    Ok(SwitchedView { deployment: name, services })
+    Ok(SwitchedView { deployment: name, services, work, schedules: Vec::new() })
 }
 
 /// Returns the error for a name that is that of a replica.

@@ -27,6 +27,7 @@ mod unused_backups;
 mod uploads;
 mod volume_backups;
 mod watching;
+mod work;
 
 use crate::caller::Caller;
 use crate::context::Api;

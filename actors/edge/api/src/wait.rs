@@ -38,6 +38,7 @@ impl Handle for Wait {
             query,
             api: api.clone(),
             rolled_back: None,
+            has_seen_deletion: false,
         };
         Ok(watcher.lines(api.states.clone()).boxed_local())
     }
@@ -53,6 +54,8 @@ struct Watcher {
     api: Arc<Api>,
     /// The failure that caused a rollback. It is reported once the rollback has finished.
     rolled_back: Option<Fault>,
+    /// The deployment was being deleted, or was gone, in an earlier state.
+    has_seen_deletion: bool,
 }
 
 /// The result of checking the state once.
@@ -110,9 +113,14 @@ impl Watcher {
     async fn check(&mut self, state: Arc<State>) -> Check {
         let (state, stale) = self.confirm(state).await;
         let state = &*state;
-        let Some(deployment) = state.deployments.get(&self.name) else {
+        let deployment = state.deployments.get(&self.name);
+        let is_live = deployment.is_some_and(|deployment| deployment.deleting.is_none());
+        // An apply that has waited for the deletion may follow it before this wait sees its end.
+        if self.query.goal == WaitFor::Deleted && self.has_seen_deletion && is_live {
             return Check::End(self.deleted());
-        };
+        }
+        self.has_seen_deletion |= !is_live;
+        let Some(deployment) = deployment else { return self.check_gone(state) };
         let status = deployment_state(state, &deployment.name);
         let services = service_progress(&self.api, state, self.goal(), stale.as_ref());
         if stale.is_none() {
@@ -146,6 +154,23 @@ impl Watcher {
         Check::Step(Progress::Step { state: status.clone(), status, services })
     }
 
+    /// Follows the removal of volumes, which outlasts the record of their deployment.
+    fn check_gone(&self, state: &State) -> Check {
+        if self.query.goal != WaitFor::Deleted || self.goal().is_reached(state) {
+            return Check::End(self.deleted());
+        }
+        let status = DeploymentState::Deleting;
+        if self.time_left() != Some(Duration::ZERO) {
+            return Check::Step(Progress::Step {
+                state: status.clone(),
+                status,
+                services: Vec::new(),
+            });
+        }
+        let error = self.timeout_fault(&[], self.goal().obstacle(state));
+        Check::End(self.ended_without_deployment(error, status))
+    }
+
     /// The final line for a deployment that no longer exists.
     fn deleted(&self) -> Progress {
         if self.query.goal == WaitFor::Deleted {
@@ -160,10 +185,14 @@ impl Watcher {
         let message = format!("deployment \"{}\" was deleted meanwhile", self.name);
         let error =
             Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", &self.name);
+        self.ended_without_deployment(error, DeploymentState::Deleted)
+    }
+
+    fn ended_without_deployment(&self, error: Fault, status: DeploymentState) -> Progress {
         Progress::Ended {
             error,
-            state: DeploymentState::Deleted,
-            status: DeploymentState::Deleted,
+            state: status.clone(),
+            status,
             revision: self.revision.0,
             restored_revision: None,
             services: Vec::new(),

@@ -2,7 +2,7 @@
 
 use super::{
     DeploymentState, OperationView, OverrideView, PlanView, ProjectFiles, RevisionView, VolumeView,
-    Warning,
+    Warning, WorkView,
 };
 use jaco_model::Fault;
 use jaco_model::entity::Origin;
@@ -110,6 +110,9 @@ pub struct PreviewView {
     /// is a question, which the request's field of that name answers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub objections: Vec<Fault>,
+    /// The work other than replicas that the change would end or leave going.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 /// Response to `rollback --dry-run`.
@@ -197,6 +200,9 @@ pub struct AppliedView {
     pub restores: Vec<OperationView>,
     /// Duration of the request.
     pub duration_seconds: f64,
+    /// The work other than replicas that the request ends or leaves going.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 /// The automatic rollback of a failed rollout.
@@ -282,6 +288,9 @@ pub struct ScaledView {
     pub deployment: String,
     /// The services listed in the request.
     pub services: Vec<ScaledService>,
+    /// The work other than replicas that the request ends or leaves going.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 /// The replica count of one service before and after scaling.
@@ -307,6 +316,12 @@ pub struct SwitchedView {
     pub deployment: String,
     /// The services that were not in the requested state before.
     pub services: Vec<String>,
+    /// The work other than replicas that the request ends or leaves going.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
+    /// After a stop, the schedules of other services that go on starting runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<String>,
 }
 
 /// Response to `restart`.
@@ -318,6 +333,9 @@ pub struct RestartedView {
     /// The stopped services that are started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub started: Vec<String>,
+    /// The work other than replicas that the request ends or leaves going.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 /// Response to `delete`.
@@ -333,4 +351,23 @@ pub struct DeletedView {
     pub volumes_kept: Vec<VolumeView>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
+    /// The work other than replicas that the request ends or leaves going.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
+    /// The nodes that have yet to remove containers or volumes. With `deleted`, they are down, and do
+    /// so when they are back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending_hosts: Vec<String>,
+    /// Host directories with its data, which stay although the removal of volumes was requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub directories_kept: Vec<DirectoryView>,
+}
+
+/// A directory of a host.
+#[derive(
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+pub struct DirectoryView {
+    pub host: String,
+    pub path: String,
 }

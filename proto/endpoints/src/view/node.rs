@@ -1,6 +1,6 @@
 //! Requests and responses for the nodes of the cluster.
 
-use super::NodeCondition;
+use super::{NodeCondition, WorkView};
 use jaco_model::entity::{self, Capacity, NodeStatus, Platform};
 use jaco_model::open_enum;
 use schemars::JsonSchema;
@@ -49,6 +49,9 @@ pub struct RemovedNodeView {
     /// The retired copies of volumes that stay on the host, by their names in its engine.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub abandoned_copies: Vec<String>,
+    /// The work other than replicas that the removal ends or waits for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 /// Result of a TCP connection from the responding node to a port of a member.
@@ -121,6 +124,12 @@ pub struct NodeView {
     /// Omitted until the node is part of the mesh.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wireguard: Option<MeshNodeView>,
+    /// During a drain or removal, all work that is left on the node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remaining: Vec<WorkView>,
+    /// In the response to a drain, the work other than replicas that it ends or waits for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 open_enum! {

@@ -1,5 +1,6 @@
 //! Requests and responses for uploads, project files, secrets, configs and networks.
 
+use super::WorkView;
 use jaco_model::ContentId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,9 @@ pub struct ObjectView {
     /// The versions that each deployment in `used_by` mounts; 0 is an earlier one of unknown number.
     #[serde(default)]
     pub versions_in_use: BTreeMap<String, Vec<u32>>,
+    /// After a rotation, the work other than replicas that it ends or leaves going.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 /// Body of `POST /v1/cluster/keys/reset`.

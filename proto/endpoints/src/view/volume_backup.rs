@@ -1,6 +1,6 @@
 //! Requests and responses for backup targets, and for backups and restores of volumes.
 
-use super::Warning;
+use super::{Warning, WorkView};
 use jaco_model::open_enum;
 use jaco_model::spec::SecretText;
 use schemars::JsonSchema;
@@ -116,7 +116,7 @@ pub struct PromotionPlanView {
     pub warnings: Vec<Warning>,
 }
 
-/// The starts that follow the switch of a restore or promotion.
+/// The work that the switch of a restore or promotion ends, and the starts that follow it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RestartPlanView {
@@ -129,6 +129,9 @@ pub struct RestartPlanView {
     /// The group's services that `jaco stop` has stopped. They stay so.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
+    /// The work other than replicas that the switch ends, unless it has ended by then.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
 }
 
 /// A backup of a data group.

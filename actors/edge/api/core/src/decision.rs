@@ -3,7 +3,7 @@
 use crate::images::Pins;
 use crate::request::Options;
 use jaco_endpoints::view::Warning;
-use jaco_model::command::ApplyDeployment;
+use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::{Fault, NodeId, ServiceName};
 use std::collections::BTreeSet;
 
@@ -25,6 +25,13 @@ pub struct Decision {
     pub given_up: GivenUp,
     /// The services that start only after another container has stopped.
     pub waiting: BTreeSet<ServiceName>,
+}
+
+impl Decision {
+    /// Returns the command as it is once the objections are settled.
+    pub fn settled_command(&self) -> Command {
+        Command::Apply(Box::new(ApplyDeployment { discard_writes: true, ..self.command.clone() }))
+    }
 }
 
 /// The faults that stop an apply or a rollback, but not its plan. One with the detail `confirm` is

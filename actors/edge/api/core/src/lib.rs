@@ -3,7 +3,8 @@
 //! [`compile`] turns documents into a spec. [`decide`] turns that spec and the [`Facts`] into a
 //! [`Decision`]: the command, the warnings and the objections. The API performs the decision, or
 //! passes it to [`plan`], which runs the state machine and the scheduler on a copy of the state.
-//! [`rollback`] has the same two functions for a rollback.
+//! [`rollback`] has the same two functions for a rollback, and [`work`] names the work that any
+//! command meets.
 //!
 //! Tested by `tests/previews`, and by the scripts in `actors/edge/api/testdata/apply`.
 
@@ -20,6 +21,7 @@ mod compile;
 mod decide;
 mod plan;
 pub mod rollback;
+pub mod work;
 
 // The steps of `decide`.
 pub mod backups;

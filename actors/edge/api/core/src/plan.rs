@@ -3,7 +3,7 @@
 use crate::decision::Decision;
 use crate::{backups, files};
 use jaco_endpoints::view::{ChangeView, PlanView, PreviewView, ReplicaAction};
-use jaco_model::command::{ApplyDeployment, Command, RestartTarget};
+use jaco_model::command::{Command, RestartTarget};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, Fault, NodeName, ServiceName};
 use jaco_scheduler::preview_commands;
@@ -25,8 +25,7 @@ pub struct Scenario {
 /// Returns the fault with which the state machine would reject the command.
 pub fn plan(state: &State, decision: &Decision, scenario: &Scenario) -> Result<PreviewView, Fault> {
     let spec = &decision.command.spec;
-    let apply = ApplyDeployment { discard_writes: true, ..decision.command.clone() };
-    let mut commands = vec![Command::Apply(Box::new(apply))];
+    let mut commands = vec![decision.settled_command()];
     let mut plan = simulate(state, spec, &commands, scenario)?;
     if scenario.force_recreate {
         commands.extend(restarts_of_kept_services(&spec.name, &plan));
@@ -36,7 +35,7 @@ pub fn plan(state: &State, decision: &Decision, scenario: &Scenario) -> Result<P
     plan.warnings.extend(decision.warnings.iter().cloned());
     plan.warnings.extend(decision.pins.availability_warnings(state, spec));
     plan.warnings.extend(backups::renamed_volume_warnings(state, spec));
-    Ok(PreviewView { plan, objections: decision.objections.to_vec() })
+    Ok(PreviewView { plan, objections: decision.objections.to_vec(), work: Vec::new() })
 }
 
 /// Returns the changes that follow from `commands`, which make `spec` the current one.

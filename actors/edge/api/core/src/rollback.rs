@@ -88,7 +88,8 @@ pub fn plan(
     // Only an apply starts stopped services.
     plan.started.clear();
     plan.warnings.extend(decision.warnings.iter().cloned());
-    Ok((restored.clone(), PreviewView { plan, objections: decision.objections.to_vec() }))
+    let objections = decision.objections.to_vec();
+    Ok((restored.clone(), PreviewView { plan, objections, work: Vec::new() }))
 }
 
 /// Warns of each external secret and config that the current revision has taken back to an earlier

@@ -59,7 +59,7 @@ async fn plan(
         node: host_of(&state, set.node),
         copies: set.copies.iter().map(|copy| copy.location()).collect(),
         data_as_of: set.retired_at.to_string(),
-        restart: switch::restart_plan(&state, &group, set.retired_at, request.skip_jobs),
+        restart: switch::restart_plan(api, &state, &group, set.retired_at, request.skip_jobs).await,
         warnings,
     };
     Ok((promotion, view))

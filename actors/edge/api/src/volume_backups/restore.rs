@@ -57,7 +57,7 @@ async fn plan(
         target: found.target.clone(),
         node: host_of(&state, &node),
         backup: backup_view(&backup),
-        restart: switch::restart_plan(&state, &group, backup.time, request.skip_jobs),
+        restart: switch::restart_plan(api, &state, &group, backup.time, request.skip_jobs).await,
         warnings: Vec::from_iter(image_warning(&state, &group.key, &backup)),
     };
     view.warnings.extend(restore_node::target_warning(&state, &group, &node));

@@ -8,6 +8,7 @@ use crate::caller::Caller;
 use crate::context::Api;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
+use jaco_api_core::work::Impact;
 use jaco_endpoints::view::{OperationView, RestartPlanView, Warning};
 use jaco_model::command::Command;
 use jaco_model::data::Relation;
@@ -46,8 +47,9 @@ pub(super) fn preview(api: &Api, command: &Command, group: &DataGroup) -> ApiRes
     Ok(started)
 }
 
-/// Returns the starts that follow a switch to data of the time `point`.
-pub(super) fn restart_plan(
+/// Returns the work that a switch to data of the time `point` ends, and the starts that follow.
+pub(super) async fn restart_plan(
+    api: &Api,
     state: &State,
     group: &DataGroup,
     point: WallMs,
@@ -59,7 +61,8 @@ pub(super) fn restart_plan(
     let names =
         |services: &BTreeSet<ServiceName>| services.iter().map(ToString::to_string).collect();
     let repeated = state.repeated_jobs(group, point);
-    let mut view = RestartPlanView::default();
+    let work = api.work_in(Impact::of_switch(api.states.unfiltered(), group)).await;
+    let mut view = RestartPlanView { work, ..RestartPlanView::default() };
     let stopped = group.services.iter().filter(|service| state.is_stopped(&spec.name, service));
     view.stopped = stopped.map(ToString::to_string).collect();
     let mut started = BTreeSet::from_iter(&group.services);

@@ -1,0 +1,236 @@
+//! [`Impact`]: the work that a command meets, and what becomes of it.
+//!
+//! The table in [`jaco_model::work`] says which kinds of work are named, and gives their outcomes.
+//! A request and its preview both get their lists here.
+//!
+//! Tested by `actors/edge/api/src/tests/work.rs`.
+
+mod changes;
+
+use changes::Changes;
+use jaco_endpoints::view::WorkView;
+use jaco_model::command::{Command, NodeAction, RestartTarget};
+use jaco_model::entity::{DataOperation, DataPhase, Node, NodeStatus};
+use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
+use jaco_model::{DeploymentName, NodeId, ServiceName};
+use jaco_state::{DataGroup, State, Work, WorkEntity, command_for, disruption_of, host_of};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A disruption that a user asks for, with the part of the cluster that it reaches.
+#[derive(Debug)]
+pub struct Impact {
+    before: Arc<State>,
+    /// The state once the command is applied, before the scheduler acts on it.
+    after: Arc<State>,
+    disruption: Disruption,
+    scope: Scope,
+}
+
+#[derive(Debug)]
+enum Scope {
+    Node(NodeId),
+    /// An empty set means all services.
+    Services(DeploymentName, BTreeSet<ServiceName>),
+    /// The parts of these deployments that the commands replace or remove.
+    Changes(Vec<DeploymentName>, Vec<Command>),
+    /// The containers that use the group's data.
+    Group(Box<DataGroup>),
+}
+
+impl Impact {
+    /// Returns the impact of commands, of which the first turns `before` into `after`.
+    pub fn of(before: Arc<State>, after: State, commands: &[Command]) -> Option<Impact> {
+        let changes = |names: Vec<DeploymentName>| Scope::Changes(names, commands.to_vec());
+        let (disruption, scope) = match commands.first()? {
+            Command::Apply(apply) => (Disruption::Apply, changes(vec![apply.spec.name.clone()])),
+            Command::Scale { deployment, .. } => {
+                (Disruption::Apply, changes(vec![deployment.clone()]))
+            }
+            Command::Restart { target, .. } => {
+                (Disruption::Apply, changes(vec![deployment_of(&before, target)?]))
+            }
+            Command::Rollback(rollback) => {
+                (Disruption::Rollback, changes(vec![rollback.deployment.clone()]))
+            }
+            Command::Stop { deployment, services } => {
+                (Disruption::Stop, Scope::Services(deployment.clone(), services.clone()))
+            }
+            Command::Delete { deployment, .. } => {
+                (Disruption::Delete, Scope::Services(deployment.clone(), BTreeSet::new()))
+            }
+            Command::ManageNode { node, action: NodeAction::Drain { .. } }
+            | Command::RemoveNode { node, .. } => {
+                (disruption_of(after.nodes.get(node)?)?, Scope::Node(node.clone()))
+            }
+            // The rotation of a secret, for one, makes revisions as an apply does.
+            _ => {
+                let names = before.deployments.keys();
+                let revised = names.filter(|name| is_revised(&before, &after, name));
+                (Disruption::Apply, changes(revised.cloned().collect()))
+            }
+        };
+        Some(Impact { before, after: Arc::new(after), disruption, scope })
+    }
+
+    /// Returns the impact of a restore or promotion. Like a deletion, its switch ends all work in
+    /// the containers that use the data.
+    pub fn of_switch(state: Arc<State>, group: &DataGroup) -> Impact {
+        Impact {
+            before: state.clone(),
+            after: state,
+            disruption: Disruption::Delete,
+            scope: Scope::Group(Box::new(group.clone())),
+        }
+    }
+
+    /// Returns the nodes that are up and may have sessions which it ends.
+    pub fn nodes(&self) -> BTreeSet<NodeId> {
+        let in_scope = self.in_scope();
+        let nodes = in_scope.iter().filter_map(|work| Some(&work.instance()?.node));
+        nodes.filter(|node| !is_down(&self.before, node)).cloned().collect()
+    }
+
+    /// Returns the work that the command names, given the sessions on [`Impact::nodes`].
+    pub fn work(&self, sessions: &[OpenSession]) -> Vec<WorkView> {
+        let is_named = |work: &Work<'_>| {
+            let has_ended = work.run().is_some_and(|run| run.state.has_ended());
+            work.kind.rule(self.disruption).report == Report::Named && !has_ended
+        };
+        let mut met = self.in_scope();
+        if sessions.is_empty() && !met.iter().any(is_named) {
+            return Vec::new();
+        }
+        let mut changes = Changes::default();
+        if let Scope::Changes(deployments, commands) = &self.scope {
+            changes = Changes::simulate(&self.before, &self.after, deployments, commands);
+            met.retain(|work| changes.meet(&self.before, work));
+        }
+        let named = met.iter().filter(|work| is_named(work));
+        let mut views: Vec<WorkView> =
+            named.map(|work| view(&self.before, work, self.outcome(work, &changes))).collect();
+        for session in sessions {
+            let is_around = |work: &&Work<'_>| {
+                work.instance().is_some_and(|instance| instance.id == session.instance)
+            };
+            if let Some(around) = met.iter().find(is_around)
+                && self.outcome(around, &changes).interrupts()
+            {
+                views.push(self.session_view(session, around));
+            }
+        }
+        views
+    }
+
+    fn in_scope(&self) -> Vec<Work<'_>> {
+        let state = &*self.before;
+        match &self.scope {
+            Scope::Node(node) => state.work_on(node).collect(),
+            Scope::Services(name, services) => {
+                let all = state.work_of(name);
+                all.filter(|work| services.is_empty() || services.contains(work.service)).collect()
+            }
+            Scope::Changes(names, _) => names.iter().flat_map(|name| state.work_of(name)).collect(),
+            Scope::Group(group) => {
+                let users = state.group_instances(group);
+                let all = state.work_of(&group.key.deployment);
+                all.filter(|work| users.iter().any(|user| work.container() == Some(&user.id)))
+                    .collect()
+            }
+        }
+    }
+
+    /// Returns the outcome of the table, or the exception that its rule states.
+    fn outcome(&self, work: &Work<'_>, changes: &Changes) -> Outcome {
+        if let WorkEntity::Operation(operation) = work.entity {
+            if self.has_ended(operation) || changes.remove_group(&operation.group) {
+                return Outcome::Ended;
+            }
+            if self.disruption == Disruption::Delete && operation.phase == DataPhase::Switched {
+                return Outcome::Continues;
+            }
+        }
+        if self.disruption == Disruption::Stop && !self.after.is_ended_by_stop(work) {
+            return Outcome::Continues;
+        }
+        outcome_on_node(&self.before, work, self.disruption)
+    }
+
+    fn has_ended(&self, operation: &DataOperation) -> bool {
+        self.after.data_operations.get(&operation.id).is_none_or(|after| after.phase.has_ended())
+    }
+
+    fn session_view(&self, session: &OpenSession, around: &Work<'_>) -> WorkView {
+        let kind = WorkKind::Session;
+        WorkView {
+            kind: kind.into(),
+            description: format!("{} session in {}", session.kind.verb(), around.name()),
+            outcome: kind.outcome(self.disruption).into(),
+            cancel: None,
+            ..view(&self.before, around, Outcome::Ended)
+        }
+    }
+}
+
+/// Returns the work that is left on a node which is being drained or removed.
+pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
+    let Some(disruption) = disruption_of(node) else { return Vec::new() };
+    let left = state.work_on(&node.id);
+    left.map(|work| view(state, &work, outcome_on_node(state, &work, disruption))).collect()
+}
+
+/// Returns the outcome of the table. A node that is down is removed without a wait, and cannot be
+/// made to end its work.
+fn outcome_on_node(state: &State, work: &Work<'_>, disruption: Disruption) -> Outcome {
+    let is_on_down_node = work.node.is_some_and(|node| is_down(state, node));
+    match disruption {
+        Disruption::NodeRemove if is_on_down_node => work.outcome(Disruption::ForcedRemove),
+        Disruption::ForcedDrain if is_on_down_node => work.outcome(Disruption::NodeLoss),
+        _ => work.outcome(disruption),
+    }
+}
+
+fn view(state: &State, work: &Work<'_>, outcome: Outcome) -> WorkView {
+    let has_lost_engine = work.run().is_some_and(|run| state.lost_instance(run).is_some());
+    WorkView {
+        kind: work.kind.into(),
+        name: work.name(),
+        description: work.description(),
+        deployment: work.deployment.to_string(),
+        service: work.service.to_string(),
+        host: work.node.map(|node| host_of(state, node)),
+        outcome: outcome.into(),
+        lost: has_lost_engine || work.node.is_some_and(|node| is_down(state, node)),
+        cancel: if outcome.interrupts() { None } else { cancel_command(work) },
+    }
+}
+
+fn cancel_command(work: &Work<'_>) -> Option<String> {
+    let WorkEntity::Operation(operation) = work.entity else {
+        let run = work.run().filter(|run| !run.state.has_ended())?;
+        return Some(format!("jaco job cancel {}", run.id));
+    };
+    if operation.phase == DataPhase::Switched {
+        return None;
+    }
+    let verb = if operation.replaces_data() { "restore" } else { "backup" };
+    Some(format!("{} --cancel", command_for(verb, &operation.group)))
+}
+
+fn deployment_of(state: &State, target: &RestartTarget) -> Option<DeploymentName> {
+    match target {
+        RestartTarget::Deployment { deployment } | RestartTarget::Service { deployment, .. } => {
+            Some(deployment.clone())
+        }
+        RestartTarget::Replica { replica } => Some(state.replicas.get(replica)?.deployment.clone()),
+    }
+}
+
+fn is_revised(before: &State, after: &State, name: &DeploymentName) -> bool {
+    let revision = |state: &State| state.current(name).map(|record| record.number);
+    revision(before) != revision(after)
+}
+
+fn is_down(state: &State, node: &NodeId) -> bool {
+    state.nodes.get(node).is_none_or(|node| node.status == NodeStatus::Down)
+}

@@ -1,0 +1,93 @@
+//! [`Changes`]: the replicas that an apply, rollback, restart or scale replaces or removes, as the
+//! scheduler's dry run finds them.
+
+use super::is_revised;
+use jaco_endpoints::view::ReplicaAction;
+use jaco_model::command::Command;
+use jaco_model::entity::{GroupKey, Slot};
+use jaco_model::name::replica_in;
+use jaco_model::work::WorkKind;
+use jaco_model::{DeploymentName, ReplicaId};
+use jaco_scheduler::preview_commands;
+use jaco_state::{ServiceKey, State, Work};
+use std::collections::BTreeSet;
+
+/// The effect of commands on the replicas of some deployments.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    /// The deployments that get a new revision.
+    revised: BTreeSet<DeploymentName>,
+    /// The replicas whose containers stop, and their services.
+    interrupted: BTreeSet<ReplicaId>,
+    services: BTreeSet<ServiceKey>,
+    removed: BTreeSet<ReplicaId>,
+}
+
+impl Changes {
+    pub(super) fn simulate(
+        before: &State,
+        after: &State,
+        deployments: &[DeploymentName],
+        commands: &[Command],
+    ) -> Changes {
+        let mut changes = Changes::default();
+        for name in deployments {
+            if is_revised(before, after, name) {
+                changes.revised.insert(name.clone());
+            }
+            // A restart in place needs no step of the scheduler.
+            for instance in after.instances_in(name) {
+                if instance.in_place > instance.status.in_place_done {
+                    changes.interrupt(before, instance.id.replica.clone());
+                }
+            }
+            let Ok(plan) = preview_commands(before, name, commands, &BTreeSet::new()) else {
+                continue;
+            };
+            for change in plan.changes {
+                let replica = ReplicaId::new(change.replica);
+                if change.action == ReplicaAction::Remove {
+                    changes.removed.insert(replica.clone());
+                }
+                if !matches!(change.action, ReplicaAction::Keep | ReplicaAction::Create) {
+                    changes.interrupt(before, replica);
+                }
+            }
+        }
+        changes
+    }
+
+    fn interrupt(&mut self, state: &State, id: ReplicaId) {
+        let Some(replica) = state.replicas.get(&id) else { return };
+        self.services.insert((replica.deployment.clone(), replica.service.clone()));
+        self.interrupted.insert(id);
+    }
+
+    /// Returns true if the changes stop the container of the work, or go on beside it.
+    pub(super) fn meet(&self, state: &State, work: &Work<'_>) -> bool {
+        let is_in_interrupted_replica =
+            work.container().is_some_and(|container| self.interrupted.contains(&container.replica));
+        match work.kind {
+            WorkKind::Replica
+            | WorkKind::Singleton
+            | WorkKind::ReplicaCommand
+            | WorkKind::Session => is_in_interrupted_replica,
+            // One that has not started is replaced like a replica.
+            WorkKind::Job => {
+                is_in_interrupted_replica
+                    && work.instance().is_some_and(|instance| state.is_running_job(instance))
+            }
+            WorkKind::ScheduledRun | WorkKind::OneOffRun | WorkKind::Backup | WorkKind::Restore => {
+                let service = (work.deployment.clone(), work.service.clone());
+                work.node.is_some()
+                    && (self.revised.contains(work.deployment) || self.services.contains(&service))
+            }
+        }
+    }
+
+    /// Returns true if a data group is scaled away. A service without replicas keeps its first.
+    pub(super) fn remove_group(&self, group: &GroupKey) -> bool {
+        group.slot != Slot::Index(0)
+            && self.removed.contains(&replica_in(&group.deployment, &group.service, &group.slot))
+    }
+}
