@@ -59,6 +59,7 @@ mod upload_cache;
 mod upload_checks;
 mod user_file;
 mod verbs;
+mod work;
 
 pub use host::jacod;
 

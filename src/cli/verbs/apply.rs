@@ -1,5 +1,6 @@
 //! `jaco apply`: sends a deployment's files and follows the rollout.
 
+mod deletion;
 mod finish;
 pub(super) mod questions;
 mod recreate;
@@ -114,7 +115,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let name = &checked.documents.name;
     let to_recreate =
         if verb.force_recreate { Instances::of(&client, name)? } else { Instances::default() };
-    let (mut applied, headline) = send(globals, &client, &checked, request, &mut notices)?;
+    let (mut applied, headline) = send(globals, &client, &checked, request, limit, &mut notices)?;
     notices.remember();
 
     for restore in &applied.restores {

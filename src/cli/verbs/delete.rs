@@ -5,10 +5,12 @@ use crate::output::{eprint_line, show};
 use crate::progress::{parse_timeout, reach, wait_for};
 use crate::project::Project;
 use crate::prompt::{has_terminal, require_yes};
-use crate::{Failure, Globals, Outcome, origin, project};
+use crate::{Failure, Globals, Outcome, origin, project, work};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{VolumeView, WaitFor};
-use jaco_endpoints::{DeleteDeployment, DeleteQuery};
+use jaco_endpoints::view::{
+    DeletedView, DirectoryView, NodeCondition, NodeState, NodeView, VolumeView, WaitFor,
+};
+use jaco_endpoints::{DeleteDeployment, DeleteQuery, ListNodes, PlanDelete};
 use jaco_model::{ErrorCode, Fault, Millis};
 
 /// The arguments of any of the three verbs.
@@ -72,7 +74,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, mut verb: Removal) -> Outc
     } else if verb.verb != "delete" {
         refuse_services(globals, client, &verb.deployments)?;
     }
-    confirm(globals, &verb)?;
+    confirm(globals, client, &verb)?;
     verb.deployments.iter().try_for_each(|name| {
         project::with_deployment(globals, client, Some(name), |name| {
             remove(globals, client, &verb, name, limit)
@@ -150,21 +152,50 @@ fn remove(
     let query = DeleteQuery { volumes: verb.volumes };
     let mut response = client.call(DeleteDeployment { name: name.to_owned(), query })?;
     response.warnings.iter().for_each(|warning| super::apply::print_warning(globals, warning));
+    work::announce(globals, &response.work);
     if !verb.detach {
         reach(globals, client, &wait_for(name, WaitFor::Deleted, None, limit))?;
+        if !response.pending_hosts.is_empty() {
+            let nodes = client.call(ListNodes {})?.nodes;
+            let is_pending =
+                |host: &String| nodes.iter().any(|node| node.hostname == *host && cannot_act(node));
+            response.pending_hosts.retain(is_pending);
+        }
     }
     response.deleted = !verb.detach;
-    let done = if verb.detach { "Deleting" } else { "Deleted" };
-    show(globals, &response, || {
-        let kept = response.volumes_kept.iter().map(|VolumeView { name, host, .. }| {
-            format!("Kept adopted volume {name} on {host}; `docker volume rm` there deletes it\n")
-        });
-        format!("{done} deployment: {name}\n") + &kept.collect::<String>()
-    });
+    show(globals, &response, || text(&response));
     Ok(())
 }
 
-fn confirm(globals: &Globals, verb: &Removal) -> Result<(), Failure> {
+/// Returns true for a node that a deletion does not wait for.
+fn cannot_act(node: &NodeView) -> bool {
+    node.status == NodeState::Down || node.conditions.contains(&NodeCondition::EngineUnavailable)
+}
+
+fn text(response: &DeletedView) -> String {
+    let name = &response.deployment;
+    let mut text = if !response.deleted {
+        format!("Deleting deployment: {name}\n")
+    } else if response.pending_hosts.is_empty() {
+        format!("Deleted deployment: {name}\n")
+    } else {
+        let hosts = response.pending_hosts.join(", ");
+        format!(
+            "Deleted deployment: {name}, except on {hosts}; a node or Docker that is down removes \
+             its part when it is back\n"
+        )
+    };
+    for VolumeView { name, host, .. } in &response.volumes_kept {
+        text +=
+            &format!("Kept adopted volume {name} on {host}; `docker volume rm` there deletes it\n");
+    }
+    for DirectoryView { host, path } in &response.directories_kept {
+        text += &format!("Kept host directory {path} on {host}\n");
+    }
+    text
+}
+
+fn confirm(globals: &Globals, client: &Client, verb: &Removal) -> Result<(), Failure> {
     if globals.yes {
         return Ok(());
     }
@@ -177,7 +208,37 @@ fn confirm(globals: &Globals, verb: &Removal) -> Result<(), Failure> {
         }
         return Ok(());
     }
+    for name in &verb.deployments {
+        let query = DeleteQuery { volumes: verb.volumes };
+        // The removal itself reports a wrong name, and an older daemon has no preview.
+        if let Ok(plan) = client.call_once(PlanDelete { name: name.clone(), query }) {
+            work::warn_before_question(&plan.work);
+        }
+    }
     let what = if verb.volumes { " and the data in its volumes" } else { "" };
     require_yes(&format!("Delete deployment {names}{what}?"))
         .inspect_err(|_| eprint_line("Nothing was deleted."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_result_names_what_is_left() {
+        let mut response = DeletedView {
+            deployment: "shop".into(),
+            pending_hosts: vec!["b".into()],
+            directories_kept: vec![DirectoryView { host: "a".into(), path: "/srv/db".into() }],
+            ..DeletedView::default()
+        };
+        assert_eq!(
+            text(&response),
+            "Deleting deployment: shop\nKept host directory /srv/db on a\n"
+        );
+        response.deleted = true;
+        assert!(text(&response).starts_with("Deleted deployment: shop, except on b;"));
+        response.pending_hosts.clear();
+        assert!(text(&response).starts_with("Deleted deployment: shop\n"));
+    }
 }

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::input_flags::with_input_flags;
 use crate::manifest::{Checked, load_valid, warn_from_server};
 use crate::output::{list, show};
-use crate::{Failure, Globals, Outcome, guards, overrides, upload};
+use crate::{Failure, Globals, Outcome, guards, overrides, upload, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     ChangeView, PlanRequest, PlanView, PreviewView, ReplicaAction, RouteAction, RouteChange,
@@ -144,11 +144,12 @@ pub(super) fn print_notes(globals: &Globals, checked: &Checked, preview: &Previe
 }
 
 pub(super) fn text(preview: &PreviewView) -> String {
-    let PreviewView { plan, objections } = preview;
+    let PreviewView { plan, objections, .. } = preview;
     list("Schedules", plan.schedules.iter().map(next_times))
         + &list("Routes", plan.routes.iter().map(route_line))
         + &without_backup(&plan.without_backup)
         + &replica_changes(plan)
+        + &work::preview(&preview.work)
         + &objections.iter().map(objection_line).collect::<String>()
 }
 
@@ -276,7 +277,7 @@ mod tests {
         let plan = PlanView { without_backup: groups, ..PlanView::default() };
         let line = "Data without a backup: db, web+worker (see x-jaco.backup)";
         assert_eq!(
-            text(&PreviewView { plan, objections: Vec::new() }),
+            text(&PreviewView { plan, ..PreviewView::default() }),
             format!("{line}\nNo changes\n")
         );
         assert_eq!(text(&PreviewView::default()), "No changes\n");

@@ -3,9 +3,10 @@
 use crate::client::Client;
 use crate::output::show;
 use crate::progress::{parse_timeout, reach, wait_for};
-use crate::{Globals, Outcome, project};
+use crate::{Globals, Outcome, project, work};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{RestartRequest, WaitFor};
+use jaco_endpoints::view::{ReplicaRow, ReplicaState, RestartRequest, WaitFor};
+use jaco_endpoints::{ListReplicas, ReplicasQuery};
 use jaco_model::Millis;
 
 /// replace the containers of a deployment, service or replica in a rolling restart
@@ -41,15 +42,47 @@ fn restart(
 ) -> Outcome {
     let body = RestartRequest { target, in_place: verb.in_place };
     let restarted = client.call(jaco_endpoints::Restart { body })?;
+    work::announce(globals, &restarted.work);
+    let mut stranded = Vec::new();
     if !verb.detach {
         reach(globals, client, &wait_for(&restarted.deployment, WaitFor::Active, None, limit))?;
+        let deployment = Some(restarted.deployment.clone());
+        let query = ReplicasQuery { deployment, ..ReplicasQuery::default() };
+        stranded = stranded_replicas(&client.call(ListReplicas { query })?);
     }
     let done = if verb.detach { "Restarting" } else { "Restarted" };
+    let line = |name: String| match stranded.iter().find(|row| row.instance == name) {
+        Some(row) => format!("Restarting {name} once {} is back\n", row.host),
+        None => format!("{done} {name}\n"),
+    };
     show(globals, &restarted, || {
         let started =
             restarted.started.iter().map(|service| format!("{}/{service}", restarted.deployment));
-        let all = started.chain(restarted.restarted.iter().cloned());
-        all.map(|name| format!("{done} {name}\n")).collect()
+        started.chain(restarted.restarted.iter().cloned()).map(line).collect()
     });
     Ok(())
+}
+
+/// Returns the lost instances that have no successor. A rollout ends without them.
+fn stranded_replicas(rows: &[ReplicaRow]) -> Vec<ReplicaRow> {
+    let is_lost = |row: &ReplicaRow| row.state == ReplicaState::Lost;
+    let is_stranded =
+        |row: &&ReplicaRow| rows.iter().filter(|other| other.id == row.id).all(is_lost);
+    rows.iter().filter(is_stranded).cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_waits_for_its_node_is_not_restarted() {
+        let row = |id: &str, state| ReplicaRow { id: id.into(), state, ..ReplicaRow::default() };
+        let rows = [
+            row("shop-db-0", ReplicaState::Lost),
+            row("shop-web-0", ReplicaState::Lost),
+            row("shop-web-0", ReplicaState::Running),
+        ];
+        assert_eq!(stranded_replicas(&rows), rows[..1]);
+    }
 }

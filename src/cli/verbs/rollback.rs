@@ -5,7 +5,7 @@ use super::plan;
 use crate::client::Client;
 use crate::output::show;
 use crate::progress::{notify_stopped, parse_timeout};
-use crate::{Failure, Globals, Outcome, guards, project, transfer};
+use crate::{Failure, Globals, Outcome, guards, project, transfer, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RevisionState, RevisionView, RollbackRequest};
 use jaco_endpoints::{GetHistory, PlanRollback};
@@ -65,6 +65,7 @@ fn roll_back(globals: &Globals, client: &Client, name: &str, verb: &Rollback) ->
     for warning in &applied.warnings {
         print_warning(globals, warning);
     }
+    work::announce(globals, &applied.work);
     let is_stopped = applied.state.is_stopped_or_stopping();
     if is_stopped {
         notify_stopped(globals, &applied.deployment);

@@ -3,9 +3,10 @@
 use crate::client::Client;
 use crate::output::show;
 use crate::progress::{parse_timeout, reach_unless_stopped, wait_for};
-use crate::{Failure, Globals, Outcome, project};
+use crate::{Failure, Globals, Outcome, project, work};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{ScaleRequest, WaitFor};
+use jaco_endpoints::view::{ReplicaState, ScaleRequest, ScaledView, StatusView, WaitFor};
+use jaco_endpoints::{GetStatus, StatusQuery};
 use std::collections::BTreeMap;
 
 /// set replica counts; they apply until the count in the files changes
@@ -39,6 +40,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
             name: deployment.clone(),
             body: ScaleRequest { services },
         })?;
+        work::announce(globals, &scaled.work);
         let lines = scaled.services.iter().map(|service| {
             format!("Scaled {deployment}/{}: {} -> {}\n", service.name, service.from, service.to)
         });
@@ -50,6 +52,24 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
         show(globals, &scaled, || lines);
     }
     Ok(())
+}
+
+/// Returns the reasons why the scaled services do not run as many replicas as their counts say.
+fn caveats(scaled: &ScaledView, status: &StatusView) -> Vec<String> {
+    let is_scaled = |name: &String| scaled.services.iter().any(|service| service.name == *name);
+    let mut lines = Vec::new();
+    // The wait reports a deployment that is stopped as a whole.
+    for row in status.deployments.iter().filter(|row| !row.state.is_stopped_or_stopping()) {
+        for service in row.stopped.iter().filter(|service| is_scaled(service)) {
+            let name = format!("{}/{service}", row.name);
+            lines.push(format!("{name} is stopped; the change applies at `jaco start {name}`"));
+        }
+    }
+    let replicas = status.replicas.iter().filter(|row| is_scaled(&row.service));
+    for row in replicas.filter(|row| row.state == ReplicaState::Lost) {
+        lines.push(format!("warning: {} is lost with {}", row.instance, row.host));
+    }
+    lines
 }
 
 /// Parses `[<deployment>/]<service>=<replicas>`.

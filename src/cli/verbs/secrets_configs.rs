@@ -193,6 +193,7 @@ impl<'a> Objects<'a> {
         show(self.globals, &view, || {
             format!("Stored version {} of {} {}\n", view.version, self.kind, view.name)
         });
+        crate::work::announce(self.globals, &view.work);
         if verb.detach || verb.no_roll {
             return Ok(());
         }

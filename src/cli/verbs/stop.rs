@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::{notice, show};
 use crate::progress::{follow, parse_timeout, wait_for};
 use crate::reconnect::or_too_old;
-use crate::{Failure, Globals, Outcome, project};
+use crate::{Failure, Globals, Outcome, project, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RunTrigger, RunView, SwitchRequest, SwitchedView, WaitFor};
 use jaco_endpoints::{ListRuns, RunsQuery, StartServices, StopServices};
@@ -47,8 +47,9 @@ struct Direction {
     /// The first word of a result, with and without waiting.
     done: &'static str,
     doing: &'static str,
-    /// The result if nothing had to change.
+    /// The result if nothing had to change, with and without waiting.
     unchanged: &'static str,
+    requested: &'static str,
 }
 
 const STOP: Direction = Direction {
@@ -57,6 +58,7 @@ const STOP: Direction = Direction {
     done: "Stopped",
     doing: "Stopping",
     unchanged: "Already stopped",
+    requested: "Already stopped or stopping",
 };
 
 const START: Direction = Direction {
@@ -65,6 +67,7 @@ const START: Direction = Direction {
     done: "Started",
     doing: "Starting",
     unchanged: "Nothing is stopped",
+    requested: "Nothing is stopped",
 };
 
 pub(crate) fn stop(globals: &Globals, client: &Client, verb: &Stop) -> Outcome {
@@ -93,6 +96,7 @@ impl Direction {
             let changed = (self.call)(client, name.to_owned(), body);
             let changed =
                 changed.map_err(|failure| or_too_old(client, "stop and start", failure))?;
+            work::announce(globals, &changed.work);
             changes.push((changed, services));
         }
         for (changed, named) in changes {
@@ -116,11 +120,7 @@ impl Direction {
             }
             show(globals, &changed, || self.text(&changed, &named, &completed, detach));
             if matches!(self.goal, WaitFor::Stopped) {
-                let query = RunsQuery { deployment: Some(changed.deployment), service: None };
-                // The stop has succeeded, also on a cluster that is too old to list runs.
-                for run in client.call(ListRuns { query }).unwrap_or_default() {
-                    going_on(&run, &named).iter().for_each(|line| notice(globals, line));
-                }
+                name_what_goes_on(globals, client, &changed, &named);
             }
         }
         Ok(())
@@ -141,12 +141,33 @@ impl Direction {
             };
             services.iter().map(line).collect()
         };
+        let unchanged = if detach { self.requested } else { self.unchanged };
         if !changed.services.is_empty() {
             lines(if detach { self.doing } else { self.done }, &changed.services)
         } else if named.is_empty() {
-            format!("{}: {name}\n", self.unchanged)
+            format!("{unchanged}: {name}\n")
         } else {
-            lines(&format!("{}:", self.unchanged), named)
+            lines(&format!("{unchanged}:"), named)
+        }
+    }
+}
+
+/// Names the schedules that a stop leaves, and the one-off runs if the daemon has not named them.
+fn name_what_goes_on(globals: &Globals, client: &Client, stop: &SwitchedView, services: &[String]) {
+    let name = &stop.deployment;
+    if !stop.schedules.is_empty() {
+        let schedules = stop.schedules.join(", ");
+        notice(
+            globals,
+            &format!("Schedules that go on: {schedules}; stop all with: jaco stop {name}"),
+        );
+    }
+    // A daemon before 0.7 names no work.
+    if stop.work.is_empty() {
+        let query = RunsQuery { deployment: Some(name.clone()), service: None };
+        // The stop has succeeded, also on a cluster that is too old to list runs.
+        for run in client.call(ListRuns { query }).unwrap_or_default() {
+            going_on(&run, services).iter().for_each(|line| notice(globals, line));
         }
     }
 }

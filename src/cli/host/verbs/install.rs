@@ -7,7 +7,7 @@ mod purge_plan;
 use crate::host::install::{self, Error, Installed, Purge, Target};
 use crate::output::{eprint_line, notice, show};
 use crate::prompt::{ask_to_remove, has_terminal};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_daemon::config;
 use jaco_model::{ErrorCode, Fault};
@@ -119,7 +119,11 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
         install::require_root().map_err(failure)?;
         let purge_plan = purge_plan::plan(globals, &config)?;
         purge_plan.check(verb.force, target.systemd)?;
-        let is_confirmed = confirm(globals, &purge_plan.consequences(verb.volumes), data_dir)?;
+        let mut losses = purge_plan.consequences(verb.volumes);
+        if !globals.yes {
+            losses.extend(work::preview(&purge_plan.work(globals)).lines().map(str::to_owned));
+        }
+        let is_confirmed = confirm(globals, &losses, data_dir)?;
         let left = purge_plan.execute(globals, verb, data_dir, is_confirmed)?;
         warnings.extend(left);
     } else {

@@ -154,6 +154,7 @@ impl Session<'_> {
             client,
             &self.checked,
             request,
+            parse_timeout("10m")?,
             &mut Notices::default(),
         )?;
         notice(globals, &headline);

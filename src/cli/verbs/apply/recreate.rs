@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::output::notice;
 use crate::progress::{reach, wait_for};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, work};
 use jaco_endpoints::view::{ReplicaRow, ReplicaState, RestartRequest, WaitFor};
 use jaco_endpoints::{ListReplicas, ReplicasQuery, Restart};
 use jaco_model::{ErrorCode, Millis};
@@ -40,7 +40,7 @@ impl Instances {
         notice(globals, &format!("Recreating: {}", Vec::from_iter(services.clone()).join(", ")));
         for service in services {
             let body = RestartRequest { target: format!("{name}/{service}"), in_place: false };
-            client.call(Restart { body })?;
+            work::announce(globals, &client.call(Restart { body })?.work);
         }
         reach(globals, client, &wait_for(name, WaitFor::Active, None, limit))
     }

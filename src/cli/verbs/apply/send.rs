@@ -1,25 +1,34 @@
 //! Sends an apply until the daemon has all answers, files and images that it needs.
 
+use super::deletion::{Deletion, meets_deletion};
 use super::questions::confirm_sharing;
 use crate::client::Client;
 use crate::docker::{Docker, missing_image};
 use crate::manifest::{Checked, warn_from_server};
 use crate::notices::Notices;
-use crate::{Failure, Globals, guards, upload};
+use crate::{Failure, Globals, guards, upload, work};
 use jaco_endpoints::Apply;
 use jaco_endpoints::view::{AppliedView, ApplyRequest};
+use jaco_model::Millis;
 
 /// Sends the request, and prints the daemon's warnings. Returns the response and a summary line.
+/// It waits up to `limit` for a deletion that is in the way.
 pub(crate) fn send(
     globals: &Globals,
     client: &Client,
     checked: &Checked,
     mut request: ApplyRequest,
+    limit: Millis,
     notices: &mut Notices,
 ) -> Result<(AppliedView, String), Failure> {
+    let mut deletion = None;
     let applied = loop {
         match client.call(Apply { body: request.clone() }) {
             Ok(applied) => break applied,
+            Err(failure) if meets_deletion(&failure) => {
+                let deletion = deletion.get_or_insert_with(|| Deletion::new(limit));
+                deletion.pause(globals, client, failure)?;
+            }
             Err(failure) => complete(globals, client, checked, &mut request, failure)?,
         }
     };
@@ -32,6 +41,7 @@ pub(crate) fn send(
     if !applied.uploads.is_empty() {
         notices.print(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
     }
+    work::announce(globals, &applied.work);
     let headline = headline(&request, &applied);
     Ok((applied, headline))
 }

@@ -3,7 +3,7 @@
 use super::list::{member, status_cell};
 use crate::client::Client;
 use crate::output::{key_values, pairs, show, upper, yaml};
-use crate::{Globals, Outcome};
+use crate::{Globals, Outcome, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::NodeView;
 
@@ -52,7 +52,9 @@ fn text(globals: &Globals, node: &NodeView) -> String {
     ];
     let misplaced =
         Some(node.constraint_violated.join(", ")).filter(|violated| !violated.is_empty());
+    let remaining = if node.remaining.is_empty() { None } else { Some(work::summary(node)) };
     let occasional = [
+        ("Waiting for", remaining),
         ("Last contact", node.last_contact_seconds.map(|seconds| format!("{seconds}s ago"))),
         ("Down since", node.down_since.clone()),
         ("Flapping until", node.flapping_until.clone()),

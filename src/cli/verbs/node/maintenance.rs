@@ -4,9 +4,12 @@ use super::list::member;
 use crate::client::Client;
 use crate::output::{notice, pairs, show};
 use crate::time::parse_duration_flag;
+use crate::work::{self, Remaining};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{DrainNodeRequest, LabelNodeRequest, NodeCondition, RestartRequest};
+use jaco_endpoints::view::{
+    DrainNodeRequest, LabelNodeRequest, NodeCondition, NodeView, RestartRequest,
+};
 use jaco_endpoints::{
     CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,
 };
@@ -34,14 +37,14 @@ pub(crate) struct Uncordon {
     host: String,
 }
 
-/// move all replicas off a node for maintenance, starting replacements first
+/// empty a node for maintenance: move its replicas, and wait for its runs and backups
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "drain")]
 pub(crate) struct Drain {
     /// hostname
     #[argh(positional, arg_name = "HOST")]
     host: String,
-    /// stop replicas that cannot move, such as those with local data, until `uncordon`
+    /// end jobs and runs, and stop replicas that cannot move until `uncordon`
     #[argh(switch)]
     force: bool,
     /// return once the drain has begun
@@ -83,47 +86,59 @@ pub(super) fn drain(globals: &Globals, client: &Client, verb: &Drain) -> Outcome
     let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
     let body = DrainNodeRequest { force: verb.force };
-    let mut node = client.call(DrainNode { name: host.clone(), body })?;
+    let work = client.call(DrainNode { name: host.clone(), body })?.work;
+    work::announce(globals, &work);
     let clock = Clock::new();
-    let mut last_printed = u32::MAX;
-    while !verb.detach && node.replicas > 0 {
-        if node.replicas != last_printed {
-            notice(globals, &format!("  {} on {host}", count(node.replicas)));
-            last_printed = node.replicas;
+    let mut remaining = Remaining::default();
+    // The response is from before the commit, so only a later look can find the node drained.
+    let mut node = member(client, host)?;
+    while !verb.detach && !is_drained(&node) {
+        if !node.conditions.contains(&NodeCondition::Draining) {
+            return Err(cancelled(host).into());
         }
+        remaining.show(globals, &node);
         if limit.0 > 0 && clock.mono().0 >= limit.0 {
-            return Err(drain_timeout_error(client, host)?.into());
+            return Err(drain_timeout_error(client, &node, verb.force)?.into());
         }
         client.pause(POLL_INTERVAL);
         node = member(client, host)?;
-        let is_drain = |condition: &NodeCondition| {
-            matches!(condition, NodeCondition::Draining | NodeCondition::Drained)
-        };
-        if !node.conditions.iter().any(is_drain) {
-            let fault =
-                Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"));
-            return Err(fault.with("operation", "uncordon").into());
-        }
     }
-    let done = if node.replicas == 0 { "Drained" } else { "Draining" };
-    show(globals, &node, || format!("{done} node {host}\n"));
+    let done = if is_drained(&node) { "Drained" } else { "Draining" };
+    show(globals, &NodeView { work, ..node }, || format!("{done} node {host}\n"));
     Ok(())
 }
 
-fn count(replicas: u32) -> String {
-    if replicas == 1 { "1 replica".to_owned() } else { format!("{replicas} replicas") }
+fn is_drained(node: &NodeView) -> bool {
+    node.conditions.contains(&NodeCondition::Drained)
 }
 
-/// Builds the drain timeout error, which lists the remaining replicas.
-fn drain_timeout_error(client: &Client, host: &str) -> Result<Fault, Failure> {
-    let query = ReplicasQuery { node: Some(host.to_owned()), ..Default::default() };
+fn cancelled(host: &str) -> Fault {
+    Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"))
+        .with("operation", "uncordon")
+}
+
+/// Builds the drain timeout error, which lists the remaining work.
+fn drain_timeout_error(
+    client: &Client,
+    node: &NodeView,
+    is_forced: bool,
+) -> Result<Fault, Failure> {
+    let host = &node.hostname;
+    let message = format!("{host} is not empty yet; it stays cordoned and the drain continues");
+    let hint = if is_forced {
+        "`jaco status` shows why"
+    } else {
+        "`jaco status` shows why; --force ends runs, and stops replicas that cannot move"
+    };
+    let fault = Fault::new(ErrorCode::DrainTimeout, message).with("host", host).with("hint", hint);
+    if !node.remaining.is_empty() {
+        return Ok(work::with_remaining(fault, node));
+    }
+    // A daemon before 0.7 lists only replicas.
+    let query = ReplicasQuery { node: Some(host.clone()), ..Default::default() };
     let rows = client.call(ListReplicas { query })?;
     let left: Vec<&str> = rows.iter().map(|row| row.id.as_str()).collect();
-    let message = format!("{host} is not empty yet; it stays cordoned and the drain continues");
-    let fault = Fault::new(ErrorCode::DrainTimeout, message).with("host", host);
-    Ok(fault
-        .with("remaining", left.join(", "))
-        .with("hint", "`jaco status` shows why; --force stops replicas that cannot move"))
+    Ok(fault.with("remaining", left.join(", ")))
 }
 
 pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome {
@@ -147,7 +162,7 @@ pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome
     for replica in &node.constraint_violated {
         if verb.apply_now {
             let body = RestartRequest { target: replica.clone(), in_place: false };
-            client.call(Restart { body })?;
+            work::announce(globals, &client.call(Restart { body })?.work);
             notice(globals, &format!("Moving {replica}, unless its data is on {}", verb.host));
         } else {
             let advice = "--apply-now moves it, unless its data is there";

@@ -6,12 +6,13 @@ use crate::output::{list, notice, show};
 use crate::prompt::ask_to_remove;
 use crate::time::parse_duration_flag;
 use crate::verbs::advice_on_tokens;
+use crate::work::{self, Remaining};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::RemoveNode;
-use jaco_endpoints::view::RemoveNodeRequest;
+use jaco_endpoints::view::{NodeView, RemoveNodeRequest};
+use jaco_endpoints::{PlanNodeRemoval, RemoveNode};
 use jaco_kit::Clock;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Millis};
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub(crate) struct Remove {
     /// hostname
     #[argh(positional, arg_name = "HOST")]
     host: String,
-    /// remove it immediately, without moving its replicas, and abandon data that only it holds
+    /// remove it immediately: end its work, and abandon data that only it holds
     #[argh(switch)]
     force: bool,
     /// return once the removal has begun
@@ -38,31 +39,18 @@ const POLL_INTERVAL_MS: u64 = 200;
 pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outcome {
     let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
+    let body = RemoveNodeRequest { force: verb.force };
     if verb.force && !globals.yes && std::io::stdin().is_terminal() {
+        // The removal itself reports a refusal, and an older daemon has no preview.
+        let plan = client.call_once(PlanNodeRemoval { name: host.clone(), query: body.clone() });
+        work::warn_before_question(&plan.unwrap_or_default().work);
         ask_to_remove(&format!("Remove {host} without moving its replicas first?"))?;
     }
-    let body = RemoveNodeRequest { force: verb.force };
     let mut response = client.call(RemoveNode { name: host.clone(), body })?;
+    work::announce(globals, &response.work);
     if !verb.detach {
-        let clock = Clock::new();
-        loop {
-            // If the local node is being removed, its error code signals completion.
-            response.removed = match members(client) {
-                Ok(nodes) => nodes.iter().all(|node| node.hostname != *host),
-                Err(failure) => {
-                    failure.is(ErrorCode::NodeFenced) || failure.is(ErrorCode::ClusterUninitialized)
-                }
-            };
-            if response.removed || (limit.0 > 0 && clock.mono().0 >= limit.0) {
-                break;
-            }
-            client.pause(Duration::from_millis(POLL_INTERVAL_MS));
-        }
-        if !response.removed {
-            let message = format!("{host} has not left yet; the removal continues");
-            let fault = Fault::new(ErrorCode::WaitTimeout, message);
-            return Err(fault.with("waiting_for", "removal").into());
-        }
+        await_removal(globals, client, host, limit)?;
+        response.removed = true;
     }
     let done = if response.removed { "Removed" } else { "Removing" };
     let title = "Its volumes stay on it (see `jaco volume ls`), and so do these retired copies";
@@ -70,4 +58,31 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
     show(globals, &response, || format!("{done} node {host}\n{copies}"));
     notice(globals, &advice_on_tokens(&format!("A copy of the data of {host}")));
     Ok(())
+}
+
+fn await_removal(globals: &Globals, client: &Client, host: &str, limit: Millis) -> Outcome {
+    let clock = Clock::new();
+    let mut remaining = Remaining::default();
+    let mut last_seen = NodeView::default();
+    loop {
+        match members(client) {
+            Ok(nodes) => match nodes.into_iter().find(|node| node.hostname == host) {
+                Some(node) => last_seen = node,
+                None => return Ok(()),
+            },
+            // If the local node is being removed, its error code signals completion.
+            Err(failure)
+                if failure.is(ErrorCode::NodeFenced)
+                    || failure.is(ErrorCode::ClusterUninitialized) =>
+            {
+                return Ok(());
+            }
+            Err(_) => {}
+        }
+        remaining.show(globals, &last_seen);
+        if limit.0 > 0 && clock.mono().0 >= limit.0 {
+            return Err(work::not_removed_yet(host, &last_seen).into());
+        }
+        client.pause(Duration::from_millis(POLL_INTERVAL_MS));
+    }
 }

@@ -7,7 +7,7 @@ use crate::output::{eprint_line, notice, show};
 use crate::progress::{is_target_stopped, reach, wait_for};
 use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::apply::print_warning;
-use crate::{Failure, Globals, Outcome, operations};
+use crate::{Failure, Globals, Outcome, operations, work};
 use jaco_endpoints::view::{OperationView, RestartPlanView, WaitFor, Warning};
 use jaco_model::{ErrorCode, Millis};
 
@@ -44,8 +44,10 @@ impl Switch<'_> {
         let consequences = self.consequences();
         if globals.yes {
             notice(globals, &consequences);
+            work::announce(globals, &self.restart.work);
             return Ok(());
         }
+        work::warn_before_question(&self.restart.work);
         require_yes(&format!("{question} {consequences}"))
             .inspect_err(|_| eprint_line("Nothing was changed."))
     }

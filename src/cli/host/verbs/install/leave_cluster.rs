@@ -6,11 +6,13 @@ use crate::client::Client;
 use crate::host::install;
 use crate::output::notice;
 use crate::progress::{reach, wait_for};
-use crate::{Failure, Globals};
-use jaco_endpoints::view::{RemoveNodeRequest, WaitFor};
-use jaco_endpoints::{DeleteDeployment, DeleteQuery, GetCluster, RemoveNode};
+use crate::{Failure, Globals, work};
+use jaco_endpoints::view::{RemoveNodeRequest, WaitFor, WorkView};
+use jaco_endpoints::{
+    DeleteDeployment, DeleteQuery, GetCluster, ListNodes, PlanDelete, PlanNodeRemoval, RemoveNode,
+};
 use jaco_kit::Clock;
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::{ErrorCode, Millis};
 use std::path::Path;
 
 /// Maximum wait for the replicas to move to other nodes.
@@ -48,7 +50,8 @@ impl PurgePlan {
             }
             Kind::Leave { .. } => {
                 notice(globals, &format!("Taking {} out of the cluster", self.host));
-                let Err(failure) = self.leave(&client, data_dir, is_confirmed, verb.force) else {
+                let Err(failure) = self.leave(globals, &client, data_dir, is_confirmed, verb.force)
+                else {
                     return Ok(None);
                 };
                 match failure.fault() {
@@ -74,16 +77,17 @@ impl PurgePlan {
     /// Removes this node and waits until the daemon has stopped its workloads and left.
     fn leave(
         &self,
+        globals: &Globals,
         client: &Client,
         data_dir: &Path,
         is_confirmed: bool,
         force: bool,
     ) -> Result<(), Failure> {
         let mut is_forced = false;
-        match self.request_removal(client, false) {
+        match self.request_removal(globals, client, false) {
             // This node has the only copy of volumes that are in use.
             Err(failure) if (is_confirmed || force) && failure.is(ErrorCode::InUse) => {
-                self.request_removal(client, true)?;
+                self.request_removal(globals, client, true)?;
                 is_forced = true;
             }
             // The node has already been removed.
@@ -97,23 +101,50 @@ impl PurgePlan {
             let waited = clock.mono().0;
             if force && !is_forced && waited > FORCE_AFTER.0 {
                 // Errors are ignored, because a daemon that is exiting rejects the request.
-                is_forced = self.request_removal(client, true).is_ok();
+                is_forced = self.request_removal(globals, client, true).is_ok();
             }
             if waited > DRAIN_TIMEOUT.0 {
-                let message = format!("{} has not left yet; the removal continues", self.host);
-                return Err(Fault::new(ErrorCode::WaitTimeout, message)
-                    .with("waiting_for", "removal")
-                    .with("hint", "run the same command again")
-                    .into());
+                let nodes = client.call_once(ListNodes {}).unwrap_or_default().nodes;
+                let own = nodes.into_iter().find(|node| node.hostname == self.host);
+                let fault = work::not_removed_yet(&self.host, &own.unwrap_or_default());
+                return Err(fault.with("hint", "run the same command again").into());
             }
             client.pause(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    fn request_removal(&self, client: &Client, force: bool) -> Result<(), Failure> {
+    fn request_removal(
+        &self,
+        globals: &Globals,
+        client: &Client,
+        force: bool,
+    ) -> Result<(), Failure> {
         let body = RemoveNodeRequest { force };
-        client.call(RemoveNode { name: self.host.clone(), body }).map(drop)
+        let removal = client.call(RemoveNode { name: self.host.clone(), body })?;
+        work::announce(globals, &removal.work);
+        Ok(())
+    }
+
+    /// Returns the work that [`PurgePlan::execute`] would end or wait for, as far as the daemon can
+    /// preview it.
+    pub(super) fn work(&self, globals: &Globals) -> Vec<WorkView> {
+        let Ok(client) = Client::new(globals) else { return Vec::new() };
+        let removal = |force| {
+            let query = RemoveNodeRequest { force };
+            client.call_once(PlanNodeRemoval { name: self.host.clone(), query })
+        };
+        let deletion = |name: &String| {
+            let plan = PlanDelete { name: name.clone(), query: DeleteQuery::default() };
+            client.call_once(plan).unwrap_or_default().work
+        };
+        match &self.kind {
+            Kind::Leave { .. } => {
+                removal(false).or_else(|_| removal(true)).unwrap_or_default().work
+            }
+            Kind::LastMember { deployments } => deployments.iter().flat_map(deletion).collect(),
+            Kind::NoCluster | Kind::CannotLeave { .. } => Vec::new(),
+        }
     }
 }
 
@@ -129,6 +160,7 @@ fn has_left(client: &Client, data_dir: &Path) -> bool {
 /// Deletes a deployment through the daemon, so that its replicas stop in the right order.
 fn delete(globals: &Globals, client: &Client, name: &str, volumes: bool) -> Result<(), Failure> {
     notice(globals, &format!("Deleting deployment {name}"));
-    client.call(DeleteDeployment { name: name.to_owned(), query: DeleteQuery { volumes } })?;
+    let query = DeleteQuery { volumes };
+    work::announce(globals, &client.call(DeleteDeployment { name: name.to_owned(), query })?.work);
     reach(globals, client, &wait_for(name, WaitFor::Deleted, None, DELETE_TIMEOUT))
 }

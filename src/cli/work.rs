@@ -1,0 +1,164 @@
+//! Tells the user which work a command ends, waits for or leaves going.
+
+use crate::Globals;
+use crate::output::{eprint_line, notice};
+use jaco_endpoints::view::{NodeView, WorkKind, WorkOutcome, WorkView};
+use jaco_model::{ErrorCode, Fault};
+
+/// Names the work that a request has met.
+pub(crate) fn announce(globals: &Globals, work: &[WorkView]) {
+    for view in work {
+        notice(globals, &line(view));
+    }
+}
+
+/// Names the work that a request would meet, before the question whether to send it.
+pub(crate) fn warn_before_question(work: &[WorkView]) {
+    for view in work {
+        eprint_line(&preview_line(view));
+    }
+}
+
+/// Returns the lines of a plan for the work that the change would meet.
+pub(crate) fn preview(work: &[WorkView]) -> String {
+    work.iter().map(|view| preview_line(view) + "\n").collect()
+}
+
+fn line(view: &WorkView) -> String {
+    let label = match view.outcome {
+        WorkOutcome::Ended => "Ends",
+        WorkOutcome::Repeated => "Repeats",
+        WorkOutcome::Awaited => "Waits for",
+        WorkOutcome::Continues => "Goes on",
+        WorkOutcome::Other(_) => "Affects",
+    };
+    format!("{label}: {}", details(view))
+}
+
+fn preview_line(view: &WorkView) -> String {
+    let label = match view.outcome {
+        WorkOutcome::Ended => "Would end",
+        WorkOutcome::Repeated => "Would repeat",
+        WorkOutcome::Awaited => "Would wait for",
+        WorkOutcome::Continues => "Would go on",
+        WorkOutcome::Other(_) => "Would affect",
+    };
+    format!("{label}: {}", details(view))
+}
+
+fn details(view: &WorkView) -> String {
+    let place = match &view.host {
+        Some(host) if view.lost => {
+            format!(" on {host}, which does not report and may still run it")
+        }
+        Some(host) => format!(" on {host}"),
+        None => ", which has not started".to_owned(),
+    };
+    let cancel = view.cancel.as_ref().map(|command| format!("; end it with: {command}"));
+    format!("{}{place}{}", view.description, cancel.unwrap_or_default())
+}
+
+/// Follows the work that is left on a node which is being drained or removed.
+#[derive(Debug, Default)]
+pub(crate) struct Remaining {
+    last_printed: String,
+}
+
+impl Remaining {
+    /// Prints what is left, unless that has not changed.
+    pub(crate) fn show(&mut self, globals: &Globals, node: &NodeView) {
+        let summary = summary(node);
+        if !summary.is_empty() && summary != self.last_printed {
+            notice(globals, &format!("  {summary} on {}", node.hostname));
+        }
+        self.last_printed = summary;
+    }
+}
+
+/// Counts the replicas that are left on a node, and names its other work.
+pub(crate) fn summary(node: &NodeView) -> String {
+    let others: Vec<&WorkView> = node.remaining.iter().filter(|view| !is_replica(view)).collect();
+    // A daemon before 0.7 only counts.
+    let n_replicas = if node.remaining.is_empty() {
+        node.replicas as usize
+    } else {
+        node.remaining.len() - others.len()
+    };
+    let replicas = match n_replicas {
+        0 => None,
+        1 => Some("1 replica".to_owned()),
+        _ => Some(format!("{n_replicas} replicas")),
+    };
+    let descriptions = others.iter().map(|view| view.description.clone());
+    Vec::from_iter(replicas.into_iter().chain(descriptions)).join(", ")
+}
+
+fn is_replica(view: &WorkView) -> bool {
+    matches!(view.kind, WorkKind::Replica | WorkKind::Singleton)
+}
+
+/// Builds the error for a removal that has passed its deadline.
+pub(crate) fn not_removed_yet(host: &str, last_seen: &NodeView) -> Fault {
+    let message = format!("{host} has not left yet; the removal continues");
+    let fault = Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", "removal");
+    with_remaining(fault, last_seen)
+}
+
+/// Adds the work that is left on a node to the error of a deadline, with the commands that end it.
+pub(crate) fn with_remaining(mut fault: Fault, node: &NodeView) -> Fault {
+    if node.remaining.is_empty() {
+        return fault;
+    }
+    fault.message = format!("{}, and waits for {}", fault.message, summary(node));
+    let names = Vec::from_iter(node.remaining.iter().map(|view| view.name.as_str()));
+    let commands = Vec::from_iter(node.remaining.iter().filter_map(|view| view.cancel.as_deref()));
+    let fault = fault.with("remaining", names.join(", "));
+    if commands.is_empty() { fault } else { fault.with("cancel", commands.join("; ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backup() -> WorkView {
+        WorkView {
+            kind: WorkKind::Backup,
+            name: "shop/db".into(),
+            description: "backup of shop/db".into(),
+            host: Some("a".into()),
+            outcome: WorkOutcome::Awaited,
+            cancel: Some("jaco volume backup shop/db --cancel".into()),
+            ..WorkView::default()
+        }
+    }
+
+    #[test]
+    fn a_line_has_the_outcome_the_place_and_the_way_to_end_the_work() {
+        assert_eq!(
+            line(&backup()),
+            "Waits for: backup of shop/db on a; end it with: jaco volume backup shop/db --cancel"
+        );
+        let ended = WorkView { outcome: WorkOutcome::Ended, cancel: None, ..backup() };
+        assert_eq!(
+            line(&WorkView { lost: true, ..ended.clone() }),
+            "Ends: backup of shop/db on a, which does not report and may still run it"
+        );
+        assert_eq!(preview(&[ended]), "Would end: backup of shop/db on a\n");
+    }
+
+    #[test]
+    fn a_deadline_lists_the_work_that_is_left_and_the_way_to_end_it() {
+        let replica =
+            WorkView { kind: WorkKind::Replica, name: "shop-web-0".into(), ..WorkView::default() };
+        let node = NodeView { remaining: vec![replica, backup()], ..NodeView::default() };
+        let fault = with_remaining(Fault::new(ErrorCode::DrainTimeout, "it continues"), &node);
+        assert_eq!(fault.message, "it continues, and waits for 1 replica, backup of shop/db");
+        assert_eq!(fault.detail("remaining"), Some("shop-web-0, shop/db"));
+        assert_eq!(fault.detail("cancel"), Some("jaco volume backup shop/db --cancel"));
+    }
+
+    #[test]
+    fn the_count_of_an_older_daemon_stands_in_for_its_list() {
+        assert_eq!(summary(&NodeView { replicas: 2, ..NodeView::default() }), "2 replicas");
+    }
+}
