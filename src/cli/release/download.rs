@@ -8,9 +8,9 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
+use jaco_https::Trust;
 use jaco_kit::error_chain;
 use jaco_model::{ErrorCode, Fault};
-use rustls_platform_verifier::BuilderVerifierExt;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,7 +18,6 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::{ClientConfig, crypto};
 use tower_service::Service;
 
 const REDIRECTS_MAX: usize = 10;
@@ -157,11 +156,7 @@ impl Url {
                 opened.map_err(|error| format!("HTTPS_PROXY: {}", error_chain(&error)))?
             }
         };
-        let config =
-            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()?
-                .with_platform_verifier()?
-                .with_no_client_auth();
+        let config = Trust::load(None)?.into_client_config();
         let tls = TlsConnector::from(Arc::new(config));
         let name = self.host().to_owned();
         Ok(Box::new(tls.connect(name.try_into()?, socket.into_inner()).await?))

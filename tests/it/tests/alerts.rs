@@ -182,7 +182,7 @@ impl Receivers {
         openssl.current_dir(&directory).args(["req", "-x509", "-newkey", "ec", "-nodes"]);
         openssl.args(["-pkeyopt", "ec_paramgen_curve:P-256", "-subj", "/CN=receivers"]);
         openssl.args(["-addext", &format!("subjectAltName=IP:{address}")]);
-        openssl.args(["-addext", "basicConstraints=critical,CA:FALSE"]);
+        openssl.args(["-addext", "basicConstraints=critical,CA:TRUE"]);
         Run::of(openssl.args(["-keyout", "tls.key", "-out", "tls.crt"]))?.exits(0)?;
         fs::write(directory.join("password"), "hush-password\n")?;
         fs::write(directory.join("headers"), "Authorization: Bearer hush-token\n")?;

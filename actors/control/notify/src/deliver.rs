@@ -57,7 +57,7 @@ pub fn check_files(channel: &Channel) -> Result<(), String> {
         Channel::Hook(hook) => {
             Post::prepare(hook, &Message::test(Origin::default(), WallMs(0))).map(drop)
         }
-        Channel::Email(email) => smtp::transports(email).map(drop),
+        Channel::Email(email) => smtp::check_files(email),
     }
 }
 

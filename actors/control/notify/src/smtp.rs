@@ -1,16 +1,16 @@
 //! Submits one e-mail to an SMTP server.
 
+mod dialogue;
+
 use crate::mail;
 use crate::message::{Message, Status};
-use crate::secret_files::{read, read_passwords};
-use jaco_config::{Email, SmtpTls};
+use crate::secret_files::read_passwords;
+use dialogue::{Encryption, Recipients};
+use jaco_config::Email;
 use jaco_kit::{Branch, task};
-use jaco_text::Form;
-use lettre::transport::smtp::SmtpTransportBuilder;
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
-use lettre::transport::smtp::extension::ClientId;
-use lettre::{SmtpTransport, Transport};
+use lettre::transport::smtp;
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::SmtpConnection;
 use std::error::Error;
 use std::io;
 use std::time::Duration;
@@ -43,59 +43,60 @@ async fn on_own_thread(
 fn submit(email: &Email, message: &Message) -> Result<(), String> {
     let Email { host, port, .. } = email;
     let mail = mail::compose(email, message)?;
-    let mut outcome = Ok(());
-    for transport in transports(email)? {
-        // One closed mailbox must not keep an alert from the others, but a test must reveal it.
-        let transport = transport.allow_partial_recipients(message.status() != Status::Test);
-        outcome = transport.build().send(&mail).map(drop);
-        let status = outcome.as_ref().err().and_then(|error| error.status());
-        if status.map(u16::from) != Some(WRONG_CREDENTIALS) {
-            break;
-        }
-    }
+    let encryption = Encryption::of(email)?;
+    let logins = logins(email)?;
+    // One closed mailbox must not keep an alert from the others, but a test must reveal it.
+    let required = if message.status() == Status::Test { Recipients::All } else { Recipients::Any };
+    let outcome = log_in(email, &encryption, &logins)
+        .and_then(|connection| dialogue::transfer(connection, &mail, required));
     match outcome {
         Ok(()) => Ok(()),
-        Err(error) if is_timeout(&error) => {
+        Err(error) if is_timeout(&*error) => {
             Err(format!("{host}:{port}: no reply within {}s; check `tls`", TIMEOUT.as_secs()))
         }
         Err(error) => Err(format!("{host}:{port}: {error}")),
     }
 }
 
-/// Returns a transport for each password that the file can stand for, or one without a login.
-pub(crate) fn transports(email: &Email) -> Result<Vec<SmtpTransportBuilder>, String> {
-    let tls = match email.tls {
-        SmtpTls::StartTls => Tls::Required(tls_parameters(email)?),
-        SmtpTls::Implicit => Tls::Wrapper(tls_parameters(email)?),
-        SmtpTls::None => Tls::None,
-    };
-    // Some servers refuse the default, which is the loopback address.
-    let domain = email.from.address.rsplit('@').next().unwrap_or_default();
-    let transport = SmtpTransport::builder_dangerous(&email.host)
-        .port(email.port)
-        .tls(tls)
-        .hello_name(ClientId::Domain(domain.to_owned()))
-        .timeout(Some(TIMEOUT));
-    let Some((user, password_file)) = &email.login else { return Ok(vec![transport]) };
-    let log_in = |password| transport.clone().credentials(Credentials::new(user.clone(), password));
-    Ok(read_passwords(password_file)?.into_iter().map(log_in).collect())
+/// Fails if a file of the channel cannot be read.
+pub(crate) fn check_files(email: &Email) -> Result<(), String> {
+    Encryption::of(email)?;
+    logins(email).map(drop)
+}
+
+/// Returns the credentials for each password that the file can stand for.
+fn logins(email: &Email) -> Result<Vec<Credentials>, String> {
+    let Some((user, password_file)) = &email.login else { return Ok(Vec::new()) };
+    let passwords = read_passwords(password_file)?.into_iter();
+    Ok(passwords.map(|password| Credentials::new(user.clone(), password)).collect())
+}
+
+/// Tries each login on a connection of its own, until one is not wrong.
+fn log_in(
+    email: &Email,
+    encryption: &Encryption,
+    logins: &[Credentials],
+) -> Result<SmtpConnection, dialogue::Error> {
+    let mut connection = dialogue::connect(email, encryption)?;
+    for (index, login) in logins.iter().enumerate() {
+        let Err(error) = connection.auth(DEFAULT_MECHANISMS, login) else { break };
+        if !is_wrong_login(&error) || index + 1 == logins.len() {
+            return Err(error.into());
+        }
+        connection.abort();
+        connection = dialogue::connect(email, encryption)?;
+    }
+    Ok(connection)
+}
+
+fn is_wrong_login(error: &smtp::Error) -> bool {
+    error.status().map(u16::from) == Some(WRONG_CREDENTIALS)
 }
 
 /// A read that times out fails with `WouldBlock`, which lettre does not count as a timeout.
 fn is_timeout(error: &dyn Error) -> bool {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
     cause.is_some_and(|cause| cause.kind() == io::ErrorKind::WouldBlock)
-}
-
-fn tls_parameters(email: &Email) -> Result<TlsParameters, String> {
-    let mut parameters = TlsParameters::builder(email.host.clone());
-    if let Some(path) = &email.ca_file {
-        let roots = Certificate::from_pem(read(path, Form::Lines)?.as_bytes())
-            .map_err(|error| format!("{}: {error}", path.display()))?;
-        parameters =
-            parameters.certificate_store(CertificateStore::None).add_root_certificate(roots);
-    }
-    parameters.build_rustls().map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The client for calls to HTTP services outside the cluster, such as ACME CAs and webhooks.
+//! The client for calls to HTTP services outside the cluster, such as ACME CAs and webhooks, and
+//! the check of such servers' certificates.
 //!
 //! It follows no redirects. Callers set their own timeouts and limit the replies that they read.
 
@@ -8,7 +9,10 @@ mod client;
 mod distrust;
 mod headers;
 mod proxy;
+mod trust;
+mod upload;
 
-pub use client::{CLIENT_NAME, HttpsClient, client, client_for};
+pub use client::{CLIENT_NAME, HttpsClient, client, client_for, transfer_client_for};
 pub use distrust::is_distrust;
 pub use headers::read_headers;
+pub use trust::{Trust, trusting_nothing};

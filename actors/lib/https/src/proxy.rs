@@ -44,9 +44,20 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, url: Uri) -> Self::Future {
-        Box::pin(connect(self.proxy_for(&url), url))
+        let proxy = self.proxy_for(&url);
+        Box::pin(async move { connect(proxy, url).await.inspect(limit_unsent_bytes) })
     }
 }
+
+/// Keeps the kernel from taking megabytes of an upload at once, which would hide its progress.
+#[cfg(target_os = "linux")]
+fn limit_unsent_bytes(stream: &Stream) {
+    // Without it, only a very slow upload counts as silent.
+    let _ = socket2::SockRef::from(stream.inner()).set_tcp_notsent_lowat(128 << 10);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_unsent_bytes(_: &Stream) {}
 
 async fn connect(proxy: Option<Intercept>, url: Uri) -> Result<Stream, Error> {
     let mut direct = HttpConnector::new();

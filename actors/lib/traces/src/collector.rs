@@ -6,10 +6,10 @@ use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
 use hyper_rustls::HttpsConnectorBuilder;
+use jaco_https::{Trust, trusting_nothing};
 use percent_encoding::percent_decode_str;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_platform_verifier::BuilderVerifierExt;
-use std::sync::{Arc, OnceLock};
+use rustls::ClientConfig;
+use std::sync::OnceLock;
 use std::time::Duration;
 use tower_service::Service;
 
@@ -127,18 +127,15 @@ impl Collector {
     }
 
     /// Reads the host's trusted roots on first use, and only for an HTTPS collector.
-    fn tls(&self) -> Result<ClientConfig, rustls::Error> {
+    fn tls(&self) -> Result<ClientConfig, String> {
         if let Some(config) = self.tls.get() {
             return Ok(config.clone());
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder =
-            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        let builder = match self.uri.scheme_str() {
-            Some("https") => builder.with_platform_verifier()?,
-            _ => builder.with_root_certificates(RootCertStore::empty()),
+        let config = match self.uri.scheme_str() {
+            Some("https") => Trust::load(None)?.into_client_config(),
+            _ => trusting_nothing(),
         };
-        Ok(self.tls.get_or_init(|| builder.with_no_client_auth()).clone())
+        Ok(self.tls.get_or_init(|| config).clone())
     }
 }
 

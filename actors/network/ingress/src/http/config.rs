@@ -47,7 +47,7 @@ pub struct Config {
     /// Time to wait for an upstream's `100 Continue` before sending the body anyway.
     pub continue_timeout: Duration,
     /// Root certificates for verifying upstreams; `None` uses the system's trust store.
-    pub upstream_roots: Option<rustls::RootCertStore>,
+    pub upstream_roots: Option<Vec<rustls::pki_types::CertificateDer<'static>>>,
     /// The balancer that takes over TLS connections for a service that publishes port 443.
     pub passthrough: Option<L4>,
 }

@@ -57,7 +57,7 @@ impl DriverHandle {
     ) -> Result<DriverHandle, Error> {
         let count = config.workers.max(1);
         let limiter = Arc::new(ConnectionLimiter::new(config.connections));
-        let upstream_tls = UpstreamTls::new(config.upstream_roots.clone())?;
+        let upstream_tls = UpstreamTls::new(config.upstream_roots.as_deref())?;
         let tickets = Arc::new(Ticketer::new(config.clock));
         let access_log = AccessLogger::open(config.access_log_file.as_deref());
         let certificates = Arc::new(CertificateResolver::new(config.clock));

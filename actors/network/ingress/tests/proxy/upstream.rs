@@ -72,12 +72,10 @@ async fn describe_request(
 #[tokio::test]
 async fn an_upstream_certificate_is_verified_only_if_configured() {
     let (port, root) = tls_service(&["a.test"]).await;
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from(root)).unwrap();
+    let roots = vec![CertificateDer::from(root)];
     let proxy = Proxy::start(|config| config.upstream_roots = Some(roots));
-    let stranger = Proxy::start(|config| {
-        config.upstream_roots = Some(rustls::RootCertStore::empty());
-    });
+    let other_roots = vec![CertificateDer::from(tls_service(&["a.test"]).await.1)];
+    let stranger = Proxy::start(|config| config.upstream_roots = Some(other_roots));
     let with = |verify| {
         table(&[LOCALHOST], port, |spec| {
             let target = spec.target.as_mut().unwrap();
@@ -107,8 +105,7 @@ async fn an_upstream_certificate_is_verified_only_if_configured() {
 #[tokio::test]
 async fn a_certificate_for_another_name_is_rejected() {
     let (port, root) = tls_service(&["b.test"]).await;
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from(root)).unwrap();
+    let roots = vec![CertificateDer::from(root)];
     let proxy = Proxy::start(|config| config.upstream_roots = Some(roots));
     let with = |host: HostHeader| {
         table(&[LOCALHOST], port, |spec| {

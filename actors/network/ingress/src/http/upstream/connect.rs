@@ -1,9 +1,9 @@
 //! Opens TCP and TLS connections to upstreams.
 
-use hyper_rustls::ConfigBuilderExt;
+use jaco_https::Trust;
 use jaco_kit::descriptors::Purpose;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
+use rustls::pki_types::{CertificateDer, ServerName};
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
@@ -53,25 +53,15 @@ pub(crate) struct UpstreamTls {
 }
 
 impl UpstreamTls {
-    pub(crate) fn new(roots: Option<RootCertStore>) -> Result<UpstreamTls, rustls::Error> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = || {
-            ClientConfig::builder_with_provider(provider.clone())
-                .with_safe_default_protocol_versions()
-        };
+    pub(crate) fn new(roots: Option<&[CertificateDer<'_>]>) -> Result<UpstreamTls, rustls::Error> {
         // Replicas on the cluster network often use self-signed certificates.
         let unverified = jaco_kit::unverified_tls()?;
-        let verified = match roots {
-            Some(roots) => Some(builder()?.with_root_certificates(roots)),
-            None => match builder()?.try_with_platform_verifier() {
-                Ok(builder) => Some(builder),
-                Err(error) => {
-                    tracing::warn!(%error, "the host's trusted roots cannot be read");
-                    None
-                }
-            },
+        let trust = match roots {
+            Some(roots) => Trust::of(roots).ok_or_else(|| "none is valid".to_owned()),
+            None => Trust::load(None),
         };
-        let verified = verified.map(|builder| with_alpn(builder.with_no_client_auth()));
+        let trust = trust.inspect_err(|error| tracing::warn!(%error, "there are no trusted roots"));
+        let verified = trust.ok().map(|trust| with_alpn(trust.into_client_config()));
         Ok(UpstreamTls { unverified: with_alpn(unverified), verified })
     }
 
