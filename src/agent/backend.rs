@@ -33,6 +33,8 @@ pub(crate) struct Backend {
     cache: Mutex<Cache>,
     damaged: Mutex<BTreeSet<Id>>,
     hidden: Mutex<BTreeSet<Id>>,
+    /// The only files to list, during [`Backend::listing_only`].
+    shown: Mutex<Option<BTreeSet<Id>>>,
 }
 
 /// The result of a pack that another thread writes.
@@ -56,6 +58,7 @@ impl Backend {
             cache: Mutex::default(),
             damaged: Mutex::default(),
             hidden: Mutex::default(),
+            shown: Mutex::default(),
         })
     }
 
@@ -80,6 +83,14 @@ impl Backend {
     /// Omits files from all later listings.
     pub(crate) fn hide(&self, ids: impl IntoIterator<Item = Id>) {
         locked(&self.hidden).extend(ids);
+    }
+
+    /// Runs `work` while all listings have only `ids`.
+    pub(crate) fn listing_only<T>(&self, ids: BTreeSet<Id>, work: impl FnOnce() -> T) -> T {
+        *locked(&self.shown) = Some(ids);
+        let result = work();
+        *locked(&self.shown) = None;
+        result
     }
 
     fn read(&self, kind: FileType, id: &Id, range: Option<(u64, u64)>) -> Result<Bytes, Fault> {
@@ -148,6 +159,9 @@ impl ReadBackend for Backend {
         let mut files = self.failure.note(self.files.list(kind)).map_err(wrap)?;
         let hidden = locked(&self.hidden);
         files.retain(|(id, _)| !hidden.contains(id));
+        if let Some(shown) = &*locked(&self.shown) {
+            files.retain(|(id, _)| shown.contains(id));
+        }
         Ok(files)
     }
 

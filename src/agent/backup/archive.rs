@@ -48,7 +48,7 @@ impl<'a> Archive<'a> {
         noted: &BTreeSet<Id>,
         search_limit: Millis,
     ) -> Result<Archive<'a>, Fault> {
-        let lost_files = repair::if_needed(target, noted, search_limit)?;
+        let lost_files = repair::before_backup(target, noted, search_limit)?;
         let indexed = indexed(target, FILES)?;
         Ok(Archive { target, indexed, added: 0, added_packed: 0, lost_files, search_limit })
     }

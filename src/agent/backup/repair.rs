@@ -1,11 +1,49 @@
-//! Makes the index name only packs that are sound, so that a backup stores lost blobs again.
+//! Makes the index name only packs that are sound, so that a backup stores lost blobs again,
+//! and makes it name the packs of a failed backup, so that the next one does not.
 
 use crate::damage::{self, Survey, is_sound};
 use crate::repository::Opened;
+use jaco_kit::Stopwatch;
 use jaco_model::{Fault, Millis};
 use rustic_core::{FileType, Id, ReadBackend, RepairIndexOptions};
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+/// Like [`if_needed`], and also adds the packs that an earlier attempt has stored without an index.
+pub(super) fn before_backup(
+    target: &Opened,
+    suspects: &BTreeSet<Id>,
+    search_limit: Millis,
+) -> Result<BTreeSet<Id>, Fault> {
+    let survey = Survey::of(target)?;
+    let unindexed = survey.unindexed.clone();
+    let losses = mend(target, survey, suspects, search_limit)?;
+    // A repair has added them.
+    if losses.is_empty() {
+        add_to_index(target, &unindexed, search_limit)?;
+    }
+    Ok(losses)
+}
+
+/// Writes an index of those `packs` that are found sound within `limit`.
+fn add_to_index(target: &Opened, packs: &BTreeSet<Id>, limit: Millis) -> Result<(), Fault> {
+    let stopwatch = Stopwatch::start();
+    let mut sound = BTreeSet::new();
+    for pack in packs {
+        if stopwatch.elapsed() >= limit.std() {
+            break;
+        }
+        if is_sound(target, pack)? {
+            sound.insert(*pack);
+        }
+    }
+    if sound.is_empty() {
+        return Ok(());
+    }
+    // A repair that sees no index replaces none, and so needs no right to delete.
+    let repair = || target.repository.repair_index(&RepairIndexOptions::default(), false);
+    target.checked(target.backend.listing_only(sound, repair))
+}
 
 /// Reads the `suspects`, and repairs the index if it uses lost or damaged packs, or is damaged
 /// itself. Returns such files. A pack that an earlier repair or a failed upload has left behind is
@@ -15,7 +53,15 @@ pub(super) fn if_needed(
     suspects: &BTreeSet<Id>,
     search_limit: Millis,
 ) -> Result<BTreeSet<Id>, Fault> {
-    let mut survey = Survey::of(target)?;
+    mend(target, Survey::of(target)?, suspects, search_limit)
+}
+
+fn mend(
+    target: &Opened,
+    mut survey: Survey,
+    suspects: &BTreeSet<Id>,
+    search_limit: Millis,
+) -> Result<BTreeSet<Id>, Fault> {
     survey.read(target, suspects, Duration::MAX)?;
     if survey.losses().is_empty() {
         return Ok(BTreeSet::new());

@@ -18,6 +18,8 @@ pub(crate) struct Survey {
     pub(crate) marked: BTreeSet<Id>,
     /// The packs in use that are missing, damaged or have another size.
     pub(crate) lost: BTreeSet<Id>,
+    /// The packs that no readable index names.
+    pub(crate) unindexed: BTreeSet<Id>,
     pub(crate) unreadable_indexes: BTreeSet<Id>,
 }
 
@@ -40,6 +42,10 @@ impl Survey {
         // This also fails if the target has failed to send an index, which is then not damaged.
         let sizes = target.checked(target.backend.list_with_size(FileType::Pack))?;
         let sizes = BTreeMap::from_iter(sizes);
+        survey.unindexed.extend(sizes.keys());
+        for (pack, _) in in_use.iter().chain(&marked) {
+            survey.unindexed.remove(pack);
+        }
         for (pack, size) in in_use {
             if sizes.get(&pack) == Some(&size) {
                 survey.in_use.insert(pack);

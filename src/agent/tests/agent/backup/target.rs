@@ -117,3 +117,31 @@ fn a_backup_stores_again_what_the_target_has_lost() {
     assert_eq!(site.run(site.task()).unwrap().1.fault, None);
     assert_eq!(site.restored(&first, "directory/file"), "x");
 }
+
+#[test]
+fn the_backup_after_a_failed_one_stores_only_what_has_not_arrived_whole() {
+    const SIZE: usize = 20 << 20;
+    let site = Site::with_file(noise(0, SIZE));
+    // The first pass then has the file, and its index is the first one.
+    super::settle();
+    let away = Fault::new(ErrorCode::TargetUnavailable, "away");
+    let hook = |request: &Request, _: &[u8]| written(request, "index").map(|_| Err(away.clone()));
+    assert_eq!(site.run_with(site.task(), hook).unwrap_err(), away);
+    let size = |pack: &Path| pack.metadata().unwrap().len() as usize;
+    let damaged = site.stored("data").into_iter().max_by_key(|pack| size(pack)).unwrap();
+    flip_a_bit(&damaged);
+
+    let mut sent = 0;
+    let count = |request: &Request, payload: &[u8]| {
+        assert!(!matches!(request, Request::Store(StoreRequest::Remove { .. })), "{request:?}");
+        if written(request, "data").is_some() {
+            sent += payload.len();
+        }
+        None
+    };
+    let (backup, maintenance) = site.run_with(site.task(), count).unwrap();
+    assert!(sent.abs_diff(size(&damaged)) < 10_000 && sent < SIZE / 2, "{sent}");
+    assert_eq!(maintenance.fault, None);
+    assert!(fs::read(site.restore(&backup).join("file")).unwrap() == noise(0, SIZE));
+    site.restic(&["check", "--read-data"]);
+}
