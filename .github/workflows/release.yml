@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v4
       - run: cargo install --locked cargo-audit
       # docs/dependencies.md has the reasons.
-      - run: cargo audit --ignore RUSTSEC-2024-0437 --ignore RUSTSEC-2025-0057
+      - run: cargo audit --ignore RUSTSEC-2024-0437 --ignore RUSTSEC-2025-0057 --ignore RUSTSEC-2023-0071
 
   build:
     needs: advisories

@@ -24,7 +24,7 @@ pub(crate) struct Test {
     /// check backups of databases under load instead; the variable POINTS sets their number (50)
     #[argh(switch)]
     points: bool,
-    /// run the tests with a real S3 server instead; installs SeaweedFS with micromamba
+    /// run the tests with real S3 servers instead; installs SeaweedFS and MinIO with micromamba
     #[argh(switch)]
     s3: bool,
     /// run only the compatibility tests, and build every earlier release for them

@@ -1,5 +1,8 @@
 //! Backups of a volume and of the cluster on real servers: SeaweedFS for S3, and Debian's sshd.
 
+#[path = "remote_targets/outages.rs"]
+mod outages;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;

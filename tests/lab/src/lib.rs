@@ -43,6 +43,7 @@ mod debian;
 mod dialogue;
 mod engine_api;
 mod fd_store;
+mod http_relay;
 mod image;
 mod image_files;
 mod mock_dns;
@@ -79,6 +80,7 @@ pub use engine_release::EngineRelease;
 pub use faults::Traffic;
 pub use fd_store::FdStore;
 pub use host::Host;
+pub use http_relay::{HttpRelay, Relayed, Treatment};
 pub use image_files::ImageFiles;
 pub use inventory::{Owner, Record, list};
 pub use lab::{Lab, LabOptions};
@@ -87,7 +89,9 @@ pub use layout::NUMBERS;
 pub use mock_dns::{MockDns, loopback};
 pub use pebble::{Pebble, PebbleOptions};
 pub use port::reserve_port;
-pub use python::{alembic_packages, python, python_linters, receiver_packages};
+pub use python::{
+    alembic_packages, python, python_linters, python_with_asyncssh, receiver_packages,
+};
 pub use release::Release;
 pub use s3_server::S3Server;
 pub use server::Server;

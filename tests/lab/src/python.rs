@@ -22,6 +22,10 @@ const ALEMBIC: &str = include_str!("../../../docs/examples/notes/requirements.tx
 const RECEIVERS: &str = "aiosmtpd==1.4.6 atpublic==9.0.0 attrs==26.1.0 \
                          opentelemetry-proto==1.46.2 protobuf==7.37.1";
 
+/// An SSH server that is not OpenSSH, with its dependencies.
+const ASYNCSSH: &str = "asyncssh==2.25.0 cffi==2.1.1 cryptography==51.0.1 pycparser==3.12 \
+                        typing-extensions==4.16.0";
+
 /// Ruff and mypy, with their dependencies.
 const LINTERS: &str = "ast-serialize==0.13.1 librt==0.17.0 mypy==2.5.0 mypy-extensions==1.2.0 \
                        pathspec==1.1.1 ruff==0.17.8 types-protobuf==7.37.0.20261223 \
@@ -43,11 +47,16 @@ pub fn python() -> Result<Command> {
     Ok(python_with(&receiver_packages()?))
 }
 
+/// Returns a command for a Python that can import `asyncssh`, downloading it on first use.
+pub fn python_with_asyncssh() -> Result<Command> {
+    Ok(python_with(&packages("asyncssh", ASYNCSSH)?))
+}
+
 /// Returns a command for a Python that has the modules `ruff` and `mypy`.
 pub fn python_linters() -> Result<Command> {
     ensure_programs(&[(PIP, "python3-pip")])?;
     // mypy finds the types of imported packages beside itself.
-    Ok(python_with(&packages("linters", &format!("{LINTERS} {RECEIVERS}"))?))
+    Ok(python_with(&packages("linters", &format!("{LINTERS} {RECEIVERS} {ASYNCSSH}"))?))
 }
 
 fn python_with(packages: &Path) -> Command {

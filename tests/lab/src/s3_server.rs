@@ -1,4 +1,4 @@
-//! SeaweedFS from conda-forge as an S3 server, on an address of the machine.
+//! SeaweedFS or MinIO from conda-forge as an S3 server, on an address of the machine.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -40,7 +40,7 @@ impl S3Server {
     pub const READER_KEYS: [(&str, &str); 2] =
         [("AWS_ACCESS_KEY_ID", "reader"), ("AWS_SECRET_ACCESS_KEY", "secret-of-the-reader")];
 
-    /// Starts a server on loopback, or on [`Lab::address`](crate::Lab::address) for a lab's hosts.
+    /// Starts SeaweedFS on loopback, or on [`Lab::address`](crate::Lab::address) for a lab's hosts.
     /// The first use needs `micromamba`.
     pub fn start(address: Ipv4Addr) -> Result<S3Server> {
         let weed = Program::of_conda_forge("seaweedfs=4", "weed")?;
@@ -59,10 +59,31 @@ impl S3Server {
         let identities =
             [identity(Self::KEYS, &["Admin"]), identity(Self::READER_KEYS, &["Read", "List"])];
         fs::write(home.path().join("keys.json"), json!({ "identities": identities }).to_string())?;
+        S3Server::run(command, address, home)
+    }
+
+    /// Like [`S3Server::start`] with MinIO, which has only [`S3Server::KEYS`].
+    pub fn start_minio(address: Ipv4Addr) -> Result<S3Server> {
+        let minio = Program::of_conda_forge("minio-server", "minio")?;
+        let mut command = minio.context("the S3 server needs micromamba")?.command();
+        let address = SocketAddrV4::new(address, reserve_port()?);
+        let [(_, name), (_, secret)] = Self::KEYS;
+        command.args(["server", "data", "--certs-dir=certs", &format!("--address={address}")]);
+        command.envs([("MINIO_ROOT_USER", name), ("MINIO_ROOT_PASSWORD", secret)]);
+        command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+        S3Server::run(command, address, tempfile::tempdir()?)
+    }
+
+    fn run(mut command: Command, address: SocketAddrV4, home: TempDir) -> Result<S3Server> {
         command.current_dir(&home).stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(File::create(home.path().join("log"))?);
         let mut server = S3Server { process: None, command, address, home };
         server.restart().map(|()| server)
+    }
+
+    #[must_use]
+    pub fn address(&self) -> SocketAddrV4 {
+        self.address
     }
 
     /// Returns the URL for `jaco volume target add`.
@@ -94,7 +115,7 @@ impl S3Server {
             // A small object would stay in the index, and not wait for the volume server.
             Ok(self.put("/ready", &"x".repeat(8 << 10)).ok())
         };
-        until("SeaweedFS to store an object", TIMEOUT, is_ready)
+        until("the S3 server to store an object", TIMEOUT, is_ready)
             .with_context(|| fs::read_to_string(self.home.path().join("log")).unwrap_or_default())
     }
 

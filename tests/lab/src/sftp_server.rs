@@ -75,8 +75,16 @@ impl SftpServer {
         fs::write(self.file("passwd"), users)?;
         let hash = output(Command::new("openssl").args(["passwd", "-6", Self::PASSWORD]))?;
         fs::write(self.file("shadow"), format!("{USER}:{}:::::::\n", hash.trim()))?;
+        self.configure(&[self.file("host")], "")
+    }
+
+    /// Sets the files with the host keys, and further lines of `sshd_config`, for the next start.
+    pub fn configure(&self, host_keys: &[PathBuf], options: &str) -> Result<()> {
+        let home = self.home.path().display();
+        let host_keys =
+            String::from_iter(host_keys.iter().map(|key| format!("HostKey {}\n", key.display())));
         let configuration = format!(
-            "ListenAddress {}\nHostKey {home}/host\nAuthorizedKeysFile {home}/identity.pub\n\
+            "{options}{host_keys}ListenAddress {}\nAuthorizedKeysFile {home}/identity.pub\n\
              StrictModes no\nPidFile none\nSubsystem sftp internal-sftp\nForceCommand internal-sftp\n\
              DisableForwarding yes\n{}",
             self.address,

@@ -93,6 +93,7 @@ pub fn ensure_test_tools() -> Result<()> {
     Program::promtool()?;
     python::alembic_packages()?;
     python::receiver_packages()?;
+    python::python_with_asyncssh()?;
     ensure_browser()?;
     UNPACKED.iter().try_for_each(|(package, name)| Program::fetch(package, name).map(|_| ()))
 }

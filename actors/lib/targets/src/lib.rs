@@ -4,7 +4,8 @@
 //! location             the URL of a target
 //! store                the operations that all kinds have, and the rules for paths
 //! directory, s3, sftp  the three kinds
-//! trouble              their failures, and the retries
+//! trouble              their failures
+//! retry                the repeats of a request, and the patience of its caller
 //! owner, probe         the cluster that may write, the password, and the test of a new target
 //! append_only          the mark of a target in which nothing is forgotten
 //! ```
@@ -18,6 +19,7 @@ mod directory;
 mod location;
 mod owner;
 mod probe;
+mod retry;
 mod s3;
 mod sftp;
 mod store;
@@ -29,4 +31,5 @@ pub use jaco_model::view::TargetLogin as Login;
 pub use location::{Location, S3Location, SftpLocation};
 pub use owner::{Owner, Secrets, check_owner, claim, is_generated, owner_of};
 pub use probe::probe;
+pub use retry::Patience;
 pub use store::{Store, Targets, below, connect};

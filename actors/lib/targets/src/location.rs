@@ -11,7 +11,7 @@ use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-const S3_FORM: &str = "s3://BUCKET[/PREFIX][?endpoint=URL&region=REGION]";
+const S3_FORM: &str = "s3://BUCKET[/PREFIX][?endpoint=URL&region=REGION&style=STYLE]";
 const SFTP_FORM: &str = "sftp://USER@HOST[:PORT]/PATH";
 const DIRECTORY_FORM: &str = "dir://NODE/PATH";
 
@@ -36,6 +36,17 @@ pub struct S3Location {
     /// `None` for AWS.
     pub(crate) endpoint: Option<String>,
     pub(crate) region: String,
+    /// `None` leaves the choice to JACO.
+    pub(crate) style: Option<AddressStyle>,
+}
+
+/// The place of the bucket in the URL of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AddressStyle {
+    /// `https://HOST/BUCKET/KEY`
+    Path,
+    /// `https://BUCKET.HOST/KEY`
+    VirtualHost,
 }
 
 /// A directory on an SSH server.
@@ -47,6 +58,13 @@ pub struct SftpLocation {
     pub(crate) port: u16,
     /// Absolute, or `.` and what follows it for the user's home directory.
     pub(crate) path: String,
+}
+
+impl Location {
+    /// Returns true if the URL has the parameter `style`.
+    pub fn has_address_style(&self) -> bool {
+        matches!(self, Location::S3(S3Location { style: Some(_), .. }))
+    }
 }
 
 impl FromStr for Location {
@@ -79,21 +97,32 @@ fn parse_s3(text: &str) -> Result<S3Location, Problem> {
     require(is_name(bucket), "has no valid name of a bucket; a server goes into `endpoint`")?;
     let mut endpoint = None;
     let mut region = None;
+    let mut style = None;
     for parameter in query.split_terminator('&') {
-        let earlier = match parameter.split_once('=') {
-            Some(("endpoint", url)) => endpoint.replace(parse_endpoint(url)?),
-            Some(("region", name)) if is_name(name) => region.replace(name),
+        let is_repeated = match parameter.split_once('=') {
+            Some(("endpoint", url)) => endpoint.replace(parse_endpoint(url)?).is_some(),
+            Some(("region", name)) if is_name(name) => region.replace(name).is_some(),
             Some(("region", _)) => return Err("has no valid `region`"),
-            _ => return Err("may have only the parameters `endpoint` and `region`"),
+            Some(("style", name)) => style.replace(parse_style(name)?).is_some(),
+            _ => return Err("may have only the parameters `endpoint`, `region` and `style`"),
         };
-        require(earlier.is_none(), "has a parameter twice")?;
+        require(!is_repeated, "has a parameter twice")?;
     }
     Ok(S3Location {
         bucket: bucket.to_owned(),
         prefix: parse_path(prefix)?.to_owned(),
         endpoint: endpoint.map(str::to_owned),
         region: region.unwrap_or("us-east-1").to_owned(),
+        style,
     })
+}
+
+fn parse_style(name: &str) -> Result<AddressStyle, Problem> {
+    match name {
+        "path" => Ok(AddressStyle::Path),
+        "virtual-host" => Ok(AddressStyle::VirtualHost),
+        _ => Err("needs `path` or `virtual-host` as its `style`"),
+    }
 }
 
 fn parse_endpoint(url: &str) -> Result<&str, Problem> {
@@ -227,6 +256,7 @@ mod tests {
             ("s3://b?endpoint=https://s3.example/hush", "without a path"),
             ("s3://b?endpoint=https://s3.example:hush", "port"),
             ("s3://b?region=a&region=hush", "twice"),
+            ("s3://b?style=hush", "`path` or `virtual-host`"),
             ("s3://b/hush/../x", "`..`"),
             ("sftp://me:hush@nas/b", "password"),
             ("sftp://me:a/hush@nas/b", "no user"),

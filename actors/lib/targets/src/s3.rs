@@ -3,17 +3,22 @@
 //! Such a URL is a credential, so no error has it, nor any free text of the server, which may
 //! quote it.
 
+mod address;
+mod listing;
 mod refusal;
 
+use crate::location::AddressStyle;
+use crate::retry::Retrier;
 use crate::store::{check, join};
-use crate::trouble::{Kind, Trouble, extent, retrying};
-use crate::{Login, S3Location, Store};
+use crate::trouble::{Kind, Trouble, extent};
+use crate::{Login, Patience, S3Location, Store};
+use address::Addresses;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
-use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, RANGE, USER_AGENT};
+use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, RANGE, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{Request, Response, StatusCode, Uri};
 use jaco_https::{CLIENT_NAME, HttpsClient};
@@ -21,15 +26,19 @@ use jaco_kit::{error_chain, task};
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::{Answer, Entry, StoreRequest};
 use md5::{Digest, Md5};
-use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
-use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use rusty_s3::actions::ListObjectsV2Response;
+use rusty_s3::{Bucket, Credentials, S3Action};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The server may be silent for this long.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The progress of an upload is not visible, so it gets the time that it needs at this rate.
-const UPLOAD_BYTES_PER_SECOND: u64 = 32 << 10;
+/// The same for a large upload, whose last bytes are still in buffers when they count as sent.
+const LARGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// An upload of this size costs much more than a question about it.
+const LARGE_BYTES: usize = 64 << 10;
 
 /// The life of a signature, which also covers a clock that is behind.
 const SIGNED_FOR: Duration = Duration::from_secs(60 * 60);
@@ -39,24 +48,38 @@ const CONTENT_MD5: &str = "content-md5";
 /// A bucket and a pool of connections to its server.
 pub(crate) struct S3 {
     location: S3Location,
-    bucket: Bucket,
+    addresses: Addresses,
     credentials: Credentials,
     client: HttpsClient,
+    retrier: Retrier,
 }
 
 impl S3 {
-    pub(crate) async fn new(location: &S3Location, login: &Login) -> Result<S3, Fault> {
+    pub(crate) async fn new(
+        location: &S3Location,
+        login: &Login,
+        patience: &Patience,
+    ) -> Result<S3, Fault> {
         let Login::S3 { access_key, secret_key } = login else {
             let message = "an s3:// target needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
             return Err(Fault::new(ErrorCode::ValidationFailed, message));
         };
         let failed = |cause: String| Kind::Other.because(cause).fault(location, None);
-        let bucket = bucket(location).ok_or_else(|| failed("its host is not valid".into()))?;
-        let url =
-            bucket.base_url().as_str().parse::<Uri>().map_err(|error| failed(error.to_string()))?;
-        let client = task::blocking(move || jaco_https::client_for(&url, None)).await;
-        let credentials = Credentials::new(access_key, secret_key.reveal());
-        Ok(S3 { location: location.clone(), bucket, credentials, client: client.map_err(failed)? })
+        let addresses = Addresses::of(location).ok_or_else(|| failed(invalid_host(location)))?;
+        let url = addresses.current().base_url().as_str().parse::<Uri>();
+        let url = url.map_err(|error| failed(error.to_string()))?;
+        let client = task::blocking(move || jaco_https::transfer_client_for(&url)).await;
+        Ok(S3 {
+            location: location.clone(),
+            addresses,
+            credentials: Credentials::new(access_key, secret_key.reveal()),
+            client: client.map_err(failed)?,
+            retrier: Retrier::new(patience, location),
+        })
+    }
+
+    fn bucket(&self) -> &Bucket {
+        self.addresses.current()
     }
 
     async fn perform(
@@ -68,19 +91,16 @@ impl S3 {
         let answer = match request {
             StoreRequest::Read { path, range } => {
                 let key = key(path);
-                return retrying(|| self.get(&key, *range)).await;
+                return self.retrier.run(|| self.get(&key, *range)).await;
             }
             StoreRequest::Write { path } => {
-                let key = key(path);
-                let bytes = payload.clone();
-                let md5 = task::blocking(move || BASE64_STANDARD.encode(Md5::digest(&bytes))).await;
-                retrying(|| self.put(&key, &md5, payload.clone())).await?;
+                self.write(&key(path), payload).await?;
                 Answer::Done
             }
             StoreRequest::List { directory } => Answer::Entries(self.list(&key(directory)).await?),
             StoreRequest::Remove { path } => {
                 let key = key(path);
-                retrying(|| self.delete(&key)).await?;
+                self.retrier.run(|| self.delete(&key)).await?;
                 Answer::Done
             }
         };
@@ -88,7 +108,7 @@ impl S3 {
     }
 
     async fn get(&self, key: &str, range: Option<(u64, u64)>) -> Result<(Answer, Bytes), Trouble> {
-        let url = self.bucket.get_object(Some(&self.credentials), key).sign(SIGNED_FOR);
+        let url = self.bucket().get_object(Some(&self.credentials), key).sign(SIGNED_FOR);
         let mut request = Request::get(url.as_str());
         if let Some((offset, length)) = range {
             request = request.header(RANGE, format!("bytes={offset}-{}", offset + length - 1));
@@ -105,9 +125,37 @@ impl S3 {
         Ok((Answer::Done, bytes))
     }
 
+    /// Sends a large object again only once the server answers, and lacks it.
+    async fn write(&self, key: &str, bytes: Bytes) -> Result<(), Trouble> {
+        let hashed = bytes.clone();
+        let md5: [u8; 16] = task::blocking(move || Md5::digest(&hashed).into()).await;
+        let was_sent = AtomicBool::new(false);
+        let attempt = || async {
+            let is_repeat = was_sent.swap(true, Ordering::Relaxed);
+            if is_repeat && bytes.len() >= LARGE_BYTES && self.has_object(key, &md5).await? {
+                return Ok(());
+            }
+            self.put(key, &BASE64_STANDARD.encode(md5), bytes.clone()).await
+        };
+        self.retrier.run(attempt).await
+    }
+
+    /// Returns true if the object has this MD5 as its `ETag`. Fails only while the server is away.
+    /// It reads one byte, because the response to `HEAD` would lack the code of an error.
+    async fn has_object(&self, key: &str, md5: &[u8]) -> Result<bool, Trouble> {
+        let url = self.bucket().get_object(Some(&self.credentials), key).sign(SIGNED_FOR);
+        let request = Request::get(url.as_str()).header(RANGE, "bytes=0-0");
+        let response = self.send(request, Bytes::new()).await?;
+        if let Err(trouble) = refusal::check(&response) {
+            return if trouble.kind.is_transient() { Err(trouble) } else { Ok(false) };
+        }
+        let tag = response.headers().get(ETAG).and_then(|tag| tag.to_str().ok());
+        Ok(tag.is_some_and(|tag| tag.trim_matches('"').eq_ignore_ascii_case(&hex::encode(md5))))
+    }
+
     /// The server stores the object only if it arrives whole, with this MD5.
     async fn put(&self, key: &str, md5: &str, bytes: Bytes) -> Result<(), Trouble> {
-        let mut action = self.bucket.put_object(Some(&self.credentials), key);
+        let mut action = self.bucket().put_object(Some(&self.credentials), key);
         action.headers_mut().insert(CONTENT_MD5, md5);
         let request = Request::put(action.sign(SIGNED_FOR).as_str())
             .header(CONTENT_MD5, md5)
@@ -120,7 +168,7 @@ impl S3 {
         let mut entries = Vec::new();
         let mut token: Option<String> = None;
         loop {
-            let page = retrying(|| self.page(&prefix, token.as_deref())).await?;
+            let page = self.retrier.run(|| self.page(&prefix, token.as_deref())).await?;
             for object in &page.contents {
                 let Some(path) = object.key.strip_prefix(&prefix) else { continue };
                 // Some programs store an empty object for each directory.
@@ -142,7 +190,7 @@ impl S3 {
         prefix: &str,
         token: Option<&str>,
     ) -> Result<ListObjectsV2Response, Trouble> {
-        let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+        let mut action = self.bucket().list_objects_v2(Some(&self.credentials));
         action.with_prefix(prefix);
         if let Some(token) = token {
             action.with_continuation_token(token);
@@ -150,31 +198,38 @@ impl S3 {
         let request = Request::get(action.sign(SIGNED_FOR).as_str());
         let response = self.send(request, Bytes::new()).await?;
         refusal::check(&response)?;
-        let page = ListObjectsV2::parse_response(&String::from_utf8_lossy(response.body()));
-        page.map_err(|_| Kind::Other.because("the answer is no list of objects"))
+        listing::parse(response.body())
     }
 
     async fn delete(&self, key: &str) -> Result<(), Trouble> {
-        let url = self.bucket.delete_object(Some(&self.credentials), key).sign(SIGNED_FOR);
+        let url = self.bucket().delete_object(Some(&self.credentials), key).sign(SIGNED_FOR);
         let response = self.send(Request::delete(url.as_str()), Bytes::new()).await?;
         if refusal::is_absent(&response) { Ok(()) } else { refusal::check(&response) }
     }
 
     /// Sends a request, and reads the whole response.
     async fn send(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, Trouble> {
-        let limit = TIMEOUT + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND);
+        let limit = if body.len() < LARGE_BYTES { TIMEOUT } else { LARGE_TIMEOUT };
         let request = request.header(USER_AGENT, CLIENT_NAME).body(Full::new(body));
         let request = request.map_err(|error| Kind::Other.because(error))?;
-        let silent = |_| Kind::Away.because("the server does not answer");
-        let response = tokio::time::timeout(limit, self.client.request(request)).await;
-        let response = response.map_err(silent)?.map_err(|error| {
-            let kind = if jaco_https::is_distrust(&error) { Kind::Certificate } else { Kind::Away };
+        let response =
+            self.client.request_unless_silent(request, limit).await.ok_or_else(silent)?;
+        let response = response.map_err(|error| {
+            let kind = if jaco_https::is_distrust(&error) {
+                Kind::Certificate
+            } else if error.is_connect() {
+                Kind::Unreachable
+            } else {
+                Kind::Away
+            };
             // The first message only names the step of the client.
             kind.because(error_chain(std::error::Error::source(&error).unwrap_or(&error)))
         })?;
         let (head, mut body) = response.into_parts();
         let mut bytes = Vec::new();
-        while let Some(frame) = tokio::time::timeout(TIMEOUT, body.frame()).await.map_err(silent)? {
+        while let Some(frame) =
+            tokio::time::timeout(TIMEOUT, body.frame()).await.map_err(|_| silent())?
+        {
             let frame = frame.map_err(|error| Kind::Away.because(error_chain(&error)))?;
             bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
             extent(None, bytes.len() as u64)?;
@@ -191,18 +246,27 @@ impl Store for S3 {
     ) -> BoxFuture<'_, Result<(Answer, Bytes), Fault>> {
         Box::pin(async move {
             check(&request)?;
-            let outcome = self.perform(&request, payload).await;
+            let mut outcome = self.perform(&request, payload.clone()).await;
+            let is_path_refused =
+                outcome.as_ref().is_err_and(|trouble| trouble.kind == Kind::PathStyle);
+            if is_path_refused && self.addresses.fall_back() {
+                outcome = self.perform(&request, payload).await;
+            }
             outcome.map_err(|trouble| trouble.fault(&self.location, Some(&request)))
         })
     }
 }
 
-fn bucket(S3Location { bucket, endpoint, region, .. }: &S3Location) -> Option<Bucket> {
-    // AWS's certificates cover only one label before their own domain.
-    let is_label = bucket.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '-'));
-    let style = if endpoint.is_none() && is_label { UrlStyle::VirtualHost } else { UrlStyle::Path };
-    let endpoint = endpoint.clone().unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-    Bucket::new(endpoint.parse().ok()?, style, bucket.clone(), region.clone()).ok()
+fn invalid_host(location: &S3Location) -> String {
+    if location.style == Some(AddressStyle::VirtualHost) {
+        return "`style=virtual-host` needs an endpoint with a name, and a bucket in lower case"
+            .into();
+    }
+    "its host is not valid".into()
+}
+
+fn silent() -> Trouble {
+    Kind::Away.because("the server does not answer")
 }
 
 /// Returns the requested bytes. A server may ignore the range, and send the whole file.
@@ -222,22 +286,4 @@ fn bytes_in_range(response: &Response<Bytes>, offset: u64, length: u64) -> Resul
 fn range_start(response: &Response<Bytes>) -> Option<u64> {
     let range = response.headers().get(CONTENT_RANGE)?.to_str().ok()?;
     range.strip_prefix("bytes ")?.split_once('-')?.0.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Location;
-
-    #[test]
-    fn only_aws_has_the_bucket_in_the_host() {
-        for (url, expected) in [
-            ("s3://b?region=eu-west-1", "https://b.s3.eu-west-1.amazonaws.com/"),
-            ("s3://a.b", "https://s3.us-east-1.amazonaws.com/a.b/"),
-            ("s3://b?endpoint=https://s3.example:9000", "https://s3.example:9000/b/"),
-        ] {
-            let Ok(Location::S3(location)) = url.parse() else { panic!("{url}") };
-            assert_eq!(bucket(&location).unwrap().base_url().as_str(), expected);
-        }
-    }
 }

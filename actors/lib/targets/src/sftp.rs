@@ -2,17 +2,23 @@
 //! fails.
 
 mod files;
+mod handles;
+mod host_key;
+mod identity;
 mod login;
 
+use crate::retry::Retrier;
 use crate::store::check;
-use crate::trouble::{Kind, Trouble, retrying};
-use crate::{Login, SftpLocation, Store};
+use crate::trouble::{Kind, Trouble};
+use crate::{Login, Patience, SftpLocation, Store};
 use bytes::Bytes;
 use files::Files;
 use futures_util::future::BoxFuture;
+use host_key::Pin;
+use identity::Identity;
 use jaco_model::Fault;
 use jaco_wire::agent::{Answer, StoreRequest};
-use login::{Identity, Pin, log_in};
+use login::log_in;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
@@ -21,6 +27,7 @@ pub(crate) struct Sftp {
     location: SftpLocation,
     identity: Identity,
     pin: Pin,
+    retrier: Retrier,
     /// `None` after a failure.
     connection: Mutex<Option<Arc<Files>>>,
 }
@@ -31,14 +38,16 @@ impl Sftp {
         location: &SftpLocation,
         login: &Login,
         host_key: Option<&str>,
+        patience: &Patience,
     ) -> Result<(Sftp, String), Fault> {
         let identity = Identity::of(login)?;
         let pin = host_key.map(Pin::parse).transpose()?;
-        let opened = retrying(|| log_in(location, &identity, pin.as_ref())).await;
+        let retrier = Retrier::new(patience, location);
+        let opened = retrier.run(|| log_in(location, &identity, pin.as_ref())).await;
         let (files, seen) = opened.map_err(|trouble| trouble.fault(location, None))?;
         let pin = Pin::parse(&seen)?;
         let connection = Mutex::new(Some(Arc::new(files)));
-        Ok((Sftp { location: location.clone(), identity, pin, connection }, seen))
+        Ok((Sftp { location: location.clone(), identity, pin, retrier, connection }, seen))
     }
 
     async fn attempt(
@@ -73,7 +82,7 @@ impl Store for Sftp {
     ) -> BoxFuture<'_, Result<(Answer, Bytes), Fault>> {
         Box::pin(async move {
             check(&request)?;
-            let outcome = retrying(|| self.attempt(&request, &payload)).await;
+            let outcome = self.retrier.run(|| self.attempt(&request, &payload)).await;
             outcome.map_err(|trouble| trouble.fault(&self.location, Some(&request)))
         })
     }

@@ -2,7 +2,7 @@
 
 use crate::s3::S3;
 use crate::sftp::Sftp;
-use crate::{Location, Login};
+use crate::{Location, Login, Patience};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use jaco_kit::Entropy;
@@ -31,8 +31,12 @@ pub trait Store: Send + Sync {
 /// The targets of a cluster.
 pub trait Targets: Send + Sync {
     /// Returns the root of the target `name`, after [`check_owner`](crate::check_owner).
-    fn open(&self, name: &str, to_write: bool)
-    -> BoxFuture<'static, Result<Arc<dyn Store>, Fault>>;
+    fn open(
+        &self,
+        name: &str,
+        to_write: bool,
+        patience: Patience,
+    ) -> BoxFuture<'static, Result<Arc<dyn Store>, Fault>>;
 }
 
 /// Opens a target on a server. For SFTP it logs in, and returns the server's key, which must be
@@ -41,13 +45,14 @@ pub async fn connect(
     location: &Location,
     login: &Login,
     host_key: Option<&str>,
+    patience: &Patience,
 ) -> Result<(Arc<dyn Store>, Option<String>), Fault> {
     let refuse = |message| Err(Fault::new(ErrorCode::ValidationFailed, message));
     match location {
         Location::S3(_) if host_key.is_some() => refuse("--host-key is only for sftp:// targets"),
-        Location::S3(location) => Ok((Arc::new(S3::new(location, login).await?), None)),
+        Location::S3(location) => Ok((Arc::new(S3::new(location, login, patience).await?), None)),
         Location::Sftp(location) => {
-            let (store, seen) = Sftp::connect(location, login, host_key).await?;
+            let (store, seen) = Sftp::connect(location, login, host_key, patience).await?;
             Ok((Arc::new(store), Some(seen)))
         }
         Location::Directory { .. } => refuse("a dir:// target is opened only on its node"),

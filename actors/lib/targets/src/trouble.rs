@@ -1,30 +1,31 @@
-//! [`Trouble`]: the failures of any kind of target, their faults, and the retries of transient ones.
+//! [`Trouble`]: the failures of any kind of target, and their faults.
 
-use jaco_kit::Stopwatch;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_wire::agent::{PAYLOAD_MAX, StoreRequest};
 use std::fmt::Display;
 use std::time::Duration;
-
-const RETRY_PAUSES: [Duration; 3] =
-    [Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(4)];
-
-/// After this time, a request that was repeated once is given up.
-const RETRY_WINDOW: Duration = Duration::from_secs(45);
 
 /// The failure of one request.
 #[derive(Debug)]
 pub(crate) struct Trouble {
     pub(crate) kind: Kind,
     cause: String,
+    /// The pause that the server asks for.
+    pub(crate) retry_after: Option<Duration>,
 }
 
 /// The kinds of failure that have different remedies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// No answer, or one that asks for another attempt. Only this kind is retried.
+    /// No answer, or one that asks for another attempt.
     Away,
+    /// No connection was made.
+    Unreachable,
     Full,
+    /// The account has used up its downloads or requests.
+    Capped,
+    /// The server demands the bucket in the host.
+    PathStyle,
     /// The login lacks a permission, or the file system is read-only.
     Denied,
     LoginRefused,
@@ -39,13 +40,37 @@ pub(crate) enum Kind {
 
 impl Kind {
     pub(crate) fn because(self, cause: impl Display) -> Trouble {
-        Trouble { kind: self, cause: cause.to_string() }
+        Trouble { kind: self, cause: cause.to_string(), retry_after: None }
+    }
+
+    /// Returns true if the same request may succeed later without a change by the user.
+    pub(crate) fn is_transient(self) -> bool {
+        matches!(self, Kind::Away | Kind::Unreachable)
     }
 }
 
 impl Trouble {
     pub(crate) fn too_short() -> Trouble {
         Kind::Damaged.because("the file is shorter than expected")
+    }
+
+    pub(crate) fn retrying_after(self, retry_after: Option<Duration>) -> Trouble {
+        Trouble { retry_after, ..self }
+    }
+
+    /// Adds the reason why the request is not repeated any more.
+    pub(crate) fn given_up_after(mut self, tried: Duration) -> Trouble {
+        let seconds = |duration: Duration| Millis::from(Duration::from_secs(duration.as_secs()));
+        self.cause = format!("{}; given up after {}", self.cause, seconds(tried));
+        if let Some(asked) = self.retry_after {
+            self.cause = format!("{}, as the server asks for {} more", self.cause, seconds(asked));
+        }
+        self
+    }
+
+    /// Returns the fault that explains a wait for `place`. It is the same for all requests.
+    pub(crate) fn cause_of_wait(&self, place: &str) -> Fault {
+        Fault::new(ErrorCode::TargetUnavailable, format!("{place}: {}", self.cause))
     }
 
     /// Returns the fault of `request`, or of opening the target, at `place`.
@@ -59,7 +84,20 @@ impl Trouble {
             Some(StoreRequest::Remove { path }) => (format!("remove {path} in"), true),
         };
         let (code, reason, hint) = match self.kind {
-            Kind::Away => (TargetUnavailable, "away", "check the server and the network to it"),
+            Kind::Away | Kind::Unreachable => {
+                (TargetUnavailable, "away", "check the server and the network to it")
+            }
+            Kind::Capped => (
+                TargetUnavailable,
+                "cap",
+                "raise the account's cap, or wait for its next period; each backup is downloaded \
+                 once to verify it",
+            ),
+            Kind::PathStyle => (
+                TargetUnavailable,
+                "style",
+                "give the `endpoint` by its name, and add `style=virtual-host` to the URL",
+            ),
             Kind::Full => (
                 NoSpace,
                 "full",
@@ -78,8 +116,8 @@ impl Trouble {
             Kind::Certificate => (
                 TargetUnavailable,
                 "certificate",
-                "the certificate must name the endpoint's host; add a private CA to the trusted \
-                 roots of each node",
+                "the certificate must name the endpoint's host; add a private CA or a self-signed \
+                 certificate to the trusted roots of each node",
             ),
             Kind::Missing => (
                 TargetMissing,
@@ -104,21 +142,4 @@ pub(crate) fn extent(range: Option<(u64, u64)>, size: u64) -> Result<(u64, usize
         return Err(Kind::Damaged.because(format!("the file is larger than {PAYLOAD_MAX} bytes")));
     }
     Ok((offset, length as usize))
-}
-
-/// Repeats an attempt a few times while the server is away. Every request may be repeated.
-pub(crate) async fn retrying<T, F: Future<Output = Result<T, Trouble>>>(
-    attempt: impl Fn() -> F,
-) -> Result<T, Trouble> {
-    let stopwatch = Stopwatch::start();
-    for (repeats, pause) in RETRY_PAUSES.into_iter().enumerate() {
-        let outcome = attempt().await;
-        let is_away = outcome.as_ref().is_err_and(|trouble| trouble.kind == Kind::Away);
-        let is_given_up = repeats > 0 && stopwatch.elapsed() > RETRY_WINDOW;
-        if !is_away || is_given_up {
-            return outcome;
-        }
-        tokio::time::sleep(pause).await;
-    }
-    attempt().await
 }

@@ -7,13 +7,13 @@ mod contract;
 use contract::reason;
 use jaco_lab::S3Server;
 use jaco_model::spec::SecretText;
-use jaco_targets::{Login, Store, connect};
+use jaco_targets::{Login, Patience, Store, connect};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 async fn open(url: &str, [(_, access_key), (_, secret)]: [(&str, &str); 2]) -> Arc<dyn Store> {
     let login = Login::S3 { access_key: access_key.into(), secret_key: SecretText::new(secret) };
-    connect(&url.parse().unwrap(), &login, None).await.unwrap().0
+    connect(&url.parse().unwrap(), &login, None, &Patience::brief()).await.unwrap().0
 }
 
 #[tokio::test]

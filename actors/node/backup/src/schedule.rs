@@ -13,6 +13,7 @@ use jaco_model::command::Command;
 use jaco_model::entity::BackupSchedule;
 use jaco_model::{ErrorCode, Fault, WallMs, level};
 use jaco_state::State;
+use jaco_targets::Patience;
 use jiff::civil::DateTime;
 use jiff::{SignedDuration, civil};
 use std::fs::{self, DirBuilder, File};
@@ -81,8 +82,12 @@ impl Backups {
             if !may_run || self.now() < due {
                 continue;
             }
+            let now = self.now();
+            // The wait for the target must not displace the next backup.
+            let until_next = Duration::from_millis(next_after(&cron, now).0.saturating_sub(now.0));
+            let patience = Patience::up_to(until_next);
             let outcome =
-                self.take_scheduled(last_due(&cron, self.now()), Arc::downgrade(&daemon)).await;
+                self.take_scheduled(last_due(&cron, now), patience, Arc::downgrade(&daemon)).await;
             due = next_after(&cron, self.now());
             last.failure = outcome.err().map(|fault| fault.message);
             match last.failure {
@@ -147,7 +152,12 @@ impl Backups {
     /// Writes a backup, reads it back, removes the oldest ones, and passes it to `backup.to` and
     /// `backup.command`. The file is named after the time at which it was due, so that a repeated
     /// attempt displaces no earlier one.
-    async fn take_scheduled(&self, due: WallMs, daemon: Weak<()>) -> Result<(), Fault> {
+    async fn take_scheduled(
+        &self,
+        due: WallMs,
+        patience: Patience,
+        daemon: Weak<()>,
+    ) -> Result<(), Fault> {
         let config = &self.host.config;
         let source = self.member.source().await?;
         let recipients = self.required_recipients(&source.state, Vec::new())?;
@@ -168,7 +178,7 @@ impl Backups {
         prune(&directory, &prefix, (&path, config.backup.keep)).map_err(failed_at(&directory))?;
         // Each makes its own copy, so the failure of one does not stop the other.
         let uploaded = self
-            .upload_file(&path, &label)
+            .upload_file(&path, &label, patience)
             .await
             .map_err(|fault| Fault { message: format!("backup.to: {}", fault.message), ..fault });
         let outcome = uploaded.and(run_command(&config.backup.command, &path).await);
@@ -181,12 +191,17 @@ impl Backups {
     }
 
     /// Copies a file to the target of `backup.to`, and removes the oldest backups there.
-    async fn upload_file(&self, path: &Path, label: &Label) -> Result<(), Fault> {
+    async fn upload_file(
+        &self,
+        path: &Path,
+        label: &Label,
+        patience: Patience,
+    ) -> Result<(), Fault> {
         let settings = &self.host.config.backup;
         if settings.to.is_empty() {
             return Ok(());
         }
-        let destination = self.destination(&settings.to).await?;
+        let destination = self.destination(&settings.to, patience).await?;
         let (name, _) = destination.upload(read(path).await?, label, self.now()).await?;
         tracing::info!(to = settings.to, name, "a backup was uploaded");
         destination.forget((&name, label), settings.keep, self.now()).await

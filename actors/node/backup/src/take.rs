@@ -21,7 +21,7 @@ use jaco_model::entity::{BackupSchedule, ClusterMeta, ImagePin, StoredImage};
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId, WallMs};
 use jaco_raft_core::{Members, Position};
 use jaco_state::{State, host_of};
-use jaco_targets::Targets;
+use jaco_targets::{Patience, Targets};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Seek, Write};
@@ -115,7 +115,7 @@ impl Backups {
         let _permit = self.permit()?;
         let source = self.member.source().await?;
         let recipients = self.required_recipients(&source.state, recipients)?;
-        let destination = self.destination(&target).await?;
+        let destination = self.destination(&target, Patience::brief()).await?;
         let prepared = self.prepare(source, recipients, images).await?;
         let backup = prepared.view();
         let label = self.label(&prepared, None);
@@ -130,8 +130,12 @@ impl Backups {
         })
     }
 
-    pub(crate) async fn destination(&self, target: &str) -> Result<Destination, Fault> {
-        let store = self.targets.open(target, true).await?;
+    pub(crate) async fn destination(
+        &self,
+        target: &str,
+        patience: Patience,
+    ) -> Result<Destination, Fault> {
+        let store = self.targets.open(target, true, patience).await?;
         let state = self.member.states().borrow().clone();
         let may_delete = state.backup_targets.get(target).is_some_and(|target| target.prune);
         Ok(Destination { store, may_delete })

@@ -8,11 +8,12 @@ use futures_util::future::try_join_all;
 use jaco_model::entity::BackupTarget;
 use jaco_model::spec::SecretText;
 use jaco_model::view::AddTargetRequest;
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, level};
 use jaco_peers::rpc::{Call, Method};
 use jaco_state::host_of;
 use jaco_targets::{
-    Login, Owner, Secrets, Store, check_owner, claim, is_append_only, probe, set_append_only,
+    Location, Login, Owner, Patience, Secrets, Store, check_owner, claim, is_append_only, probe,
+    set_append_only,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -35,8 +36,9 @@ impl ProbeTarget {
         let target = self.target;
         let probed = worker.run(async move {
             let Secrets { login, .. } = volumes.secrets(&target).await?;
-            let (store, _) =
-                volumes.connect(&target.url, &login, target.host_key.as_deref()).await?;
+            let (store, _) = volumes
+                .connect(&target.url, &login, target.host_key.as_deref(), &Patience::brief())
+                .await?;
             try_out(&*store, &target).await
         });
         probed.await
@@ -81,11 +83,13 @@ impl Volumes {
     ) -> Result<(BackupTarget, bool), Fault> {
         let state = self.state();
         let us = owner(&state)?;
+        check_level(&request.url, state.feature_level())?;
         let old = state.backup_targets.get(&request.name).map(AsRef::as_ref);
         let chosen = self.choose_secrets(&request, new_password, old).await?;
         let ChosenSecrets { secrets, is_password_new } = &chosen;
         let pinned = pinned_key(&request, old);
-        let (store, host_key) = self.connect(&request.url, &secrets.login, pinned).await?;
+        let (store, host_key) =
+            self.connect(&request.url, &secrets.login, pinned, &Patience::brief()).await?;
         if let Some(old) = old
             && old.url != request.url
         {
@@ -176,6 +180,18 @@ fn lacks_only_the_mark(given: &SecretText, kept: &SecretText) -> bool {
     jaco_text::marked(given.reveal()) == kept.reveal()
 }
 
+/// Fails for a URL that a member of an earlier version could not read.
+fn check_level(url: &str, level: u32) -> Result<(), Fault> {
+    let needed = level::ADDRESS_STYLES;
+    if level >= needed || !url.parse::<Location>()?.has_address_style() {
+        return Ok(());
+    }
+    let message = format!("`style` needs feature level {needed}, and the cluster has {level}");
+    let version = level::first_version(needed);
+    let hint = format!("when all members run {version}: jaco cluster feature raise");
+    Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", hint))
+}
+
 /// Checks the password of an existing target, and writes nothing.
 async fn find_ownership(
     store: &dyn Store,
@@ -220,10 +236,12 @@ fn is_on_same_server(old: &BackupTarget, request: &AddTargetRequest) -> bool {
     server_of(&old.url) == server_of(&request.url)
 }
 
-/// Returns the parts of a URL that name the server: all but its path.
-fn server_of(url: &str) -> (Vec<&str>, &str) {
+/// Returns the parts of a URL that name the server: all but its path and its address style.
+fn server_of(url: &str) -> (Vec<&str>, Vec<&str>) {
     let (place, query) = url.split_once('?').unwrap_or((url, ""));
-    (place.split('/').take(3).collect(), query)
+    let parameters =
+        query.split_terminator('&').filter(|parameter| !parameter.starts_with("style="));
+    (place.split('/').take(3).collect(), parameters.collect())
 }
 
 /// Fails unless the files of the target `old` are in `store`. With a wrong URL, its groups would be
@@ -270,6 +288,15 @@ mod tests {
         assert!(is_same("sftp://me@nas/a", "sftp://me@nas/b/c"));
         assert!(!is_same("sftp://me@nas/a", "sftp://me@other/a"));
         assert!(!is_same("s3://b/a?endpoint=https://one", "s3://b/a?endpoint=https://other"));
+        assert!(is_same("s3://b/a", "s3://b/a?style=path"));
+    }
+
+    #[test]
+    fn an_address_style_needs_its_level() {
+        let check = |url, level| check_level(url, level).map_err(|fault| fault.code);
+        assert_eq!(check("s3://b", 6), Ok(()));
+        assert_eq!(check("s3://b?style=path", 6), Err(ErrorCode::VersionSkew));
+        assert_eq!(check("s3://b?style=path", 7), Ok(()));
     }
 
     #[tokio::test]

@@ -17,9 +17,10 @@ use jaco_model::entity::{
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_state::{DataGroup, State};
+use jaco_targets::Patience;
 use jaco_wire::agent::{BackUpTask, Outcome, Task};
 use parts::Found;
-use session::BackupSession;
+use session::{BackupSession, SessionWork};
 use std::sync::OnceLock;
 use tokio::sync::Mutex;
 
@@ -50,6 +51,7 @@ struct Results {
 pub(crate) async fn run(
     volumes: &Volumes,
     operation: &DataOperation,
+    patience: &Patience,
     stop: impl Future<Output = Fault>,
 ) -> Result<DataReport, Fault> {
     let Some(mut group) = volumes.state().group(&operation.group) else {
@@ -66,9 +68,9 @@ pub(crate) async fn run(
     // Dropping the backup ends its agent, its hold and its commands.
     let result = tokio::select! {
         biased;
-        result = back_up(volumes, operation, &group, &spec, &results) => result,
+        result = back_up(volumes, operation, &group, &spec, patience, &results) => result,
         fault = stop => Err(fault),
-        () = tokio::time::sleep(spec.timeout.std()) => Err(too_slow(spec.timeout)),
+        fault = time_out(spec.timeout, patience) => Err(fault),
     };
     let result = match result {
         Ok(stored) => Ok(stored),
@@ -139,12 +141,14 @@ async fn back_up(
     operation: &DataOperation,
     group: &DataGroup,
     spec: &BackupSpec,
+    patience: &Patience,
     results: &Results,
 ) -> Result<Stored, Fault> {
     let id = operation.id;
     let name = group.key.to_string();
     volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Capturing }).await?;
-    let (store, repository) = volumes.open_repository(&operation.target, &name, true).await?;
+    let (store, repository) =
+        volumes.open_repository(&operation.target, &name, true, patience).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let parts = if spec.files {
@@ -156,11 +160,13 @@ async fn back_up(
     let places = parts::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
     let shift = id_shift(&engine, &state, &group.key).await?;
     hooks::before(volumes, &group.key, spec).await?;
+    // Between its two hooks a service may be locked. The session ends the hurry.
+    patience.set_hurried(spec.before.is_some() && spec.after.is_some());
 
     let now = volumes.cluster.now();
     let record = state.data_groups.get(&group.key).map(AsRef::as_ref);
-    let session =
-        BackupSession::new(volumes, id, group, &parts, repository.must_exist, now, results);
+    let work = SessionWork { operation: id, group, parts: &parts, patience, results };
+    let session = BackupSession::new(volumes, work, repository.must_exist, now);
     let task = BackUpTask {
         repository,
         group: name,
@@ -229,6 +235,16 @@ fn is_check_due(record: &GroupRecord, now: WallMs) -> bool {
 
 fn changed_meanwhile(group: &GroupKey) -> Fault {
     Fault::new(ErrorCode::BackupFailed, format!("{group} was changed or removed meanwhile"))
+}
+
+/// Waits for the end of `timeout`, and names the target if the backup waits for it then.
+async fn time_out(timeout: Millis, patience: &Patience) -> Fault {
+    tokio::time::sleep(timeout.std()).await;
+    let mut fault = too_slow(timeout);
+    if let Some(cause) = patience.cause() {
+        fault.message = format!("{}, and was waiting for {}", fault.message, cause.message);
+    }
+    fault
 }
 
 fn too_slow(timeout: Millis) -> Fault {

@@ -9,6 +9,7 @@ use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, DataPhase, DataWork};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
+use jaco_targets::Patience;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,16 +70,23 @@ impl Volumes {
         // It outlives `stop`, so that a daemon that stops also waits for the `after` hook.
         let mut closing = self.is_closing.subscribe();
         let stop = self.until_stopped(&operation, &mut closing);
-        match &operation.work {
-            DataWork::Backup(_) => backup::run(&self, &operation, stop).await,
-            DataWork::Restore(work) => tokio::select! {
-                result = restore::run(&self, &operation, work) => result,
-                fault = stop => Err(fault),
-            },
-            DataWork::Promote(_) => tokio::select! {
-                result = promote::confirm(&self, &operation) => result,
-                fault = stop => Err(fault),
-            },
+        let patience = Patience::lasting();
+        let work = async {
+            match &operation.work {
+                DataWork::Backup(_) => backup::run(&self, &operation, &patience, stop).await,
+                DataWork::Restore(work) => tokio::select! {
+                    result = restore::run(&self, &operation, work, &patience) => result,
+                    fault = stop => Err(fault),
+                },
+                DataWork::Promote(_) => tokio::select! {
+                    result = promote::confirm(&self, &operation) => result,
+                    fault = stop => Err(fault),
+                },
+            }
+        };
+        tokio::select! {
+            result = work => result,
+            never = self.report_waits(&operation, &patience) => match never {},
         }
     }
 

@@ -8,6 +8,7 @@ use jaco_model::catalog::Catalog;
 use jaco_model::entity::GroupKey;
 use jaco_model::{ErrorCode, Fault};
 use jaco_peers::rpc::Items;
+use jaco_targets::Patience;
 use jaco_wire::agent::{Answer, Outcome, Repository, Request, Task};
 use std::time::Duration;
 use tokio::sync::{SemaphorePermit, mpsc};
@@ -50,7 +51,8 @@ impl Volumes {
         task: fn(Repository) -> Task,
     ) -> Result<Catalog, Fault> {
         let _reader = self.admit_reader().await?;
-        let (store, repository) = self.open_repository(target, &group.to_string(), false).await?;
+        let (store, repository) =
+            self.open_repository(target, &group.to_string(), false, &Patience::brief()).await?;
         let agent = Agent::start(self, Mounts::default(), task(repository)).await?;
         match agent.run(Some(&*store), &()).await? {
             Outcome::Listed(catalog) => Ok(catalog),
@@ -68,8 +70,9 @@ impl Volumes {
     ) -> Result<Items<Vec<u8>>, Fault> {
         let mut output = self.worker.clone().stream(|output| async move {
             let _reader = self.admit_reader().await?;
-            let (store, repository) =
-                self.open_repository(&target, &group.to_string(), false).await?;
+            let (store, repository) = self
+                .open_repository(&target, &group.to_string(), false, &Patience::brief())
+                .await?;
             let task = Task::Export { repository, backup, is_dump };
             let agent = Agent::start(&self, Mounts::default(), task).await?;
             let exported = agent.run(Some(&*store), &Export(output)).await;

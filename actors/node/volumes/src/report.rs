@@ -2,9 +2,11 @@
 
 use crate::volumes::Volumes;
 use jaco_model::command::{Command, DataReport};
-use jaco_model::entity::{DataPhase, Role, VolumeCopy};
+use jaco_model::entity::{DataOperation, DataPhase, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
+use jaco_targets::Patience;
+use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -13,6 +15,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which a reader waits to report damage. The next backup finds its note in any case.
 const DAMAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The least time between two reports of waits, so that a server that comes and goes cannot fill the log.
+const WAIT_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Volumes {
     /// Raises the alert of a repository if the error of one of its readers is damage.
@@ -31,6 +35,26 @@ impl Volumes {
             fault: Fault::new(fault.code, fault.message.clone()),
         };
         let _ = timeout(DAMAGE_TIMEOUT, self.report(report)).await;
+    }
+
+    /// Keeps the state's record of an operation's wait for its target up to date.
+    pub(crate) async fn report_waits(
+        &self,
+        operation: &DataOperation,
+        patience: &Patience,
+    ) -> Infallible {
+        // An overwrite goes on after a restart of the daemon, which may have left a wait.
+        let mut cause = operation.target_wait.clone();
+        loop {
+            cause = patience.next_cause(cause.as_ref()).await;
+            if self.state().feature_level() >= level::TARGET_WAITS {
+                let report =
+                    DataReport::TargetWait { operation: operation.id, cause: cause.clone() };
+                // The last report of the operation meets the same error.
+                let _ = self.report(report).await;
+            }
+            sleep(WAIT_REPORT_INTERVAL).await;
+        }
     }
 
     /// Returns once this node's state shows the report. It outlasts any time without a leader.

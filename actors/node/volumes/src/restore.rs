@@ -15,6 +15,7 @@ use jaco_model::entity::{
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::{FREE_COPY_DETAIL, State};
+use jaco_targets::Patience;
 use jaco_wire::agent::{IdShifts, RestoreTask, RestoredPlace, Task};
 use std::path::PathBuf;
 
@@ -23,20 +24,21 @@ pub(crate) async fn run(
     volumes: &Volumes,
     operation: &DataOperation,
     work: &RestoreWork,
+    patience: &Patience,
 ) -> Result<DataReport, Fault> {
     let id = operation.id;
     if operation.is_overwriting() {
-        overwrite::write(volumes, operation, work).await?;
+        overwrite::write(volumes, operation, work, patience).await?;
         return Ok(DataReport::Overwritten { operation: id });
     }
     volumes.report(DataReport::Phase { operation: id, phase: DataPhase::Filling }).await?;
     copies::check_alone(&volumes.engine().await?, &volumes.state(), operation).await?;
     let mut anonymous = Vec::new();
     if !work.copies.is_empty() {
-        anonymous = fill(volumes, operation, work).await?;
+        anonymous = fill(volumes, operation, work, patience).await?;
     }
     if !work.overwritten.is_empty() {
-        overwrite::try_out(volumes, operation, work).await?;
+        overwrite::try_out(volumes, operation, work, patience).await?;
     }
     // Hours may have passed.
     copies::check_alone(&volumes.engine().await?, &volumes.state(), operation).await?;
@@ -48,9 +50,10 @@ async fn fill(
     volumes: &Volumes,
     operation: &DataOperation,
     work: &RestoreWork,
+    patience: &Patience,
 ) -> Result<Vec<(Part, String)>, Fault> {
     let (store, repository) =
-        volumes.open_repository(&operation.target, &work.repository, false).await?;
+        volumes.open_repository(&operation.target, &work.repository, false, patience).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     check_names(volumes, &engine, work).await?;

@@ -8,7 +8,8 @@ use jaco_model::spec::OBJECT_MAX;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_targets::{
-    Location, Login, Owner, Secrets, Store, Targets, below, check_owner, owner_of, set_append_only,
+    Location, Login, Owner, Patience, Secrets, Store, Targets, below, check_owner, owner_of,
+    set_append_only,
 };
 use jaco_wire::agent::Repository;
 use std::sync::Arc;
@@ -18,13 +19,14 @@ impl Targets for Volumes {
         &self,
         name: &str,
         to_write: bool,
+        patience: Patience,
     ) -> BoxFuture<'static, Result<Arc<dyn Store>, Fault>> {
         let volumes = self.clone();
         let worker = self.worker.clone();
         let name = name.to_owned();
         let open = async move {
             let target = volumes.state().find_target(&name)?.clone();
-            let (root, _) = volumes.open_root(&target, to_write).await?;
+            let (root, _) = volumes.open_root(&target, to_write, &patience).await?;
             Ok(root)
         };
         Box::pin(async move { worker.run(open).await })
@@ -38,9 +40,10 @@ impl Volumes {
         target: &str,
         path: &str,
         to_write: bool,
+        patience: &Patience,
     ) -> Result<(Arc<dyn Store>, Repository), Fault> {
         let target = self.state().find_target(target)?.clone();
-        let (root, Secrets { password, .. }) = self.open_root(&target, to_write).await?;
+        let (root, Secrets { password, .. }) = self.open_root(&target, to_write, patience).await?;
         let must_exist = target.repositories.contains(path);
         let is_owned = to_write || owner_of(&*root).await? == owner(&self.state())?;
         Ok((below(root, path), Repository { password, must_exist, is_owned }))
@@ -50,10 +53,11 @@ impl Volumes {
         &self,
         target: &BackupTarget,
         to_write: bool,
+        patience: &Patience,
     ) -> Result<(Arc<dyn Store>, Secrets), Fault> {
         let secrets = self.secrets(target).await?;
         let (root, _) =
-            self.connect(&target.url, &secrets.login, target.host_key.as_deref()).await?;
+            self.connect(&target.url, &secrets.login, target.host_key.as_deref(), patience).await?;
         let us = owner(&self.state())?;
         let writer = if to_write { Some(&us) } else { None };
         check_owner(&*root, writer).await?;
@@ -80,10 +84,11 @@ impl Volumes {
         url: &str,
         login: &Login,
         host_key: Option<&str>,
+        patience: &Patience,
     ) -> Result<(Arc<dyn Store>, Option<String>), Fault> {
         let location = url.parse()?;
         let Location::Directory { node, path } = &location else {
-            return jaco_targets::connect(&location, login, host_key).await;
+            return jaco_targets::connect(&location, login, host_key, patience).await;
         };
         if *login != Login::None || host_key.is_some() {
             return Err(needless_credentials());

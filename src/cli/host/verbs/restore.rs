@@ -28,7 +28,7 @@ pub(crate) struct Restore {
     /// with --from, take the backup of this name instead of the newest
     #[argh(option, arg_name = "NAME")]
     backup: Option<String>,
-    /// file with the private Ed25519 key for an sftp:// target
+    /// file with the private SSH key for an sftp:// target
     #[argh(option, arg_name = "FILE")]
     identity: Option<String>,
     /// file with the user's password for an sftp:// target

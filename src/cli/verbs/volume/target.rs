@@ -46,7 +46,7 @@ struct Add {
     /// file with the password of the backups, or - for standard input; opens an existing target
     #[argh(option, arg_name = "FILE")]
     password_file: Option<String>,
-    /// file with the private Ed25519 key for an SFTP server
+    /// file with the private SSH key for an SFTP server
     #[argh(option, arg_name = "FILE")]
     identity: Option<String>,
     /// file with the password for an SFTP server

@@ -2,7 +2,21 @@
 
 use crate::trouble::{Kind, Trouble};
 use bytes::Bytes;
+use hyper::header::{DATE, RETRY_AFTER};
 use hyper::{Response, StatusCode};
+use jaco_model::http_date::retry_after;
+
+/// The codes that ask for another attempt, which servers send with various statuses.
+const TRANSIENT_CODES: [&str; 8] = [
+    "BadDigest",
+    "IncompleteBody",
+    "InternalError",
+    "OperationAborted",
+    "RequestLimitExceeded",
+    "RequestTimeout",
+    "SlowDown",
+    "Throttling",
+];
 
 /// Returns true if the object does not exist. Any other 404 may come from a wrong endpoint.
 pub(super) fn is_absent(response: &Response<Bytes>) -> bool {
@@ -20,9 +34,9 @@ pub(super) fn check(response: &Response<Bytes>) -> Result<(), Trouble> {
     let code = word(&body, "Code").unwrap_or_default();
     let message = element(&body, "Message").unwrap_or_default().to_lowercase();
     let says = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
+    let header = |name: &str| response.headers().get(name)?.to_str().ok();
     let region =
-        response.headers().get("x-amz-bucket-region").and_then(|value| value.to_str().ok());
-    let region = region.filter(|region| is_word(region)).or(word(&body, "Region"));
+        header("x-amz-bucket-region").filter(|region| is_word(region)).or(word(&body, "Region"));
     let (kind, meaning) = match (status.as_u16(), code) {
         (416, _) => return Err(Trouble::too_short()),
         (_, "NoSuchBucket") => (Kind::Missing, "the bucket does not exist"),
@@ -33,6 +47,16 @@ pub(super) fn check(response: &Response<Bytes>) -> Result<(), Trouble> {
         {
             (Kind::Full, "the storage or its quota is full")
         }
+        _ if says(&["cap exceeded"]) => {
+            (Kind::Capped, "the account's cap on downloads or requests is exceeded")
+        }
+        // Alibaba and Tencent have codes of their own.
+        _ if ["SecondLevelDomainForbidden", "PathStyleDomainForbidden"].contains(&code)
+            || says(&["virtual host", "virtual-host"]) =>
+        {
+            (Kind::PathStyle, "the server refuses a bucket in the path")
+        }
+        _ if is_transient(status, code) => (Kind::Away, "the server cannot do it now"),
         (401, _) | (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
             (Kind::LoginRefused, "the server refuses the access key or the secret key")
         }
@@ -42,10 +66,6 @@ pub(super) fn check(response: &Response<Bytes>) -> Result<(), Trouble> {
             (Kind::Other, "the clocks of this host and the server differ")
         }
         (403, _) => (Kind::Denied, "the access key lacks the permission"),
-        (408 | 429 | 500 | 502..=504, _)
-        | (_, "RequestTimeout" | "BadDigest" | "IncompleteBody" | "OperationAborted") => {
-            (Kind::Away, "the server cannot do it now")
-        }
         (300..=400, _) if region.is_some() => {
             let region = region.unwrap_or_default();
             return Err(Kind::Other.because(format!("the URL needs region={region}")));
@@ -54,7 +74,15 @@ pub(super) fn check(response: &Response<Bytes>) -> Result<(), Trouble> {
         _ => (Kind::Other, "the server refuses the request"),
     };
     let detail = format!("HTTP {} {code}", status.as_u16());
-    Err(kind.because(format!("{meaning} ({})", detail.trim_end())))
+    let asked =
+        header(RETRY_AFTER.as_str()).and_then(|value| retry_after(value, header(DATE.as_str())));
+    Err(kind.because(format!("{meaning} ({})", detail.trim_end())).retrying_after(asked))
+}
+
+/// 501 and 505 say that the server will never do it. Proxies have further statuses, such as 522.
+fn is_transient(status: StatusCode, code: &str) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 500 | 502..=504 | 506..=599)
+        || TRANSIENT_CODES.contains(&code)
 }
 
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
@@ -85,6 +113,15 @@ mod tests {
             (403, "AccessDenied", "GET /b?X-Amz-Signature=hush", Kind::Denied, "permission"),
             (403, "/b?X-Amz-Signature=hush", "", Kind::Denied, "(HTTP 403)"),
             (503, "SlowDown", "", Kind::Away, "SlowDown"),
+            (403, "SlowDown", "", Kind::Away, "SlowDown"),
+            (429, "", "", Kind::Away, "HTTP 429"),
+            (522, "", "", Kind::Away, "HTTP 522"),
+            (501, "NotImplemented", "", Kind::Other, "refuses the request"),
+            (403, "AccessDenied", "transaction (Class B) cap exceeded. See", Kind::Capped, "cap"),
+            (403, "AccessDenied", "Transaction cap exceeded, see the Caps", Kind::Capped, "cap"),
+            (403, "SecondLevelDomainForbidden", "", Kind::PathStyle, "in the path"),
+            (403, "PathStyleDomainForbidden", "", Kind::PathStyle, "in the path"),
+            (400, "InvalidRequest", "Use virtual-hosted style", Kind::PathStyle, "in the path"),
             (400, "BadDigest", "", Kind::Away, "BadDigest"),
             (400, "Malformed", "</Message><Region>eu-1</Region>", Kind::Other, "region=eu-1"),
             (404, "", "", Kind::Other, "does not answer as S3"),

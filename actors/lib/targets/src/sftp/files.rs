@@ -1,6 +1,7 @@
 //! The requests of a store on one connection, in SFTP version 3 with OpenSSH's extensions.
 
-use super::login::Verifier;
+use super::handles;
+use super::host_key::Verifier;
 use crate::store::{LEFTOVER_AGE_SECONDS, PARTIAL, Sweeps, join, random_text, split};
 use crate::trouble::{Kind, Trouble, extent};
 use bytes::Bytes;
@@ -49,7 +50,7 @@ impl Files {
         channel: Channel<Msg>,
         root: &str,
     ) -> Result<Files, Trouble> {
-        let session = RawSftpSession::new(channel.into_stream());
+        let session = RawSftpSession::new(handles::in_hex(channel.into_stream()));
         session.set_timeout(TIMEOUT_SECONDS);
         let extensions = session.init().await?.extensions.into_keys().collect();
         if !session.stat(root).await?.attrs.file_type().is_dir() {
@@ -283,7 +284,12 @@ impl Files {
         };
         self.session.close(opened.handle).await?;
         children.retain(|child| !matches!(child.filename.as_str(), "." | ".."));
-        if status(&end) == Some(StatusCode::Eof) { Ok(children) } else { Err(end) }
+        match status(&end) {
+            Some(StatusCode::Eof) => Ok(children),
+            // AsyncSSH opens any path, and reports an absent directory at the first read.
+            Some(StatusCode::NoSuchFile) if children.is_empty() => Ok(children),
+            _ => Err(end),
+        }
     }
 
     /// Version 3 has one status for a full disk, a read-only one and much else, so this looks at the

@@ -1,36 +1,38 @@
 //! Opens an SSH connection: checks the server's key, logs in and starts SFTP.
 
 use super::files::Files;
+use super::host_key::{self, Pin, Verifier};
+use super::identity::Identity;
+use crate::SftpLocation;
 use crate::trouble::{Kind, Trouble};
-use crate::{Login, SftpLocation};
-use jaco_model::spec::SecretText;
-use jaco_model::{ErrorCode, Fault};
 use russh::client::{self, Config, Handle};
-use russh::keys::{self, Algorithm, HashAlg, PrivateKey, PublicKey};
-use russh::keys::{PrivateKeyWithHashAlg, PublicKeyOrCertificate};
-use russh::{AlgorithmKind, ChannelMsg};
-use std::sync::{Arc, OnceLock};
+use russh::keys::{Algorithm, PublicKey};
+use russh::{AlgorithmKind, ChannelMsg, kex};
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpStream;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection ends after three of these intervals without a sign of the server.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// The proof of the user's identity.
-pub(super) enum Identity {
-    Key(Arc<PrivateKey>),
-    Password(SecretText),
-}
+/// russh's defaults omit ECDH, which servers without Curve25519 need.
+const KEY_EXCHANGES: &[kex::Name] = &[
+    kex::CURVE25519,
+    kex::CURVE25519_PRE_RFC_8731,
+    kex::ECDH_SHA2_NISTP256,
+    kex::ECDH_SHA2_NISTP384,
+    kex::ECDH_SHA2_NISTP521,
+    kex::EXTENSION_SUPPORT_AS_CLIENT,
+    kex::EXTENSION_OPENSSH_STRICT_KEX_AS_CLIENT,
+];
 
-/// The SHA-256 fingerprint of the key that the server must have.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Pin(String);
-
-/// Accepts the server's key if it is the pinned one, or if none is pinned.
-pub(super) struct Verifier {
-    pin: Option<Pin>,
-    seen: Arc<OnceLock<PublicKey>>,
+/// The end of a key exchange.
+enum Handshake {
+    Accepted(Handle<Verifier>, PublicKey),
+    /// The server has shown this key instead of the pinned one.
+    OtherKey(PublicKey),
 }
 
 /// Returns the files, and the server's key as `known_hosts` has it after the host.
@@ -41,6 +43,7 @@ pub(super) async fn log_in(
 ) -> Result<(Files, String), Trouble> {
     let steps = async {
         let (mut connection, key) = connect(location, pin).await?;
+        let key = key.to_openssh().map_err(|error| Kind::HostKey.because(error))?;
         identity.prove(&mut connection, &location.user).await?;
         Ok((start_sftp(connection, &location.path).await?, key))
     };
@@ -48,32 +51,60 @@ pub(super) async fn log_in(
     outcome.unwrap_or_else(|_| Err(Kind::Away.because("the server does not answer")))
 }
 
+/// A fingerprint does not tell the type of its key, so the server is asked for each type in turn.
 async fn connect(
     location: &SftpLocation,
     pin: Option<&Pin>,
-) -> Result<(Handle<Verifier>, String), Trouble> {
-    let mut config = Config::default();
-    config.keepalive_interval = Some(KEEPALIVE);
-    config.nodelay = true;
-    let address = (location.host.trim_matches(['[', ']']), location.port);
-    let seen = Arc::default();
-    let verifier = Verifier { pin: pin.cloned(), seen: Arc::clone(&seen) };
-    let connection = client::connect(Arc::new(config), address, verifier).await;
-    if let Some(pinned) = pin
-        && let Some(actual) = seen.get().map(Pin::of)
-        && actual != *pinned
-    {
-        return Err(other_host_key(&actual, pinned));
+) -> Result<(Handle<Verifier>, PublicKey), Trouble> {
+    let mut algorithms = host_key::algorithms(pin);
+    let mut shown = Vec::new();
+    while !algorithms.is_empty() {
+        let key = match shake_hands(location, pin, algorithms.clone()).await {
+            Ok(Handshake::Accepted(connection, key)) => return Ok((connection, key)),
+            Ok(Handshake::OtherKey(key)) => key,
+            Err(trouble) if shown.is_empty() => return Err(trouble),
+            // The server has no further key.
+            Err(_) => break,
+        };
+        shown.push(Pin::of(&key).to_string());
+        if pin.is_some_and(|pin| pin.algorithm.is_some()) {
+            break;
+        }
+        algorithms.retain(|algorithm| !host_key::is_same_type(algorithm, &key.algorithm()));
     }
-    let connection = connection?;
-    let Some(key) = seen.get().and_then(|key| key.to_openssh().ok()) else {
-        return Err(Kind::HostKey.because("the server has shown no key"));
-    };
-    Ok((connection, key))
+    Err(other_host_key(&shown, pin))
 }
 
-fn other_host_key(Pin(actual): &Pin, Pin(pinned): &Pin) -> Trouble {
-    Kind::HostKey.because(format!("the server's key is {actual}, and not the pinned {pinned}"))
+async fn shake_hands(
+    location: &SftpLocation,
+    pin: Option<&Pin>,
+    algorithms: Vec<Algorithm>,
+) -> Result<Handshake, Trouble> {
+    let address = (location.host.trim_matches(['[', ']']), location.port);
+    let socket = TcpStream::connect(address).await;
+    let socket = socket.map_err(|error| Kind::Unreachable.because(error))?;
+    socket.set_nodelay(true).map_err(|error| Kind::Away.because(error))?;
+    let mut config = Config::default();
+    config.keepalive_interval = Some(KEEPALIVE);
+    config.preferred.kex = KEY_EXCHANGES.into();
+    config.preferred.key = algorithms.into();
+    let seen = Arc::default();
+    let verifier = Verifier { pin: pin.cloned(), seen: Arc::clone(&seen) };
+    let connection = client::connect_stream(Arc::new(config), socket, verifier).await;
+    let Some(key) = seen.get().cloned() else {
+        connection?;
+        return Err(Kind::HostKey.because("the server has shown no key"));
+    };
+    if pin.is_some_and(|pin| !pin.matches(&key)) {
+        return Ok(Handshake::OtherKey(key));
+    }
+    Ok(Handshake::Accepted(connection?, key))
+}
+
+fn other_host_key(shown: &[String], pin: Option<&Pin>) -> Trouble {
+    let shown = shown.join(" or ");
+    let pinned = pin.map(Pin::to_string).unwrap_or_default();
+    Kind::HostKey.because(format!("the server's key is {shown}, and not the pinned {pinned}"))
 }
 
 async fn start_sftp(connection: Handle<Verifier>, root: &str) -> Result<Files, Trouble> {
@@ -88,88 +119,11 @@ async fn start_sftp(connection: Handle<Verifier>, root: &str) -> Result<Files, T
     }
 }
 
-impl Identity {
-    pub(super) fn of(login: &Login) -> Result<Identity, Fault> {
-        let problem = match login {
-            Login::SshPassword(password) => return Ok(Identity::Password(password.clone())),
-            Login::SshKey(text) => match keys::decode_secret_key(text.reveal(), None) {
-                Ok(key) if key.algorithm() == Algorithm::Ed25519 => {
-                    return Ok(Identity::Key(Arc::new(key)));
-                }
-                Err(keys::Error::KeyIsEncrypted) => "the SSH key must have no passphrase",
-                _ => "the SSH key must be a private key of the type Ed25519",
-            },
-            Login::None | Login::S3 { .. } => {
-                "an sftp:// target needs --identity or --ssh-password-file"
-            }
-        };
-        let hint = "make a key for the target with: ssh-keygen -t ed25519 -N '' -f backup.key";
-        Err(Fault::new(ErrorCode::ValidationFailed, problem).with("hint", hint))
-    }
-
-    async fn prove(&self, connection: &mut Handle<Verifier>, user: &str) -> Result<(), Trouble> {
-        let (outcome, proof) = match self {
-            Identity::Key(key) => {
-                let key = PrivateKeyWithHashAlg::new(key.clone(), None);
-                (connection.authenticate_publickey(user, key).await?, "key")
-            }
-            Identity::Password(password) => {
-                (connection.authenticate_password(user, password.reveal()).await?, "password")
-            }
-        };
-        if !outcome.success() {
-            let cause = format!("the server refuses the user or the {proof}");
-            return Err(Kind::LoginRefused.because(cause));
-        }
-        Ok(())
-    }
-}
-
-impl Pin {
-    /// Reads a fingerprint, or a line of `known_hosts`, of `ssh-keyscan` or of a `.pub` file.
-    pub(super) fn parse(text: &str) -> Result<Pin, Fault> {
-        text.split_whitespace().find_map(Pin::parse_word).ok_or_else(invalid_host_key)
-    }
-
-    fn parse_word(word: &str) -> Option<Pin> {
-        if let Ok(fingerprint) = word.parse::<keys::ssh_key::Fingerprint>() {
-            return if fingerprint.is_sha256() { Some(Pin(fingerprint.to_string())) } else { None };
-        }
-        let key = keys::parse_public_key_base64(word).ok()?;
-        if key.algorithm() == Algorithm::Ed25519 { Some(Pin::of(&key)) } else { None }
-    }
-
-    fn of(key: &PublicKey) -> Pin {
-        Pin(key.fingerprint(HashAlg::Sha256).to_string())
-    }
-}
-
-fn invalid_host_key() -> Fault {
-    let message = "the host key must be `ssh-ed25519 AAAA…`, or its fingerprint `SHA256:…`";
-    Fault::new(ErrorCode::ValidationFailed, message)
-        .with("hint", "the server has it in /etc/ssh/ssh_host_ed25519_key.pub")
-}
-
-impl client::Handler for Verifier {
-    type Error = russh::Error;
-
-    async fn check_server_key(
-        &mut self,
-        key: &PublicKeyOrCertificate,
-    ) -> Result<bool, Self::Error> {
-        let key = key.public_key();
-        let is_accepted = self.pin.as_ref().is_none_or(|pin| *pin == Pin::of(&key));
-        self.seen.get_or_init(|| key);
-        Ok(is_accepted)
-    }
-}
-
 impl From<russh::Error> for Trouble {
     fn from(error: russh::Error) -> Trouble {
         match error {
-            russh::Error::NoCommonAlgo { kind: AlgorithmKind::Key, .. } => {
-                Kind::Other.because("the server has no host key of the type Ed25519")
-            }
+            russh::Error::NoCommonAlgo { kind: AlgorithmKind::Key, .. } => Kind::Other
+                .because("the server has no host key of the type Ed25519, ECDSA or RSA with SHA-2"),
             russh::Error::NoCommonAlgo { ours, .. } => {
                 Kind::Other.because(format!("the server supports none of {}", ours.join(", ")))
             }

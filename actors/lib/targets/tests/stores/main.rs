@@ -8,3 +8,4 @@ mod file_systems;
 mod owner;
 mod s3_answers;
 mod sftp;
+mod ssh_keys;

@@ -1,26 +1,37 @@
-//! SFTP against Debian's sshd: the contract, logins, host keys and lost connections.
+//! SFTP against Debian's sshd and AsyncSSH: the contract, logins, host keys and lost connections.
 
 use crate::contract::{self, reason};
-use jaco_lab::{SftpDisk, SftpServer};
+use jaco_lab::{Server, SftpDisk, SftpServer, python_with_asyncssh};
 use jaco_model::Fault;
 use jaco_model::spec::SecretText;
-use jaco_targets::{Login, Store, connect};
+use jaco_targets::{Login, Patience, Store, connect};
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 pub(crate) async fn open(server: &SftpServer) -> Arc<dyn Store> {
-    connect(&server.url().parse().unwrap(), &key(&server.identity()), None).await.unwrap().0
+    open_at(&server.url(), &key(&server.identity())).await
+}
+
+async fn open_at(url: &str, login: &Login) -> Arc<dyn Store> {
+    connect(&url.parse().unwrap(), login, None, &Patience::brief()).await.unwrap().0
 }
 
 /// Returns the server's key.
-async fn log_in(url: &str, login: &Login, host_key: Option<&str>) -> Result<String, Fault> {
-    connect(&url.parse().unwrap(), login, host_key).await.map(|(_, key)| key.unwrap())
+pub(crate) async fn log_in(
+    url: &str,
+    login: &Login,
+    host_key: Option<&str>,
+) -> Result<String, Fault> {
+    connect(&url.parse().unwrap(), login, host_key, &Patience::brief())
+        .await
+        .map(|(_, key)| key.unwrap())
 }
 
-fn key(file: &Path) -> Login {
+pub(crate) fn key(file: &Path) -> Login {
     Login::SshKey(SecretText::new(fs::read_to_string(file).unwrap()))
 }
 
@@ -41,7 +52,21 @@ async fn sftp_keeps_the_contract() {
 }
 
 #[tokio::test]
-async fn a_login_is_an_ed25519_key_or_a_password() {
+async fn asyncssh_keeps_the_contract() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut python = python_with_asyncssh().unwrap();
+    python.args(["-c", include_str!("asyncssh_server.py")]).arg(directory.path());
+    let mut process = python.stdout(Stdio::piped()).spawn().unwrap();
+    let output = BufReader::new(process.stdout.take().unwrap());
+    let _server = Server::from(process);
+    let port = output.lines().next().unwrap().unwrap();
+    let login = Login::SshPassword(SecretText::new("sesame"));
+    // Its handles count up, and are no UTF-8 from 128 on.
+    contract::check(open_at(&format!("sftp://storage@127.0.0.1:{port}/"), &login).await, 130).await;
+}
+
+#[tokio::test]
+async fn a_login_is_a_key_or_a_password() {
     let server = SftpServer::start(Ipv4Addr::LOCALHOST).unwrap();
     let url = server.url();
     let password = |text| Login::SshPassword(SecretText::new(text));
@@ -49,7 +74,7 @@ async fn a_login_is_an_ed25519_key_or_a_password() {
         (password("wrong"), "target_unavailable login"),
         (new_key("ed25519", ""), "target_unavailable login"),
         (new_key("ed25519", "a passphrase"), "no passphrase"),
-        (new_key("ecdsa", ""), "type Ed25519"),
+        (new_key("ecdsa", ""), "target_unavailable login"),
         (key(&server.identity().with_extension("pub")), "private key"),
         (Login::None, "--identity"),
     ] {
@@ -59,7 +84,7 @@ async fn a_login_is_an_ed25519_key_or_a_password() {
     let home = url.replace(server.directory().to_str().unwrap(), "/~");
     log_in(&format!("{home}/files"), &login, None).await.unwrap();
     assert_eq!(reason(log_in(&format!("{home}/no"), &login, None).await), "target_missing missing");
-    let forbidden = connect(&home.parse().unwrap(), &login, None).await.unwrap().0;
+    let forbidden = open_at(&home, &login).await;
     assert_eq!(reason(forbidden.write("file", "".into()).await), "target_unavailable read_only");
 }
 

@@ -4,7 +4,7 @@ use super::{DIRECTORY, MANIFEST, Manifest, choice, digest, list, part_name, path
 use crate::{internal, invalid};
 use bytes::{Buf, Bytes};
 use jaco_model::{ErrorCode, Fault};
-use jaco_targets::{Directory, Location, Login, Store, owner_of};
+use jaco_targets::{Directory, Location, Login, Patience, Store, owner_of};
 use std::io::{self, Read};
 use std::sync::Arc;
 use tokio::runtime::Runtime;
@@ -44,7 +44,12 @@ impl Download {
         let runtime = runtime.map_err(internal)?;
         let (store, host_key) = match url.parse()? {
             Location::Directory { path, .. } => (Directory::open(&path)?.into_store(), None),
-            server => runtime.block_on(jaco_targets::connect(&server, login, host_key))?,
+            server => runtime.block_on(jaco_targets::connect(
+                &server,
+                login,
+                host_key,
+                &Patience::brief(),
+            ))?,
         };
         let (name, manifest, rival) = runtime.block_on(choose(&*store, name))?;
         Ok(Download {

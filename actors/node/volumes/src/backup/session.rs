@@ -11,22 +11,29 @@ use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_runtime::{CommandOutput, Hold, HoldKind};
 use jaco_state::DataGroup;
+use jaco_targets::Patience;
 use jaco_wire::agent::{Answer, Request, Source};
 use std::convert::Infallible;
 use tokio::sync::{Mutex, watch};
 
+/// The backup that a session serves.
+pub(super) struct SessionWork<'a> {
+    pub(super) operation: u64,
+    pub(super) group: &'a DataGroup,
+    pub(super) parts: &'a [Found],
+    pub(super) patience: &'a Patience,
+    pub(super) results: &'a Results,
+}
+
 /// The daemon's side of one backup. Dropping it releases the service and kills the commands.
 pub(super) struct BackupSession<'a> {
     volumes: &'a Volumes,
-    operation: u64,
-    group: &'a DataGroup,
-    parts: &'a [Found],
+    work: SessionWork<'a>,
     is_repository_recorded: bool,
     phase: watch::Sender<DataPhase>,
     point: Mutex<Point>,
     dump: Mutex<Option<CommandOutput>>,
     tar: Mutex<Option<CommandOutput>>,
-    results: &'a Results,
 }
 
 /// The instant that a backup shows.
@@ -42,24 +49,18 @@ struct Point {
 impl<'a> BackupSession<'a> {
     pub(super) fn new(
         volumes: &'a Volumes,
-        operation: u64,
-        group: &'a DataGroup,
-        parts: &'a [Found],
+        work: SessionWork<'a>,
         is_repository_recorded: bool,
         now: WallMs,
-        results: &'a Results,
     ) -> BackupSession<'a> {
         BackupSession {
             volumes,
-            operation,
-            group,
-            parts,
+            work,
             is_repository_recorded,
             phase: watch::Sender::new(DataPhase::Capturing),
             point: Mutex::new(Point { time: now, hold: None, had_writers: false }),
             dump: Mutex::default(),
             tar: Mutex::default(),
-            results,
         }
     }
 
@@ -70,20 +71,22 @@ impl<'a> BackupSession<'a> {
         while let Ok(phase) = phases.wait_for(move |new| *new > reported).await.map(|new| *new) {
             reported = phase;
             // The last report of the operation meets the same error.
-            let _ =
-                self.volumes.report(DataReport::Phase { operation: self.operation, phase }).await;
+            let _ = self
+                .volumes
+                .report(DataReport::Phase { operation: self.work.operation, phase })
+                .await;
         }
         std::future::pending().await
     }
 
     async fn pause(&self) -> Result<WallMs, Fault> {
-        let (kind, limit) = match self.group.capture {
+        let (kind, limit) = match self.work.group.capture {
             Capture::Pause { max_pause } => (HoldKind::Pause, max_pause),
             Capture::Stop { max_pause } => (HoldKind::Stop, max_pause),
             Capture::Live | Capture::Tar { .. } => return Err(unexpected(&Request::Pause)),
         };
         let writers = self.writers();
-        let sources = Vec::from_iter(self.parts.iter().map(|found| found.source.clone()));
+        let sources = Vec::from_iter(self.work.parts.iter().map(|found| found.source.clone()));
         let hold = self.volumes.driver()?.hold(&writers, &sources, kind, limit.std()).await?;
         let now = self.volumes.cluster.now();
         let had_writers = writers.iter().any(|writer| !writer.status.state.has_ended());
@@ -95,10 +98,10 @@ impl<'a> BackupSession<'a> {
     fn writers(&self) -> Vec<Instance> {
         let state = self.volumes.state();
         let me = self.volumes.cluster.me();
-        let mut instances = state.group_instances(self.group);
+        let mut instances = state.group_instances(self.work.group);
         instances.retain(|instance| {
             Some(&instance.node) == me.as_ref()
-                && state.spec_of(instance).is_none_or(|service| may_write(service, self.parts))
+                && state.spec_of(instance).is_none_or(|service| may_write(service, self.work.parts))
         });
         instances.into_iter().cloned().collect()
     }
@@ -123,7 +126,7 @@ impl<'a> BackupSession<'a> {
     }
 
     async fn start(&self, source: Source) -> Result<CommandOutput, Fault> {
-        let DataGroup { key, capture, backup, .. } = self.group;
+        let DataGroup { key, capture, backup, .. } = self.work.group;
         let dump = backup.as_ref().and_then(|backup| backup.dump.as_ref());
         let (service, command, user) = match (source, dump, capture) {
             (Source::Dump, Some(dump), _) => (&key.service, &dump.command, dump.user.as_deref()),
@@ -138,7 +141,7 @@ impl<'a> BackupSession<'a> {
 
     /// Returns the service of the group whose spec has the `capture`.
     fn tar_service(&self) -> &ServiceName {
-        let DataGroup { key, services, .. } = self.group;
+        let DataGroup { key, services, .. } = self.work.group;
         let state = self.volumes.state();
         let Some(revision) = state.current(&key.deployment) else { return &key.service };
         let has_capture = |name: &&ServiceName| {
@@ -164,7 +167,7 @@ impl Session for BackupSession<'_> {
             Request::Read(source) => return Ok((Answer::Done, self.read(source).await?)),
             Request::Opened if self.is_repository_recorded => Answer::Done,
             Request::Opened => {
-                self.volumes.report(DataReport::Opened { operation: self.operation }).await?;
+                self.volumes.report(DataReport::Opened { operation: self.work.operation }).await?;
                 Answer::Done
             }
             Request::Phase(phase) => {
@@ -181,21 +184,22 @@ impl Session for BackupSession<'_> {
                 }
             }
             Request::Captured => {
-                if let Err(fault) = hooks::after(self.volumes, &self.group.key).await {
-                    self.results.failed_hook.get_or_init(|| fault);
+                if let Err(fault) = hooks::after(self.volumes, &self.work.group.key).await {
+                    self.work.results.failed_hook.get_or_init(|| fault);
                 }
+                self.work.patience.set_hurried(false);
                 Answer::Time(self.point.lock().await.time)
             }
             Request::Published { backup, shrank_from } => {
                 let maintenance = Maintenance { shrank_from, ..Maintenance::default() };
-                self.results.published.get_or_init(|| Stored { backup: *backup, maintenance });
+                self.work.results.published.get_or_init(|| Stored { backup: *backup, maintenance });
                 Answer::Done
             }
             Request::Forgot(backup) => {
-                let group = &self.group.key;
+                let group = &self.work.group.key;
                 let ForgottenBackup { id, time } = &backup;
                 tracing::info!(%group, id, %time, "a backup was forgotten");
-                self.results.forgotten.lock().await.push(backup);
+                self.work.results.forgotten.lock().await.push(backup);
                 Answer::Done
             }
             other => return Err(unexpected(&other)),

@@ -11,6 +11,7 @@ use jaco_model::entity::{DataOperation, GroupKey, Marker, OverwrittenPart, Resto
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
 use jaco_state::State;
+use jaco_targets::Patience;
 use jaco_wire::agent::{MarkerFile, OverwriteTask, OverwrittenPlace, Task};
 
 /// Fails if the backup cannot be read in full, or does not fit.
@@ -18,8 +19,9 @@ pub(super) async fn try_out(
     volumes: &Volumes,
     operation: &DataOperation,
     work: &RestoreWork,
+    patience: &Patience,
 ) -> Result<(), Fault> {
-    run_agent(volumes, operation, work, true).await
+    run_agent(volumes, operation, work, patience, true).await
 }
 
 /// Replaces the files, unless this node has done so. A daemon that restarts may see the switch
@@ -28,6 +30,7 @@ pub(super) async fn write(
     volumes: &Volumes,
     operation: &DataOperation,
     work: &RestoreWork,
+    patience: &Patience,
 ) -> Result<(), Fault> {
     let state = volumes.state();
     let lineage = state.cluster.as_ref().map(|meta| format!("{}/{}", meta.cluster_id, meta.epoch));
@@ -36,7 +39,7 @@ pub(super) async fn write(
         return Ok(());
     }
     copies::check_alone(&volumes.engine().await?, &state, operation).await?;
-    run_agent(volumes, operation, work, false).await?;
+    run_agent(volumes, operation, work, patience, false).await?;
     volumes.overwrites.write(&note, Vec::new()).await
 }
 
@@ -44,10 +47,11 @@ async fn run_agent(
     volumes: &Volumes,
     operation: &DataOperation,
     work: &RestoreWork,
+    patience: &Patience,
     is_trial: bool,
 ) -> Result<(), Fault> {
     let (store, repository) =
-        volumes.open_repository(&operation.target, &work.repository, false).await?;
+        volumes.open_repository(&operation.target, &work.repository, false, patience).await?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
     // Without its revision, nothing tells which files must stay.

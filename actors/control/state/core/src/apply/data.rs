@@ -220,7 +220,8 @@ fn advance(tx: &mut Tx<'_>, operation: &DataOperation, phase: DataPhase) {
 }
 
 fn store(tx: &mut Tx<'_>, mut operation: DataOperation) {
-    if operation.phase.has_ended() {
+    // The node reads the target in neither phase, and may have left without a last report.
+    if operation.phase == DataPhase::Stopping || operation.phase.has_ended() {
         operation.target_wait = None;
     }
     events::data_operation(tx, &operation);
