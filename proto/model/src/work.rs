@@ -100,7 +100,7 @@ listed_enum! {
     /// The way in which the user learns of an outcome.
     pub enum Report {
         /// The command names the work.
-        Named = "the command names it",
+        Named = "a line of the command",
         /// The command follows it as it does all replicas.
         Progress = "the command's progress",
         /// The state of the replica or run has the cause.
@@ -109,7 +109,7 @@ listed_enum! {
         Client = "its client's error",
         /// The operation fails with the cause, which raises an alert.
         Alert = "its error, and an alert",
-        Nothing = "nothing",
+        Nothing = "no message",
     }
 }
 

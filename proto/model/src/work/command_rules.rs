@@ -56,7 +56,7 @@ pub(super) const fn delete(kind: WorkKind) -> Rule {
 pub(super) const fn drain(kind: WorkKind) -> Rule {
     match kind {
         Replica => {
-            Repeated.rule(Progress, "It moves. One with data on the node refuses the drain.")
+            Repeated.rule(Progress, "It moves. The command is refused if its data is on the node.")
         }
         Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
         Job | ScheduledRun | OneOffRun => Awaited.rule(Named, "It runs to its end."),
@@ -83,7 +83,7 @@ pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
 pub(super) const fn node_remove(kind: WorkKind) -> Rule {
     match kind {
         Replica => {
-            Repeated.rule(Progress, "It moves. One with data on the node refuses the removal.")
+            Repeated.rule(Progress, "It moves. The command is refused if its data is on the node.")
         }
         Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
         Job | ScheduledRun | OneOffRun | Backup => Awaited.rule(Named, "It runs to its end."),
