@@ -31,4 +31,5 @@ mod shared_networks;
 mod slot_addresses;
 mod snapshot;
 mod tokens;
+mod work_doc;
 mod written_files;
