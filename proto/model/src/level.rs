@@ -222,6 +222,9 @@ pub const MOVING_RUNS: u32 = 7;
 /// A run, backup or restore that is ended records the command that has ended it.
 pub const CAUSES_OF_ENDS: u32 = 7;
 
+/// A stop also cancels the runs that have outlived their schedule or service, or an earlier stop.
+pub const STOPPED_RUNS: u32 = 7;
+
 /// A rescue cancels the runs that may have started in the part of the log that it loses.
 pub const RESCUED_RUNS: u32 = 7;
 

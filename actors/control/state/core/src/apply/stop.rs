@@ -22,6 +22,7 @@ pub(super) fn stop(
     let services: BTreeSet<_> =
         meant.filter(|service| !deployment.stopped.contains(*service)).cloned().collect();
     store(tx, &deployment, &deployment.stopped | &services, AuditType::Stop);
+    runs::cancel_stopped(tx, name, named);
     Ok(Reply::Switched { services })
 }
 

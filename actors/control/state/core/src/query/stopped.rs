@@ -80,15 +80,17 @@ impl State {
         if !work.outcome(Disruption::Stop).interrupts() {
             return false;
         }
+        let run = work.run().and_then(|run| self.runs.get(&run.id));
+        let is_canceled = run.is_some_and(|run| run.stop_cause().is_some());
         if work.kind == WorkKind::ScheduledRun {
             // A stop cancels no run that `jaco cron run` starts after it.
-            let run = work.run().and_then(|run| self.runs.get(&run.id));
-            return run.is_some_and(|run| run.stop_cause().is_some());
+            return is_canceled;
         }
         let is_removed = self
             .current(work.deployment)
             .is_some_and(|record| !record.spec.services.contains_key(work.service));
-        let may_finish = work.instance().is_some_and(|instance| self.is_running_job(instance));
+        let may_finish =
+            !is_canceled && work.instance().is_some_and(|instance| self.is_running_job(instance));
         self.is_stopped(work.deployment, work.service) || (is_removed && !may_finish)
     }
 

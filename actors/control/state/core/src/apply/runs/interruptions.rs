@@ -1,10 +1,39 @@
-//! Runs that another change ends: the retirement of their replica, or a rescue.
+//! Runs that another change ends: a stop, the retirement of their replica, or a rescue.
 
 use super::stop;
 use crate::apply::{Tx, events};
 use crate::host_of;
 use jaco_model::entity::Instance;
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::work::{Disruption, WorkKind};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, level};
+use std::collections::BTreeSet;
+
+/// Cancels the runs that a stop of the `named` services ends, or without names that of all. Once all
+/// are stopped, it also ends those of services that the current revision has removed.
+pub(in crate::apply) fn cancel_stopped(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    named: &BTreeSet<ServiceName>,
+) {
+    if tx.state.feature_level() < level::STOPPED_RUNS {
+        return;
+    }
+    let before = tx.state.clone();
+    let Some(services) = before.current(name).map(|record| &record.spec.services) else { return };
+    let is_all_stopped = services.keys().all(|service| before.is_stopped(name, service));
+    for work in before.work_of(name).filter(|work| work.outcome(Disruption::Stop).interrupts()) {
+        let Some(run) = work.run().filter(|run| !run.state.has_ended()) else { continue };
+        let is_meant = if services.contains_key(work.service) {
+            // The scheduler stops the jobs of the revision, in the order of their dependencies.
+            work.kind != WorkKind::Job && (named.is_empty() || named.contains(work.service))
+        } else {
+            is_all_stopped
+        };
+        if is_meant && before.lost_instance(run).is_none() {
+            stop(tx, run, Fault::new(ErrorCode::RunCanceled, "its service was stopped"));
+        }
+    }
+}
 
 /// Stops the commands in a replica that is being retired, so that they get a signal of their
 /// own and keep the reason. A command on a lost node stays unknown.
