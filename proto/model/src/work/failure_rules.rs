@@ -71,7 +71,7 @@ pub(super) const fn rescue(kind: WorkKind) -> Rule {
         }
         Singleton => Repeated.rule(Status, "It starts again if its lease has expired."),
         Session => Ended.rule(Client, "Its connection is cut, because the daemon restarts."),
-        Backup => FAILED_BACKUP,
+        Backup => Ended.rule(Alert, "It fails. Later ones need a `--take-over` of their target."),
         Restore => FAILED_RESTORE,
     }
 }
