@@ -37,6 +37,9 @@ pub(crate) struct Sim {
     /// run the scenario of a host that cannot write, start containers or forward packets
     #[argh(switch)]
     unfit: bool,
+    /// run the scenario of drains, stops and deletions beside runs and backups
+    #[argh(switch)]
+    work: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -69,6 +72,7 @@ impl Sim {
             ("--schedules", self.schedules),
             ("--backups", self.backups),
             ("--unfit", self.unfit),
+            ("--work", self.work),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -93,6 +97,7 @@ mod tests {
             schedules: false,
             backups: false,
             unfit: false,
+            work: false,
             trace: true,
             twice: false,
             keep_going: false,

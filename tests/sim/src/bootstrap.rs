@@ -9,6 +9,7 @@ use crate::host::{Host, Membership};
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::schedules::Schedules;
+use crate::work::Workload;
 use crate::world::World;
 use jaco_model::command::{Command, Envelope, InitCluster, JoinNode};
 use jaco_model::entity::{Ipam, Node};
@@ -69,7 +70,9 @@ impl World {
         let mut state = at_level(&state, self.plan.level)?;
         // Jobs and backups need the level from the start.
         let jobs = self.schedules.as_ref().map(Schedules::deployments);
-        for command in jobs.or(self.backups.as_ref().map(Backups::commands)).into_iter().flatten() {
+        let backups = self.backups.as_ref().map(Backups::commands);
+        let work = self.work.as_ref().map(Workload::first_commands);
+        for command in jobs.or(backups).into_iter().flatten().chain(work.into_iter().flatten()) {
             self.apply_directly(&mut state, command)?;
         }
         let ids = nodes.iter().map(|node| node.raft_id);
@@ -132,7 +135,8 @@ impl World {
         }
         // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
         // restores move data.
-        if self.rescue.is_some() || self.schedules.is_some() || self.backups.is_some() {
+        let moves_data = self.backups.is_some() || self.work.is_some();
+        if self.rescue.is_some() || self.schedules.is_some() || moves_data {
             return commands;
         }
         // The oldest format has no routes.

@@ -47,9 +47,13 @@ pub enum Bug {
     SimultaneousHolds,
     /// The switch of a restore keeps the instances of a node that is down.
     LostInstancesKept,
+    /// A node counts as drained while a run goes on there.
+    DrainedBesideRuns,
+    /// A deployment counts as stopped while one of its schedules starts runs.
+    StoppedBesideSchedules,
 }
 
-const ALL: [(Bug, &str); 19] = [
+const ALL: [(Bug, &str); 21] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -69,6 +73,8 @@ const ALL: [(Bug, &str); 19] = [
     (Bug::ForgottenStarts, "forgotten-starts"),
     (Bug::SimultaneousHolds, "simultaneous-holds"),
     (Bug::LostInstancesKept, "lost-instances-kept"),
+    (Bug::DrainedBesideRuns, "drained-beside-runs"),
+    (Bug::StoppedBesideSchedules, "stopped-beside-schedules"),
 ];
 
 impl Bug {
@@ -127,6 +133,8 @@ impl Bug {
             | Bug::TwoWriters
             | Bug::ForgottenStarts
             | Bug::SimultaneousHolds
+            | Bug::DrainedBesideRuns
+            | Bug::StoppedBesideSchedules
             | Bug::LostInstancesKept => {}
         }
         plan
@@ -148,6 +156,8 @@ impl Bug {
             | Bug::AlwaysHealthy
             | Bug::ForgottenStarts
             | Bug::SimultaneousHolds
+            | Bug::DrainedBesideRuns
+            | Bug::StoppedBesideSchedules
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog | Bug::LostInstancesKept => &[Fault::DaemonOutage],
         }

@@ -2,16 +2,19 @@
 //! survives a killed daemon.
 
 use crate::clock::START;
+use crate::commands::Execs;
 use crate::data_moves::data_mount;
 use crate::queue::Micros;
-use jaco_model::InstanceId;
 use jaco_model::entity::{Marker, Role};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{InstanceId, ServiceName};
 use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health,
     NetworkPlan, Observation, ObservedNetwork, ObservedVolume, Writer,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 /// Availability of the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +33,14 @@ struct Container {
     networks: Vec<(String, Option<Ipv4Addr>)>,
     mounts: Vec<DataMount>,
     has_healthcheck: bool,
+    origin: Origin,
+}
+
+/// The service from which a container was created.
+#[derive(Clone, Debug)]
+pub(crate) struct Origin {
+    pub(crate) spec: Arc<DeploymentSpec>,
+    pub(crate) service: ServiceName,
 }
 
 /// The engine of one host.
@@ -45,6 +56,7 @@ pub(crate) struct Engine {
     volumes: BTreeMap<String, BTreeMap<String, String>>,
     /// The markers of the volumes that a restore has made or replaced.
     pub(crate) markers: BTreeMap<String, Marker>,
+    pub(crate) execs: Execs,
     made: u64,
 }
 
@@ -66,6 +78,7 @@ impl Engine {
             networks: BTreeMap::new(),
             volumes: BTreeMap::new(),
             markers: BTreeMap::new(),
+            execs: Execs::default(),
             made: 0,
         }
     }
@@ -73,6 +86,15 @@ impl Engine {
     /// Every container, running or not.
     pub(crate) fn containers(&self) -> impl Iterator<Item = &ContainerFacts> {
         self.containers.values().map(|container| &container.facts)
+    }
+
+    /// Every container with its service.
+    pub(crate) fn origins(&self) -> impl Iterator<Item = (&ContainerFacts, &Origin)> {
+        self.containers.values().map(|container| (&container.facts, &container.origin))
+    }
+
+    pub(crate) fn volume_names(&self) -> impl Iterator<Item = &String> {
+        self.volumes.keys()
     }
 
     pub(crate) fn inspect(&self, id: &str) -> Option<ContainerFacts> {
@@ -139,7 +161,9 @@ impl Engine {
         };
         let mounts = plan.mounts.iter().filter_map(data_mount).collect();
         let has_healthcheck = plan.spec.services[&plan.service].container.healthcheck.is_some();
-        self.containers.insert(id.clone(), Container { facts, networks, mounts, has_healthcheck });
+        let origin = Origin { spec: plan.spec.clone(), service: plan.service.clone() };
+        let container = Container { facts, networks, mounts, has_healthcheck, origin };
+        self.containers.insert(id.clone(), container);
         Ok((id, Vec::new()))
     }
 
@@ -184,6 +208,7 @@ impl Engine {
         (facts.running, facts.paused) = (false, false);
         facts.exit_code = Some(exit_code);
         facts.addresses.clear();
+        self.execs.kill_in(id);
         Some(EngineEvent::Died { exit_code })
     }
 
@@ -278,5 +303,6 @@ impl Engine {
         self.networks.clear();
         self.volumes.clear();
         self.markers.clear();
+        self.execs = Execs::default();
     }
 }

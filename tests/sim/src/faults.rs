@@ -61,12 +61,17 @@ impl World {
         }
     }
 
-    /// Picks a member, with a bias towards the leader.
-    fn victim(&mut self) -> Option<HostId> {
+    /// Returns the first host whose daemon takes itself for the leader.
+    pub(crate) fn leader(&self) -> Option<HostId> {
         let leads = |host: &&Host| {
             host.running().is_some_and(|process| process.leader.as_ref() == Some(&process.me))
         };
-        let leader = self.hosts.iter().find(leads).map(|host| host.id);
+        self.hosts.iter().find(leads).map(|host| host.id)
+    }
+
+    /// Picks a member, with a bias towards the leader.
+    fn victim(&mut self) -> Option<HostId> {
+        let leader = self.leader();
         if leader.is_some() && self.random.chance(350) {
             return leader;
         }
@@ -192,7 +197,7 @@ impl World {
     }
 
     /// Simulates SIGTERM: transfers leadership, notifies the peers, then exits.
-    fn stop(&mut self, host: HostId) {
+    pub(crate) fn stop(&mut self, host: HostId) {
         let incarnation = self.host(host).current_incarnation();
         let leave = Delivery::Raft(Input::TransferLeadership);
         self.after(0, Event::Deliver(incarnation, Box::new(leave)));

@@ -13,7 +13,9 @@ mod trace;
 mod trace_format;
 
 mod acme_ca;
+mod activity;
 mod clock;
+mod commands;
 mod cores;
 mod data_moves;
 mod disk;
@@ -39,6 +41,7 @@ mod requests;
 mod rescue;
 mod schedules;
 mod unfit;
+mod work;
 
 mod check;
 
@@ -54,3 +57,4 @@ pub use schedules::SCHEDULE_SEEDS;
 pub use sweep::{Sweep, replay, sweep};
 pub use trace::Detail;
 pub use unfit::UNFIT_SEEDS;
+pub use work::{WORK_SEEDS, observe_cell};

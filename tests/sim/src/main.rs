@@ -9,8 +9,8 @@
 
 use argh::FromArgs;
 use jaco_sim::{
-    BACKUP_SEEDS, Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, UNFIT_SEEDS, replay,
-    run, sweep,
+    BACKUP_SEEDS, Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, UNFIT_SEEDS,
+    WORK_SEEDS, replay, run, sweep,
 };
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -43,6 +43,9 @@ struct Args {
     /// run the scenario of an unfit host, which has the seeds from 5000000000 on
     #[argh(switch)]
     unfit: bool,
+    /// run the scenario of drains, stops and deletions beside work, from seed 6000000000 on
+    #[argh(switch)]
+    work: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -132,6 +135,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { schedules: true, .. } => SCHEDULE_SEEDS,
         Args { backups: true, .. } => BACKUP_SEEDS.start,
         Args { unfit: true, .. } => UNFIT_SEEDS.start,
+        Args { work: true, .. } => WORK_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

@@ -90,7 +90,9 @@ impl World {
         self.watch_health();
         self.advance_unfit();
         self.advance_one_shot();
-        if self.schedules.is_none() {
+        self.advance_work();
+        self.check_words();
+        if self.schedules.is_none() && self.work.is_none() {
             self.move_data();
             self.end_hopeless_processes();
             self.check_truth();

@@ -29,6 +29,10 @@ pub(crate) enum Owner {
     DataMover,
     /// The work on volumes with this number, in the host's daemon.
     Volumes(HostId, u64),
+    /// The report about the run with this number, whose command runs in a replica on the host.
+    Command(HostId, u64),
+    /// The operator of `work`.
+    Workload,
     /// The final check that a write through this node succeeds.
     Probe(HostId),
 }
@@ -77,6 +81,10 @@ pub(crate) struct Requests {
 impl Requests {
     pub(crate) fn open(&self) -> impl Iterator<Item = &Request> {
         self.open.values()
+    }
+
+    pub(crate) fn cancel(&mut self, is_meant: impl Fn(Owner) -> bool) {
+        self.open.retain(|_, request| !is_meant(request.owner));
     }
 
     fn current(&mut self, attempt: Attempt) -> Option<&mut Request> {
@@ -277,14 +285,14 @@ impl World {
     /// Cancels the requests of a removed host.
     pub(crate) fn cancel_requests_of(&mut self, host: HostId) {
         let owners = [Owner::Probe(host), Owner::Joiner(host)];
-        self.requests.open.retain(|_, request| !owners.contains(&request.owner));
+        self.requests.cancel(|owner| owners.contains(&owner));
     }
 
-    /// Cancels the reports about volumes of a daemon that has ended.
+    /// Cancels the reports about volumes and commands of a daemon that has ended.
     pub(crate) fn cancel_reports_of(&mut self, host: HostId) {
-        self.requests
-            .open
-            .retain(|_, request| !matches!(request.owner, Owner::Volumes(of, _) if of == host));
+        self.requests.cancel(
+            |owner| matches!(owner, Owner::Volumes(of, _) | Owner::Command(of, _) if of == host),
+        );
     }
 
     fn command_ends(&mut self, request: Request, answer: Result<Reply, Fault>) {
@@ -296,7 +304,8 @@ impl World {
                 let refused = |fault: Fault| self.violate(format!("a probing write: {fault}"));
                 answer.map_or_else(refused, |_| ());
             }
-            Owner::Operator | Owner::DataMover | Owner::Volumes(..) => {}
+            Owner::Workload => self.operator_answered(answer.err()),
+            Owner::Operator | Owner::DataMover | Owner::Volumes(..) | Owner::Command(..) => {}
         }
     }
 
@@ -323,7 +332,10 @@ impl World {
 fn envelope(request_id: RequestId, at: WallMs, command: Command) -> Envelope {
     let is_ours = matches!(
         command,
-        Command::JoinNode(_) | Command::RejoinNode { .. } | Command::ReportData { .. }
+        Command::JoinNode(_)
+            | Command::RejoinNode { .. }
+            | Command::ReportData { .. }
+            | Command::ReportExec { .. }
     );
     Envelope {
         request_id,

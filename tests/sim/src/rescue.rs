@@ -167,7 +167,7 @@ impl World {
     }
 
     /// Runs `cluster recover --confirm --force`, and restarts the daemon.
-    fn rescue_on(&mut self, host: HostId, reachable: &[HostId]) -> Result<(), String> {
+    pub(crate) fn rescue_on(&mut self, host: HostId, reachable: &[HostId]) -> Result<(), String> {
         self.turn_off(host);
         let describe = |host: HostId| {
             let (log, this) = (self.replay(host)?, self.host(host));

@@ -1,23 +1,16 @@
 //! Runs one seed.
 
-use crate::acme_ca::AcmeCa;
-use crate::admin::Admin;
 use crate::backups::{BACKUP_SEEDS, Backups};
-use crate::bootstrap;
 use crate::bug::Bug;
-use crate::check::{Doubts, Ledger, OneShot};
-use crate::client::Clients;
-use crate::phase::Phase;
-use crate::plan::{NetworkConditions, Plan};
-use crate::queue::Queue;
+use crate::plan::Plan;
 use crate::random::Random;
-use crate::requests::Requests;
 use crate::rescue::{RESCUE_SEEDS, Rescue};
 use crate::schedules::{SCHEDULE_SEEDS, Schedules};
-use crate::trace::{Detail, Trace};
+use crate::trace::Detail;
 use crate::unfit::{UNFIT_SEEDS, Unfit};
-use crate::world::{Alerts, World};
-use jaco_model::ClusterId;
+use crate::work::{WORK_SEEDS, Workload};
+use crate::world::World;
+use jaco_model::work::{Disruption, WorkKind};
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -49,6 +42,8 @@ pub struct Outcome {
     pub backups: usize,
     pub restores: usize,
     pub promotions: usize,
+    /// The drains, stops and deletions that were asked for while work of a kind went on.
+    pub met: BTreeSet<(Disruption, WorkKind)>,
     pub failure: Option<Failure>,
 }
 
@@ -104,6 +99,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         backups,
         restores,
         promotions: world.backups.as_ref().map_or(0, |scenario| scenario.promotions.len()),
+        met: world.work.map(|workload| workload.met).unwrap_or_default(),
         failure: violation.map(|what| Failure { what, lines }),
     }
 }
@@ -133,6 +129,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         backups: 0,
         restores: 0,
         promotions: 0,
+        met: BTreeSet::new(),
         failure,
     }
 }
@@ -148,45 +145,25 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let plan = if has_backups { plan.with_backups(&mut random) } else { plan };
     let unfit = UNFIT_SEEDS.contains(&seed).then(|| Unfit::new(seed, &mut random));
     let plan = if unfit.is_some() { plan.with_unfit_host(&mut random) } else { plan };
-    let has_schedules = seed >= SCHEDULE_SEEDS && !has_backups && unfit.is_none()
-        || bug == Some(Bug::ForgottenStarts);
+    let has_work = WORK_SEEDS.contains(&seed)
+        || matches!(bug, Some(Bug::DrainedBesideRuns | Bug::StoppedBesideSchedules));
+    let work = has_work.then(|| Workload::with_operator(&mut random));
+    let plan = if has_work { plan.with_work(&mut random) } else { plan };
+    // These scenarios use commands of the newest level.
+    let is_newest = has_backups || has_work || unfit.is_some();
+    let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
-    // The scenarios of backups and unfit hosts use commands of the newest level.
-    let is_upgrading = seed.is_multiple_of(4) && bug.is_none() && !has_backups && unfit.is_none();
+    let is_upgrading = seed.is_multiple_of(4) && bug.is_none() && !is_newest;
     let plan = if is_upgrading { plan.at_released_level() } else { plan };
     let mut world = World {
         now: schedules.as_ref().map_or(0, |scenario| scenario.begins),
-        queue: Queue::new(),
-        hosts: bootstrap::hosts(&plan, &mut random),
-        trace: Trace::new(detail),
-        cluster: ClusterId::from("00112233-4455-4677-8899-aabbccddeeff"),
-        network: NetworkConditions::healthy(),
-        cuts: BTreeSet::new(),
-        ledger: Ledger::default(),
-        other_ledgers: [].into(),
         rescue,
         schedules,
         backups,
         unfit,
-        doubts: Doubts::default(),
-        requests: Requests::default(),
-        clients: Clients::new(random.fork()),
-        admin: Admin::default(),
-        acme_ca: AcmeCa::default(),
-        alerts: Alerts::default(),
-        phase: Phase::Setup,
-        chaos_ends: 0,
-        outage: None,
-        dead_engine: None,
-        one_shot: OneShot::default(),
-        data_home: None,
-        stable_since: 0,
-        last_members: Vec::new(),
-        stranded: 0,
-        violation: None,
-        random,
-        plan,
+        work,
+        ..World::new(plan, random, detail)
     };
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));
     world.bootstrap()?;
@@ -206,6 +183,8 @@ fn inject_state_bug(bug: Option<Bug>) {
         Some(Bug::ForgottenStarts) => Some(jaco_state::InjectedBug::ForgottenStarts),
         Some(Bug::SimultaneousHolds) => Some(jaco_state::InjectedBug::SimultaneousHolds),
         Some(Bug::LostInstancesKept) => Some(jaco_state::InjectedBug::LostInstancesKept),
+        Some(Bug::DrainedBesideRuns) => Some(jaco_state::InjectedBug::DrainedBesideRuns),
+        Some(Bug::StoppedBesideSchedules) => Some(jaco_state::InjectedBug::StoppedBesideSchedules),
         _ => None,
     });
 }

@@ -11,12 +11,14 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 5] = [
+const INVARIANTS: [(Bug, &str); 7] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
     (Bug::SimultaneousHolds, "invariant 244"),
     (Bug::LostInstancesKept, "invariant 246"),
+    (Bug::DrainedBesideRuns, "invariant 290"),
+    (Bug::StoppedBesideSchedules, "invariant 291"),
 ];
 
 #[test]

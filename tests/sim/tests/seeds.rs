@@ -1,7 +1,8 @@
 //! Seeds that must pass: a fixed range, and those that once found a bug.
 
+use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
-    BACKUP_SEEDS, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, replay, run, run_twice,
+    BACKUP_SEEDS, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, WORK_SEEDS, replay, run, run_twice,
 };
 use std::fs;
 use std::path::Path;
@@ -94,6 +95,18 @@ fn backup_seeds_1_to_8_pass() {
 #[test]
 fn backup_seeds_9_to_16_pass() {
     run_backup_shard(1);
+}
+
+/// Invariants 290 to 294 say little unless their commands meet work.
+#[test]
+fn drains_stops_and_deletions_meet_runs_and_backups() {
+    let outcomes = passing((1..=6).map(|seed| WORK_SEEDS.start + seed));
+    for disruption in [Disruption::Drain, Disruption::Stop, Disruption::Delete] {
+        for kind in [WorkKind::ScheduledRun, WorkKind::ReplicaCommand, WorkKind::Backup] {
+            let has_met = outcomes.iter().any(|outcome| outcome.met.contains(&(disruption, kind)));
+            assert!(has_met, "no {} has met a {}", disruption.title(), kind.title());
+        }
+    }
 }
 
 /// Invariant 220 is checked only if faults last long enough to raise alerts.

@@ -4,7 +4,7 @@ use super::{DEPLOYMENT, RING_REPLICAS};
 use crate::event::HostId;
 use crate::host::Host;
 use crate::world::World;
-use jaco_model::entity::{DataPhase, GroupKey, Role};
+use jaco_model::entity::{DataPhase, GroupKey, Role, Slot};
 use jaco_runtime_core::{ContainerFacts, Effect, copy_at};
 use jaco_state::{DataGroup, State};
 
@@ -102,9 +102,12 @@ impl World {
 
 /// Returns a volume of the container whose epoch is older than one that the state has.
 fn replaced_volume(host: &Host, facts: &ContainerFacts, state: &State) -> Option<String> {
+    // The replicas of a global service have data of their own under one name.
+    let is_of_other_host = |slot: &Slot| matches!(slot, Slot::Node(name) if *name != host.name);
     let is_replaced = |volume: &&String| {
         let epoch = host.engine.markers.get(*volume).map_or(0, |marker| marker.epoch);
-        state.copies_named(name_of(volume)).any(|copy| copy.epoch > epoch)
+        let mut copies = state.copies_named(name_of(volume));
+        copies.any(|copy| copy.epoch > epoch && !is_of_other_host(&copy.group.slot))
     };
     facts.volumes.iter().find(is_replaced).cloned()
 }

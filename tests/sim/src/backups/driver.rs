@@ -16,7 +16,8 @@ use crate::queue::{Micros, SECOND};
 use crate::requests::{Owner, RequestKind};
 use crate::world::World;
 use jaco_model::command::{Command, DataReport, Maintenance};
-use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, Marker, Role};
+use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Marker, Role};
+use jaco_model::work::WorkKind;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest, copy_plan};
 use jaco_state::State;
@@ -62,6 +63,17 @@ impl Driver {
     pub(crate) fn new() -> Driver {
         let jobs = [(Work::Recover, Job { number: 0, step: Step::Begin, due: 0 })].into();
         Driver { jobs, last_job: 0, notices: BTreeMap::new(), state: None }
+    }
+
+    /// Returns the id, the kind and the group of each backup and restore that is being performed.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = (u64, WorkKind, &GroupKey)> {
+        let unfinished = self.jobs.iter().filter(|(_, job)| job.step != Step::Done);
+        unfinished.filter_map(|(work, _)| {
+            let Work::Operate(id, group) = work else { return None };
+            let operation = self.state.as_ref()?.data_operations.get(id)?;
+            let kind = if is_backup(operation) { WorkKind::Backup } else { WorkKind::Restore };
+            Some((*id, kind, group))
+        })
     }
 
     /// Returns true while an operation needs its containers to stay paused.
@@ -151,7 +163,11 @@ impl World {
         if self.host(host).engine.mode != Mode::Up {
             return Err("the engine does not answer");
         }
-        if step == Step::Transfer && self.phase == Phase::Chaos && self.random.chance(100) {
+        if step == Step::Transfer && self.is_transfer_slow() {
+            return Ok((Step::Transfer, None));
+        }
+        let may_fail = self.backups.is_some() && self.phase == Phase::Chaos;
+        if step == Step::Transfer && may_fail && self.random.chance(100) {
             return Err("the target does not answer");
         }
         if is_backup(operation) {

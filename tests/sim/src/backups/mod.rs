@@ -6,7 +6,7 @@
 mod checks;
 mod driver;
 mod holds;
-mod records;
+pub(crate) mod records;
 #[path = "../../../../actors/node/volumes/src/plan.rs"]
 mod work;
 
@@ -109,10 +109,7 @@ impl World {
                 _ => scenario.backups.insert(done.id),
             };
         }
-        for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
-            self.end_abandoned_pauses(host);
-            self.drive_volumes(host);
-        }
+        self.drive_all_volumes();
         if self.requests.open().any(|request| request.owner == Owner::DataMover) {
             return;
         }
@@ -123,6 +120,14 @@ impl World {
         };
         if let Some(command) = command {
             self.start_request(Owner::DataMover, RequestKind::Command(command), None);
+        }
+    }
+
+    /// Lets each node take the next steps of its backups and restores.
+    pub(crate) fn drive_all_volumes(&mut self) {
+        for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
+            self.end_abandoned_pauses(host);
+            self.drive_volumes(host);
         }
     }
 

@@ -14,11 +14,11 @@ use std::collections::BTreeSet;
 
 const TARGET: &str = "offsite";
 
-pub(super) fn change(change: DataChange) -> Command {
+pub(crate) fn change(change: DataChange) -> Command {
     Command::ChangeData { change: Box::new(change) }
 }
 
-pub(super) fn target() -> Command {
+pub(crate) fn target() -> Command {
     change(DataChange::StoreTarget(BackupTarget {
         name: TARGET.to_owned(),
         url: format!("s3://{TARGET}"),
@@ -57,7 +57,7 @@ pub(super) fn deployment(capture: &Capture, second: u64) -> Command {
 }
 
 /// Builds a service that mounts the volume of its name.
-fn with_volume(name: &str, replicas: u32) -> ServiceSpec {
+pub(crate) fn with_volume(name: &str, replicas: u32) -> ServiceSpec {
     let mode = ServiceMode::Replicated { replicas };
     let mut spec = ServiceSpec { name: name.into(), mode, ..service(0, 1) };
     let kind = MountKind::Volume { volume: name.to_owned(), no_copy: false, subpath: None };
@@ -69,7 +69,8 @@ fn with_volume(name: &str, replicas: u32) -> ServiceSpec {
     spec
 }
 
-fn backup_spec(second: u64) -> BackupSpec {
+/// Builds a backup that is due at this second of each minute.
+pub(crate) fn backup_spec(second: u64) -> BackupSpec {
     BackupSpec {
         to: TARGET.to_owned(),
         schedule: format!("{second} * * * * *"),
@@ -84,7 +85,7 @@ fn backup_spec(second: u64) -> BackupSpec {
     }
 }
 
-pub(super) fn restore(state: &State, group: &DataGroup, node: NodeId) -> Command {
+pub(crate) fn restore(state: &State, group: &DataGroup, node: NodeId) -> Command {
     let (backup, target, key) = (backup_of(state, group), TARGET.to_owned(), &group.key);
     let new = NewRestore {
         group: key.clone(),

@@ -59,6 +59,7 @@ impl World {
         self.check_backups_ended().map_err(|what| format!("invariant 247: {what}"))?;
         check_deployments(state)?;
         self.check_data_moved()?;
+        self.check_work_deleted()?;
         self.check_explanations()?;
         self.check_certificates(state)?;
         members.iter().try_for_each(|host| check_containers(host, state))?;

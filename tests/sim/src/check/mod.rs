@@ -9,6 +9,7 @@ mod one_shot;
 mod one_writer;
 mod stateful;
 mod truth;
+mod words;
 
 use crate::event::{EngineOp, HostId};
 use crate::host::Host;
@@ -22,6 +23,7 @@ pub(crate) use convergence::voter_count;
 pub(crate) use ledger::Ledger;
 pub(crate) use one_shot::OneShot;
 pub(crate) use truth::Doubts;
+pub(crate) use words::Words;
 
 /// Log entries between two full consistency checks of a daemon's state.
 const CHECK_EVERY: u64 = 100;

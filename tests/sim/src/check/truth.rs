@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 /// The reporting delay. An exit whose event is lost is found by the next observation (30 s). The
 /// report may then wait for the back-off of a failed one (10 s), and has 5 s to be committed.
-const DELAY_MAX: Micros = 45 * SECOND;
+pub(super) const DELAY_MAX: Micros = 45 * SECOND;
 
 const CHECK_EVERY: Micros = SECOND;
 
@@ -29,20 +29,37 @@ pub(crate) struct Doubts {
     next_check: Micros,
 }
 
+impl Doubts {
+    pub(super) fn is_due(&self, now: Micros) -> bool {
+        now >= self.next_check
+    }
+
+    /// Takes the statements that are wrong now. Fails if one has been so for longer than `limit`.
+    pub(super) fn update(
+        &mut self,
+        now: Micros,
+        statements: Vec<String>,
+        limit: Micros,
+    ) -> Result<(), String> {
+        let dated = |text: String| (text.clone(), *self.since.get(&text).unwrap_or(&now));
+        let since = statements.into_iter().map(dated).collect();
+        *self = Doubts { since, next_check: now + CHECK_EVERY };
+        match self.since.iter().find(|(_, since)| now - **since > limit) {
+            Some((text, _)) => Err(format!("{text}, for over {} s", limit / SECOND)),
+            None => Ok(()),
+        }
+    }
+}
+
 impl World {
     /// Invariants 140 and 141.
     pub(crate) fn check_truth(&mut self) {
-        let now = self.now;
-        if now < self.doubts.next_check {
+        if !self.doubts.is_due(self.now) {
             return;
         }
         let statements = if self.can_report() { self.doubtful_statements() } else { Vec::new() };
-        let dated = |text: String| (text.clone(), *self.doubts.since.get(&text).unwrap_or(&now));
-        let since: BTreeMap<_, _> = statements.into_iter().map(dated).collect();
-        if let Some((text, _)) = since.iter().find(|(_, since)| now - **since > DELAY_MAX) {
-            self.violate(format!("{text}, for over {} s", DELAY_MAX / SECOND));
-        }
-        self.doubts = Doubts { since, next_check: now + CHECK_EVERY };
+        let check = self.doubts.update(self.now, statements, DELAY_MAX);
+        self.require(check);
     }
 
     /// Checks that nothing is in doubt, and that `why` names the cause of each hopeless replica.
@@ -63,7 +80,7 @@ impl World {
     }
 
     /// Returns true if no fault keeps a report from being committed. Engines may be down.
-    fn can_report(&self) -> bool {
+    pub(super) fn can_report(&self) -> bool {
         let works = |host: &Host| {
             host.running()
                 .is_some_and(|process| process.leader.is_some() && process.published.is_some())

@@ -24,7 +24,7 @@ use jaco_model::spec::{
 use jaco_model::{DeploymentName, InstanceId, Millis, level};
 use ledger::{Ledger, Tracked};
 
-/// The seeds from this one on run the scenario, except those of backups.
+/// The seeds from this one on run the scenario, except those of the later scenarios.
 pub const SCHEDULE_SEEDS: u64 = 2_000_000_000;
 
 /// The deployment of the schedules.

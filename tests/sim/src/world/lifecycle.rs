@@ -143,6 +143,8 @@ impl World {
                 | Bug::LostTables
                 | Bug::SimultaneousHolds
                 | Bug::LostInstancesKept
+                | Bug::DrainedBesideRuns
+                | Bug::StoppedBesideSchedules
                 | Bug::NoWatchdog,
             )
             | None => None,

@@ -28,7 +28,8 @@ pub(crate) use mesh::WIREGUARD_PORT;
 use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
 use crate::backups::Backups;
-use crate::check::{Doubts, Ledger, OneShot};
+use crate::bootstrap;
+use crate::check::{Doubts, Ledger, OneShot, Words};
 use crate::client::Clients;
 use crate::event::{Event, HostId, Incarnation, Recovery};
 use crate::host::{Host, Process};
@@ -39,8 +40,9 @@ use crate::random::Random;
 use crate::requests::Requests;
 use crate::rescue::Rescue;
 use crate::schedules::Schedules;
-use crate::trace::Trace;
+use crate::trace::{Detail, Trace};
 use crate::unfit::Unfit;
+use crate::work::Workload;
 use jaco_kit_core::Now;
 use jaco_model::entity::Lineage;
 use jaco_model::{ClusterId, NodeId};
@@ -70,7 +72,10 @@ pub(crate) struct World {
     pub(crate) backups: Option<Backups>,
     /// Set in the scenario of an unfit host.
     pub(crate) unfit: Option<Unfit>,
+    /// Set in the scenario of work, and for a cell of the table of work.
+    pub(crate) work: Option<Workload>,
     pub(crate) doubts: Doubts,
+    pub(crate) words: Words,
     pub(crate) requests: Requests,
     pub(crate) clients: Clients,
     pub(crate) admin: Admin,
@@ -96,9 +101,53 @@ pub(crate) struct World {
 }
 
 impl World {
+    /// Creates the hosts of a plan, without a cluster or a scenario.
+    pub(crate) fn new(plan: Plan, mut random: Random, detail: Detail) -> World {
+        World {
+            now: 0,
+            queue: Queue::new(),
+            hosts: bootstrap::hosts(&plan, &mut random),
+            trace: Trace::new(detail),
+            cluster: ClusterId::from("00112233-4455-4677-8899-aabbccddeeff"),
+            network: NetworkConditions::healthy(),
+            cuts: BTreeSet::new(),
+            ledger: Ledger::default(),
+            other_ledgers: BTreeMap::new(),
+            rescue: None,
+            schedules: None,
+            backups: None,
+            unfit: None,
+            work: None,
+            doubts: Doubts::default(),
+            words: Words::default(),
+            requests: Requests::default(),
+            clients: Clients::new(random.fork()),
+            admin: Admin::default(),
+            acme_ca: AcmeCa::default(),
+            alerts: Alerts::default(),
+            phase: Phase::Setup,
+            chaos_ends: 0,
+            outage: None,
+            dead_engine: None,
+            one_shot: OneShot::default(),
+            data_home: None,
+            stable_since: 0,
+            last_members: Vec::new(),
+            stranded: 0,
+            violation: None,
+            random,
+            plan,
+        }
+    }
+
     /// Processes events until the run is over or an invariant is violated.
     pub(crate) fn run(&mut self) {
-        while self.violation.is_none() && self.phase != Phase::Over {
+        self.run_until(Micros::MAX);
+    }
+
+    /// Like [`World::run`], but also returns after the first event at `end` or later.
+    pub(crate) fn run_until(&mut self, end: Micros) {
+        while self.violation.is_none() && self.phase != Phase::Over && self.now < end {
             let Some((at, event)) = self.queue.pop() else {
                 self.violate("the event queue is empty".to_owned());
                 return;

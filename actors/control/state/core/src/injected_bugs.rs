@@ -26,6 +26,10 @@ pub enum InjectedBug {
     SimultaneousHolds,
     /// The switch of a restore keeps the instances of a node that is down.
     LostInstancesKept,
+    /// The work on a node lacks its runs.
+    DrainedBesideRuns,
+    /// A service without replicas counts as stopped, although it has a schedule.
+    StoppedBesideSchedules,
 }
 
 thread_local! {

@@ -2,6 +2,7 @@
 
 use super::{Verdict, Work, assess_instance, wanted_count};
 use crate::State;
+use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{Deployment, Instance, InstanceState, Run, RunState, ScheduleKey, Volume};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::view::OverrideView;
@@ -47,7 +48,8 @@ impl State {
             self.firing_schedules(name).any(|schedule| schedule.service == service.name);
         let has_scheduled_run =
             self.runs_of(&key).any(|run| run.schedule_name().is_some() && !run.state.has_ended());
-        is_done && !has_firing_schedule && !has_scheduled_run
+        let has_runs_to_come = has_firing_schedule || has_scheduled_run;
+        is_done && (!has_runs_to_come || is_injected(InjectedBug::StoppedBesideSchedules))
     }
 
     /// Returns the schedules of a deployment that are neither paused nor stopped.

@@ -2,6 +2,7 @@
 //! nodes.
 
 use crate::State;
+use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{DataOperation, Drain, Instance, Leaving, Node, Run, Trigger};
 use jaco_model::work::{Disruption, Outcome, WorkKind};
 use jaco_model::{DeploymentName, InstanceId, NodeId, ServiceName};
@@ -94,7 +95,9 @@ impl State {
         let instances = self.unfinished_on(node).map(|instance| self.instance_work(instance));
         let runs = self.active_runs().filter_map(|run| containerless_work(run));
         let operations = self.open_operations().map(operation_work);
-        instances.chain(runs.chain(operations).filter(move |work| work.node == Some(node)))
+        let all =
+            instances.chain(runs.chain(operations).filter(move |work| work.node == Some(node)));
+        all.filter(|work| work.run().is_none() || !is_injected(InjectedBug::DrainedBesideRuns))
     }
 
     /// Returns the work of a deployment, with the runs that wait for a node.

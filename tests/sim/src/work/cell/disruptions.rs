@@ -1,0 +1,127 @@
+//! The cause of each disruption, and the condition on which it is complete.
+
+use crate::engine::Mode;
+use crate::event::HostId;
+use crate::queue::{Micros, SECOND};
+use crate::work::FIRST_VERSION;
+use crate::work::office::{self, Service};
+use crate::world::World;
+use jaco_model::command::{Command, NodeAction, Rollback};
+use jaco_model::entity::{Drain, Leaving};
+use jaco_model::view::WaitFor;
+use jaco_model::work::Disruption;
+use jaco_model::{NodeId, Revision};
+use jaco_raft_core::Input;
+use jaco_wiring::Delivery;
+
+/// The time for which an engine is down. An agent looks at it more often than that.
+const ENGINE_DOWN_TIME: Micros = 5 * SECOND;
+
+/// The time from the loss of the majority to its rescue. It is longer than a lease.
+const RESCUE_AFTER: Micros = 20 * SECOND;
+
+/// Returns the time for which work must go on to count as left alone.
+pub(super) fn watch_time(disruption: Disruption) -> Micros {
+    match disruption {
+        // The operations of a node that is down get 30 s.
+        Disruption::NodeLoss => 45 * SECOND,
+        Disruption::Apply
+        | Disruption::Rollback
+        | Disruption::Stop
+        | Disruption::Delete
+        | Disruption::Drain
+        | Disruption::ForcedDrain
+        | Disruption::NodeRemove
+        | Disruption::ForcedRemove
+        | Disruption::DaemonRestart
+        | Disruption::EngineRestart
+        | Disruption::LeaderLoss
+        | Disruption::Rescue => 20 * SECOND,
+    }
+}
+
+impl World {
+    /// Causes a disruption of the work on `host`. A lost node stays cut off until the cuts are cleared.
+    pub(super) fn disrupt(&mut self, disruption: Disruption, host: HostId) -> Result<(), String> {
+        let node = self.host(host).node.clone().ok_or("the host of the work is no member")?;
+        let others =
+            Vec::from_iter((0..self.hosts.len()).map(HostId).filter(|other| *other != host));
+        match disruption {
+            Disruption::Apply => {
+                let workload = self.work.as_ref().ok_or("there is no deployment")?;
+                self.command(workload.office.apply(FIRST_VERSION + 1))?;
+            }
+            Disruption::Rollback => self.command(rollback())?,
+            Disruption::Stop => self.command(office::stop([]))?,
+            Disruption::Delete => self.command(office::delete())?,
+            Disruption::Drain => self.command(drain(node, Drain::Move))?,
+            Disruption::ForcedDrain => self.command(drain(node, Drain::Stop))?,
+            Disruption::NodeRemove => {
+                self.command(Command::RemoveNode { node, leaving: Leaving::Drain })?;
+            }
+            Disruption::ForcedRemove => {
+                self.command(Command::RemoveNode { node, leaving: Leaving::Force })?;
+            }
+            Disruption::DaemonRestart => self.stop(host),
+            Disruption::EngineRestart => self.stop_engine(host, ENGINE_DOWN_TIME),
+            Disruption::NodeLoss => {
+                self.cuts.extend(others.iter().flat_map(|other| [(host, *other), (*other, host)]));
+            }
+            Disruption::LeaderLoss => self.turn_off(self.leader().ok_or("there is no leader")?),
+            Disruption::Rescue => {
+                for other in others {
+                    self.turn_off(other);
+                }
+                self.pass_time(RESCUE_AFTER, |_| false)?;
+                self.rescue_on(host, &[host])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true once the command would end, or the cluster has dealt with the failure.
+    pub(super) fn is_complete(&self, disruption: Disruption, host: HostId) -> bool {
+        let state = &self.ledger.newest;
+        let this = self.host(host);
+        let node = this.node.as_ref().and_then(|node| state.nodes.get(node));
+        match disruption {
+            // The apply as a whole also waits for a changed job, which is other work.
+            Disruption::Apply | Disruption::Rollback => self.is_active(Service::Web),
+            Disruption::Stop => self.has_reached(WaitFor::Stopped, None),
+            Disruption::Delete => self.has_reached(WaitFor::Deleted, None),
+            Disruption::Drain | Disruption::ForcedDrain => {
+                node.is_some_and(|node| state.is_drained(node))
+            }
+            Disruption::NodeRemove | Disruption::ForcedRemove => node.is_none(),
+            Disruption::DaemonRestart => {
+                this.incarnation > 0
+                    && this.running().is_some_and(|process| process.published.is_some())
+            }
+            Disruption::EngineRestart => this.engine.mode == Mode::Up,
+            Disruption::NodeLoss => state.active_runs().all(|run| run.node != this.node),
+            Disruption::LeaderLoss | Disruption::Rescue => self.leader().is_some(),
+        }
+    }
+
+    /// Makes another node the leader if `host` is.
+    pub(super) fn pass_leadership_from(&mut self, host: HostId) -> Result<(), String> {
+        if self.leader() == Some(host) {
+            self.deliver(host, Delivery::Raft(Input::TransferLeadership));
+        }
+        self.wait_for("another leader", |world| world.leader().is_some_and(|leader| leader != host))
+    }
+}
+
+fn rollback() -> Command {
+    Command::Rollback(Rollback {
+        deployment: office::name(),
+        to: Some(Revision(1)),
+        cause: None,
+        discard_writes: false,
+        expected_revision: None,
+    })
+}
+
+fn drain(node: NodeId, drain: Drain) -> Command {
+    Command::ManageNode { node, action: NodeAction::Drain { drain } }
+}
