@@ -60,11 +60,12 @@ impl Engine {
         let volumes: BTreeMap<_, _> =
             volumes.iter().map(|volume| (volume.name.as_str(), volume)).collect();
         let lookups = sources.into_iter().map(|source| {
-            let path =
+            let name =
                 volumes.get(source.as_str()).map_or(source.as_str(), |volume| directory(volume));
-            let path = path.to_owned();
+            let name = name.to_owned();
             async move {
-                let real = if path.starts_with('/') { real_path(path).await? } else { path };
+                let is_directory = DataSource::parse(&name).is_directory();
+                let real = if is_directory { real_path(name).await? } else { name };
                 Some((source, real))
             }
         });
