@@ -6,7 +6,8 @@ use super::failed_revision::add_log_tail;
 use super::output::screen::{Block, with_resizes};
 use super::output::{eprint_line, one_line, upper};
 use super::time::parse_duration_flag;
-use super::{Failure, Globals};
+use super::verbs::apply::print_warning;
+use super::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{DeploymentState, Progress, ServiceProgress, WaitFor, Warning};
 use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::Clock;
@@ -49,13 +50,25 @@ pub(crate) fn reach(globals: &Globals, client: &Client, wanted: &Wait) -> Result
     follow(globals, client, wanted)?.error.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// Like [`reach`], for a change that leaves a stopped deployment stopped.
+/// Like [`reach`], for a change of replicas that is complete even if no node can open a port.
+pub(crate) fn reach_replicas(globals: &Globals, client: &Client, wanted: &Wait) -> Outcome {
+    match follow(globals, client, wanted)?.error {
+        Some(error) if is_closed_port(&error) => {
+            print_warning(globals, &error);
+            Ok(())
+        }
+        Some(error) => Err(error.into()),
+        None => Ok(()),
+    }
+}
+
+/// Like [`reach_replicas`], for a change that leaves a stopped deployment stopped.
 pub(crate) fn reach_unless_stopped(
     globals: &Globals,
     client: &Client,
     wanted: &Wait,
 ) -> Result<(), Failure> {
-    let reached = reach(globals, client, wanted);
+    let reached = reach_replicas(globals, client, wanted);
     if !reached.as_ref().is_err_and(|failure| failure.fault().is_some_and(is_target_stopped)) {
         return reached;
     }
@@ -68,6 +81,11 @@ pub(crate) fn is_target_stopped(fault: &Fault) -> bool {
     fault.code == ErrorCode::Stopped && fault.detail("depends_on").is_none()
 }
 
+/// Returns true for the error or warning of a wait about a port that nodes cannot open.
+pub(crate) fn is_closed_port(fault: &Fault) -> bool {
+    fault.code == ErrorCode::PortConflict
+}
+
 pub(crate) fn notify_stopped(globals: &Globals, name: &str) {
     crate::notice(
         globals,
@@ -75,7 +93,8 @@ pub(crate) fn notify_stopped(globals: &Globals, name: &str) {
     );
 }
 
-/// Waits and shows progress. Ctrl-C ends the wait, but not the rollout.
+/// Waits, shows progress, and warns of ports that are closed on some nodes. Ctrl-C ends the wait,
+/// but not the rollout.
 pub(crate) fn follow(
     globals: &Globals,
     client: &Client,
@@ -85,10 +104,14 @@ pub(crate) fn follow(
     let read = read_across_restarts(&display, client, wanted);
     let result = client.until_interrupted(with_resizes(read, || display.borrow().block.redraw()));
     drop(display);
-    result.unwrap_or_else(|| {
+    let Some(result) = result.transpose()? else {
         eprint_line(&format!("The operation continues; follow it with: jaco wait {}", wanted.name));
-        Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
-    })
+        return Err(Failure::Silent(ErrorCode::Canceled.exit_code()));
+    };
+    for warning in result.warnings.iter().filter(|warning| is_closed_port(warning)) {
+        print_warning(globals, warning);
+    }
+    Ok(result)
 }
 
 /// Reads the progress stream and reconnects if the daemon restarts, since the rollout continues.

@@ -34,6 +34,7 @@ use jaco_peers::NodeFiles;
 use jaco_sessions::Work;
 use jaco_state::State;
 use jaco_volumes::Volumes;
+use jaco_why::{Listener, ListenerAnswers};
 use jaco_wiring::HealthStatus;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -291,6 +292,14 @@ impl Backend for DaemonBackend {
         let suspects = self.channels.suspects.borrow().clone();
         let now = WallMs(self.clock.wall().0);
         Box::pin(jaco_inspect::why(rpc, resolvers, state, suspects, now, question))
+    }
+
+    fn listeners(
+        &self,
+        nodes: Vec<NodeId>,
+        listeners: Vec<Listener>,
+    ) -> BoxFuture<ListenerAnswers> {
+        Box::pin(jaco_inspect::check_listeners(self.channels.rpc.clone(), nodes, listeners))
     }
 
     fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries {

@@ -2,7 +2,9 @@
 
 use crate::content::Content;
 use crate::hub::{DigestChannels, Hub, HubHandle, LendState, ReachContainers, StatusChannels};
-use jaco_inspect::{CollectFacts, MeasureUsage, ReadLogs, TakeInventory, VolumeNames};
+use jaco_inspect::{
+    CheckListeners, CollectFacts, MeasureUsage, ReadLogs, TakeInventory, VolumeNames,
+};
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
 use jaco_model::{Fault, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
@@ -23,6 +25,9 @@ pub(crate) fn table(
     table.on_hub(async |hub, from, Removed| hub.handle_removal_notice(&from));
     table.on_hub(async |hub, _, CollectFacts(request)| {
         Ok(hub.fact_sources().collect(&request).await)
+    });
+    table.on_hub(async |hub, _, CheckListeners(listeners)| {
+        Ok(hub.listener_sources().check(listeners).await)
     });
 
     table.on_hub(async |hub, _, call: Admit| jaco_membership::admit(hub, call).await);

@@ -3,8 +3,11 @@
 use crate::client::Client;
 use crate::manifest::OsFiles;
 use crate::output::{Table, show, yaml};
-use crate::progress::{follow, is_target_stopped, notify_stopped, parse_timeout, wait_for};
+use crate::progress::{
+    follow, is_closed_port, is_target_stopped, notify_stopped, parse_timeout, wait_for,
+};
 use crate::prompt::{confirm_removal, read_hidden};
+use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ObjectRequest, WaitFor};
@@ -203,6 +206,7 @@ impl<'a> Objects<'a> {
             let wanted =
                 wait_for(&deployment, WaitFor::Active, Some(revision), parse_timeout("10m")?);
             match follow(self.globals, &self.client, &wanted)?.error {
+                Some(fault) if is_closed_port(&fault) => print_warning(self.globals, &fault),
                 Some(fault) if is_target_stopped(&fault) => {
                     notify_stopped(self.globals, &deployment);
                 }

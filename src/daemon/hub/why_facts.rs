@@ -1,10 +1,21 @@
-//! Copies from the hub what `jaco why` reads on this node.
+//! Copies from the hub what `jaco why` and the check of ports read on this node.
 
 use super::Hub;
-use jaco_inspect::FactSources;
+use jaco_inspect::{FactSources, ListenerSources};
 use jaco_kit::Supervisor;
 
 impl Hub {
+    pub(crate) fn listener_sources(&self) -> ListenerSources {
+        let inner = self.inner.borrow();
+        let proxy = inner.drivers.ingress.iter().flat_map(jaco_ingress::DriverHandle::open);
+        let ports = inner.drivers.ports.iter().flat_map(|ports| ports.counts().into_keys());
+        ListenerSources {
+            open: proxy.chain(ports).collect(),
+            closed: inner.channels.closed.borrow().clone(),
+            engine: inner.engine.engine(),
+        }
+    }
+
     pub(crate) fn fact_sources(&self) -> FactSources {
         let inner = self.inner.borrow();
         FactSources {

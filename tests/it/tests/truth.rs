@@ -1,5 +1,6 @@
 //! `status`, `ps`, `wait`, `apply`, `plan` and `why` on replicas that do not serve.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -26,6 +27,7 @@ fn every_command_names_the_cause() -> Result<()> {
     with_node("truth", |c| {
         a_failing_healthcheck_is_named(c)?;
         a_rollout_without_a_place_says_so(c)?;
+        a_port_that_another_program_holds_is_no_success(c)?;
         a_server_that_is_off_ends_every_wait(c)
     })
 }
@@ -59,6 +61,37 @@ fn a_rollout_without_a_place_says_so(c: &Node) -> Result<()> {
     for args in [["why", "full-web-0"], ["why", "full"], ["status", "full"]] {
         says(c, &args, &["insufficient_memory"])?;
     }
+    Ok(())
+}
+
+fn a_port_that_another_program_holds_is_no_success(c: &Node) -> Result<()> {
+    let stack = Stack::new("held", compose(json!({ "ports": ["18081:8080", "18082:8080/udp"] })))?;
+    let mut stranger = c.host().command(c.probe());
+    stranger.env("PROBE_HTTP_PORT", "18081").env("PROBE_UDP_PORT", "18082");
+    let mut stranger = stranger.stdout(Stdio::null()).spawn()?;
+    let checked = every_command_names_the_holder(c, &stack);
+    stranger.kill()?;
+    stranger.wait()?;
+    checked?;
+
+    let healed = c.jaco(&["apply", &stack.path()])?.exits(0)?;
+    ensure!(healed.stderr.contains(":18081 ") && !healed.stderr.contains("warning"), "{healed:?}");
+    ensure!(c.ok(&["status", "held"])?["deployments"][0]["state"] == "active");
+    c.get("http://127.0.0.1:18081/")?;
+    c.ok(&["delete", "held"]).map(drop)
+}
+
+fn every_command_names_the_holder(c: &Node, stack: &Stack) -> Result<()> {
+    until("the other program", TIMEOUT, || Ok(c.get("http://127.0.0.1:18081/").ok()))?;
+    let refused = c.jaco(&["apply", &stack.path()])?.exits(1)?;
+    ensure!(!refused.stderr.contains("Addresses"), "{refused:?}");
+    // The daemon may not see the open files of root.
+    let holder = format!("another program holds it on {}", c.name());
+    let words = ["no node can listen on port 18081/tcp", "port 18082/udp", &holder];
+    for args in [["wait", "held"], ["status", "held"], ["why", "held"], ["restart", "held"]] {
+        says(c, &args, &words)?;
+    }
+    ensure!(c.ok(&["status", "held"])?["deployments"][0]["state"] == "degraded");
     Ok(())
 }
 

@@ -18,6 +18,7 @@ use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
 use jaco_sessions::Work;
 use jaco_state::State;
+use jaco_why::{Listener, ListenerAnswers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
@@ -193,6 +194,10 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Answers a `jaco why` question from `state` and from live facts of the nodes involved.
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>>;
+
+    /// Asks `nodes` for the status of `listeners`. A node that cannot answer is left out.
+    fn listeners(&self, nodes: Vec<NodeId>, listeners: Vec<Listener>)
+    -> BoxFuture<ListenerAnswers>;
 
     /// Log lines of one instance.
     fn logs(&self, instance: &Instance, host: &str, selection: Selection) -> LogEntries;

@@ -4,6 +4,7 @@
 
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
+use crate::ports::with_ports;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
@@ -23,13 +24,16 @@ use std::sync::Arc;
 impl Handle for ListDeployments {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<DeploymentSummary>> {
         let state = api.state()?;
+        let ports = api.known_port_problems(&state, None).await;
+        let shown =
+            |name: &DeploymentName| with_ports(deployment_state(&state, name), name, &ports);
         let summaries = state.deployments.values().map(|deployment| DeploymentSummary {
             name: deployment.name.to_string(),
             revision: deployment.revision.0,
             applied_revision: deployment.revision.0,
             previous_revision: deployment.previous.map(|revision| revision.0),
-            state: deployment_state(&state, &deployment.name),
-            status: deployment_state(&state, &deployment.name),
+            state: shown(&deployment.name),
+            status: shown(&deployment.name),
             services: state
                 .current(&deployment.name)
                 .map(|record| record.spec.services.keys().map(ToString::to_string).collect())
@@ -52,13 +56,15 @@ impl Handle for GetDeployment {
             state.revision(&name, number).ok_or_else(|| no_revision(&state, deployment, number))?;
         let (compose_yaml, compose_masked) = redact(&record.documents.compose, query.reveal);
         let (jaco_yaml, jaco_masked) = redact(&record.documents.jaco, query.reveal);
+        let ports = api.known_port_problems(&state, Some(&name)).await;
+        let shown = with_ports(deployment_state(&state, &name), &name, &ports);
         Ok(DeploymentView {
             name: name.to_string(),
             revision: number.0,
             applied_revision: number.0,
             previous_revision: deployment.previous.map(|revision| revision.0),
-            state: deployment_state(&state, &deployment.name),
-            status: deployment_state(&state, &deployment.name),
+            state: shown.clone(),
+            status: shown,
             services: services(&state, deployment, record),
             jaco_yaml,
             compose_yaml,

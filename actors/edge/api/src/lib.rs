@@ -48,6 +48,7 @@ mod nodes;
 mod notify;
 mod overview;
 
+mod ports;
 mod progress;
 mod recovery;
 mod registries;

@@ -20,6 +20,7 @@ use jaco_endpoints::view::{
 use jaco_model::entity::{ClusterMeta, Deployment, PartKind};
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_state::{DataGroup, State};
+use jaco_why::PortReport;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +46,7 @@ impl Handle for GetOverview {
         api.require_member()?;
         api.require_dashboard()?;
         if !self.query.watch {
-            return Ok(Watched::Once(overview(&api, api.states.current())));
+            return Ok(Watched::Once(overview(&api, api.states.current()).await));
         }
         let watch = Watch::new(api);
         let lines = stream::unfold(watch, |mut watch| async { Some((watch.next().await?, watch)) });
@@ -100,7 +101,7 @@ impl Watch {
             self.api.require_member().ok()?;
             self.api.require_dashboard().ok()?;
             self.contact = contact(&self.api);
-            let view = line(&overview(&self.api, self.states.take_current()));
+            let view = line(&overview(&self.api, self.states.take_current()).await);
             let is_new = view != self.sent;
             if is_new || self.sent_at.elapsed() >= KEEP_ALIVE_EVERY {
                 (self.sent, self.sent_at) = (view.clone(), Instant::now());
@@ -128,7 +129,8 @@ fn contact(api: &Api) -> (Membership, BTreeSet<NodeId>) {
 }
 
 /// Builds the overview from the part of the state that the caller may read.
-fn overview(api: &Api, state: Arc<State>) -> OverviewView {
+async fn overview(api: &Api, state: Arc<State>) -> OverviewView {
+    let ports = api.known_port_problems(&state, None).await;
     // A replica on a node that this one cannot reach may well serve, so it is no problem.
     let mut problems =
         jaco_why::problems(&api.with_own_defects(state.clone()), api.backend.cluster_time());
@@ -159,12 +161,16 @@ fn overview(api: &Api, state: Arc<State>) -> OverviewView {
         node: host,
         warnings: Vec::from_iter(stale),
         problems,
-        deployments: state.deployments.values().map(|stored| deployment(&state, stored)).collect(),
+        deployments: state
+            .deployments
+            .values()
+            .map(|stored| deployment(&state, stored, &ports))
+            .collect(),
         nodes,
     }
 }
 
-fn deployment(state: &State, deployment: &Deployment) -> OverviewDeployment {
+fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> OverviewDeployment {
     let specs = state
         .current(&deployment.name)
         .into_iter()
@@ -202,7 +208,7 @@ fn deployment(state: &State, deployment: &Deployment) -> OverviewDeployment {
         .iter()
         .map(|data_group| group(state, data_group))
         .collect();
-    OverviewDeployment { status: deployment_row(state, deployment), services, data }
+    OverviewDeployment { status: deployment_row(state, deployment, ports), services, data }
 }
 
 fn group(state: &State, group: &DataGroup) -> OverviewGroup {

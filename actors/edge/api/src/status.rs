@@ -13,6 +13,7 @@ use jaco_endpoints::view::{DeploymentRow, RolloutView, StatusView};
 use jaco_endpoints::{GetStatus, RunsQuery};
 use jaco_model::entity::{Deployment, RolloutState};
 use jaco_state::State;
+use jaco_why::{PortCheck, PortReport};
 use std::sync::Arc;
 
 impl Handle for GetStatus {
@@ -25,12 +26,9 @@ impl Handle for GetStatus {
         let state = api.read(query.consistent).await?;
         let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
         if !query.watch {
-            return Ok(Watched::Once(status_view(
-                state,
-                target.as_ref(),
-                query.all,
-                (&api, &caller),
-            )));
+            let ports = check_ports(&api, &state, target.as_ref(), query.consistent).await;
+            let view = status_view(state, target.as_ref(), query.all, (&api, &caller), &ports);
+            return Ok(Watched::Once(view));
         }
         let states = api.states.clone();
         let all = query.all;
@@ -41,7 +39,8 @@ impl Handle for GetStatus {
             async move {
                 loop {
                     let state = states.take_current();
-                    let view = status_view(state, target.as_ref(), all, (&api, &caller));
+                    let ports = check_ports(&api, &state, target.as_ref(), false).await;
+                    let view = status_view(state, target.as_ref(), all, (&api, &caller), &ports);
                     if last.as_ref() != Some(&view) {
                         return Some((view.clone(), (states, Some(view))));
                     }
@@ -53,12 +52,27 @@ impl Handle for GetStatus {
     }
 }
 
+/// Checks the ports of the target's deployment. A consistent read asks every node.
+async fn check_ports(
+    api: &Api,
+    state: &State,
+    target: Option<&Target>,
+    is_consistent: bool,
+) -> PortReport {
+    let deployment = target.and_then(|target| target.deployment(state));
+    if is_consistent {
+        return api.check_ports(state, &PortCheck::new(state, deployment.as_ref(), None)).await;
+    }
+    api.known_port_problems(state, deployment.as_ref()).await
+}
+
 /// The status of everything, or of a target.
 fn status_view(
     state: Arc<State>,
     target: Option<&Target>,
     all: bool,
     (api, caller): (&Api, &Caller),
+    ports: &PortReport,
 ) -> StatusView {
     let (state, stale) = api.shown(state);
     let of = target.and_then(|target| target.deployment(&state));
@@ -86,24 +100,31 @@ fn status_view(
     // The cause of an outdated state may be this node's own defect.
     warnings.retain(|warning| Some(warning) != stale.as_ref());
     warnings.splice(..0, stale);
+    let port_warnings = ports.problems.iter().map(crate::ports::warning);
     StatusView {
-        deployments: deployments.map(|deployment| deployment_row(state, deployment)).collect(),
+        deployments: deployments
+            .map(|deployment| deployment_row(state, deployment, ports))
+            .collect(),
         replicas: replicas::rows(state, target, all),
         routes: ingress_routes::rows(state, of.as_ref()),
         written_files: crate::files::written(state, of.as_ref()),
         certs: certificates::visible_rows(api, of.as_ref()),
         backups: crate::recovery::backup_rows(api, state, caller),
         backup_problems,
-        warnings: warnings.into_iter().chain(problems).collect(),
+        warnings: warnings.into_iter().chain(problems).chain(port_warnings).collect(),
         schedules,
-        closed_ports: Vec::new(),
+        closed_ports: crate::ports::rows(ports),
     }
 }
 
-pub(crate) fn deployment_row(state: &State, deployment: &Deployment) -> DeploymentRow {
+pub(crate) fn deployment_row(
+    state: &State,
+    deployment: &Deployment,
+    ports: &PortReport,
+) -> DeploymentRow {
     let status = jaco_state::deployment_status(state, deployment);
     let mut details = status.details.clone();
-    DeploymentRow {
+    let mut row = DeploymentRow {
         name: deployment.name.to_string(),
         revision: deployment.revision.0,
         applied_revision: deployment.revision.0,
@@ -120,7 +141,9 @@ pub(crate) fn deployment_row(state: &State, deployment: &Deployment) -> Deployme
         rollout: rollout_view(state, deployment),
         stopped: state.stopped_services(&deployment.name),
         overrides: state.overrides(&deployment.name),
-    }
+    };
+    crate::ports::mark_row(&mut row, &deployment.name, ports);
+    row
 }
 
 /// Sums up the unfinished rollouts of a deployment's services.

@@ -24,6 +24,7 @@ use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, level};
 use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
+use jaco_why::{Listener, ListenerAnswers, ListenerStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,6 +39,8 @@ pub(crate) struct TestDaemon {
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
     pub(crate) sessions: Mutex<BTreeMap<NodeId, Vec<OpenSession>>>,
+    /// The status of all listeners of each node. Those of a node without an entry are open.
+    pub(crate) listeners: Mutex<BTreeMap<NodeId, ListenerStatus>>,
     pub(crate) suspects: Mutex<BTreeSet<NodeId>>,
     /// The reason why this daemon applies no entries.
     pub(crate) stall: Mutex<Option<Fault>>,
@@ -61,6 +64,7 @@ impl TestDaemon {
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
             sessions: Mutex::default(),
+            listeners: Mutex::default(),
             suspects: Mutex::default(),
             stall: Mutex::default(),
             backups: Mutex::default(),
@@ -284,6 +288,19 @@ impl Backend for TestDaemon {
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {
         let diagnosis = jaco_why::Diagnosis::new(state, &question);
         Box::pin(ready(diagnosis.map(|diagnosis| diagnosis.explain(&Default::default()))))
+    }
+
+    fn listeners(
+        &self,
+        nodes: Vec<NodeId>,
+        listeners: Vec<Listener>,
+    ) -> BoxFuture<ListenerAnswers> {
+        let known = self.listeners.lock().unwrap();
+        let answer = |node: NodeId| {
+            let status = known.get(&node).cloned().unwrap_or(ListenerStatus::Open);
+            (node, vec![status; listeners.len()])
+        };
+        Box::pin(ready(nodes.into_iter().map(answer).collect::<ListenerAnswers>()))
     }
 
     /// Each log has one line, which is the id of its instance.

@@ -12,6 +12,7 @@ mod matrix;
 mod monitoring;
 mod one_off_output;
 mod overview;
+mod ports;
 mod previews;
 mod promotions;
 mod reach;

@@ -2,6 +2,7 @@
 
 use crate::context::{Api, Handle};
 use crate::deployments::deployment_state;
+use crate::ports::with_ports;
 use crate::progress::service_progress;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
@@ -16,8 +17,15 @@ use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
 use jaco_model::exit::is_for_memory;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_state::{Goal, State};
+use jaco_why::{PortCheck, PortReport};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The longest wait for a node to open a port. It exceeds the 5 s between the node's attempts.
+const OPENING_MAX: Duration = Duration::from_secs(8);
+
+/// The first and the longest pause between two checks of ports that are being opened.
+const PORT_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
 impl Handle for Wait {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<LineStream<Progress>> {
@@ -128,17 +136,14 @@ impl Watcher {
                 return Check::End(self.ended(state, error, deployment, services));
             }
             if self.goal().is_reached(state) {
-                let revision = deployment.revision.0;
-                return Check::End(match self.rolled_back.take() {
-                    Some(error) => self.ended(state, error, deployment, services),
-                    None => {
-                        let warnings = self.warnings(state);
-                        let state = status.clone();
-                        Progress::Reached { state, status, revision, services, warnings }
-                    }
-                });
-            }
-            if let Some(error) = self.goal().failure(state) {
+                if let Some(error) = self.rolled_back.take() {
+                    return Check::End(self.ended(state, error, deployment, services));
+                }
+                let ports = self.settled_ports(state).await;
+                if !ports.is_releasing {
+                    return Check::End(self.reached(state, deployment, services, &ports));
+                }
+            } else if let Some(error) = self.goal().failure(state) {
                 let error = self.rolled_back.take().unwrap_or(error);
                 return Check::End(self.ended(state, error, deployment, services));
             }
@@ -169,6 +174,49 @@ impl Watcher {
         }
         let error = self.timeout_fault(&[], self.goal().obstacle(state));
         Check::End(self.ended_without_deployment(error, status))
+    }
+
+    /// Checks the ports of a goal that needs them, once the nodes have tried to open them.
+    async fn settled_ports(&self, state: &State) -> PortReport {
+        if !matches!(self.query.goal, WaitFor::Active | WaitFor::Running | WaitFor::Healthy) {
+            return PortReport::default();
+        }
+        let check = PortCheck::new(state, Some(&self.name), self.service.as_ref());
+        let began = self.clock.mono();
+        let mut pause = PORT_PAUSES.0;
+        loop {
+            let report = self.api.check_ports(state, &check).await;
+            let is_late = self.clock.mono().since(began) >= OPENING_MAX
+                || self.time_left() == Some(Duration::ZERO);
+            if !report.is_opening || is_late {
+                return report;
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PORT_PAUSES.1);
+        }
+    }
+
+    /// The final line once the replicas have reached the goal. It is an error if no node listens on
+    /// one of the ports. Nothing is rolled back, because the port opens as soon as it is free.
+    fn reached(
+        &self,
+        state: &State,
+        deployment: &Deployment,
+        services: Vec<ServiceProgress>,
+        ports: &PortReport,
+    ) -> Progress {
+        let revision = deployment.revision.0;
+        let status = with_ports(deployment_state(state, &self.name), &self.name, ports);
+        let failure = ports.failure(&self.name);
+        let others = ports.problems.iter().filter(|problem| Some(&problem.fault) != failure);
+        let mut warnings = self.warnings(state);
+        warnings.extend(others.map(crate::ports::warning));
+        let state = status.clone();
+        let Some(error) = failure.cloned() else {
+            return Progress::Reached { state, status, revision, services, warnings };
+        };
+        let restored_revision = None;
+        Progress::Ended { error, state, status, revision, restored_revision, services, warnings }
     }
 
     /// The final line for a deployment that no longer exists.

@@ -177,7 +177,11 @@ fn ingress_facts(host: &str, sources: &FactSources) -> IngressFacts {
         all.map(|key| key.address.to_string()).collect()
     };
     let table = driver.table();
-    let closed = sources.closed.iter();
+    let closed = sources.closed.iter().filter(|(key, _)| !is_for_other_nodes(key));
+    let closed = closed.map(|(key, error)| {
+        let socket = ListenKey { address: error.part.unwrap_or(key.address), ..*key };
+        (socket.to_string(), error.message.clone())
+    });
     let site = driver.virtual_host(host);
     let targets = site.iter().flat_map(|site| &site.routes);
     let upstreams = targets.filter_map(|route| {
@@ -188,12 +192,19 @@ fn ingress_facts(host: &str, sources: &FactSources) -> IngressFacts {
     IngressFacts {
         http: open(ListenKind::Http),
         https: open(ListenKind::Https),
-        closed: closed.map(|(key, fault)| (key.to_string(), fault.message.clone())).collect(),
+        closed: closed.collect(),
         knows_host: site.is_some(),
         has_certificate: site.as_ref().is_some_and(|site| site.certificate.is_some()),
         upstreams: upstreams.collect(),
         orders,
     }
+}
+
+/// Returns true for a port that is published at an address which this node lacks.
+fn is_for_other_nodes(key: &ListenKey) -> bool {
+    let ListenKind::Port(protocol) = key.kind else { return false };
+    let bound = jaco_ingress::try_bind(protocol, (key.address.ip(), 0).into());
+    bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
 }
 
 fn dns_answer(dns: &jaco_dns::DriverHandle, explanation: DnsExplanation) -> DnsAnswer {

@@ -6,6 +6,7 @@
 
 mod facts;
 mod inventory;
+mod listeners;
 mod logs;
 mod returned_data;
 mod runs;
@@ -17,6 +18,7 @@ pub use facts::FactSources;
 pub use inventory::TakeInventory;
 pub use jaco_api_core::{Inventory, InventoryRequest};
 pub use jaco_runtime::LogQuery;
+pub use listeners::{CheckListeners, ListenerSources, check_listeners, responsive_nodes};
 pub use logs::{
     LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,
 };

@@ -1,5 +1,6 @@
 //! Gathers the inputs of `jaco why`: facts from this node and its peers, and DNS lookups.
 
+use crate::listeners::{check_listeners, responsive_nodes};
 use futures_util::future::join_all;
 use jaco_acme::Resolvers;
 use jaco_endpoints::view::{WhyQuestion, WhyView};
@@ -39,10 +40,13 @@ pub async fn why(
     let case = Diagnosis::new(state.clone(), &question)?;
     let facts =
         join_all(case.requests().into_iter().map(|(node, request)| facts_of(&rpc, node, request)));
-    let (facts, resolved) = tokio::join!(facts, resolve(&resolvers, case.host()));
+    let nodes = responsive_nodes(&state, &suspects);
+    let listeners = check_listeners(rpc.clone(), nodes, case.ports().listeners());
+    let (facts, listeners, resolved) =
+        tokio::join!(facts, listeners, resolve(&resolvers, case.host()));
     let facts = facts.into_iter().collect();
     let own_certificate = case.host().and_then(|host| custom_certificate_expiry(&state, host));
-    Ok(case.explain(&Observations { facts, suspects, resolved, own_certificate, now }))
+    Ok(case.explain(&Observations { facts, listeners, suspects, resolved, own_certificate, now }))
 }
 
 /// Returns the expiry time of the custom certificate for `host`, or its parse error. Returns `None`

@@ -39,6 +39,7 @@ mod probe;
 pub mod process;
 mod processes;
 mod prune_guard;
+mod published_ports;
 mod purge;
 mod run_log;
 mod runs;

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::output::{eprint_line, notice, print, show};
-use crate::progress::{follow, wait_for};
+use crate::progress::{follow, is_closed_port, wait_for};
 use crate::{Failure, Format, Globals, Outcome, guards, overrides};
 use jaco_endpoints::view::{AppliedView, RollbackView, WaitFor};
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -50,11 +50,15 @@ fn follow_rollout(
     applied.status = ended.status;
     applied.services = ended.services;
     for warning in ended.warnings {
-        // The response to a rollback has some of them, and they are printed already.
-        if !applied.warnings.contains(&warning) {
-            print_warning(globals, &warning);
-            applied.warnings.push(warning);
+        // The response to a rollback has some of them, and they are printed already, like those
+        // about ports.
+        if applied.warnings.contains(&warning) {
+            continue;
         }
+        if !is_closed_port(&warning) {
+            print_warning(globals, &warning);
+        }
+        applied.warnings.push(warning);
     }
     let Some(error) = ended.error else { return Ok(code) };
     if globals.output == Format::Table {

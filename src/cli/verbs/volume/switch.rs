@@ -4,7 +4,7 @@
 use super::group::await_success;
 use crate::client::Client;
 use crate::output::{eprint_line, notice, show};
-use crate::progress::{is_target_stopped, reach, wait_for};
+use crate::progress::{is_target_stopped, reach_replicas, wait_for};
 use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome, operations, work};
@@ -109,7 +109,7 @@ impl Switch<'_> {
     fn await_start(&self, globals: &Globals, client: &Client, service: &str) -> Outcome {
         let mut wanted = wait_for(self.deployment, WaitFor::Active, None, self.limit);
         wanted.query.service = Some(service.to_owned());
-        let outcome = reach(globals, client, &wanted);
+        let outcome = reach_replicas(globals, client, &wanted);
         let Some(fault) = outcome.as_ref().err().and_then(Failure::fault) else { return outcome };
         let name = format!("{}/{service}", self.deployment);
         if is_target_stopped(fault) {

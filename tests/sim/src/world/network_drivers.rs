@@ -88,10 +88,8 @@ impl World {
     ) {
         let jaco_ingress_core::Effect::Listen { op, .. } = effect else { return };
         let is_open = !self.random.chance(self.plan.engine_faults);
-        let result = is_open.then_some(()).ok_or_else(|| jaco_ingress_core::ListenError {
-            is_address_in_use: true,
-            message: "address already in use".to_owned(),
-        });
+        let result =
+            is_open.then_some(()).ok_or_else(jaco_ingress_core::ListenError::address_in_use);
         let input = jaco_ingress_core::Input::Listening { op, result };
         let delay = self.random.between(100, 5 * MILLI);
         self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Ingress(input))));

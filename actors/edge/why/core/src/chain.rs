@@ -60,6 +60,11 @@ impl Chain {
         Chain { view: WhyView { kind, subject, ok: true, ..WhyView::default() } }
     }
 
+    /// Reopens an explanation.
+    pub(crate) fn of(view: WhyView) -> Chain {
+        Chain { view }
+    }
+
     /// Reopens an explanation whose only problem is work in progress.
     pub(crate) fn of_waiting(view: &WhyView) -> Option<Chain> {
         view.summary.starts_with(WAITING).then(|| Chain { view: view.clone() })

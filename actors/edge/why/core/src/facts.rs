@@ -3,6 +3,7 @@
 //! Both are sent between nodes as JSON. An older version omits newer fields, so a missing field
 //! means "unknown" and must not be reported as a failure.
 
+use crate::listener::ListenerAnswers;
 use jaco_model::{NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -223,6 +224,8 @@ pub type Resolved = Result<BTreeSet<IpAddr>, String>;
 pub struct Observations {
     /// The facts or the request error of each queried node.
     pub facts: BTreeMap<NodeId, Result<Facts, String>>,
+    /// The answers to the question of [`crate::Diagnosis::ports`].
+    pub listeners: ListenerAnswers,
     /// Peers that the local node suspects to be down.
     pub suspects: BTreeSet<NodeId>,
     /// The addresses of the host in question; `None` if it was not resolved.

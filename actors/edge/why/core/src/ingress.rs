@@ -59,7 +59,7 @@ fn dns(cx: Context<'_>, host: &str, resolved: &Resolved) -> Link {
 }
 
 /// Returns the address that a node advertises to its peers.
-fn advertised_address(node: &Node) -> Option<IpAddr> {
+pub(crate) fn advertised_address(node: &Node) -> Option<IpAddr> {
     let advertised = node.facts.address.parse::<SocketAddr>().ok();
     advertised.or(node.facts.endpoints.first().copied()).map(|address| address.ip())
 }
@@ -104,9 +104,15 @@ pub(crate) fn listener_link(host: &str, ingress: &IngressFacts, tls: Option<&Tls
         let why = &ingress.closed[key];
         let port = key.rsplit(':').next().unwrap_or_default();
         let detail = format!("{host} cannot listen on {key}: {why}");
+        let flags = if key.starts_with("udp") { "-lunp" } else { "-ltnp" };
+        let alternative = if key.starts_with("http") {
+            "set `ingress.http_addr` and `ingress.https_addr`"
+        } else {
+            "publish another port"
+        };
         let fix = format!(
-            "`ss -ltnp 'sport = :{port}'` on {host} shows the process; stop it or set \
-             `ingress.http_addr` and `ingress.https_addr`; the node retries every 5 s"
+            "`ss {flags} 'sport = :{port}'` on {host} shows the process; stop it or {alternative}; \
+             the node retries every 5 s"
         );
         return broken("port_in_use", detail, fix);
     }

@@ -6,13 +6,15 @@
 //! facts to collect, the daemon collects them, and [`Diagnosis::explain`] builds the chain. A node
 //! that does not respond becomes a broken link.
 //!
-//! [`problems`] lists everything that is wrong, from the state alone.
+//! [`problems`] lists everything that is wrong, from the state alone. [`PortCheck`] judges whether
+//! the nodes listen on the ports of a deployment.
 //!
 //! Covered by the golden files in `tests/testdata`.
 
 #![forbid(unsafe_code)]
 
 mod facts;
+mod listener;
 mod subject;
 
 mod chain;
@@ -36,6 +38,7 @@ mod rollout;
 mod route;
 mod surroundings;
 
+mod ports;
 mod problems;
 
 pub use facts::{
@@ -43,11 +46,13 @@ pub use facts::{
     FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,
     UpstreamResolver,
 };
+pub use listener::{BindFailure, ClosedSocket, Listener, ListenerAnswers, ListenerStatus};
+pub use ports::{PortCheck, PortProblem, PortReport};
 pub use problems::{
     Cause, backup_problems, cause_of, ended_at, ending, no_leader, problems, stalled,
 };
 
-use chain::Chain;
+use chain::{BrokenLink, Chain};
 use jaco_model::view::{WhyQuestion, WhyView};
 use jaco_model::{Fault, NodeId};
 use jaco_state::State;
@@ -99,6 +104,19 @@ impl Diagnosis {
         requests
     }
 
+    /// Returns the check whose answers are [`Observations::listeners`].
+    pub fn ports(&self) -> PortCheck {
+        let state = &self.state;
+        let replica = match &self.subject {
+            Subject::Deployment(name) => return PortCheck::new(state, Some(name), None),
+            Subject::Replica(slot) => state.replicas.get(&slot.replica),
+            _ => None,
+        };
+        replica.map_or_else(PortCheck::default, |replica| {
+            PortCheck::new(state, Some(&replica.deployment), Some(&replica.service))
+        })
+    }
+
     /// Returns the hostname that the caller must resolve for [`Observations::resolved`].
     pub fn host(&self) -> Option<&str> {
         match &self.subject {
@@ -117,10 +135,30 @@ impl Diagnosis {
             cx.children_links(&mut chain, |child| matches!(child, "scheduler" | "runtime"));
             view = chain.end("");
         }
+        view = self.with_port_links(view, &observed.listeners);
         if let Subject::Deployment(name) = &self.subject {
             rollout::lead_with_failure(&self.state, name, &mut view);
         }
         view
+    }
+
+    /// Adds a broken link for each port that is not open on every node, the fatal ones first.
+    fn with_port_links(&self, view: WhyView, answers: &ListenerAnswers) -> WhyView {
+        let mut problems = self.ports().report(&self.state, answers).problems;
+        problems.sort_by_key(|problem| !problem.is_fatal);
+        let summary = view.summary.clone();
+        let mut is_only_waiting = Chain::of_waiting(&view).is_some();
+        let mut chain = Chain::of(view);
+        for PortProblem { fault, .. } in problems {
+            let link = Err(BrokenLink::of(&fault, fault.message.clone(), ""));
+            // A port that needs a user matters more than replicas that need only time.
+            if std::mem::take(&mut is_only_waiting) {
+                chain.add_overriding("port", "nodes", link);
+            } else {
+                chain.add("port", "nodes", link);
+            }
+        }
+        chain.end(summary)
     }
 
     fn explain_subject(&self, cx: checks::Context<'_>) -> WhyView {

@@ -291,7 +291,7 @@ mod tests {
             let effects = core.step(Now::default(), Input::StateChanged(Arc::new(state.clone())));
             effects.into_iter().any(|effect| {
                 let Effect::Listen { op, .. } = effect else { return false };
-                let taken = crate::ListenError { is_address_in_use: true, message: String::new() };
+                let taken = crate::ListenError::address_in_use();
                 core.step(Now::default(), Input::Listening { op, result: Err(taken) });
                 true
             })

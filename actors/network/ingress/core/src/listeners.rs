@@ -54,6 +54,16 @@ impl fmt::Display for ListenKey {
 pub struct ListenError {
     pub is_address_in_use: bool,
     pub message: String,
+    /// The socket that has failed, if the listener has others that are open.
+    pub part: Option<SocketAddr>,
+}
+
+impl ListenError {
+    /// Returns the error for a listener whose address another process holds.
+    pub fn address_in_use() -> ListenError {
+        let message = "address already in use".to_owned();
+        ListenError { is_address_in_use: true, message, part: None }
+    }
 }
 
 /// Node-local settings of the ingress core.
@@ -218,7 +228,7 @@ mod tests {
             matches!(listeners.report_changes(), Some(Effect::ReportListenErrors(all)) if all.is_empty())
         );
         let op = listen_op(&listeners.open_due(Mono(0), &mut ops));
-        let fault = ListenError { is_address_in_use: true, message: "in use".to_owned() };
+        let fault = ListenError::address_in_use();
         listeners.on_result(Mono(0), op, Err(fault.clone()), RETRY);
         let Some(Effect::ReportListenErrors(reported)) = listeners.report_changes() else {
             panic!("nothing shown")
@@ -259,7 +269,7 @@ mod tests {
         let ipv6 = ListenKey { address: "[::]:80".parse().unwrap(), ..key(80) };
         let wanted = [ipv4, ipv6].into();
         assert!(listeners.set_wanted(Mono(0), &wanted).is_empty());
-        let fault = ListenError { is_address_in_use: true, message: "in use".to_owned() };
+        let fault = ListenError::address_in_use();
         for effect in listeners.open_due(Mono(0), &mut ops) {
             let Effect::Listen { op, key } = effect else { panic!("{effect:?}") };
             let result = if key == ipv6 { Err(fault.clone()) } else { Ok(()) };

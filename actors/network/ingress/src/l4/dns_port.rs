@@ -6,15 +6,20 @@ use jaco_kit::task::AbortOnDrop;
 use jaco_model::name::BRIDGE_PREFIX;
 use jaco_model::spec::{PortSpec, Protocol};
 use nix::ifaddrs::getifaddrs;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// Interval between scans of the host's addresses.
 const RESCAN: Duration = Duration::from_secs(30);
+/// The same while another process holds the port at an address that other hosts reach.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Name prefixes of the interfaces on which a host usually runs a resolver for itself or its guests.
+const INTERNAL: [&str; 7] = ["lo", "docker", "br-", "virbr", "lxcbr", "lxdbr", "incusbr"];
 
 /// Serves the port on every address that is free, now or later, until the task is aborted.
 ///
@@ -28,7 +33,8 @@ pub(super) fn serve(listener: Rc<Listener>, protocol: Protocol) -> io::Result<Jo
     }
     Ok(super::spawn_listener(async move {
         loop {
-            tokio::time::sleep(RESCAN).await;
+            let is_held = listener.held_address.get().is_some();
+            tokio::time::sleep(if is_held { RETRY } else { RESCAN }).await;
             if let Err(error) = bind_all(&listener, protocol, &mut bound) {
                 tracing::debug!(%error, "port 53 is not open on every address");
             }
@@ -43,26 +49,37 @@ fn bind_all(
     bound: &mut BTreeMap<IpAddr, AbortOnDrop>,
 ) -> io::Result<()> {
     let mut missing = own_addresses()?;
-    listener.release_sockets(|address| !missing.contains(&address));
+    listener.release_sockets(|address| !missing.contains_key(&address));
     // Closes the sockets of removed addresses and leaves only unbound addresses in `missing`.
-    bound.retain(|address, _| missing.remove(address));
+    bound.retain(|address, _| missing.remove(address).is_some());
     let mut outcome = Ok(());
-    for address in missing {
-        match super::serve(listener.clone(), protocol, (address, PortSpec::DNS).into()) {
-            Ok(task) => drop(bound.insert(address, AbortOnDrop::of(&task))),
-            Err(error) => outcome = Err(error),
+    let mut held_address = None;
+    for (ip, interface) in missing {
+        let address = SocketAddr::new(ip, PortSpec::DNS);
+        match super::serve(listener.clone(), protocol, address) {
+            Ok(task) => drop(bound.insert(ip, AbortOnDrop::of(&task))),
+            Err(error) => {
+                let is_internal = INTERNAL.iter().any(|prefix| interface.starts_with(prefix));
+                if error.kind() == io::ErrorKind::AddrInUse && !is_internal {
+                    held_address.get_or_insert(address);
+                }
+                outcome = Err(error);
+            }
         }
     }
+    listener.held_address.set(held_address);
     outcome
 }
 
-fn own_addresses() -> io::Result<BTreeSet<IpAddr>> {
+/// Returns the addresses of the host, each with the name of its interface.
+fn own_addresses() -> io::Result<BTreeMap<IpAddr, String>> {
     let interfaces = getifaddrs()?.filter(|one| !one.interface_name.starts_with(BRIDGE_PREFIX));
     let addresses = interfaces.filter_map(|interface| {
         let address = interface.address?;
         let v4 = address.as_sockaddr_in().map(|at| IpAddr::V4(at.ip()));
         let v6 = address.as_sockaddr_in6().map(|at| at.ip());
-        v4.or(v6.filter(|ip| !ip.is_unicast_link_local()).map(IpAddr::V6))
+        let ip = v4.or(v6.filter(|ip| !ip.is_unicast_link_local()).map(IpAddr::V6))?;
+        Some((ip, interface.interface_name))
     });
     Ok(addresses.collect())
 }

@@ -26,6 +26,8 @@ pub(super) struct Listener {
     pub(super) key: ListenKey,
     pub(super) counters: Arc<Counters>,
     pub(super) node: Rc<NodePorts>,
+    /// An address that other hosts reach, at which another process holds port 53.
+    pub(super) held_address: Cell<Option<SocketAddr>>,
     /// The sockets that the store holds for this port.
     stored: RefCell<BTreeSet<(Protocol, SocketAddr)>>,
     table: RefCell<Arc<Table>>,
@@ -61,6 +63,7 @@ impl Listener {
             key,
             counters: Arc::default(),
             node,
+            held_address: Cell::default(),
             stored: RefCell::default(),
             table: RefCell::new(table),
             replicas: RefCell::default(),

@@ -13,6 +13,7 @@ mod tcp;
 mod traffic;
 mod udp;
 
+use crate::bind_error;
 use arc_swap::ArcSwap;
 use counters::Counters;
 pub use counters::PortCounts;
@@ -66,9 +67,6 @@ type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Open ports and waiting commands together: enough to open all ports of both protocols at once.
 const QUEUE_CAPACITY: usize = 4 << 16;
-
-/// Delay before a failed IPv6 bind is retried.
-const IPV6_RETRY: Duration = Duration::from_secs(30);
 
 /// Time that the store gets to close its copy of a socket, before the port is bound again.
 const RELEASE_DELAY: Duration = Duration::from_millis(250);
@@ -142,6 +140,9 @@ impl L4 {
 
     /// Opens a port unless it is already open. `done` must not block. It runs on the balancer's
     /// thread, or at once with an error if the queue is full.
+    ///
+    /// A port on all addresses has several sockets. If only some of them open, they serve, the
+    /// result is the error of another one, and the next call tries that one again.
     pub fn open(&self, key: ListenKey, done: impl FnOnce(io::Result<()>) + Send + 'static) {
         match self.commands.reserve_opening(key) {
             Ok(opening) => opening.send(Command::Open(key, Box::new(done))),
@@ -209,10 +210,55 @@ struct Balancer {
     /// The table that the listeners have.
     table: Arc<Table>,
     node: Rc<NodePorts>,
-    /// Open listeners and the tasks that own their sockets.
-    open: BTreeMap<ListenKey, (Rc<Listener>, Vec<JoinHandle<()>>)>,
+    open: BTreeMap<ListenKey, OpenPort>,
     /// Port numbers that left the store, and the time at which each is free.
     released: BTreeMap<u16, Instant>,
+}
+
+/// A listener with at least one open socket.
+struct OpenPort {
+    listener: Rc<Listener>,
+    /// The tasks that own the sockets.
+    tasks: Vec<JoinHandle<()>>,
+    /// The IPv6 side of a port on all addresses, until it is open.
+    unbound_ipv6: Option<SocketAddr>,
+}
+
+impl OpenPort {
+    /// Opens the socket without which the port is closed. A fallback port has none.
+    fn new(listener: Rc<Listener>, protocol: Protocol) -> io::Result<OpenPort> {
+        let key = listener.key;
+        let mut port =
+            OpenPort { listener: listener.clone(), tasks: Vec::new(), unbound_ipv6: None };
+        if key.is_fallback() {
+            return Ok(port);
+        }
+        if key.address.ip() != IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
+            port.tasks.push(serve(listener, protocol, key.address)?);
+        } else if key.address.port() == PortSpec::DNS {
+            port.tasks.push(dns_port::serve(listener, protocol)?);
+        } else {
+            port.tasks.push(serve(listener, protocol, key.address)?);
+            port.unbound_ipv6 = Some((Ipv6Addr::UNSPECIFIED, key.address.port()).into());
+        }
+        Ok(port)
+    }
+
+    /// Opens the IPv6 side if it is missing. Fails while any socket of the port is closed.
+    fn complete(&mut self, protocol: Protocol) -> io::Result<()> {
+        if let Some(address) = self.listener.held_address.get() {
+            return Err(bind_error::of_part(address, &Errno::ADDRINUSE.into()));
+        }
+        let Some(address) = self.unbound_ipv6 else { return Ok(()) };
+        match serve(self.listener.clone(), protocol, address) {
+            Ok(task) => self.tasks.push(task),
+            // This kernel has no IPv6.
+            Err(error) if error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error()) => {}
+            Err(error) => return Err(bind_error::of_part(address, &error)),
+        }
+        self.unbound_ipv6 = None;
+        Ok(())
+    }
 }
 
 impl Balancer {
@@ -237,7 +283,7 @@ impl Balancer {
                 }
                 Command::TakeOver(key, handover) => {
                     if self.open(key).is_ok()
-                        && let Some((listener, _)) = self.open.get(&key)
+                        && let Some(OpenPort { listener, .. }) = self.open.get(&key)
                     {
                         let connection = tcp::take_over(listener.clone(), handover);
                         spawn_local(task::isolated("tcp-connection", connection));
@@ -265,7 +311,7 @@ impl Balancer {
         if Arc::ptr_eq(&table, &self.table) {
             return;
         }
-        for (listener, _) in self.open.values() {
+        for OpenPort { listener, .. } in self.open.values() {
             listener.serve(table.clone());
         }
         // Fallback ports are opened on demand, so the core never closes them.
@@ -274,32 +320,23 @@ impl Balancer {
     }
 
     fn open(&mut self, key: ListenKey) -> io::Result<()> {
-        if self.open.contains_key(&key) {
-            return Ok(());
-        }
         let ListenKind::Port(protocol) = key.kind else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a published port"));
         };
-        let listener =
-            Rc::new(Listener::new(key, self.table.clone(), self.seed, self.node.clone()));
-        let tasks = if key.is_fallback() {
-            Vec::new()
-        } else if key.address.ip() != IpAddr::V4(Ipv4Addr::UNSPECIFIED) {
-            vec![serve(listener.clone(), protocol, key.address)?]
-        } else if key.address.port() == PortSpec::DNS {
-            vec![dns_port::serve(listener.clone(), protocol)?]
-        } else {
-            let ipv4 = serve(listener.clone(), protocol, key.address)?;
-            vec![ipv4, spawn_listener(serve_ipv6(listener.clone(), protocol))]
-        };
-        self.publish_counters(key, Some(listener.counters.clone()));
-        self.open.insert(key, (listener, tasks));
-        Ok(())
+        if let Some(port) = self.open.get_mut(&key) {
+            return port.complete(protocol);
+        }
+        let listener = Listener::new(key, self.table.clone(), self.seed, self.node.clone());
+        let mut port = OpenPort::new(Rc::new(listener), protocol)?;
+        let completed = port.complete(protocol);
+        self.publish_counters(key, Some(port.listener.counters.clone()));
+        self.open.insert(key, port);
+        completed
     }
 
     /// Returns when the sockets are closed, so that they can be opened again.
     async fn close(&mut self, key: ListenKey) -> Option<Rc<Listener>> {
-        let (listener, tasks) = self.open.remove(&key)?;
+        let OpenPort { listener, tasks, .. } = self.open.remove(&key)?;
         for task in tasks {
             task.abort();
             // The socket is only released once the aborted task has been dropped.
@@ -359,33 +396,6 @@ fn serve(
 
 fn spawn_listener(serve: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     spawn_local(task::essential(Branch::Network, "port-listener", serve))
-}
-
-/// Serves the IPv6 side of a port published on all addresses, retrying until the bind succeeds.
-async fn serve_ipv6(listener: Rc<Listener>, protocol: Protocol) {
-    let address = SocketAddr::from((Ipv6Addr::UNSPECIFIED, listener.key.address.port()));
-    let mut is_logged = false;
-    loop {
-        let error = match protocol {
-            Protocol::Tcp => match tcp::open(&listener, address) {
-                Ok(socket) => return tcp::serve(listener, socket).await,
-                Err(error) => error,
-            },
-            Protocol::Udp => match udp::open(&listener, address) {
-                Ok(socket) => return udp::serve(listener, socket).await,
-                Err(error) => error,
-            },
-        };
-        if error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error()) {
-            // This kernel has no IPv6.
-            return;
-        }
-        if !is_logged {
-            tracing::info!(%address, %error, "port is not open on IPv6");
-            is_logged = true;
-        }
-        tokio::time::sleep(IPV6_RETRY).await;
-    }
 }
 
 #[cfg(test)]

@@ -42,10 +42,14 @@ impl Fixture {
     }
 
     fn open(&self) {
+        self.try_open().expect("a socket");
+    }
+
+    fn try_open(&self) -> std::io::Result<()> {
         let (result_tx, result_rx) = mpsc::channel();
         self.l4
             .open(self.key, move |result| result_tx.send(result).expect("the receiver is alive"));
-        result_rx.recv_timeout(TIMEOUT).expect("a response").expect("a socket");
+        result_rx.recv_timeout(TIMEOUT).expect("a response")
     }
 
     fn serve(&self, backends: &[u8]) {
@@ -322,7 +326,7 @@ fn connect_soon(at: SocketAddr) -> TcpStream {
 }
 
 #[test]
-fn a_port_in_use_on_ipv6_still_opens_on_ipv4() {
+fn a_port_in_use_on_ipv6_opens_on_ipv4_and_fails_until_both_are_open() {
     let (fixture, at) = on_all_addresses(Protocol::Tcp, PortOptions::default());
     let other = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None);
     let other = other.expect("a socket");
@@ -331,9 +335,15 @@ fn a_port_in_use_on_ipv6_still_opens_on_ipv4() {
     other.listen(1).expect("listens");
     fixture.echo(2);
     fixture.serve(&[2]);
-    fixture.open();
+    let error = jaco_ingress::listen_error(&fixture.try_open().expect_err("IPv6 is held"));
+    let held = SocketAddr::from((Ipv6Addr::UNSPECIFIED, at.port()));
+    assert_eq!((error.is_address_in_use, error.part), (true, Some(held)));
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, at.port())).expect("IPv4 is open");
     assert_eq!(read_bytes(&mut stream, 1), [2]);
+
+    drop(other);
+    fixture.open();
+    assert_eq!(read_bytes(&mut connect_soon(at), 1), [2]);
 }
 
 #[test]

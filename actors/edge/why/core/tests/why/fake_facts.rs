@@ -7,7 +7,8 @@ use jaco_model::NodeId;
 use jaco_model::entity::Scope;
 use jaco_why::{
     BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, Facts, FactsRequest, FirewallFacts, Flow,
-    IngressFacts, MeshStatus, Observations, PeerFacts, TableFacts, UpstreamResolver,
+    IngressFacts, ListenerAnswers, MeshStatus, Observations, PeerFacts, TableFacts,
+    UpstreamResolver,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -27,6 +28,7 @@ pub(crate) fn observations(
     };
     Observations {
         facts: requests.iter().map(answer).collect(),
+        listeners: ListenerAnswers::new(),
         suspects: world.suspects.iter().cloned().collect(),
         resolved: Some(world.ingress.resolved.clone()),
         own_certificate: world.ingress.own_certificate.clone(),
@@ -153,7 +155,7 @@ fn apply_override(facts: &mut Facts, words: &[&str]) {
         ["no", "responder"] => facts.names.is_there = false,
         ["deaf"] => facts.names.listening.clear(),
         ["suspects", node] => drop(facts.suspects.insert(NodeId::from(*node))),
-        ["upstreams", ..] => {}
+        ["upstreams" | "port", ..] => {}
         _ => panic!("unknown override: {words:?}"),
     }
 }

@@ -9,6 +9,7 @@ mod backups;
 mod fake_facts;
 mod ingress;
 mod jobs;
+mod ports;
 mod problems;
 mod world;
 
@@ -69,7 +70,9 @@ fn why(world: &World, line: &str) -> String {
             return format!("{fault}{}\n", near.unwrap_or_default());
         }
     };
-    render(&case.explain(&fake_facts::observations(world, &case.requests())))
+    let mut observed = fake_facts::observations(world, &case.requests());
+    observed.listeners = ports::answers(world, &case.ports().listeners());
+    render(&case.explain(&observed))
 }
 
 fn render(view: &WhyView) -> String {

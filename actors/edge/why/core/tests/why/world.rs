@@ -123,6 +123,7 @@ impl World {
                 let words = words.iter().map(|word| (*word).to_owned()).collect();
                 self.overrides.push((id(node), words));
             }
+            ["ports", ports @ ..] => self.set_ports(ports),
             ["data", words @ ..] => self.run_data_command(words),
             ["jobs", words @ ..] => self.run_job_command(words),
             _ if self.run_problem_command(&words) => {}
