@@ -60,7 +60,7 @@ fn text(globals: &Globals, rows: &[ReplicaRow], all: bool, now: u64) -> String {
         let ids: BTreeSet<&str> = rows.iter().map(|row| row.id.as_str()).collect();
         return ids.iter().map(|id| format!("{id}\n")).collect();
     }
-    Table::of(rows)
+    let mut table = Table::of(rows)
         .column("REPLICA_ID", row_name(globals, rows, all))
         .column("SERVICE", |row| &row.service)
         .column("STATE", |row| state(globals, &row.state))
@@ -69,8 +69,18 @@ fn text(globals: &Globals, rows: &[ReplicaRow], all: bool, now: u64) -> String {
         .column("UP", |row| up(row, now))
         .column("RESTARTS", |row| row.restart_count)
         .column("PORTS", |row| row.ports.join(", "))
-        .spare(&["SERVICE"])
-        .fit(globals.width())
+        .spare(&["SERVICE"]);
+    // A terminal has the instance in the first column.
+    if globals.width().is_none() && has_equal_rows(rows) {
+        table = table.column("INSTANCE", |row| &row.instance);
+    }
+    table.fit(globals.width())
+}
+
+/// Returns true if two instances of a replica have the same state on the same node.
+fn has_equal_rows(rows: &[ReplicaRow]) -> bool {
+    let keys = rows.iter().map(|row| (&row.id, row.state.as_str(), &row.host));
+    BTreeSet::from_iter(keys).len() < rows.len()
 }
 
 /// Returns the first cell of a row: the replica's id, which is all that scripts get. A terminal
@@ -130,6 +140,27 @@ mod tests {
 REPLICA_ID  SERVICE  STATE    HOST    IMAGE       UP  RESTARTS  PORTS
 shop-web-0  web      RUNNING  node-1  nginx:1.29  5m  0         8080->80/tcp, 8443->443/tcp
 shop-web-1  web      FAILED   node-1  nginx:1.29  -   0         -
+"
+        );
+    }
+
+    #[test]
+    fn two_instances_that_are_lost_together_are_told_apart() {
+        let lost = |generation: u8| ReplicaRow {
+            id: "shop-web-0".into(),
+            instance: format!("shop-web-0.g{generation}"),
+            service: "web".into(),
+            state: "lost".into(),
+            host: "a".into(),
+            image: "web".into(),
+            ..ReplicaRow::default()
+        };
+        assert_eq!(
+            text(&Globals::plain(), &[lost(1), lost(2)], false, 0),
+            "\
+REPLICA_ID  SERVICE  STATE  HOST  IMAGE  UP  RESTARTS  PORTS  INSTANCE
+shop-web-0  web      LOST   a     web    -   0         -      shop-web-0.g1
+shop-web-0  web      LOST   a     web    -   0         -      shop-web-0.g2
 "
         );
     }
