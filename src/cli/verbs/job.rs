@@ -6,7 +6,7 @@ use crate::reconnect::or_too_old;
 use crate::time::{format_span, now};
 use crate::{Failure, Globals, Outcome, log_stream, project, runs};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{RunState, RunView};
+use jaco_endpoints::view::{RunState, RunTrigger, RunView};
 use jaco_endpoints::{CancelRun, GetRun, ListRuns, LogsRequest, RunsQuery};
 use jaco_model::{ErrorCode, Fault};
 
@@ -135,7 +135,47 @@ fn table(globals: &Globals, runs: &[RunView], now: u64) -> String {
 }
 
 fn logs(globals: &Globals, client: &Client, verb: &Logs) -> Outcome {
-    let run = find(globals, client, &verb.run)?;
+    let word = &verb.run;
+    if runs::is_id(word) {
+        return print_log(globals, client, verb, client.call(GetRun { id: word.clone() })?);
+    }
+    let mut runs = select(globals, client, Some(word))?;
+    let Some(run) = latest(&runs).cloned() else {
+        let fault = Fault::new(ErrorCode::NotFound, format!("no run of {word} has started"));
+        return Err(fault.with("hint", format!("jaco job ls {word}")).into());
+    };
+    if let Some(choice) = describe_choice(&run, &runs, word) {
+        notice(globals, &choice);
+    }
+    let is_one_off = run.trigger == RunTrigger::Command;
+    let outcome = print_log(globals, client, verb, run);
+    if !is_one_off || !outcome.as_ref().is_err_and(is_denied) {
+        return outcome;
+    }
+    runs.retain(|run| run.trigger != RunTrigger::Command);
+    let Some(run) = latest(&runs).cloned() else { return outcome };
+    notice(globals, &format!("This token may not read one-off runs; showing {}.", run.run));
+    print_log(globals, client, verb, run)
+}
+
+/// Returns the notice that `shown` is not the only run of the target `word`.
+fn describe_choice(shown: &RunView, runs: &[RunView], word: &str) -> Option<String> {
+    if runs.len() < 2 {
+        return None;
+    }
+    let host = shown.host.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
+    let count = runs.len();
+    Some(format!(
+        "Showing {}{host}, one of {count} runs; `jaco job ls {word}` lists them.",
+        shown.run
+    ))
+}
+
+fn is_denied(failure: &Failure) -> bool {
+    failure.is(ErrorCode::Forbidden) || failure.is(ErrorCode::PrivilegedRequired)
+}
+
+fn print_log(globals: &Globals, client: &Client, verb: &Logs, run: RunView) -> Outcome {
     if run.ended && run.instance.is_none() {
         let reason = run.message.map(|message| format!(": {message}")).unwrap_or_default();
         let message = format!("run {} has no log, because it never started{reason}", run.run);
@@ -156,22 +196,10 @@ fn logs(globals: &Globals, client: &Client, verb: &Logs) -> Outcome {
     client.until_interrupted(read).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
 }
 
-/// Returns the run with this id, or the latest one of this service or schedule.
-fn find(globals: &Globals, client: &Client, word: &str) -> Result<RunView, Failure> {
-    if runs::is_id(word) {
-        return client.call(GetRun { id: word.to_owned() });
-    }
-    latest(select(globals, client, Some(word))?).ok_or_else(|| {
-        let fault = Fault::new(ErrorCode::NotFound, format!("no run of {word} has started"));
-        fault.with("hint", format!("jaco job ls {word}")).into()
-    })
-}
-
 /// Returns the last run that has started, or else the last one that could not.
-fn latest(mut runs: Vec<RunView>) -> Option<RunView> {
-    let started = runs.iter().rposition(|run| run.started_at.is_some());
-    let index = started.or_else(|| runs.iter().rposition(|run| run.ended))?;
-    Some(runs.swap_remove(index))
+fn latest(runs: &[RunView]) -> Option<&RunView> {
+    let started = runs.iter().rfind(|run| run.started_at.is_some());
+    started.or_else(|| runs.iter().rfind(|run| run.ended))
 }
 
 fn cancel(globals: &Globals, client: &Client, id: String) -> Outcome {
@@ -216,8 +244,13 @@ mod tests {
             RunView { schedule: Some("shop/db/tidy".into()), ..run(4, "running", start) },
         ];
         assert_eq!(runs.each_ref().map(entry_name), [None, None, None, Some("tidy")]);
-        assert_eq!(latest(runs[..2].to_vec()).as_ref(), Some(&runs[0]));
-        assert_eq!(latest(runs[1..2].to_vec()).as_ref(), Some(&runs[1]));
+        assert_eq!(latest(&runs[..2]), Some(&runs[0]));
+        assert_eq!(latest(&runs[1..2]), Some(&runs[1]));
+        assert_eq!(describe_choice(&runs[0], &runs[..1], "db"), None);
+        assert_eq!(
+            describe_choice(&runs[3], &runs, "db").unwrap(),
+            "Showing shop-db.run4 on a, one of 4 runs; `jaco job ls db` lists them."
+        );
         assert_eq!(
             table(&Globals::plain(), &runs, 100_000),
             "\
