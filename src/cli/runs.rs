@@ -30,10 +30,8 @@ pub(crate) async fn follow(
     run: &mut RunView,
     is_reached: fn(&RunView) -> bool,
 ) -> Result<(), Failure> {
-    let mut pause = PAUSE_MIN;
-    let mut answered_at = Instant::now();
     let mut shown = None;
-    while !run.ended && !is_reached(run) {
+    let print_reason = |run: &RunView| {
         if let Some(reason) = &run.message
             && run.message != shown
             && globals.output == Format::Table
@@ -41,6 +39,21 @@ pub(crate) async fn follow(
             notice(globals, &format!("{} is {}: {}", run.run, run.state, one_line(reason)));
             shown = Some(reason.clone());
         }
+    };
+    poll(client, run, is_reached, print_reason).await
+}
+
+/// Updates `run` until it has ended or `is_reached` holds, and passes each other view to `observe`.
+async fn poll(
+    client: &Client,
+    run: &mut RunView,
+    is_reached: fn(&RunView) -> bool,
+    mut observe: impl FnMut(&RunView),
+) -> Result<(), Failure> {
+    let mut pause = PAUSE_MIN;
+    let mut answered_at = Instant::now();
+    while !run.ended && !is_reached(run) {
+        observe(run);
         sleep(pause).await;
         pause = (pause * 5 / 4).min(PAUSE_MAX);
         match client.request(GetRun { id: run.run.clone() }).await {
@@ -52,6 +65,21 @@ pub(crate) async fn follow(
     Ok(())
 }
 
+/// Waits until a run that is being stopped has ended, or its node is lost. A limit of 0 waits
+/// forever.
+pub(crate) fn await_end(client: &Client, run: &mut RunView, limit: Millis) -> Result<(), Failure> {
+    let is_lost = |run: &RunView| run.state == RunState::Unknown;
+    let wait = async {
+        let ended = timeout(duration(limit), poll(client, run, is_lost, |_| {})).await;
+        ended.unwrap_or_else(|_| Err(fault(run).into()))
+    };
+    client.until_interrupted(wait).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
+}
+
+fn duration(limit: Millis) -> Duration {
+    if limit.0 == 0 { Duration::MAX } else { Duration::from_millis(limit.0) }
+}
+
 /// Waits for the end of `run`, and returns the reason if it has not succeeded within `limit`. A
 /// limit of 0 waits forever. Ctrl-C ends the wait, but not the run.
 pub(crate) fn await_success(
@@ -60,7 +88,7 @@ pub(crate) fn await_success(
     run: &mut RunView,
     limit: Millis,
 ) -> Result<Option<Fault>, Failure> {
-    let limit = if limit.0 == 0 { Duration::MAX } else { Duration::from_millis(limit.0) };
+    let limit = duration(limit);
     let wait = async {
         timeout(limit, follow(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
         if run.state == RunState::Succeeded {

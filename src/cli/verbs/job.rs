@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::output::{Table, notice, one_line, show, show_item, state};
+use crate::progress::parse_timeout;
 use crate::reconnect::or_too_old;
 use crate::time::{format_span, now};
 use crate::{Failure, Globals, Outcome, log_stream, project, runs};
@@ -60,13 +61,19 @@ struct Cancel {
     /// a run, as `job ls` shows it
     #[argh(positional, arg_name = "RUN")]
     run: String,
+    /// return once the request is stored, without waiting for the run to end
+    #[argh(switch, short = 'd')]
+    detach: bool,
+    /// time to wait; 0 waits forever (default: 10m)
+    #[argh(option, default = "String::from(\"10m\")")]
+    timeout: String,
 }
 
 pub(crate) fn run(globals: &Globals, client: &Client, verb: Job) -> Outcome {
     let outcome = match verb.verb {
         Verb::Ls(Ls { target }) => list(globals, client, target.as_deref()),
         Verb::Logs(verb) => logs(globals, client, &verb),
-        Verb::Cancel(Cancel { run }) => cancel(globals, client, run),
+        Verb::Cancel(verb) => cancel(globals, client, &verb),
     };
     outcome.map_err(|failure| or_too_old(client, "know runs", failure))
 }
@@ -202,20 +209,30 @@ fn latest(runs: &[RunView]) -> Option<&RunView> {
     started.or_else(|| runs.iter().rfind(|run| run.ended))
 }
 
-fn cancel(globals: &Globals, client: &Client, id: String) -> Outcome {
-    let run = client.call(CancelRun { id })?;
-    show(globals, &run, || {
-        if run.ended && run.code.as_deref() != Some("run_canceled") {
-            format!("{} has ended as {}\n", run.run, run.state)
-        } else {
-            format!("Canceled {}\n", run.run)
-        }
-    });
+fn cancel(globals: &Globals, client: &Client, verb: &Cancel) -> Outcome {
+    let limit = parse_timeout(&verb.timeout)?;
+    let mut run = client.call(CancelRun { id: verb.run.clone() })?;
+    if !verb.detach {
+        runs::await_end(client, &mut run, limit)?;
+    }
+    show(globals, &run, || cancellation(&run));
     if run.state == RunState::Unknown {
         let host = run.host.as_deref().unwrap_or("its node");
         notice(globals, &format!("warning: {} may still run on {host}", run.run));
     }
     Ok(())
+}
+
+/// Returns the result of `job cancel`.
+fn cancellation(run: &RunView) -> String {
+    let id = &run.run;
+    if !run.ended {
+        format!("Canceling {id}\n")
+    } else if run.code.as_deref() == Some(ErrorCode::RunCanceled.as_str()) {
+        format!("Canceled {id}\n")
+    } else {
+        format!("{id} has ended as {}\n", run.state)
+    }
 }
 
 #[cfg(test)]
@@ -261,5 +278,16 @@ shop-db.run3  shop/db       UNKNOWN  1970-01-01T00:00:10Z  -         -     2    
 shop-db.run4  shop/db/tidy  RUNNING  1970-01-01T00:00:10Z  1m30s     -     2         a     -
 "
         );
+    }
+
+    #[test]
+    fn a_run_is_canceled_only_once_it_has_ended() {
+        let code = Some("run_canceled".to_owned());
+        let stopping = RunView { run: "a-b.run7".into(), code, ..RunView::default() };
+        assert_eq!(cancellation(&stopping), "Canceling a-b.run7\n");
+        let stopped = RunView { ended: true, ..stopping };
+        assert_eq!(cancellation(&stopped), "Canceled a-b.run7\n");
+        let finished = RunView { state: "succeeded".into(), code: None, ..stopped };
+        assert_eq!(cancellation(&finished), "a-b.run7 has ended as succeeded\n");
     }
 }

@@ -102,7 +102,8 @@ fn a_run_outlives_its_client_in_no_name(c: &Cluster) -> Result<()> {
 
     let during = addresses()?;
     ensure!(during == before, "the name had {before:?}, and has {during:?} beside a run");
-    c.node(0).ok(&["job", "cancel", run_id(&run)?])?;
+    let canceled = c.node(0).ok(&["job", "cancel", run_id(&run)?])?;
+    ensure!(canceled["ended"] == true, "{canceled:#}");
     is_canceled(c, &run)
 }
 
