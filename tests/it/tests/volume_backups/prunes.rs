@@ -75,7 +75,7 @@ fn kept_volumes_can_be_removed(node: &Node) -> Result<()> {
     node.host().run_docker(&["volume", "rm", "blog_posts"])?;
 
     node.ok(&["--yes", "volume", "rm", "old", "--copy", "0"])?;
-    until("the removal", TIMEOUT, || Ok((!volumes(node)?.contains("old")).then_some(())))?;
+    ensure!(!volumes(node)?.contains("old"), "the command has returned before the removal");
     keeper_has(node, &["books"])?;
     for container in node.engine().containers()? {
         node.engine().remove(container["Id"].as_str().context("no id")?)?;

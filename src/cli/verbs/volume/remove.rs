@@ -1,0 +1,137 @@
+//! `jaco volume rm`: removes a volume or a copy, and waits until its node has deleted it.
+
+use crate::client::Client;
+use crate::output::{notice, show};
+use crate::progress::parse_timeout;
+use crate::prompt::confirm_removal;
+use crate::{Failure, Globals, Outcome};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{NodeState, NodeView, RemovedVolumeView, VolumeView};
+use jaco_endpoints::{ListNodes, ListVolumes, RemoveVolume, VolumeQuery};
+use jaco_kit::Clock;
+use jaco_model::{ErrorCode, Fault, Millis};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// remove a volume and its data, or forget one that is adopted or on a removed node
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "rm")]
+pub(super) struct Rm {
+    /// name, as `volume ls` shows it
+    #[argh(positional, arg_name = "VOLUME")]
+    name: String,
+    /// the node to remove it from, if several nodes have this volume
+    #[argh(option)]
+    node: Option<String>,
+    /// remove only the retired copy with this number, which a restore has replaced
+    #[argh(option, arg_name = "N")]
+    copy: Option<u32>,
+    /// return once the request is stored, without waiting for the node
+    #[argh(switch, short = 'd')]
+    detach: bool,
+    /// time to wait; 0 waits forever (default: 10m)
+    #[argh(option, default = "String::from(\"10m\")")]
+    timeout: String,
+}
+
+/// The progress of a removal.
+#[derive(Debug, PartialEq, Eq)]
+enum Removal {
+    Done,
+    Running,
+    /// The node is down, and deletes the data when it is back.
+    Postponed,
+}
+
+pub(super) fn run(globals: &Globals, client: &Client, verb: &Rm) -> Outcome {
+    let limit = parse_timeout(&verb.timeout)?;
+    let copy = verb.copy.map(|number| format!("copy {number} of ")).unwrap_or_default();
+    confirm_removal(globals, "volume rm", &format!("the data in {copy}{}", verb.name))?;
+    let query = VolumeQuery { node: verb.node.clone(), copy: verb.copy };
+    let removed = client.call(RemoveVolume { name: verb.name.clone(), query })?;
+    let removal =
+        if verb.detach { look(client, &removed)? } else { await_node(client, &removed, limit)? };
+    let RemovedVolumeView { name, host, data_kept, .. } = &removed;
+    let word = if removal == Removal::Done { "Removed" } else { "Removing" };
+    let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
+    show(globals, &removed, || format!("{word} {copy}volume {name} of {host}{note}\n"));
+    if removal == Removal::Postponed {
+        notice(globals, &format!("warning: {host} is down, and has the data until it is back"));
+    }
+    Ok(())
+}
+
+fn await_node(
+    client: &Client,
+    removed: &RemovedVolumeView,
+    limit: Millis,
+) -> Result<Removal, Failure> {
+    let clock = Clock::new();
+    loop {
+        let removal = look(client, removed)?;
+        if removal != Removal::Running {
+            return Ok(removal);
+        }
+        if limit.0 > 0 && clock.mono().0 >= limit.0 {
+            return Err(still_there(removed).into());
+        }
+        client.pause(POLL_INTERVAL);
+    }
+}
+
+fn look(client: &Client, removed: &RemovedVolumeView) -> Result<Removal, Failure> {
+    Ok(progress(removed, &client.call(ListVolumes {})?, &client.call(ListNodes {})?.nodes))
+}
+
+fn progress(removed: &RemovedVolumeView, volumes: &[VolumeView], nodes: &[NodeView]) -> Removal {
+    let is_left = |volume: &VolumeView| {
+        volume.removing
+            && (&volume.name, &volume.host) == (&removed.name, &removed.host)
+            && removed.copy.is_none_or(|number| number == volume.copy)
+    };
+    if removed.data_kept || !volumes.iter().any(is_left) {
+        return Removal::Done;
+    }
+    let is_down = |node: &NodeView| node.hostname == removed.host && node.status == NodeState::Down;
+    if nodes.iter().any(is_down) { Removal::Postponed } else { Removal::Running }
+}
+
+fn still_there(RemovedVolumeView { name, host, .. }: &RemovedVolumeView) -> Fault {
+    let message = format!("{host} has not deleted {name} yet; the removal continues");
+    let hint =
+        format!("`docker ps -a --filter volume={name}` on {host} shows containers that use it");
+    Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", "removal").with("hint", hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_is_removed_only_once_its_node_has_deleted_it() {
+        let removed = RemovedVolumeView {
+            name: "data".into(),
+            host: "a".into(),
+            data_kept: false,
+            copy: None,
+        };
+        let volume = |host: &str, removing| {
+            [VolumeView {
+                name: "data".into(),
+                host: host.into(),
+                removing,
+                ..VolumeView::default()
+            }]
+        };
+        let node = |status| [NodeView { hostname: "a".into(), status, ..NodeView::default() }];
+        let ready = node(NodeState::Ready);
+        assert_eq!(progress(&removed, &volume("a", true), &ready), Removal::Running);
+        assert_eq!(
+            progress(&removed, &volume("a", true), &node(NodeState::Down)),
+            Removal::Postponed
+        );
+        assert_eq!(progress(&removed, &volume("b", true), &ready), Removal::Done);
+        assert_eq!(progress(&removed, &volume("a", false), &ready), Removal::Done, "a new one");
+    }
+}
