@@ -1,7 +1,7 @@
 //! `jaco cron`: lists, runs, pauses and resumes schedules.
 
 use crate::client::Client;
-use crate::output::{Table, Tone, coloured, show, state};
+use crate::output::{Table, Tone, coloured, notice, show, state};
 use crate::progress::parse_timeout;
 use crate::reconnect::or_too_old;
 use crate::{Failure, Format, Globals, Outcome, project, runs};
@@ -122,7 +122,19 @@ fn switch(globals: &Globals, client: &Client, given: Option<&str>, pauses: bool)
         ("Resumed", client.call(ResumeSchedules { name, body })?)
     };
     show(globals, &rows, || rows.iter().map(|row| format!("{done} {}\n", row.schedule)).collect());
+    rows.iter().filter_map(caveat).for_each(|line| notice(globals, &line));
     Ok(())
+}
+
+/// Returns the notice for a paused schedule whose run goes on, or a resumed one that cannot start.
+fn caveat(row: &ScheduleView) -> Option<String> {
+    if row.paused {
+        let id = &row.last.as_ref().filter(|run| !run.ended)?.run;
+        return Some(format!("The run {id} goes on; stop it with: jaco job cancel {id}"));
+    }
+    let service = format!("{}/{}", row.deployment, row.service);
+    let line = format!("{} starts no run before `jaco start {service}`", row.schedule);
+    row.next.is_empty().then_some(line)
 }
 
 /// Returns the deployment and the selection among its schedules.
@@ -192,5 +204,24 @@ shop/backup  0 3 * * *   UTC       PAUSED                MISSED  run_missed: nod
 shop/backup  0 3 * * *   UTC       STOPPED               -       -
 "
         );
+    }
+
+    #[test]
+    fn a_pause_ends_no_run_and_a_resumption_starts_no_stopped_service() {
+        let stopped = ScheduleView {
+            schedule: "shop/web/clean".into(),
+            deployment: "shop".into(),
+            service: "web".into(),
+            ..ScheduleView::default()
+        };
+        let wanted = "shop/web/clean starts no run before `jaco start shop/web`";
+        assert_eq!(caveat(&stopped).as_deref(), Some(wanted));
+        assert_eq!(caveat(&ScheduleView { next: vec!["soon".into()], ..stopped.clone() }), None);
+        let paused = |ended| {
+            let last = Some(RunView { run: "shop-web.run7".into(), ended, ..RunView::default() });
+            caveat(&ScheduleView { paused: true, last, ..stopped.clone() })
+        };
+        assert!(paused(false).unwrap().ends_with("jaco job cancel shop-web.run7"));
+        assert_eq!(paused(true), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::output::show;
-use crate::progress::{parse_timeout, reach, wait_for};
+use crate::progress::{parse_timeout, reach_replicas, wait_for};
 use crate::{Globals, Outcome, project, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ReplicaRow, ReplicaState, RestartRequest, WaitFor};
@@ -40,12 +40,13 @@ fn restart(
     target: String,
     limit: Millis,
 ) -> Outcome {
-    let body = RestartRequest { target, in_place: verb.in_place };
+    let body = RestartRequest { target: target.clone(), in_place: verb.in_place };
     let restarted = client.call(jaco_endpoints::Restart { body })?;
     work::announce(globals, &restarted.work);
     let mut stranded = Vec::new();
     if !verb.detach {
-        reach(globals, client, &wait_for(&restarted.deployment, WaitFor::Active, None, limit))?;
+        let wanted = wait_for(&restarted.deployment, WaitFor::Active, None, limit);
+        reach_replicas(globals, client, &wanted)?;
         let deployment = Some(restarted.deployment.clone());
         let query = ReplicasQuery { deployment, ..ReplicasQuery::default() };
         stranded = stranded_replicas(&client.call(ListReplicas { query })?);
@@ -56,6 +57,9 @@ fn restart(
         None => format!("{done} {name}\n"),
     };
     show(globals, &restarted, || {
+        if restarted.started.is_empty() && restarted.restarted.is_empty() {
+            return format!("No container of {target} was there to restart\n");
+        }
         let started =
             restarted.started.iter().map(|service| format!("{}/{service}", restarted.deployment));
         started.chain(restarted.restarted.iter().cloned()).map(line).collect()

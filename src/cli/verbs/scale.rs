@@ -1,7 +1,7 @@
 //! `jaco scale`: overrides the replica counts from the files.
 
 use crate::client::Client;
-use crate::output::show;
+use crate::output::{notice, show};
 use crate::progress::{parse_timeout, reach_unless_stopped, wait_for};
 use crate::{Failure, Globals, Outcome, project, work};
 use argh::{ArgsInfo, FromArgs};
@@ -50,6 +50,10 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
             reach_unless_stopped(globals, client, &wanted)?;
         }
         show(globals, &scaled, || lines);
+        let query = StatusQuery { target: Some(deployment), ..StatusQuery::default() };
+        // The change is made, even if this fails.
+        let status = client.call_once(GetStatus { query }).unwrap_or_default();
+        caveats(&scaled, &status).iter().for_each(|line| notice(globals, line));
     }
     Ok(())
 }
@@ -81,4 +85,35 @@ fn read(target: &str) -> Result<(Option<&str>, &str, u32), Failure> {
     parts.ok_or_else(|| {
         Failure::usage(format!("{target} is not [<deployment>/]<service>=<replicas>"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_endpoints::view::{DeploymentRow, ReplicaRow, ScaledService};
+
+    #[test]
+    fn a_scaled_service_that_is_stopped_or_lost_is_named() {
+        let service = |name: &str| ScaledService { name: name.to_owned(), from: 1, to: 2 };
+        let services = vec![service("web"), service("db")];
+        let scaled = ScaledView { deployment: "shop".into(), services, ..ScaledView::default() };
+        let stopped = vec!["web".to_owned(), "cache".to_owned()];
+        let lost = ReplicaRow {
+            instance: "shop-db-0.g1".into(),
+            service: "db".into(),
+            state: ReplicaState::Lost,
+            host: "b".into(),
+            ..ReplicaRow::default()
+        };
+        let status = StatusView {
+            deployments: vec![DeploymentRow { name: "shop".into(), stopped, ..Default::default() }],
+            replicas: vec![lost],
+            ..StatusView::default()
+        };
+        let wanted = [
+            "shop/web is stopped; the change applies at `jaco start shop/web`",
+            "warning: shop-db-0.g1 is lost with b",
+        ];
+        assert_eq!(caveats(&scaled, &status), wanted);
+    }
 }

@@ -111,10 +111,20 @@ fn report(
     };
     match (globals.output, error) {
         (Format::Table, Some(error)) => return Err(error.into()),
-        (Format::Table, None) => print(&format!("{target}: {}\n", response.state)),
+        (Format::Table, None) => print(&reached(target, condition, state)),
         (Format::Json | Format::Yaml, _) => show(globals, &response, String::new),
     }
     response.code.map_or(Ok(()), |code| Err(Failure::Silent(code.exit_code())))
+}
+
+/// Returns the line for a reached condition. For a service, `state` is that of its deployment, which
+/// other services may spoil.
+fn reached(target: &str, condition: &str, state: &str) -> String {
+    let is_service = target.contains('/') && run_id(target).is_none();
+    if is_service && DeploymentState::from(state) != DeploymentState::Active {
+        return format!("{target}: {condition}; its deployment is {state}\n");
+    }
+    format!("{target}: {state}\n")
 }
 
 /// Parses `--for`.
@@ -143,5 +153,13 @@ mod tests {
         assert_eq!(run_id("job/shop-web.run7"), Some("shop-web.run7"));
         assert_eq!(run_id("shop-web.run7"), Some("shop-web.run7"));
         assert_eq!((run_id("job/web"), run_id("job")), (None, None));
+    }
+
+    #[test]
+    fn a_service_is_not_given_the_state_of_its_deployment() {
+        let wanted = "shop/web: healthy; its deployment is degraded\n";
+        assert_eq!(reached("shop/web", "healthy", "degraded"), wanted);
+        assert_eq!(reached("shop", "running", "degraded"), "shop: degraded\n");
+        assert_eq!(reached("job/a-b.run7", "completed", "succeeded"), "job/a-b.run7: succeeded\n");
     }
 }

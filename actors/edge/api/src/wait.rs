@@ -335,10 +335,13 @@ impl Watcher {
             self.revision = deployment.revision;
             return None;
         }
-        let message = format!(
-            "revision {} was replaced by revision {} meanwhile",
-            self.revision, deployment.revision
-        );
+        let awaited = self.revision;
+        let current = deployment.revision;
+        let message = if awaited.0 > current.0 {
+            format!("there is no revision {awaited} yet; the current one is {current}")
+        } else {
+            format!("revision {awaited} was replaced by revision {current} meanwhile")
+        };
         Some(Fault::new(ErrorCode::Conflict, message).with("operation", "apply"))
     }
 

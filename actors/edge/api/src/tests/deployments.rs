@@ -174,3 +174,12 @@ async fn only_a_write_needs_a_valid_idempotency_key() {
     let body = ApplyRequest { documents, ..Default::default() };
     assert_eq!(server.refusal(Apply { body }).await, ErrorCode::ValidationFailed);
 }
+
+#[actix_web::test]
+async fn a_future_revision_is_not_called_replaced() {
+    let server = Server::with_shop().await;
+    let query = WaitQuery { revision: Some(9), ..WaitQuery::default() };
+    let first = server.lines(Wait { name: "shop".into(), query }).await.next().await;
+    let Some(Progress::Ended { error, .. }) = first else { panic!("{first:?}") };
+    assert_eq!(error.message, "there is no revision 9 yet; the current one is 1");
+}
