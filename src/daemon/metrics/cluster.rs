@@ -43,6 +43,7 @@ pub(super) fn record(state: &Arc<State>, now: WallMs) {
         }
     }
     record_successes(state);
+    record_schedules(state);
     record_totals(state);
 }
 
@@ -89,6 +90,20 @@ fn record_successes(state: &State) {
     }
     for (service, at) in latest {
         gauge!("jaco_job_success_timestamp_seconds", "service" => service).set(seconds(at));
+    }
+}
+
+/// Records each schedule apart, so that a good entry of `cron` hides no bad one of its service.
+fn record_schedules(state: &State) {
+    for key in state.schedules.keys() {
+        let successes = state.runs_of_schedule(key).filter(|run| run.state == RunState::Succeeded);
+        let latest = successes.filter_map(|run| run.finished_at).max();
+        let labels = [
+            ("service", format!("{}/{}", key.deployment, key.service)),
+            ("schedule", key.to_string()),
+        ];
+        gauge!("jaco_schedule_success_timestamp_seconds", &labels)
+            .set(latest.map_or(0.0, |end| seconds(end.0)));
     }
 }
 

@@ -35,7 +35,9 @@ const PLAUSIBLE: &[&str] = &[
     r#"count(jaco_replica_cpu_seconds_total{service="shop/web"} > 0 < 60) == 2"#,
     r#"jaco_replica_memory_bytes{service="shop/db"} > 1e4 < 64 * 1024^2"#,
     r#"jaco_replica_memory_limit_bytes{service="shop/db"} == 64 * 1024^2"#,
-    r#"sum(jaco_job_runs_total{result="succeeded"}) == 1"#,
+    r#"sum(jaco_job_runs_total{result="succeeded"}) == 2"#,
+    r#"count(jaco_schedule_success_timestamp_seconds{schedule="blog/web/good"} > 0) == 3"#,
+    r#"count(jaco_schedule_success_timestamp_seconds{schedule="blog/web/idle"} == 0) == 3"#,
     r#"count(abs(time() - jaco_job_success_timestamp_seconds{service="blog/setup"}) < 600) == 3"#,
     r#"sum(jaco_audit_events_total{type="apply"}) == 2"#,
     r#"count(jaco_audit_events_total{type="rollback"} == 0) == 3"#,
@@ -107,10 +109,15 @@ fn use_cluster(node: &Node, leader: &str) -> Result<()> {
         "deploy": { "mode": "replicated-job", "update_config": null },
     }));
     let shop = Stack::new("shop", json!({ "services": { "web": web, "db": db } }))?;
-    let blog =
-        Stack::new("blog", json!({ "services": { "web": probe(json!({})), "setup": setup } }))?;
+    let entry = |name: &str| {
+        let command = ["/probe", "job", "1", "0"];
+        json!({ "name": name, "schedule": "0 0 29 2 *", "command": command, "in": "replica", "active_deadline": "1m" })
+    };
+    let front = probe(json!({ "x-jaco": { "cron": [entry("good"), entry("idle")] } }));
+    let blog = Stack::new("blog", json!({ "services": { "web": front, "setup": setup } }))?;
     node.ok(&["apply", &shop.path()])?;
     node.ok(&["apply", &blog.path()])?;
+    node.ok(&["cron", "run", "blog/web/good", "--wait"])?;
     for _ in 0..3 {
         curl(node, &["--retry", "10", "-H", "Host: shop.example.com", "http://127.0.0.1/"])?;
     }
