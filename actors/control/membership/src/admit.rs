@@ -92,7 +92,8 @@ pub async fn readmit(
         return Err(Fault::new(ErrorCode::Internal, "unexpected reply to the rejoin command"));
     };
     let epoch = cluster.view().state.cluster.as_ref().map_or(1, |cluster| cluster.epoch);
-    Ok(RejoinReply { raft_id, epoch, peers: member_list(&cluster, &node).peers })
+    let name = cluster.view().state.nodes.get(&node).map(|member| member.name.to_string());
+    Ok(RejoinReply { raft_id, epoch, name, peers: member_list(&cluster, &node).peers })
 }
 
 /// Returns this node's member list. A leader also records a changed address of the caller.

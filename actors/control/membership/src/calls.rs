@@ -68,6 +68,10 @@ pub struct RejoinReply {
     pub(crate) raft_id: u64,
     pub(crate) epoch: u64,
     pub(crate) peers: Vec<PeerRecord>,
+    /// The caller's name in the cluster, which its hostname may no longer be. Versions up to 0.6
+    /// omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
 }
 
 /// Requests a certificate in PEM with hostnames and addresses.

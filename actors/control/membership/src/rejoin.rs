@@ -68,7 +68,7 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
         }
         request_rejoin(host, peers, known.clone(), request).await
     };
-    let RejoinReply { raft_id, peers, .. } =
+    let RejoinReply { raft_id, peers, name, .. } =
         with_temporary_port(host, (&marker, files), known.clone(), ask).await??;
     let marker = Marker { raft_id, created_at_ms: host.now().0, ..marker };
     node_dir.store_peers(&peers);
@@ -79,7 +79,9 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
     for command in &discarded {
         tracing::warn!(command, "a command of this node's old log was discarded");
     }
-    Ok((storage, JoinView { discarded, ..host.joined(&marker) }))
+    let view = host.joined(&marker);
+    let name = name.unwrap_or_else(|| view.host.clone());
+    Ok((storage, JoinView { host: name.clone(), hostname: name, discarded, ..view }))
 }
 
 /// Returns the other members in the peers file and in the log. Only the log of a version up to 0.5

@@ -1,7 +1,7 @@
 //! `jaco node issue-join-token`, `join` and `rejoin`.
 
-use super::list::members;
 use crate::client::Client;
+use crate::cluster_view::own_node;
 use crate::contexts::io_fault;
 use crate::host::warn_about_firewall;
 use crate::output::{eprint_line, notice, show};
@@ -131,14 +131,14 @@ pub(in crate::verbs) fn finish(
     let clock = Clock::new();
     loop {
         // Until the daemon has restarted, it shows this node in its old cluster.
-        let is_new =
-            |cluster: ClusterView| cluster.epoch == view.restarts_in && cluster.leader.is_some();
-        let is_current =
-            view.restarts_in.is_none() || client.call_once(GetCluster {}).is_ok_and(is_new);
-        let found = if is_current { members(&client).ok() } else { None };
-        let me = found.into_iter().flatten().find(|node| node.hostname == view.hostname);
+        let is_current = |cluster: &ClusterView| {
+            view.restarts_in.is_none()
+                || (cluster.epoch == view.restarts_in && cluster.leader.is_some())
+        };
+        let cluster = client.call_once(GetCluster {}).ok().filter(is_current);
+        let me = cluster.as_ref().and_then(|cluster| joined_node(cluster, &view.hostname));
         if let Some(me) = me.filter(|me| me.status == NodeState::Ready) {
-            show_joined(globals, view, me);
+            show_joined(globals, view.cluster_id, me);
             return Ok(());
         }
         if limit.0 > 0 && clock.mono().0 >= limit.0 {
@@ -148,6 +148,12 @@ pub(in crate::verbs) fn finish(
     }
     let message = "this node joined, but is not ready yet; see `jaco cluster status`";
     Err(Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", "ready").into())
+}
+
+/// Returns the node that has joined. `name` is its hostname if no newer leader has told its name in
+/// the cluster, which stays when the hostname changes.
+fn joined_node<'a>(cluster: &'a ClusterView, name: &str) -> Option<&'a NodeView> {
+    cluster.nodes.iter().find(|node| node.hostname == name).or_else(|| own_node(cluster, name))
 }
 
 /// The shortest and the longest pause between two polls. Most joins take a few round trips.
@@ -166,14 +172,14 @@ pub(in crate::verbs) struct Joined {
     status: NodeState,
 }
 
-fn show_joined(globals: &Globals, view: JoinView, me: NodeView) {
+fn show_joined(globals: &Globals, cluster_id: String, me: &NodeView) {
     let response = Joined {
-        host: view.hostname.clone(),
-        hostname: view.hostname,
-        cluster_id: view.cluster_id,
-        suffrage: me.suffrage,
+        host: me.hostname.clone(),
+        hostname: me.hostname.clone(),
+        cluster_id,
+        suffrage: me.suffrage.clone(),
         state: me.status.clone(),
-        status: me.status,
+        status: me.status.clone(),
     };
     show(globals, &response, || "Joined cluster.\n".to_owned());
 }
@@ -220,5 +226,17 @@ mod tests {
     #[test]
     fn a_wrapped_token_is_read_whole() {
         assert_eq!(read_wrapped(&b"JACO1-AB\n  CD-EF\n\nmore\n"[..]).unwrap(), "JACO1-ABCD-EF");
+    }
+
+    #[test]
+    fn a_node_is_found_after_its_hostname_has_changed() {
+        let node = |name: &str, last_contact_seconds| NodeView {
+            hostname: name.to_owned(),
+            last_contact_seconds,
+            ..NodeView::default()
+        };
+        let nodes = vec![node("other", Some(Default::default())), node("old", None)];
+        let cluster = ClusterView { nodes, ..ClusterView::default() };
+        assert_eq!(joined_node(&cluster, "new"), Some(&cluster.nodes[1]));
     }
 }
