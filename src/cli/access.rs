@@ -129,6 +129,28 @@ impl Access {
         Ok(())
     }
 
+    /// Returns the notice that the command acts on this host, although other commands would go
+    /// elsewhere.
+    pub(crate) fn ignored_selection(
+        &self,
+        load: impl FnOnce() -> Result<Contexts, Fault>,
+    ) -> Option<String> {
+        if !self.command.is_mistakable() {
+            return None;
+        }
+        let chosen = self.chosen();
+        let selection = if chosen.server.is_some() {
+            "the servers in JACO_SERVER".to_owned()
+        } else if chosen.socket.is_some() && chosen.context.is_none() {
+            return None;
+        } else {
+            let all = load().ok()?;
+            let name = chosen.context.as_deref().or(all.current.as_deref())?;
+            format!("the context {}", all.find(name)?.name)
+        };
+        Some(format!("`jaco {}` acts on this machine, not on {selection}.", self.command.0))
+    }
+
     /// Returns the path of this host's socket.
     pub(crate) fn socket(&self) -> PathBuf {
         let given = self.flags.socket.as_deref().or(self.variables.socket.as_deref());

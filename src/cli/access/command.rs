@@ -16,6 +16,10 @@ const ON_THIS_HOST: &[&str] = &[
     "up",
 ];
 
+/// Those of them that a user could take for commands on the selected cluster.
+const MISTAKABLE: &[&str] =
+    &["cluster recover", "node join", "node rejoin", "restore", "self-upgrade", "uninstall", "up"];
+
 /// A command with one of these words changes nothing in the cluster.
 const READING: &[&str] = &[
     "audit",
@@ -51,6 +55,11 @@ pub(crate) struct Command(pub(crate) String);
 impl Command {
     pub(crate) fn is_on_this_host(&self) -> bool {
         ON_THIS_HOST.contains(&self.0.as_str())
+    }
+
+    /// Returns true if the command should say that it ignores the selected cluster.
+    pub(crate) fn is_mistakable(&self) -> bool {
+        MISTAKABLE.contains(&self.0.as_str())
     }
 
     /// Returns true unless the command is listed as reading.

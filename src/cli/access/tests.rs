@@ -135,3 +135,18 @@ fn the_files_of_the_token_and_the_ca_are_the_same_in_each_saved_form() {
         assert_eq!(CaDigest::of_file(path), CaDigest::of_pem(pem, ""), "{form}");
     }
 }
+
+#[test]
+fn a_command_for_this_host_names_the_selection_that_it_ignores() {
+    let ignored = |command: &str, variable: &str, value: &str| {
+        let access = Access::from_variables(|name| (name == variable).then(|| value.to_owned()));
+        Access { command: Command(command.to_owned()), ..access }.ignored_selection(contexts)
+    };
+    let wanted = "`jaco up` acts on this machine, not on the context prod.";
+    assert_eq!(ignored("up", "", "").as_deref(), Some(wanted));
+    assert!(ignored("uninstall", "JACO_CONTEXT", "test").unwrap().ends_with("the context test."));
+    assert!(ignored("up", "JACO_SERVER", "a").unwrap().ends_with("in JACO_SERVER."));
+    assert_eq!(ignored("up", "JACO_CONTEXT", "default"), None);
+    assert_eq!(ignored("up", "JACO_SOCKET", "/run/jaco.sock"), None);
+    assert_eq!(ignored("apply", "", ""), None);
+}

@@ -54,8 +54,10 @@ pub(crate) use backup::file_fault;
 pub(crate) use cluster::Initialized;
 pub(crate) use token::advice_on_tokens;
 
-use super::{Globals, Outcome, host};
+use super::{Format, Globals, Outcome, host};
 use crate::client::Client;
+use crate::contexts::Contexts;
+use crate::output::notice;
 use argh::{ArgsInfo, FromArgs};
 
 /// Just Another Container Orchestrator: compose files on a handful of Docker hosts.
@@ -129,6 +131,11 @@ enum Verb {
 
 /// Dispatches to the selected verb.
 pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
+    if globals.output == Format::Table
+        && let Some(line) = globals.access.ignored_selection(Contexts::load)
+    {
+        notice(globals, &line);
+    }
     let client = || Client::new(globals);
     match jaco.verb {
         Verb::Apply(verb) => apply::run(globals, verb),

@@ -69,15 +69,18 @@ pub(crate) fn remove(
             .push(format!("the package jaco is still installed; remove it with {manager}"));
         return Ok(done);
     }
-    step("Removing the units and the binary");
-    Undo::of(target).discard()?;
     let prefix = target.prefix.display();
     let binaries = ["jacod", "jaco.prev", "jaco"].map(|name| format!("{prefix}/{name}"));
     let is_ours = |link: &&str| {
         fs::read_link(target.at(link)).is_ok_and(|to| to == target.prefix.join("jaco"))
     };
     let link = Some(SUDO_LINK).filter(is_ours);
-    for path in UNITS.into_iter().chain(link).map(str::to_owned).chain(binaries) {
+    let paths = Vec::from_iter(UNITS.into_iter().chain(link).map(str::to_owned).chain(binaries));
+    if paths.iter().any(|path| fs::symlink_metadata(target.at(path)).is_ok()) {
+        step("Removing the units and the binary");
+    }
+    Undo::of(target).discard()?;
+    for path in paths {
         if remove_file(&target.at(&path))? {
             done.removed.push(path);
         }

@@ -143,10 +143,17 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
     for warning in &removed.warnings {
         notice(globals, &format!("warning: {warning}"));
     }
-    show(globals, &removed, || {
-        removed.removed.iter().map(|path| format!("removed {path}\n")).collect()
-    });
+    show(globals, &removed, || removal_text(&removed.removed, &target.at(&target.prefix)));
     Ok(())
+}
+
+/// Lists the removed paths. `prefix` is the directory in which the binary was sought.
+fn removal_text(paths: &[String], prefix: &Path) -> String {
+    if paths.is_empty() {
+        let prefix = prefix.display();
+        return format!("No files were removed: JACO is not installed in {prefix}.\n");
+    }
+    paths.iter().map(|path| format!("removed {path}\n")).collect()
 }
 
 /// Builds the target with absolute paths, which do not depend on the working directory.
@@ -205,4 +212,16 @@ pub(super) fn failure(error: Error) -> Failure {
         Error::File { .. } | Error::Tool { .. } => Fault::new(ErrorCode::Internal, message),
     };
     fault.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_uninstallation_that_finds_nothing_says_so() {
+        let prefix = Path::new("/usr/local/bin");
+        assert!(removal_text(&[], prefix).ends_with("not installed in /usr/local/bin.\n"));
+        assert_eq!(removal_text(&["/etc/jaco".to_owned()], prefix), "removed /etc/jaco\n");
+    }
 }

@@ -171,7 +171,12 @@ impl Session<'_> {
             other => other?,
         }
         addresses::print(globals, client, name);
-        notice(globals, "Following the logs; Ctrl-C stops and removes the containers.");
+        let effect = if self.verb.keep {
+            "leaves the containers running"
+        } else {
+            "stops and removes the containers"
+        };
+        notice(globals, &format!("Following the logs; Ctrl-C {effect}."));
         client.until_interrupted(follow_logs(globals, client, name)).unwrap_or(Ok(()))
     }
 
