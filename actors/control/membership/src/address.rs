@@ -6,7 +6,7 @@
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
 /// Allows for the retransmissions of a lost SYN after 1 s and 3 s.
@@ -56,7 +56,7 @@ impl Addresses {
         port: u16,
     ) -> io::Result<(Vec<SocketAddr>, Vec<Ipv4Addr>)> {
         let advertised_ip = self.public_peer.parse::<SocketAddr>().ok().map(|at| at.ip());
-        let mut others: BTreeSet<_> = external(&interfaces()).map(|(_, ip)| ip).collect();
+        let mut others: BTreeSet<_> = host_ipv4_addresses().collect();
         let mut endpoints = if endpoint.is_empty() { Vec::new() } else { look_up(endpoint)? };
         if advertised_ip.is_none() {
             // Many hosts resolve their own name to loopback, so the listening address comes last.
@@ -118,12 +118,22 @@ pub fn resolve(
     Ok(Addresses { api, peer, public_api: public(api), public_peer: public(peer) })
 }
 
-/// Returns the source address of the route to `peer`. May block on name resolution.
+/// Returns the source address of the route to `peer`, over IPv4 if there is one. May block on name
+/// resolution.
 pub(crate) fn source_ip_for(peer: &str) -> Option<IpAddr> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    // Connecting a UDP socket selects a route without sending a packet.
-    socket.connect(peer).ok()?;
-    Some(socket.local_addr().ok()?.ip())
+    let mut addresses = Vec::from_iter(peer.to_socket_addrs().ok()?);
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.into_iter().find_map(|address| {
+        let any: IpAddr = if address.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        // Connecting a UDP socket selects a route without sending a packet.
+        socket.connect(address).ok()?;
+        Some(socket.local_addr().ok()?.ip())
+    })
 }
 
 /// Checks that `address` accepts a TCP connection, and returns this host's address on it.
@@ -137,8 +147,15 @@ pub async fn connect(address: &str) -> Result<IpAddr, String> {
 }
 
 /// Returns the addresses of this host that other hosts might reach.
-pub fn host_addresses() -> Vec<Ipv4Addr> {
-    external(&interfaces()).map(|(_, ip)| ip).collect()
+pub fn host_addresses() -> Vec<IpAddr> {
+    external(&lasting_interfaces()).map(|(_, ip)| ip).collect()
+}
+
+fn host_ipv4_addresses() -> impl Iterator<Item = Ipv4Addr> {
+    host_addresses().into_iter().filter_map(|ip| match ip {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    })
 }
 
 /// Returns `at`, or for a wildcard the addresses of its family that other hosts might reach.
@@ -146,7 +163,7 @@ pub(crate) fn expand_wildcard(at: SocketAddr) -> Vec<SocketAddr> {
     let is_routable = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if !ip.is_loopback() && !ip.is_unicast_link_local());
     let ips: Vec<IpAddr> = match at.ip() {
         ip if !ip.is_unspecified() => vec![ip],
-        IpAddr::V4(_) => host_addresses().into_iter().map(IpAddr::V4).collect(),
+        IpAddr::V4(_) => host_ipv4_addresses().map(IpAddr::V4).collect(),
         IpAddr::V6(_) => interfaces().into_iter().map(|(_, ip)| ip).filter(is_routable).collect(),
     };
     ips.into_iter().map(|ip| SocketAddr::new(ip, at.port())).collect()
@@ -163,7 +180,7 @@ fn listen_address(
     if !at.ip().is_unspecified() {
         return Ok(at);
     }
-    let ip = choose(&interfaces(), preferred).ok_or(Error::NoPrivate)?;
+    let ip = choose(&lasting_interfaces(), preferred).ok_or(Error::NoPrivate)?;
     Ok(SocketAddr::from((ip, at.port())))
 }
 
@@ -180,30 +197,50 @@ fn interfaces() -> Vec<(String, IpAddr)> {
         .collect()
 }
 
+/// Like [`interfaces`], without the temporary IPv6 addresses of RFC 8981, which expire within days.
+fn lasting_interfaces() -> Vec<(String, IpAddr)> {
+    let table = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    let temporary = Vec::from_iter(table.lines().filter_map(temporary_address));
+    interfaces().into_iter().filter(|(_, ip)| !temporary.contains(ip)).collect()
+}
+
+/// Returns the address in a line of `/proc/net/if_inet6`, if it has the flag `IFA_F_TEMPORARY`.
+fn temporary_address(line: &str) -> Option<IpAddr> {
+    let columns: Vec<&str> = line.split_whitespace().collect();
+    let [address, _, _, _, flags, ..] = columns[..] else { return None };
+    let is_temporary = u32::from_str_radix(flags, 16).ok()? & 1 != 0;
+    let address = Ipv6Addr::from(u128::from_str_radix(address, 16).ok()?);
+    is_temporary.then_some(address.into())
+}
+
 /// Name prefixes of host-internal interfaces, such as those of container engines and JACO.
 const INTERNAL: [&str; 7] = ["lo", "docker", "br-", "veth", "virbr", "jaco", "wg-jaco"];
 
-/// Picks a private address: `preferred`, else RFC 1918 before RFC 6598 before link-local. Ties are
-/// broken by interface name.
-fn choose(interfaces: &[(String, IpAddr)], preferred: Option<IpAddr>) -> Option<Ipv4Addr> {
+/// Picks a private address: `preferred`, else RFC 1918 before RFC 6598 before link-local before a
+/// unique local IPv6 address. Ties are broken by interface name.
+fn choose(interfaces: &[(String, IpAddr)], preferred: Option<IpAddr>) -> Option<IpAddr> {
     let ranked = external(interfaces)
-        .filter_map(|(name, ip)| Some((preferred != Some(ip.into()), rank(ip)?, name, ip)));
+        .filter_map(|(name, ip)| Some((preferred != Some(ip), rank(ip)?, name, ip)));
     ranked.min().map(|(.., ip)| ip)
 }
 
-/// Returns the IPv4 addresses of all interfaces that are not host-internal.
-fn external(interfaces: &[(String, IpAddr)]) -> impl Iterator<Item = (&String, Ipv4Addr)> {
+/// Returns the addresses of all interfaces that are not host-internal. Link-local IPv6 addresses are
+/// left out, because they need a scope.
+fn external(interfaces: &[(String, IpAddr)]) -> impl Iterator<Item = (&String, IpAddr)> {
     interfaces.iter().filter_map(|(name, ip)| match ip {
-        IpAddr::V4(ip) if !INTERNAL.iter().any(|prefix| name.starts_with(prefix)) => {
-            Some((name, *ip))
-        }
-        _ => None,
+        _ if INTERNAL.iter().any(|prefix| name.starts_with(prefix)) => None,
+        IpAddr::V6(ip) if ip.is_unicast_link_local() => None,
+        _ => Some((name, *ip)),
     })
 }
 
 /// Ranks an address, lowest first, or returns `None` if it is public. 100.64.0.0/10 is the shared
 /// address space of RFC 6598, which VPNs such as Tailscale use.
-fn rank(ip: Ipv4Addr) -> Option<u8> {
+fn rank(ip: IpAddr) -> Option<u8> {
+    let ip = match ip {
+        IpAddr::V4(ip) => ip,
+        IpAddr::V6(ip) => return ip.is_unique_local().then_some(3),
+    };
     let [a, b, ..] = ip.octets();
     if ip.is_private() {
         Some(0)
@@ -223,7 +260,8 @@ mod tests {
     fn chosen(interfaces: &[(&str, [u8; 4])]) -> Option<[u8; 4]> {
         let all: Vec<_> =
             interfaces.iter().map(|(name, ip)| ((*name).to_owned(), IpAddr::from(*ip))).collect();
-        choose(&all, None).map(|ip| ip.octets())
+        let IpAddr::V4(ip) = choose(&all, None)? else { panic!("no interface has IPv6") };
+        Some(ip.octets())
     }
 
     #[test]
@@ -253,7 +291,7 @@ mod tests {
             [[10, 0, 2, 15], [192, 168, 56, 2], [203, 0, 113, 5], [10, 9, 9, 9]].map(IpAddr::from);
         let all = [first, second, public].map(|ip| ("eth0".to_owned(), ip));
         for (preferred, chosen) in [(second, second), (public, first), (gone, first)] {
-            assert_eq!(choose(&all, Some(preferred)).map(IpAddr::V4), Some(chosen));
+            assert_eq!(choose(&all, Some(preferred)), Some(chosen));
         }
         assert_eq!(source_ip_for("127.0.0.1:7000"), Some(Ipv4Addr::LOCALHOST.into()));
     }
@@ -267,5 +305,24 @@ mod tests {
         assert_eq!(endpoints("", ""), "[]");
         assert_eq!(endpoints("localhost", ""), "[192.0.2.1:51820]");
         assert_eq!(endpoints("", "203.0.113.1:4000"), "[203.0.113.1:4000]");
+    }
+
+    #[test]
+    fn a_unique_local_address_is_chosen_last() {
+        let chosen = |addresses: &[&str]| {
+            let all = addresses.iter().map(|text| ("eth0".to_owned(), text.parse().unwrap()));
+            choose(&Vec::from_iter(all), None).map(|ip| ip.to_string())
+        };
+        assert_eq!(chosen(&["fe80::1", "2001:db8::1", "fd00::7"]).as_deref(), Some("fd00::7"));
+        assert_eq!(chosen(&["fd00::7", "100.64.0.7"]).as_deref(), Some("100.64.0.7"));
+        assert_eq!(chosen(&["fe80::1", "2001:db8::1"]), None);
+        assert_eq!(source_ip_for("[::1]:7000"), Some(Ipv6Addr::LOCALHOST.into()));
+    }
+
+    #[test]
+    fn a_temporary_address_is_known_by_its_flag() {
+        let line = |flags| format!("fd000000000000000000000000000007 02 40 00 {flags}     eth0");
+        assert_eq!(temporary_address(&line("01")), "fd00::7".parse().ok());
+        assert_eq!(temporary_address(&line("80")), None);
     }
 }

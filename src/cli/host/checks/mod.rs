@@ -27,6 +27,7 @@ pub(super) fn checks_with(loaded: Result<&Loaded, &[String]>) -> Vec<Check> {
     };
     checks.extend([clock(time::now()), kernel(), nftables(), mesh()]);
     checks.extend(conntrack(Path::new("/proc/sys/net/netfilter")));
+    checks.extend(ipv4_route(Path::new("/proc/net")));
     checks.into_iter().map(on_this_host).collect()
 }
 
@@ -168,6 +169,25 @@ fn conntrack(settings: &Path) -> Option<Check> {
     (max > 0 && count * 5 >= max * 4).then(|| Check::warn("conntrack", message, &hint))
 }
 
+/// Warns if the host has IPv6 and no IPv4 default route, because containers have only IPv4.
+fn ipv4_route(tables: &Path) -> Option<Check> {
+    let has_default = |table: &str, is_default: fn(&[&str]) -> bool| {
+        let routes = std::fs::read_to_string(tables.join(table)).unwrap_or_default();
+        routes.lines().any(|line| is_default(&Vec::from_iter(line.split_whitespace())))
+    };
+    let has_ipv4 = has_default("route", |columns| {
+        matches!(columns, [_, "00000000", _, _, _, _, _, "00000000", ..])
+    });
+    // The kernel lists an unreachable default route on loopback.
+    let has_ipv6 = has_default(
+        "ipv6_route",
+        |columns| matches!(columns, [_, "00", .., interface] if *interface != "lo"),
+    );
+    let message = "this host has no IPv4 default route, so containers cannot reach the internet";
+    let hint = "containers have no IPv6; a service with `network_mode: host` uses that of the host";
+    (has_ipv6 && !has_ipv4).then(|| Check::warn("ipv4", message, hint))
+}
+
 fn exists(path: &str) -> bool {
     Path::new(path).try_exists().unwrap_or(false)
 }
@@ -270,5 +290,19 @@ mod tests {
             let check = running_engine(String::new(), is_off);
             assert_eq!((check.result, check.hint.is_some()), (Grade::Ok, is_off));
         }
+    }
+
+    #[test]
+    fn a_default_route_for_ipv6_alone_is_reported() {
+        let tables = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| std::fs::write(tables.path().join(name), text).unwrap();
+        let zero = "0".repeat(32);
+        let default = |interface| format!("{zero} 00 {zero} 00 {zero} 400 1 0 3 {interface}\n");
+        write("ipv6_route", &default("lo"));
+        assert!(ipv4_route(tables.path()).is_none());
+        write("ipv6_route", &default("eth0"));
+        assert!(ipv4_route(tables.path()).unwrap().hint.unwrap().contains("network_mode: host"));
+        write("route", "eth0 00000000 0A02020A 0003 0 0 100 00000000 0 0 0\n");
+        assert!(ipv4_route(tables.path()).is_none());
     }
 }

@@ -133,21 +133,28 @@ fn reached(peers: &[String], results: &[Result<IpAddr, String>]) -> Vec<Check> {
 }
 
 /// Checks an address that the daemon would select. `source` is the one that routes to the cluster.
-fn automatic_address(chosen: IpAddr, source: Option<IpAddr>, own: &[Ipv4Addr]) -> Check {
+fn automatic_address(chosen: IpAddr, source: Option<IpAddr>, own: &[IpAddr]) -> Check {
+    let is_private_ipv4 = |ip: &&IpAddr| matches!(ip, IpAddr::V4(ip) if ip.is_private());
+    // A host connects from a temporary IPv6 address, and listens on the lasting one beside it.
+    let is_temporary = |ip: IpAddr| ip.is_ipv6() && chosen.is_ipv6() && !own.contains(&ip);
     match source {
-        Some(source) if source != chosen => {
+        Some(source) if source != chosen && !is_temporary(source) => {
             let message =
                 format!("would listen on {chosen}, but reaches the cluster from {source}");
             Check::fail("address", message, &choose(own))
         }
-        None if own.iter().filter(|ip| ip.is_private()).count() > 1 => {
+        None if own.iter().filter(is_private_ipv4).count() > 1 => {
             Check::warn("address", format!("{chosen}, one of several"), &choose(own))
         }
         _ => Check::ok("address", chosen.to_string()),
     }
 }
 
-fn choose(own: &[Ipv4Addr]) -> String {
+fn choose(own: &[IpAddr]) -> String {
+    if own.is_empty() {
+        return "no interface has an address that other hosts could reach; configure the network"
+            .to_owned();
+    }
     let own: Vec<String> = own.iter().map(ToString::to_string).collect();
     format!("--address IP, or listen_addr and cluster_addr, selects one of: {}", own.join(", "))
 }
@@ -206,7 +213,8 @@ mod tests {
     fn an_automatic_address_must_route_to_the_cluster() {
         let (private, public) = (Ipv4Addr::new(10, 0, 0, 2), Ipv4Addr::new(203, 0, 113, 2));
         let grade = |source: Option<Ipv4Addr>, own: &[Ipv4Addr]| {
-            automatic_address(private.into(), source.map(IpAddr::from), own).result
+            let own = Vec::from_iter(own.iter().copied().map(IpAddr::from));
+            automatic_address(private.into(), source.map(IpAddr::from), &own).result
         };
         assert_eq!(grade(None, &[private, public]), Grade::Ok);
         assert_eq!(grade(None, &[private, Ipv4Addr::new(192, 168, 0, 2)]), Grade::Warn);
@@ -225,5 +233,11 @@ mod tests {
         assert!(changed_keys(&load("wg_port: 7"), &load("wg_port: '7'")).is_none());
         let changed = changed_keys(&load("wg_port: 7"), &load("wg_port: 8")).unwrap();
         assert!(changed.message.ends_with("another wg_port"), "{changed:?}");
+    }
+
+    #[test]
+    fn the_hint_lists_addresses_of_both_families_or_says_that_there_are_none() {
+        assert!(choose(&["2001:db8::7".parse().unwrap()]).ends_with("one of: 2001:db8::7"));
+        assert!(choose(&[]).starts_with("no interface has an address"));
     }
 }
