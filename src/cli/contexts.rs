@@ -1,6 +1,9 @@
 //! `contexts.yaml`: the user's named clusters, with their servers and credentials.
 
+mod removed_node;
 mod syntax;
+
+pub(crate) use removed_node::forget_node;
 
 use crate::server::is_name;
 use crate::{Failure, output};
@@ -8,6 +11,7 @@ use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
 use jaco_text::Form;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -32,6 +36,9 @@ pub(crate) struct Context {
     pub(crate) name: String,
     /// Tried in this order.
     pub(crate) servers: Vec<String>,
+    /// The server of each node that was set up over SSH, by the name of the node.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) nodes: BTreeMap<String, String>,
     /// A server that belongs to another cluster is not used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_id: Option<String>,

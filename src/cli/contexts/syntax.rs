@@ -26,8 +26,11 @@ fn context(node: &Node) -> Result<Context, String> {
     let lacks = |key: &str| fault(node, &format!("the context lacks the key {key}"));
     let name = optional_text(node, "name")?.ok_or_else(|| lacks("name"))?;
     let servers = list(node, "servers")?.ok_or_else(|| lacks("servers"))?;
+    let nodes = value_of(node, "nodes").map_or(&[][..], Node::entries);
+    let server_of = |entry: &Entry| Ok((entry.key.clone(), text(&entry.value, "nodes")?));
     Ok(Context {
         name,
+        nodes: nodes.iter().map(server_of).collect::<Result<_, String>>()?,
         servers: servers.iter().map(|server| text(server, "servers")).collect::<Result<_, _>>()?,
         cluster_id: optional_text(node, "cluster_id")?,
         ca_pem: optional_text(node, "ca_pem")?,

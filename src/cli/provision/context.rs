@@ -31,7 +31,8 @@ pub(super) fn extend(
     Contexts::update(|all| Ok(add(all, client.context(), summary, &servers)))
 }
 
-/// Adds the missing `servers` to a context, which is created if necessary. Returns its name.
+/// Adds the missing `servers` to a context, which is created if necessary. The last one is the
+/// new node's. Returns the name of the context.
 fn add(all: &mut Contexts, used: Option<&str>, summary: &Summary, servers: &[String]) -> String {
     let cluster_id = Some(summary.cluster_id.clone());
     // A context with a token may be limited on purpose, and SSH has all rights.
@@ -50,6 +51,9 @@ fn add(all: &mut Contexts, used: Option<&str>, summary: &Summary, servers: &[Str
         if !context.servers.contains(server) {
             context.servers.push(server.clone());
         }
+    }
+    if let Some(own) = servers.last() {
+        context.nodes.insert(summary.node.clone(), own.clone());
     }
     context.name.clone()
 }

@@ -2,6 +2,7 @@
 
 use super::list::members;
 use crate::client::Client;
+use crate::contexts::forget_node;
 use crate::output::{list, notice, show};
 use crate::prompt::ask_to_remove;
 use crate::time::parse_duration_flag;
@@ -46,6 +47,8 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
         work::warn_before_question(&plan.unwrap_or_default().work);
         ask_to_remove(&format!("Remove {host} without moving its replicas first?"))?;
     }
+    // The removal reports what is wrong with the daemon.
+    let cluster = client.recent_cluster().unwrap_or_default();
     let mut response = client.call(RemoveNode { name: host.clone(), body })?;
     work::announce(globals, &response.work);
     if !verb.detach {
@@ -56,6 +59,7 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
     let title = "Its volumes stay on it (see `jaco volume ls`), and so do these retired copies";
     let copies = list(title, &response.abandoned_copies);
     show(globals, &response, || format!("{done} node {host}\n{copies}"));
+    forget_node(globals, client.context(), &cluster, host);
     notice(globals, &advice_on_tokens(&format!("A copy of the data of {host}")));
     Ok(())
 }
