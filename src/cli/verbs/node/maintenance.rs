@@ -8,7 +8,7 @@ use crate::work::{self, Remaining};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    DrainNodeRequest, LabelNodeRequest, NodeCondition, NodeView, RestartRequest,
+    DrainNodeRequest, LabelNodeRequest, NodeCondition, NodeState, NodeView, RestartRequest,
 };
 use jaco_endpoints::{
     CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,
@@ -79,6 +79,12 @@ pub(super) fn cordon(globals: &Globals, client: &Client, verb: &Cordon) -> Outco
 pub(super) fn uncordon(globals: &Globals, client: &Client, verb: &Uncordon) -> Outcome {
     let node = client.call(UncordonNode { name: verb.host.clone() })?;
     show(globals, &node, || format!("Uncordoned node {}\n", verb.host));
+    if node.status != NodeState::Ready {
+        notice(
+            globals,
+            &format!("{} is {}, and takes work once it is ready", verb.host, node.status),
+        );
+    }
     Ok(())
 }
 
@@ -158,7 +164,8 @@ pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome
         return Err(Failure::usage("label needs at least one KEY=VALUE or KEY-"));
     }
     let node = client.call(LabelNode { name: verb.host.clone(), body: request })?;
-    show(globals, &node, || format!("Labels of {}: {}\n", verb.host, pairs(&node.labels, ", ")));
+    let labels = if node.labels.is_empty() { "none".to_owned() } else { pairs(&node.labels, ", ") };
+    show(globals, &node, || format!("Labels of {}: {labels}\n", verb.host));
     for replica in &node.constraint_violated {
         if verb.apply_now {
             let body = RestartRequest { target: replica.clone(), in_place: false };

@@ -32,10 +32,10 @@ fn dns(cx: Context<'_>, host: &str, resolved: &Resolved) -> Link {
             let nodes: BTreeSet<IpAddr> =
                 cx.state.nodes.values().filter_map(|n| advertised_address(n)).collect();
             let detail = format!("{host} does not resolve{why}");
-            let fix = format!(
-                "give {host} an A record that points to the nodes; they advertise {}",
-                list(nodes)
-            );
+            let mut fix = format!("give {host} an A record that points to the nodes");
+            if !nodes.is_empty() {
+                fix += &format!("; they advertise {}", list(nodes));
+            }
             return broken("dns", detail, fix);
         }
     };
