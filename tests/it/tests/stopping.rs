@@ -1,5 +1,5 @@
 //! A project stops and starts in order with its data, and a followed stream of events tells of it
-//! through the loss of its daemon.
+//! through the loss of its daemon. A drain and a deletion return only when they are complete.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -61,8 +61,51 @@ fn a_project_stops_and_starts_while_its_events_are_followed() -> Result<()> {
         let held = c.node(0).fails(1, &["restart", "shop/migrate", "--timeout", "30s"])?;
         let has_hint = held.to_string().contains("jaco start shop/db");
         ensure!(held["code"] == "stopped" && has_hint, "{held}");
-        Ok(())
+
+        c.node(0).ok(&["start", "shop"])?;
+        drain_with_a_run(c).context("drain with a run")?;
+        delete_with_the_volume(c, &stack).context("delete with the volume")
     })
+}
+
+/// A drain waits for a run until it is forced, and names the run both times.
+fn drain_with_a_run(c: &Cluster) -> Result<()> {
+    let home = *c.nodes_running("shop", "db")?.first().context("db does not run")?;
+    let node = c.node(0);
+    let other = c.node(1 - home).name();
+    let started = node.ok(&["run", "-d", "--node", other, "shop/web"])?;
+    let run = started["run"].as_str().context("the run has no id")?;
+    until("the run to start", TIMEOUT, || {
+        let runs = node.ok(&["get", "jobs", "shop"])?;
+        Ok(list(&runs)?
+            .iter()
+            .any(|row| row["run"] == run && row["state"] == "running")
+            .then_some(()))
+    })?;
+
+    let late = node.jaco(&["node", "drain", other, "--deadline", "3s"])?.exits(3)?;
+    let waits = format!("Waits for: one-off run {run} on {other}");
+    let cancel = format!("cancel: jaco job cancel {run}");
+    ensure!(late.stderr.contains(&waits) && late.stderr.contains(&cancel), "{late:?}");
+    let drained = node.ok(&["node", "drain", other, "--force"])?;
+    let ended = only(&drained["work"])?;
+    ensure!(ended["name"] == run && ended["outcome"] == "ended", "{drained:#}");
+    ensure!(drained["conditions"] == json!(["drained"]), "{drained:#}");
+    node.ok(&["node", "uncordon", other]).map(drop)
+}
+
+/// An apply waits for a deletion, and a deletion for its volume.
+fn delete_with_the_volume(c: &Cluster, stack: &Stack) -> Result<()> {
+    let node = c.node(0);
+    node.ok(&["delete", "shop", "--volumes", "--yes", "-d"])?;
+    node.ok(&["apply", &stack.path()])?;
+    let deleted = node.ok(&["delete", "shop", "--volumes", "--yes"])?;
+    ensure!(deleted["deleted"] == true && deleted.get("pending_hosts").is_none(), "{deleted:#}");
+    for index in 0..2 {
+        let volume = c.node(index).host().run_docker(&["volume", "inspect", "jaco_shop_data"]);
+        ensure!(volume.is_err(), "the volume outlasts the deletion");
+    }
+    Ok(())
 }
 
 /// `web` waits for a migration, which waits for `db`.
