@@ -6,7 +6,7 @@ use jaco_inspect::{
     CheckListeners, CollectFacts, MeasureUsage, ReadLogs, TakeInventory, VolumeNames,
 };
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
-use jaco_model::{Fault, NodeId};
+use jaco_model::{Fault, InstanceId, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
 use std::sync::Arc;
@@ -57,7 +57,10 @@ pub(crate) fn table(
     });
     let states = channels.state.subscribe();
     let progress = Arc::new(move |instance| jaco_inspect::await_start(states.clone(), instance));
-    channels.sessions.register(&mut handlers, engine, &content.images, progress);
+    let states = channels.state.subscribe();
+    let explain_stop =
+        Arc::new(move |instance: &InstanceId| states.borrow().explain_stop(instance));
+    channels.sessions.register(&mut handlers, engine, &content.images, progress, explain_stop);
     content.store.register(&mut handlers);
     content.images.register(&mut handlers);
     content.volumes.register(&mut handlers);

@@ -77,7 +77,7 @@ async fn forward(
     let mut sessions = FuturesUnordered::new();
     loop {
         let (retire, retired) = oneshot::channel();
-        sessions.push(serve(session, &listeners, retire));
+        sessions.push(serve(globals, session, &listeners, retire));
         let next = async {
             // A session that ends early drops the sender.
             let _ = retired.await;
@@ -137,13 +137,19 @@ fn passing_cause(failure: &Failure) -> Option<String> {
 }
 
 /// Accepts connections until the instance leaves, then drops `retire` and lets them end.
-async fn serve(session: Duplex<'_>, listeners: &Listeners, retire: oneshot::Sender<()>) -> Outcome {
+async fn serve(
+    globals: &Globals,
+    session: Duplex<'_>,
+    listeners: &Listeners,
+    retire: oneshot::Sender<()>,
+) -> Outcome {
     let (input, frames) = mpsc::channel(QUEUED);
     let leaving = Notify::new();
     let channels = RefCell::new(Multiplexer::new(input.clone()));
     let receive = async |frame| {
         match &frame {
             Frame::Control(Control::Leaving) => leaving.notify_one(),
+            Frame::Control(Control::Notice { message }) => notice(globals, &printable(message)),
             Frame::Control(Control::Reset { reason: Some(reason), .. }) => {
                 eprint_line(&format!("warning: {}", printable(reason)));
             }

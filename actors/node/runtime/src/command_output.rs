@@ -63,6 +63,7 @@ impl DriverHandle {
             user: user.map(str::to_owned),
             ..ProcessSpec::default()
         };
+        let guard = self.guard_command(&container);
         let process =
             engine.start_process(&container, spec).await.map_err(|error| match error {
                 NotStarted::Missing => not_started("the program does not exist in its image"),
@@ -72,7 +73,10 @@ impl DriverHandle {
         let (sender, items) = mpsc::channel(QUEUED_MAX);
         // A task of its own, because the engine drops the last output unless it is taken in time.
         let pump = tokio::spawn(task::isolated("command-output", async move {
-            let end = pass_output(&process, &sender).await;
+            let stopped = || failed("got SIGTERM, because its replica is stopping".to_owned());
+            let (end, stop) = process.guarded(guard, pass_output(&process, &sender), stopped).await;
+            // A program may answer SIGTERM with exit code 0.
+            let end = stop.map_or(end, Err);
             let end = end.map_err(|fault| Fault {
                 message: format!("{subject} {}", fault.message),
                 ..fault

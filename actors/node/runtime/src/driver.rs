@@ -1,6 +1,7 @@
 //! Executes the core's effects against the engine and delivers their results as inputs.
 
 use crate::attached_run::Clients;
+use crate::commands::{CommandGuard, Commands};
 use crate::engine::Engine;
 use crate::error::last_512;
 use crate::files::{Content, Files};
@@ -89,6 +90,7 @@ impl DriverHandle {
             cut_inputs: files.noted_inputs(),
             files,
             clients: Clients::default(),
+            commands: Commands::default(),
             holds,
             deliver,
         };
@@ -159,6 +161,11 @@ impl DriverHandle {
         self.inner.clients.wait(instance, &self.inner.deliver).await
     }
 
+    /// Announces a command in the container with this id, which its owner ends before a stop.
+    pub fn guard_command(&self, container: &str) -> CommandGuard {
+        self.inner.commands.guard(container)
+    }
+
     /// Narrows `query` to the last run of a container that has ended.
     pub async fn ended_run(&self, engine: &Engine, container: &str, query: LogQuery) -> LogQuery {
         engine.ended_run(container, &self.inner.files, query).await
@@ -185,6 +192,7 @@ struct Inner {
     cut_inputs: Vec<InstanceId>,
     files: Files,
     clients: Clients,
+    commands: Commands,
     holds: Arc<Holds>,
     deliver: Deliver,
 }
@@ -236,6 +244,10 @@ impl Inner {
             }
             Effect::Start { op, container, files, directories } => {
                 Input::Finished { op, result: self.start(&container, &files, &directories).await }
+            }
+            Effect::EndCommands { op, container, grace } => {
+                self.commands.end(&container, grace.std()).await;
+                Input::Finished { op, result: Ok(()) }
             }
             Effect::Stop { op, container, grace } => {
                 let request =

@@ -11,6 +11,7 @@ mod attach;
 mod attached_run;
 mod background_exec;
 mod command_output;
+mod commands;
 mod confinement;
 mod connections;
 mod container;
@@ -53,6 +54,7 @@ mod writers;
 
 pub use archives::{PathEntry, Storage};
 pub use command_output::CommandOutput;
+pub use commands::CommandGuard;
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};
 pub use debug_container::DebugContainer;
 pub use driver::{DriverHandle, EngineConfig, Observer, engine_unavailable};

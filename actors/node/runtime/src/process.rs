@@ -1,6 +1,7 @@
 //! A user's command in a container, or the first process of an attached run, with its standard streams.
 
 use crate::attach::{DETACH_KEYS, Output};
+use crate::commands::CommandGuard;
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use crate::open_input::OpenInput;
@@ -270,6 +271,39 @@ impl Process {
     /// Signals the command's process group, as a terminal would.
     pub fn signal(&self, signal: Signal) {
         self.pid.into_iter().for_each(|pid| processes::signal_group(&self.container, pid, signal));
+    }
+
+    /// Sends SIGTERM to the command and all that it has started, and waits for their end. Returns
+    /// false if the command had already ended.
+    async fn terminate(&self) -> bool {
+        let Some(pid) = self.pid.filter(|pid| processes::runs_in(&self.container, *pid)) else {
+            return false;
+        };
+        processes::terminate_command(&self.container, pid).await;
+        true
+    }
+
+    /// Completes `work`, which must last until the command has ended. If the container is to stop
+    /// meanwhile, the command is terminated, and `on_stop` gives the second part of the result.
+    pub async fn guarded<T, C>(
+        &self,
+        mut guard: CommandGuard,
+        work: impl Future<Output = T>,
+        on_stop: impl FnOnce() -> C,
+    ) -> (T, Option<C>) {
+        let mut work = Box::pin(work);
+        tokio::select! {
+            done = &mut work => return (done, None),
+            () = guard.until_stop() => {}
+        }
+        let cause = on_stop();
+        let terminate = async {
+            let was_running = self.terminate().await;
+            // A slow reader of the output must not delay the stop.
+            drop(guard);
+            was_running.then_some(cause)
+        };
+        tokio::join!(work, terminate)
     }
 
     /// Returns the exit code after the end of the output. Fails if that end was the engine's.

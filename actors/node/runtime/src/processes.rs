@@ -7,6 +7,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::Duration;
+use tokio::time::sleep;
+
+pub(crate) const POLL_EVERY: Duration = Duration::from_millis(50);
+const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
 
 /// Returns the containers that have a process, or `None` if `/proc` hides other users' processes.
 pub(crate) async fn find(containers: BTreeSet<String>, socket: &Path) -> Option<Processes> {
@@ -49,27 +54,85 @@ pub(crate) fn signal_group(container: &str, leader: Pid, signal: Signal) {
 
 /// Kills a command in a container, with all that it has started. The engine has no call for that.
 pub(crate) fn kill_command(container: &str, leader: Pid) {
-    let mut stopped = Vec::new();
-    // All stop first, or the reader of a pipe would take the death of its writer for the end of input.
-    loop {
-        let is_related = |pid: &Pid| {
-            let Some((parent, session)) = parent_and_session(*pid) else { return false };
-            *pid == leader || session == leader || stopped.contains(&parent)
-        };
-        let found = pids().filter(|pid| !stopped.contains(pid)).filter(is_related);
-        let found: Vec<Pid> = found.filter(|pid| belongs_to(container, *pid)).collect();
-        if found.is_empty() {
-            break;
-        }
-        found.iter().for_each(|pid| _ = kill_process(*pid, Signal::STOP));
-        stopped.extend(found);
-    }
-    for pid in stopped {
+    for pid in suspend_command(container, leader) {
         match kill_process(pid, Signal::KILL) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => tracing::warn!(container, %error, "cannot kill a command"),
         }
     }
+}
+
+/// Sends SIGTERM to a command in a container and to all that it has started, and completes when they
+/// have ended.
+pub(crate) async fn terminate_command(container: &str, leader: Pid) {
+    let mut members = suspend_command(container, leader);
+    signal_each(container, &members, Signal::TERM);
+    signal_each(container, &members, Signal::CONT);
+    // An interactive shell ignores SIGTERM.
+    if shell_arguments(leader).is_some_and(|words| words.iter().all(|word| word.starts_with('-'))) {
+        members.retain(|pid| *pid != leader);
+        until_gone(container, &members).await;
+        sleep(POLL_EVERY).await;
+        signal_each(container, &[leader], Signal::HUP);
+    }
+    members.push(leader);
+    until_gone(container, &members).await;
+}
+
+/// Suspends a command with all that it has started, and returns those processes. If they ended one
+/// by one, the reader of a pipe would take the death of its writer for the end of input.
+fn suspend_command(container: &str, leader: Pid) -> Vec<Pid> {
+    let mut suspended = Vec::new();
+    loop {
+        let is_related = |pid: &Pid| {
+            let Some((parent, session)) = parent_and_session(*pid) else { return false };
+            *pid == leader || session == leader || suspended.contains(&parent)
+        };
+        let found = pids().filter(|pid| !suspended.contains(pid)).filter(is_related);
+        let found: Vec<Pid> = found.filter(|pid| belongs_to(container, *pid)).collect();
+        if found.is_empty() {
+            return suspended;
+        }
+        signal_each(container, &found, Signal::STOP);
+        suspended.extend(found);
+    }
+}
+
+/// Signals those of the processes that are still in the container.
+pub(crate) fn signal_each(container: &str, pids: &[Pid], signal: Signal) {
+    for pid in pids.iter().filter(|pid| belongs_to(container, **pid)) {
+        // The process may just have ended.
+        let _ = kill_process(*pid, signal);
+    }
+}
+
+/// Completes when none of the processes runs in the container.
+pub(crate) async fn until_gone(container: &str, pids: &[Pid]) {
+    while pids.iter().any(|pid| runs_in(container, *pid)) {
+        sleep(POLL_EVERY).await;
+    }
+}
+
+/// Returns true for a process of the container that is no zombie.
+pub(crate) fn runs_in(container: &str, pid: Pid) -> bool {
+    let is_alive = stat_fields(pid).is_some_and(|fields| !fields.trim_start().starts_with('Z'));
+    is_alive && belongs_to(container, pid)
+}
+
+/// Returns the name of a process's program, without its directory, and its arguments.
+pub(crate) fn command_line(pid: Pid) -> Option<(String, Vec<String>)> {
+    let bytes = fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).ok()?;
+    let text = String::from_utf8_lossy(&bytes);
+    let mut words = text.split_terminator('\0');
+    // The name of a login shell starts with a dash.
+    let program = words.next()?.rsplit('/').next()?.trim_start_matches('-');
+    Some((program.to_owned(), words.map(str::to_owned).collect()))
+}
+
+/// Returns the arguments of a process if it is a shell, also as the interpreter of a script.
+pub(crate) fn shell_arguments(pid: Pid) -> Option<Vec<String>> {
+    let (program, arguments) = command_line(pid)?;
+    SHELLS.contains(&program.as_str()).then_some(arguments)
 }
 
 /// If the engine runs in another PID namespace, its pids name other processes here.
@@ -96,12 +159,16 @@ fn cgroups_of(pid: Pid) -> Option<String> {
     fs::read_to_string(format!("/proc/{}/cgroup", pid.as_raw_nonzero())).ok()
 }
 
-/// Reads proc_pid_stat(5), whose second field is a name of any bytes.
-fn parent_and_session(pid: Pid) -> Option<(Pid, Pid)> {
-    let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    let fields = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
+pub(crate) fn parent_and_session(pid: Pid) -> Option<(Pid, Pid)> {
+    let fields = stat_fields(pid)?;
     let field = |at| Pid::from_raw(fields.split_ascii_whitespace().nth(at)?.parse().ok()?);
     Some((field(1)?, field(3)?))
+}
+
+/// Reads proc_pid_stat(5) after its second field, which is a name of any bytes.
+fn stat_fields(pid: Pid) -> Option<String> {
+    let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+    Some(str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?.to_owned())
 }
 
 /// Returns true if `/proc/PID/cgroup` names a container. Only a whole id counts.

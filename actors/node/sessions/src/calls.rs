@@ -2,7 +2,7 @@
 
 use crate::attach::{self, Progress};
 use crate::list::ListSessions;
-use crate::session::Sessions;
+use crate::session::{Daemon, ExplainStop, Sessions};
 use crate::{copy, exec, forward};
 use futures_util::{StreamExt, TryStreamExt};
 use jaco_endpoints::{AttachRequest, CopyRequest, ExecRequest};
@@ -93,22 +93,24 @@ impl Sessions {
         driver: &DriverHandle,
         images: &Arc<Images>,
         progress: Progress,
+        explain_stop: ExplainStop,
     ) {
+        let daemon = Daemon { driver: driver.clone(), explain_stop };
         handlers.stream(
-            (self.clone(), driver.clone(), progress),
-            |(all, driver, progress), _, call: Call<AttachRequest>, input| {
+            (self.clone(), daemon.clone(), progress),
+            |(all, daemon, progress), _, call: Call<AttachRequest>, input| {
                 let progress = progress(call.container.instance.clone());
-                all.start(driver, call.container, None, input, |session, input| {
+                all.start(daemon, call.container, None, input, |session, input| {
                     attach::run(session, input, call.request, progress)
                 })
             },
         );
-        let context = (self.clone(), driver.clone(), images.clone());
+        let context = (self.clone(), daemon, images.clone());
         handlers.stream(
             context.clone(),
-            |(all, driver, images), _, call: Call<exec::Command>, input| {
+            |(all, daemon, images), _, call: Call<exec::Command>, input| {
                 all.start(
-                    driver,
+                    daemon,
                     call.container,
                     Some(call.request.kind()),
                     input,
@@ -116,13 +118,13 @@ impl Sessions {
                 )
             },
         );
-        handlers.stream(context.clone(), |(all, driver, _), _, call: Call<CopyRequest>, input| {
-            all.start(driver, call.container, Some(SessionKind::Copy), input, |session, input| {
+        handlers.stream(context.clone(), |(all, daemon, _), _, call: Call<CopyRequest>, input| {
+            all.start(daemon, call.container, Some(SessionKind::Copy), input, |session, input| {
                 copy::run(session, input, call.request)
             })
         });
-        handlers.stream(context, |(all, driver, _), _, call: Call<forward::Ports>, input| {
-            all.start(driver, call.container, Some(SessionKind::PortForward), input, forward::run)
+        handlers.stream(context, |(all, daemon, _), _, call: Call<forward::Ports>, input| {
+            all.start(daemon, call.container, Some(SessionKind::PortForward), input, forward::run)
         });
         handlers.call(self.list.clone(), |list, _, _: ListSessions| ready(Ok(list.all())));
     }

@@ -62,10 +62,7 @@ async fn locking(
     let lock = lock.map_err(|fault| engine_fault(container, &fault))?;
     tokio::select! {
         ended = call => ended,
-        () = lock.until_cut() => {
-            let message = format!("the copy was cut, because {} is stopping", container.instance);
-            Err(Fault::new(ErrorCode::Conflict, message))
-        }
+        () = lock.until_cut() => Err(cut_by_stop(session)),
     }
 }
 
@@ -135,7 +132,12 @@ async fn receive(session: &Session, mut input: Input, plan: Upload) -> Result<()
     let Session { engine, container, output, .. } = session;
     output.send(Frame::Data(COPY_PLAN, Body::encode(&plan.target))).await?;
     // The container is not locked while a pipeline prepares its first byte.
-    let first = next_piece(&mut input).await?;
+    let mut guard = session.driver.guard_command(&container.id);
+    let first = tokio::select! {
+        piece = next_piece(&mut input) => piece?,
+        () = guard.until_stop() => return Err(cut_by_stop(session)),
+    };
+    drop(guard);
     let (sender, mut pieces) = mpsc::channel(QUEUED_PIECES);
     // Only the client's `End` ends the body. Anything else aborts the request.
     let cut = || Some(Err(ErrorKind::UnexpectedEof.into()));
@@ -185,6 +187,10 @@ async fn next_piece(input: &mut Input) -> Result<Option<Vec<u8>>, Fault> {
             Frame::Data(..) | Frame::Control(_) => {}
         }
     }
+}
+
+fn cut_by_stop(session: &Session) -> Fault {
+    Fault::new(ErrorCode::Conflict, format!("the copy was cut, because {}", session.explain_stop()))
 }
 
 fn stalled() -> Fault {

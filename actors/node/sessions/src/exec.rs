@@ -50,13 +50,21 @@ pub(crate) async fn run(
         None => None,
     };
     let id = debug.as_ref().map_or(&*session.container.id, DebugContainer::id);
+    let guard = session.driver.guard_command(&session.container.id);
     let process = start(&session, id, &command.request).await?;
     let Session { output, container, engine, .. } = &session;
     let has_terminal = command.request.terminal.is_some();
-    let code = tokio::select! {
-        code = pass_output(&process, container, output) => code?,
-        Err(fault) = pass_input(&process, &mut input, has_terminal) => return Err(fault),
+    let relay = async {
+        tokio::select! {
+            code = pass_output(&process, container, output) => code,
+            Err(fault) = pass_input(&process, &mut input, has_terminal) => Err(fault),
+        }
     };
+    let (code, stop) = process.guarded(guard, relay, || session.explain_stop()).await;
+    if let Some(cause) = stop {
+        return Err(terminated(&cause, code.ok()));
+    }
+    let code = code?;
     let exit = process.explain_exit(code).await;
     if exit.memory_kill.is_some() {
         output.notice(format!("The command {exit}")).await?;
@@ -66,6 +74,15 @@ pub(crate) async fn run(
             .await?;
     }
     Ok(code)
+}
+
+/// The end of a command whose container stops. It is a failure also if the program exits with 0.
+fn terminated(cause: &str, exit_code: Option<u8>) -> Fault {
+    let fault = Fault::new(ErrorCode::Stopped, format!("the command got SIGTERM, because {cause}"));
+    match exit_code {
+        Some(0) | None => fault,
+        Some(code) => fault.with("exit_status", code),
+    }
 }
 
 async fn start_debug_container(

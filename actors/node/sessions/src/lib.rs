@@ -16,4 +16,4 @@ mod session;
 pub use attach::Progress;
 pub use calls::{Work, open};
 pub use list::list;
-pub use session::Sessions;
+pub use session::{ExplainStop, Sessions};

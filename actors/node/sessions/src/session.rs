@@ -7,9 +7,10 @@ use jaco_endpoints::frame::{Control, Decoder, Frame};
 use jaco_kit::task;
 use jaco_link::{CLIENT_SILENCE_MAX, next_or_ping, unless_silent};
 use jaco_model::work::{OpenSession, SessionKind};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_peers::rpc::{Items, Raw};
 use jaco_runtime::{DriverHandle, Engine, EngineFault};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -28,15 +29,31 @@ pub struct Sessions {
     pub(crate) list: SessionList,
 }
 
+/// Returns a clause that says that an instance is stopping, and why.
+pub type ExplainStop = Arc<dyn Fn(&InstanceId) -> String + Send + Sync>;
+
+/// The parts of the daemon that every session uses.
+#[derive(Clone)]
+pub(crate) struct Daemon {
+    pub(crate) driver: DriverHandle,
+    pub(crate) explain_stop: ExplainStop,
+}
+
 /// The means of one session.
 pub(crate) struct Session {
     pub(crate) driver: DriverHandle,
+    explain_stop: ExplainStop,
     pub(crate) engine: Engine,
     pub(crate) container: Container,
     pub(crate) output: Output,
 }
 
 impl Session {
+    /// Says that the container is stopping, and why.
+    pub(crate) fn explain_stop(&self) -> String {
+        (self.explain_stop)(&self.container.instance)
+    }
+
     /// Waits while a copy locks the container.
     pub(crate) async fn await_copies(&self) -> Result<(), Fault> {
         let Container { id, instance, .. } = &self.container;
@@ -60,7 +77,7 @@ impl Sessions {
     /// `kind`, the session is listed meanwhile.
     pub(crate) fn start<F: Future<Output = Result<u8, Fault>> + Send + 'static>(
         &self,
-        driver: DriverHandle,
+        Daemon { driver, explain_stop }: Daemon,
         container: Container,
         kind: Option<SessionKind>,
         input: Items<Raw>,
@@ -75,7 +92,8 @@ impl Sessions {
         let output = Output(sender.clone());
         let instance = container.instance.clone();
         let listed = kind.map(|kind| self.list.add(OpenSession { instance, kind }));
-        let work = Box::pin(work(Session { driver, engine, container, output }, input));
+        let work =
+            Box::pin(work(Session { driver, explain_stop, engine, container, output }, input));
         let mut is_closed = self.is_closed.subscribe();
         tokio::spawn(task::isolated("session", async move {
             let ended = tokio::select! {

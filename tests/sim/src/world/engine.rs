@@ -29,6 +29,10 @@ impl World {
             Effect::NotifyHolder { hold, notice } => {
                 return self.notify_holder(incarnation.host, hold, notice);
             }
+            // Simulated containers have no commands.
+            Effect::EndCommands { op, .. } => {
+                return self.tell_runtime(incarnation.host, 0, finished(op, Ok(())));
+            }
             Effect::Observe { .. } => self.remind_of_holds(incarnation.host),
             _ => {}
         }

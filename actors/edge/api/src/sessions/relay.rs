@@ -17,8 +17,9 @@ use jaco_endpoints::reply::Session;
 use jaco_endpoints::{Route, bad_request};
 use jaco_kit::task;
 use jaco_link::{CLIENT_SILENCE_MAX, unless_silent};
-use jaco_model::entity::Instance;
+use jaco_model::entity::{Desired, Instance};
 use jaco_model::{ErrorCode, Fault};
+use jaco_sessions::Work;
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::time::Duration;
@@ -105,6 +106,7 @@ async fn relay(
             .map_err(|fault| fault.with("outcome", "not_started"))?,
     };
     let host = jaco_state::host_of(&api.states.unfiltered(), &instance.node);
+    let is_forward = matches!(work, Work::ForwardPorts);
     let (to_node, pieces) = channel(QUEUED);
     let frames = api.backend.session(&instance, work, received(pieces).map(Ok).boxed());
     let upstream = async move {
@@ -119,6 +121,10 @@ async fn relay(
         // An attached run has no container yet, and no successor.
         if !is_attached {
             until_leaving(api.states.clone(), &instance).await;
+            // The node tells the other sessions, when it ends them.
+            if is_forward && let Some(message) = explain_retirement(&api.states, &instance) {
+                let _ = output.send(Frame::from(Control::Notice { message }).to_bytes()).await;
+            }
             let _ = output.send(Frame::from(Control::Leaving).to_bytes()).await;
         }
         pending().await
@@ -189,6 +195,16 @@ async fn until_leaving(mut states: States, entered: &Instance) {
             return;
         }
     }
+}
+
+/// Returns `None` for an instance that stays, such as one that has crashed.
+fn explain_retirement(states: &States, entered: &Instance) -> Option<String> {
+    let state = states.unfiltered();
+    let current = state.instances.get(&entered.id);
+    if current.is_some_and(|instance| instance.desired == Desired::Run) {
+        return None;
+    }
+    Some(state.explain_stop(&entered.id))
 }
 
 fn received<T: Send>(mut queue: Receiver<T>) -> impl futures_util::Stream<Item = T> + Send {

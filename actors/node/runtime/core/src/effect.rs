@@ -101,6 +101,14 @@ pub enum Effect {
         /// Host directories that hold data. It does not start while one of them is missing.
         directories: Vec<String>,
     },
+    /// Send SIGTERM to the commands that run in a container for sessions, schedules and backups.
+    /// The kernel would kill them without a signal when the first process exits.
+    EndCommands {
+        /// Answered by `Finished` once they have ended, or after `grace`.
+        op: OpId,
+        container: String,
+        grace: Millis,
+    },
     /// Send the stop signal, wait, kill.
     Stop {
         /// Answered by `Finished` once the process ended.
@@ -193,6 +201,7 @@ impl Effect {
             | Effect::Create { op, .. }
             | Effect::ListWriters { op, .. }
             | Effect::Start { op, .. }
+            | Effect::EndCommands { op, .. }
             | Effect::Stop { op, .. }
             | Effect::Remove { op, .. }
             | Effect::Inspect { op, .. }

@@ -97,7 +97,7 @@ impl Task {
             Phase::Running(_) if assignment.is_job() => None,
             Phase::Running(running) => running.advance(assignment, container, attempts, health, cx),
             Phase::Backoff { until } => attempts.end_backoff(*until, container, cx.now),
-            Phase::Stopping(stop) => stop.advance(assignment, container, attempts, cx),
+            Phase::Stopping(stop) => stop.advance(assignment, container, attempts, *lease, cx),
             Phase::Unseen(_) | Phase::Completed | Phase::Failed | Phase::Gone => None,
         }
     }
@@ -133,13 +133,13 @@ impl Task {
 
     /// Returns the next phase of an instance that should be removed.
     fn advance_retired(&mut self, cx: &mut Context<'_>) -> Option<Phase> {
-        let Task { assignment, phase, container, attempts, .. } = self;
+        let Task { assignment, phase, container, attempts, lease, .. } = self;
         match phase {
             Phase::Gone => None,
             // The engine's answer determines what has to be removed.
             _ if phase.awaits_engine() => None,
             Phase::Stopping(stop) if stop.is_final() => {
-                stop.advance(assignment, container, attempts, cx)
+                stop.advance(assignment, container, attempts, *lease, cx)
             }
             Phase::Stopping(stop) => Some(Phase::Stopping(stop.followed_by(AfterStop::Retire))),
             _ if container.exists() => Some(Phase::stop(AfterStop::Retire, cx.now)),

@@ -3,11 +3,14 @@
 use jaco_model::command::{Command, InstanceReport};
 use jaco_runtime_core::{ContainerPlan, Effect};
 
-/// Formats an effect with its time. Lease renewals and polls are omitted.
+/// Formats an effect with its time. Lease renewals, polls and the end of commands are omitted.
 pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
     let text = match effect {
         Effect::Observe { .. } => "observe".to_owned(),
-        Effect::RenewLease { .. } | Effect::ListPorts { .. } | Effect::FindProcesses { .. } => {
+        Effect::RenewLease { .. }
+        | Effect::EndCommands { .. }
+        | Effect::ListPorts { .. }
+        | Effect::FindProcesses { .. } => {
             return Vec::new();
         }
         Effect::Terminate { container, by_force: false, .. } => format!("SIGTERM {container}"),
@@ -125,7 +128,7 @@ fn instance(report: &InstanceReport) -> String {
     text
 }
 
-fn stamped(now: u64, text: &str) -> String {
+pub(crate) fn stamped(now: u64, text: &str) -> String {
     format!("{:>8.3}  {text}", (now - 1_000) as f64 / 1_000.0)
 }
 

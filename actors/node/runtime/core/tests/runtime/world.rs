@@ -210,6 +210,11 @@ impl World {
             if effect.op().is_none() {
                 continue;
             }
+            if let Effect::EndCommands { container, grace, .. } = &effect {
+                let wait = self.time_of_commands(container, *grace);
+                self.enqueue(wait, Scheduled::Execute(effect));
+                continue;
+            }
             let wait = (self.latency)();
             let wait = match &effect {
                 Effect::Stop { grace, container, .. } if self.ignores_stop_signal(container) => {
@@ -222,6 +227,16 @@ impl World {
             };
             self.enqueue(wait, Scheduled::Execute(effect));
         }
+    }
+
+    /// A container has no commands, except after `fail command`: then one uses all of its grace.
+    fn time_of_commands(&mut self, container: &str, grace: jaco_model::Millis) -> u64 {
+        if !self.fails("command") {
+            return 0;
+        }
+        let text = format!("end commands in {container} grace {grace}");
+        self.lines.push(trace::stamped(self.now, &text));
+        grace.0
     }
 
     fn ignores_stop_signal(&self, container: &str) -> bool {

@@ -1,8 +1,9 @@
 //! Runs that another change ends: a stop, the retirement of their replica, or a rescue.
 
 use super::stop;
-use crate::apply::{Tx, events};
+use crate::apply::Tx;
 use crate::host_of;
+use crate::query::why_retired;
 use jaco_model::entity::Instance;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, level};
@@ -45,8 +46,7 @@ pub(in crate::apply) fn stop_commands_in(tx: &mut Tx<'_>, replica: &Instance) {
     for run in before.active_runs_of(&replica.deployment) {
         let is_in_replica = run.in_replica && run.instance.as_ref() == Some(&replica.id);
         if is_in_replica && before.lost_instance(run).is_none() {
-            let message =
-                format!("its replica was stopped: {}", events::why_retired(&before, replica));
+            let message = format!("its replica was stopped: {}", why_retired(&before, replica));
             stop(tx, run, Fault::new(ErrorCode::RunCanceled, message));
         }
     }

@@ -1,9 +1,10 @@
 //! Keeps runs in step with the reports of their instances, and of their commands in replicas.
 
 use super::{end, end_lost, history, new_run, store};
+use crate::apply::Tx;
 use crate::apply::schedule::not_found;
-use crate::apply::{Tx, events};
 use crate::host_of;
+use crate::query::why_retired;
 use jaco_model::command::{ExecReport, Reply};
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Run, RunState, Trigger};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RunId, level};
@@ -173,7 +174,7 @@ fn stop_reason(tx: &Tx<'_>, run: &Run, instance: &Instance) -> String {
             format!("it was stopped after {} attempts, the last with code {code}", run.attempts)
         }
         _ if has_known_cause => {
-            format!("its container was stopped: {}", events::why_retired(tx.state, instance))
+            format!("its container was stopped: {}", why_retired(tx.state, instance))
         }
         _ => "its container was stopped".to_owned(),
     }

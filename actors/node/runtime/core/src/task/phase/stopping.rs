@@ -1,8 +1,10 @@
-//! Graceful stop of a container: connection draining, `pre_stop` hooks, stop signal and removal.
+//! Graceful stop of a container: connection draining, the end of the commands in it, `pre_stop`
+//! hooks, stop signal and removal.
 
 use super::Phase;
 use super::drain::{COUNT_INTERVAL, Traffic};
 use crate::context::Context;
+use crate::lease::LeasePolicy;
 use crate::task::attempts::Attempts;
 use crate::task::{Assignment, TrackedContainer};
 use crate::{Connections, Effect, EngineFault};
@@ -23,7 +25,7 @@ const EXIT_EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct GracefulStop {
     after: AfterStop,
     step: Step,
-    /// Start of the grace period.
+    /// Start of the stop, and once the commands have ended, of the grace period.
     began: Mono,
     /// [`Connections::accepted`] of the last count.
     accepted: Option<u64>,
@@ -59,6 +61,11 @@ enum Step {
     },
     /// No connections are left, or the drain timed out.
     Drained,
+    /// The commands in the container use their grace period.
+    EndCommands {
+        op: OpId,
+    },
+    CommandsEnded,
     /// A `pre_stop` hook runs.
     Hook {
         op: OpId,
@@ -110,6 +117,7 @@ impl GracefulStop {
         assignment: &Assignment,
         container: &mut TrackedContainer,
         attempts: &mut Attempts,
+        lease: LeasePolicy,
         cx: &mut Context<'_>,
     ) -> Option<Phase> {
         let now = cx.now.mono;
@@ -125,7 +133,12 @@ impl GracefulStop {
         let traffic = Traffic::to(assignment, container);
         let step = match self.step {
             Step::Begin if cx.namespaces.has_leaving_guests(id) => return None,
-            Step::Begin | Step::Drain { .. } | Step::Count { .. } | Step::Drained | Step::Again
+            Step::Begin
+            | Step::Drain { .. }
+            | Step::Count { .. }
+            | Step::Drained
+            | Step::CommandsEnded
+            | Step::Again
                 if !is_running =>
             {
                 Step::Stopped
@@ -135,14 +148,15 @@ impl GracefulStop {
                 Some((least, most)) => {
                     Step::Drain { until: now.plus(least.min(most)), limit: now.plus(most) }
                 }
-                None => self.run_hook(0, assignment, id, cx),
+                None => end_commands(assignment, id, lease, cx),
             },
             Step::Drain { until, .. } if now < until => return None,
             Step::Drain { limit, .. } if now < limit => {
                 Step::Count { op: traffic.count_connections(id, cx), limit }
             }
-            Step::Drain { .. } => return Some(Phase::Stopping(self.drained(now))),
-            Step::Begin | Step::Drained => self.run_hook(0, assignment, id, cx),
+            Step::Drain { .. } => Step::Drained,
+            Step::Begin | Step::Drained => end_commands(assignment, id, lease, cx),
+            Step::CommandsEnded => self.run_hook(0, assignment, id, cx),
             Step::Again => self.send_signal(assignment, id, cx),
             Step::AwaitExitEvent { until } if is_running && now < until => return None,
             Step::AwaitExitEvent { .. } => {
@@ -156,6 +170,7 @@ impl GracefulStop {
             Step::Stopped => return Some(self.next_phase(container, attempts, now)),
             Step::Retry { until } if now >= until => Step::Again,
             Step::Count { .. }
+            | Step::EndCommands { .. }
             | Step::Hook { .. }
             | Step::Stop { .. }
             | Step::Remove { .. }
@@ -189,7 +204,7 @@ impl GracefulStop {
             self.step = Step::Drain { until: now.plus(COUNT_INTERVAL).min(limit), limit };
             self.accepted = accepted;
         } else {
-            *self = self.drained(now);
+            self.step = Step::Drained;
         }
     }
 
@@ -211,7 +226,7 @@ impl GracefulStop {
         };
     }
 
-    /// Handles the result of a stop or a removal.
+    /// Handles the end of the commands, or the result of a stop or a removal.
     pub(in crate::task) fn finished(
         &mut self,
         op: OpId,
@@ -220,6 +235,11 @@ impl GracefulStop {
         attempts: &mut Attempts,
         now: Mono,
     ) {
+        if self.step == (Step::EndCommands { op }) {
+            // The grace period starts here, so that neither the drain nor a command shortens it.
+            *self = GracefulStop { step: Step::CommandsEnded, began: now, ..*self };
+            return;
+        }
         let is_removal = self.step == Step::Remove { op };
         if !is_removal && self.step != (Step::Stop { op }) {
             return;
@@ -252,17 +272,14 @@ impl GracefulStop {
             Step::Begin
             | Step::Count { .. }
             | Step::Drained
+            | Step::EndCommands { .. }
+            | Step::CommandsEnded
             | Step::Hook { .. }
             | Step::Stop { .. }
             | Step::Stopped
             | Step::Remove { .. }
             | Step::Again => None,
         }
-    }
-
-    /// Ends the drain. The grace period starts here, so that draining does not shorten it.
-    fn drained(self, now: Mono) -> GracefulStop {
-        GracefulStop { step: Step::Drained, began: now, ..self }
     }
 
     /// Runs the hook at `index`. Stops the container if no hook or no grace time is left.
@@ -317,4 +334,21 @@ impl GracefulStop {
             }
         }
     }
+}
+
+/// Gives the commands in a container a grace period of their own, unless the lease has expired: the
+/// watchdog would kill the first process before its signal.
+fn end_commands(
+    assignment: &Assignment,
+    container: &str,
+    lease: LeasePolicy,
+    cx: &mut Context<'_>,
+) -> Step {
+    let grace = if lease.has_expired(cx.lease, cx.now.mono) {
+        Millis(0)
+    } else {
+        assignment.service().container.stop_grace_period
+    };
+    let end = |op| Effect::EndCommands { op, container: container.to_owned(), grace };
+    Step::EndCommands { op: cx.ops.issue_for(assignment.id(), end) }
 }

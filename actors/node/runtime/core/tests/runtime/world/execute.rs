@@ -31,6 +31,7 @@ impl World {
                 }
                 Some(Input::Finished { op, result: Ok(()) })
             }
+            Effect::EndCommands { op, .. } => Some(Input::Finished { op, result: Ok(()) }),
             Effect::Probe { op, .. } => {
                 let result = if self.probes_pass { Ok(()) } else { Err("refused".to_owned()) };
                 Some(Input::Probed { op, result })
