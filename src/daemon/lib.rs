@@ -31,7 +31,7 @@ pub use api_socket::find_id;
 pub use logging::start as log;
 pub use serve::{Options, run};
 
-use jaco_runtime::Watchdog;
+use jaco_runtime::{Recorder, Watchdog};
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
@@ -74,6 +74,12 @@ pub fn main(args: &[String]) -> ExitCode {
             actix::System::new().block_on(Watchdog::new(Path::new(directory), docker_host).run());
             ExitCode::SUCCESS
         }
+        [word, rest @ ..] if word == Recorder::VERB => {
+            let Some(recorder) = Recorder::parse(rest) else { return usage() };
+            hardening::protect_memory();
+            actix::System::new().block_on(recorder.run());
+            ExitCode::SUCCESS
+        }
         // This one runs in a container, without a configuration.
         [word, socket] if word == jaco_wire::agent::VERB => {
             hardening::protect_memory();
@@ -82,11 +88,13 @@ pub fn main(args: &[String]) -> ExitCode {
         [word] if word == jaco_runtime::KEEPER_VERB => loop {
             std::thread::park();
         },
-        _ => {
-            eprint_line("Usage: jacod [--config PATH]");
-            ExitCode::from(2)
-        }
+        _ => usage(),
     }
+}
+
+fn usage() -> ExitCode {
+    eprint_line("Usage: jacod [--config PATH]");
+    ExitCode::from(2)
 }
 
 /// Loads the configuration, runs the daemon and returns the exit code.

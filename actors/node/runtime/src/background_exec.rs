@@ -1,129 +1,165 @@
 //! A command in a running container that has no client, and outlives the daemon.
+//!
+//! A [`Recorder`] runs the command. The daemon only reads its record and stops it, so a later daemon
+//! goes on in the same way.
+
+mod record;
+mod recorder;
+
+pub use record::ExecEnd;
+pub use recorder::Recorder;
 
 use crate::driver::DriverHandle;
-use crate::engine::Engine;
 use crate::error::is_not_found;
-use crate::process::{self, NotStarted, Process, Signal, failed, pid_of};
+use crate::process::pid_of;
 use crate::processes;
 use crate::run_log::RunLog;
 use bollard::models::ExecInspectResponse;
 use futures_util::future::BoxFuture;
-use jaco_kit::Clock;
 use jaco_model::InstanceId;
-use jaco_runtime_core::EngineFault;
+use record::{Entry, Record};
 use rustix::process::Pid;
-use std::pin::pin;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The time between the stop signal and the kill.
-const GRACE: Duration = Duration::from_secs(10);
-const POLL_EVERY: Duration = Duration::from_millis(250);
-/// The longest time for which output is missing from the saved log.
-const SAVE_WITHIN: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_millis(100);
 /// The engine records this code, and never the real one, once it cannot deliver output.
 const OUTPUT_BROKE: i64 = 126;
 
-impl DriverHandle {
-    /// Starts a command that [`Engine::create_exec`] has prepared, saves its output as the log of
-    /// `log`, and returns its exit code. Once `stop` completes, the command is stopped.
-    pub async fn run_exec(
-        &self,
-        engine: Engine,
-        (container, exec): (&str, &str),
-        log: &InstanceId,
-        stop: BoxFuture<'_, ()>,
-    ) -> Result<i64, NotStarted> {
-        self.saved_logs().save_run(log, &RunLog::default()).await;
-        let process = process::start(engine, container.to_owned(), exec.to_owned(), None).await?;
-        process.unbind();
-        process.end_input().await;
-        let ended = async {
-            self.record(&process, log).await;
-            if let Ok(code) = process.exit_code().await {
-                return Ok(code.into());
-            }
-            self.outcome(container, exec, process.pid).await
+/// A command that [`crate::Engine::create_exec`] has prepared.
+#[derive(Debug)]
+pub struct BackgroundExec<'a> {
+    driver: &'a DriverHandle,
+    container: &'a str,
+    exec: &'a str,
+    record: Record,
+}
+
+/// The result of [`BackgroundExec::follow`].
+#[derive(Debug)]
+pub struct ExecResult {
+    pub end: ExecEnd,
+    /// It got SIGTERM, so its exit code proves nothing.
+    pub was_signalled: bool,
+}
+
+impl<'a> BackgroundExec<'a> {
+    /// Takes the engine's ids of the container and the command.
+    pub fn new(driver: &'a DriverHandle, container: &'a str, exec: &'a str) -> BackgroundExec<'a> {
+        let record = Record(driver.config().run_dir.join("commands").join(exec));
+        BackgroundExec { driver, container, exec, record }
+    }
+
+    /// Starts the command, whose output becomes the log of `log`.
+    ///
+    /// # Errors
+    /// Fails if the recorder cannot start. The command has not started then.
+    pub async fn start(&self, log: &InstanceId) -> std::io::Result<()> {
+        let logs = self.driver.saved_logs();
+        logs.save_run(log, &RunLog::default()).await;
+        let recorder = Recorder {
+            docker_host: self.driver.config().docker_host.clone(),
+            container: self.container.to_owned(),
+            exec: self.exec.to_owned(),
+            record: Record(self.record.0.clone()),
+            logs,
+            log: log.clone(),
         };
-        Ok(stopping(container, process.pid, stop, Box::pin(ended)).await?)
+        recorder.spawn()
     }
 
-    /// Like [`DriverHandle::run_exec`] for the command of an earlier daemon, whose further output is
-    /// lost. It is never started here.
-    pub async fn adopt_exec(
-        &self,
-        exec: &str,
-        stop: BoxFuture<'_, ()>,
-    ) -> Result<i64, EngineFault> {
-        let found = self.find_exec(exec).await?;
-        let container = found.container_id.unwrap_or_default();
-        // The number of a process that has ended may name another one by now.
-        let may_run = found.exit_code.is_none_or(|code| code == OUTPUT_BROKE);
-        let pid = if may_run { pid_of(found.pid) } else { None };
-        stopping(&container, pid, stop, Box::pin(self.outcome(&container, exec, pid))).await
+    /// Waits for the end of the command, whichever daemon has started it. Once `stop` completes or
+    /// the container is to stop, the command gets SIGTERM, and is killed after `grace`.
+    pub async fn follow(&self, stop: BoxFuture<'_, ()>, grace: Duration) -> ExecResult {
+        let mut guard = self.driver.guard_command(self.container);
+        let mut ended = Box::pin(self.await_end());
+        let must_stop = async {
+            tokio::select! {
+                () = stop => {}
+                () = guard.until_stop() => {}
+            }
+            self.await_process().await
+        };
+        let pid = tokio::select! {
+            biased;
+            end = &mut ended => return ExecResult { end, was_signalled: self.record.is_signalled() },
+            pid = must_stop => pid,
+        };
+        let was_signalled = self.stop(pid, grace).await;
+        ExecResult { end: ended.await, was_signalled }
     }
 
-    async fn record(&self, process: &Process, instance: &InstanceId) {
-        let clock = Clock::new();
-        let mut log = RunLog::default();
-        let now_ns = || clock.wall().0.saturating_mul(1_000_000);
-        let mut save_at = None;
-        loop {
-            // A read must not be dropped within a frame.
-            let mut read = pin!(process.read());
-            let output = loop {
-                let Some(at) = save_at else { break read.await };
-                tokio::select! {
-                    biased;
-                    () = tokio::time::sleep_until(at) => {
-                        self.saved_logs().save_run(instance, &log).await;
-                        save_at = None;
-                    }
-                    output = &mut read => break output,
-                }
-            };
-            let Some((is_stderr, bytes)) = output else { break };
-            log.write(now_ns(), is_stderr, &bytes);
-            save_at.get_or_insert_with(|| sleep(SAVE_WITHIN).deadline());
+    /// Removes the record, once the result is stored elsewhere.
+    pub fn forget(self) {
+        self.record.remove();
+    }
+
+    /// Ends the command and all that it has started. Returns false if it had ended by itself.
+    async fn stop(&self, pid: Pid, grace: Duration) -> bool {
+        if self.record.is_signalled() {
+            // Job runners abort on a second signal.
+            let _ = timeout(grace, processes::until_gone(self.container, &[pid])).await;
+        } else if processes::runs_in(self.container, pid) {
+            self.record.append(&Entry::Signalled);
+            let _ = timeout(grace, processes::terminate_command(self.container, pid)).await;
+        } else {
+            return false;
         }
-        log.finish(now_ns());
-        self.saved_logs().save_run(instance, &log).await;
+        processes::kill_command(self.container, pid);
+        true
     }
 
-    /// Waits for the end of a command without its output.
-    async fn outcome(
-        &self,
-        container: &str,
-        exec: &str,
-        pid: Option<Pid>,
-    ) -> Result<i64, EngineFault> {
-        while pid.is_some_and(|pid| processes::belongs_to(container, pid)) {
+    async fn await_end(&self) -> ExecEnd {
+        while self.record.has_recorder() {
             sleep(POLL_EVERY).await;
         }
+        match self.record.end() {
+            Some(end) => end,
+            None => self.await_unrecorded_end().await,
+        }
+    }
+
+    /// Waits for a command whose recorder has lost the engine or was killed, or that has none.
+    async fn await_unrecorded_end(&self) -> ExecEnd {
+        let unknown = |reason: &str| ExecEnd::Unknown(reason.to_owned());
         loop {
-            let found = self.find_exec(exec).await?;
+            let found = self.inspect().await;
+            let pid = self.record.pid().or_else(|| found.as_ref().and_then(possible_process));
+            processes::until_gone(self.container, pid.as_slice()).await;
+            let Some(found) = found else {
+                return unknown("Docker has restarted, or its container was removed");
+            };
             match found.exit_code {
                 Some(OUTPUT_BROKE) => {
-                    return Err(failed(
-                        "the engine dropped its exit code while the daemon was down",
-                    ));
+                    return unknown("Docker has dropped its exit code with its connection");
                 }
-                Some(code) => return Ok(code),
+                Some(code) => return ExecEnd::Exited(code),
                 None if found.running == Some(true) => sleep(POLL_EVERY).await,
-                None => return Err(failed("the daemon stopped before it had started the command")),
+                None => return unknown("the daemon or Docker stopped while it was being started"),
             }
         }
     }
 
-    /// Inspects a command as soon as the engine answers.
-    async fn find_exec(&self, exec: &str) -> Result<ExecInspectResponse, EngineFault> {
+    /// Returns the process of the command once it has one.
+    async fn await_process(&self) -> Pid {
         loop {
-            if let Some(engine) = self.engine() {
-                match engine.query_client().inspect_exec(exec).await {
-                    Ok(found) => return Ok(found),
-                    Err(error) if is_not_found(&error) => {
-                        return Err(failed("its container was removed, or the engine forgot it"));
-                    }
+            if let Some(pid) = self.record.pid() {
+                return pid;
+            }
+            if let Some(pid) = self.inspect().await.as_ref().and_then(possible_process) {
+                return pid;
+            }
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Inspects the command as soon as the engine answers. Returns `None` if it has forgotten it.
+    async fn inspect(&self) -> Option<ExecInspectResponse> {
+        loop {
+            if let Some(engine) = self.driver.engine() {
+                match engine.query_client().inspect_exec(self.exec).await {
+                    Ok(found) => return Some(found),
+                    Err(error) if is_not_found(&error) => return None,
                     Err(_) => {}
                 }
             }
@@ -132,23 +168,8 @@ impl DriverHandle {
     }
 }
 
-/// Waits for `ended`. After `stop`, signals the command, and then kills all that it has started.
-async fn stopping(
-    container: &str,
-    pid: Option<Pid>,
-    stop: BoxFuture<'_, ()>,
-    mut ended: BoxFuture<'_, Result<i64, EngineFault>>,
-) -> Result<i64, EngineFault> {
-    let Some(pid) = pid else { return ended.await };
-    tokio::select! {
-        result = &mut ended => return result,
-        () = stop => {}
-    }
-    processes::signal_group(container, pid, Signal::TERM);
-    let in_time = timeout(GRACE, &mut ended).await;
-    processes::kill_command(container, pid);
-    match in_time {
-        Ok(result) => result,
-        Err(_) => ended.await,
-    }
+/// The number of a process that has ended may name another one by now.
+fn possible_process(found: &ExecInspectResponse) -> Option<Pid> {
+    let may_run = found.exit_code.is_none_or(|code| code == OUTPUT_BROKE);
+    if may_run { pid_of(found.pid) } else { None }
 }

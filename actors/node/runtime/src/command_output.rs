@@ -68,6 +68,7 @@ impl DriverHandle {
             engine.start_process(&container, spec).await.map_err(|error| match error {
                 NotStarted::Missing => not_started("the program does not exist in its image"),
                 NotStarted::NotExecutable => not_started("the program is not executable"),
+                NotStarted::Refused(reason) => not_started(&reason),
                 NotStarted::Engine(fault) => not_started(&fault.reason),
             })?;
         let (sender, items) = mpsc::channel(QUEUED_MAX);

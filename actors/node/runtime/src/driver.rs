@@ -34,7 +34,8 @@ pub struct EngineConfig {
     /// Directory for files that are mounted into containers, created on demand. The engine must see
     /// it under the same path.
     pub files: PathBuf,
-    /// The directory of the [`Watchdog`], which ends the holds of a dead daemon.
+    /// The directory of the [`Watchdog`], which ends the holds of a dead daemon, and of the
+    /// records of commands.
     pub run_dir: PathBuf,
     /// The source of project files, configs and secrets.
     pub content: Option<Arc<dyn Content>>,
@@ -69,13 +70,13 @@ impl DriverHandle {
             meters::record(&input);
             deliver(input);
         });
-        let files = Files { directory: config.files, content: config.content };
+        let files = Files { directory: config.files.clone(), content: config.content.clone() };
         let (current, engine) = tokio::sync::watch::channel(None);
         let cluster_id = cluster_id.as_str().to_owned();
         let socket = PathBuf::from(config.docker_host.trim_start_matches("unix://"));
         let watchdog = Watchdog::new(&config.run_dir, &config.docker_host);
         let holds = Holds::start(cluster_id.clone(), watchdog, deliver.clone());
-        let host = config.docker_host;
+        let host = config.docker_host.clone();
         let cluster = cluster_id.clone();
         let events = deliver.clone();
         let watch = runtime.spawn(task::restarting(Branch::Node, "engine-watch", move || {
@@ -85,7 +86,8 @@ impl DriverHandle {
         let inner = Inner {
             engine,
             socket,
-            pulls: PullTable::new(config.images),
+            pulls: PullTable::new(config.images.clone()),
+            config,
             cluster_id,
             cut_inputs: files.noted_inputs(),
             files,
@@ -143,6 +145,10 @@ impl DriverHandle {
         self.saved_logs().retain_runs(kept).await;
     }
 
+    pub(crate) fn config(&self) -> &EngineConfig {
+        &self.inner.config
+    }
+
     pub(crate) fn holds(&self) -> &Arc<Holds> {
         &self.inner.holds
     }
@@ -187,6 +193,7 @@ struct Inner {
     engine: tokio::sync::watch::Receiver<Option<Engine>>,
     socket: PathBuf,
     pulls: PullTable,
+    config: EngineConfig,
     cluster_id: String,
     /// The runs whose input an earlier daemon has left open.
     cut_inputs: Vec<InstanceId>,

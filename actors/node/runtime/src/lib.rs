@@ -53,6 +53,7 @@ mod watch;
 mod writers;
 
 pub use archives::{PathEntry, Storage};
+pub use background_exec::{BackgroundExec, ExecEnd, ExecResult, Recorder};
 pub use command_output::CommandOutput;
 pub use commands::CommandGuard;
 pub use create::{CreateRequest, ImageDefaults, Unsupported, create_request};

@@ -50,6 +50,9 @@ pub struct ProcessSpec {
 pub enum NotStarted {
     Missing,
     NotExecutable,
+    /// The container runtime has another objection, such as an unknown user.
+    Refused(String),
+    /// The engine has failed, so the command may have started after all.
     Engine(EngineFault),
 }
 
@@ -383,7 +386,7 @@ fn classify(text: &str) -> NotStarted {
     match exit_code_of_failed_start(text) {
         Some(127) => NotStarted::Missing,
         Some(_) => NotStarted::NotExecutable,
-        None => failed(format!("cannot start the command: {reason}")).into(),
+        None => NotStarted::Refused(format!("cannot start the command: {reason}")),
     }
 }
 
@@ -401,7 +404,7 @@ mod tests {
         assert_eq!(runc(r#"exec: "/x": stat /x: no such file or directory"#), NotStarted::Missing);
         assert_eq!(runc(r#"exec: "/etc": permission denied"#), NotStarted::NotExecutable);
         let directory = r#"chdir to cwd ("/x") failed: no such file or directory"#;
-        let expected = failed(format!("cannot start the command: {directory}"));
-        assert_eq!(runc(directory), expected.into());
+        let expected = format!("cannot start the command: {directory}");
+        assert_eq!(runc(directory), NotStarted::Refused(expected));
     }
 }

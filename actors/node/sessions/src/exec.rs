@@ -143,6 +143,10 @@ async fn start(session: &Session, id: &str, request: &ExecRequest) -> Result<Pro
                     Fault::new(ErrorCode::PermissionDenied, message).with("exit_status", 126)
                 );
             }
+            Err(NotStarted::Refused(reason)) => {
+                let message = format!("{}: {reason}", session.container.instance);
+                return Err(Fault::new(ErrorCode::DockerError, message).with("op", "exec"));
+            }
             Err(NotStarted::Engine(fault)) => return Err(engine_fault(&session.container, &fault)),
         }
     }

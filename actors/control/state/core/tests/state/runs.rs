@@ -324,6 +324,32 @@ fn a_command_that_dies_with_its_replica_says_so() {
 }
 
 #[test]
+fn a_command_that_answers_sigterm_with_0_has_failed_from_level_7() {
+    for (feature_level, result) in [(level::JOBS, "succeeded"), (level::CAUSES_OF_ENDS, "failed")] {
+        let mut harness = Harness::initialised();
+        raise_level(&mut harness, feature_level);
+        let mut db = fixture::service("db", 1);
+        set(&mut db, "exec", "tidy");
+        harness.run(fixture::apply_command("shop", vec![db])).unwrap();
+        place_replica(&mut harness);
+        let run = RunId::from("shop-db.run1");
+        let schedule =
+            ScheduleKey { deployment: "shop".into(), service: "db".into(), name: "tidy".into() };
+        let fault = Fault::new(ErrorCode::Stopped, "exited with code 0 after SIGTERM");
+        let report = ExecReport::Ended { exit_code: Some(0), fault: Some(fault) };
+        for command in [
+            fixture::report("n1", &[("shop-db-0.g1", InstanceState::Running)], 0),
+            change(RunChange::RunSchedule { schedule }),
+            step(RunStep::Assign { run: run.clone(), instance: fixture::instance("shop-db-0.g1") }),
+            Command::ReportExec { node: "n1".into(), run: run.clone(), report },
+        ] {
+            harness.run(command).unwrap();
+        }
+        assert_eq!(harness.state.runs[&run].state.as_str(), result);
+    }
+}
+
+#[test]
 fn active_runs_and_the_history_of_removed_services_are_bounded() {
     let mut harness = database();
     let new = change(RunChange::Start(new_run(&harness.state, "db", Some("psql"))));

@@ -175,7 +175,9 @@ impl Search<'_> {
         let owner = Some(&key.deployment);
         let fault =
             cx.state.schedule_problem(key).filter(|fault| fault.code != ErrorCode::RunCanceled);
-        if let Some(run) = fault.and_then(|fault| cx.state.runs.get(fault.detail("run")?)) {
+        if let Some(run) = fault.and_then(|fault| cx.state.runs.get(fault.detail("run")?))
+            && !has_forgotten_result(run)
+        {
             let kind = match run.state {
                 RunState::Missed | RunState::Skipped => ProblemKind::JobOverdue,
                 _ => ProblemKind::JobFailed,
@@ -208,4 +210,11 @@ fn is_recovering(state: &State, assessed: &Assessment<'_>) -> bool {
         !instance.status.history.iter().any(|step| step.ts > exit && step.to.is_ready())
     });
     is_restarting || state.instances_of(&assessed.replica.id).any(|instance| is_lost(instance))
+}
+
+/// Returns true for a command whose result the engine has lost. Nothing shows that it has failed.
+fn has_forgotten_result(run: &Run) -> bool {
+    let is_engine_fault =
+        run.fault.as_ref().is_some_and(|fault| fault.code == ErrorCode::DockerError);
+    run.state == RunState::Unknown && is_engine_fault
 }

@@ -137,7 +137,11 @@ pub(in crate::apply) fn report_exec(
         }
         ExecReport::Ended { .. } if run.state.has_ended() => {}
         ExecReport::Ended { exit_code, fault } => {
+            // A program may answer SIGTERM with exit code 0.
+            let was_cut_short =
+                fault.is_some() && tx.state.feature_level() >= level::CAUSES_OF_ENDS;
             let result = match exit_code {
+                Some(0) if was_cut_short => RunState::Failed,
                 Some(0) => RunState::Succeeded,
                 None if run.exec_id.is_some() => RunState::Unknown,
                 Some(_) | None => RunState::Failed,
