@@ -219,7 +219,7 @@ async fn attached(
             let run = timeout(RESULT_WAIT, client.request(GetRun { id: id.clone() })).await;
             return run.ok().and_then(Result::ok).map_or(Ok(code), |run| check_stop(&run, code));
         }
-        Ok(End::Cut(failure)) => return Err(explain_cut(failure, id)),
+        Ok(End::Cut(failure)) => return Err(explain_cut(failure, id, has_terminal)),
         Ok(End::Signalled { code, .. }) => Ok(code),
         // Nothing would read the output, as after `jaco run web yes | head`.
         Err(failure) => Err(failure),
@@ -265,8 +265,8 @@ async fn cancel(client: &Client, id: &str) {
     warn(&format!("the run may go on: {cause}; stop it with `jaco job cancel {id}`"));
 }
 
-/// Adds to the failure of a session that the run does not depend on it.
-fn explain_cut(failure: Failure, id: &str) -> Failure {
+/// Adds to the failure of a session what it means for the run.
+fn explain_cut(failure: Failure, id: &str, has_terminal: bool) -> Failure {
     use ErrorCode::{Canceled, NodeUnreachable, TokenExpired, TokenRevoked, Unreachable};
     let is_lost = |fault: &&Fault| {
         let lost = [Unreachable, NodeUnreachable, Canceled, TokenRevoked, TokenExpired];
@@ -274,6 +274,11 @@ fn explain_cut(failure: Failure, id: &str) -> Failure {
             && fault.detail("outcome") != Some("not_started")
     };
     let Some(fault) = failure.fault().filter(is_lost) else { return failure };
+    if has_terminal {
+        let message = format!("{}; the run is hung up with its terminal", fault.message);
+        let hint = format!("`jaco job logs {id}` has its output; with -T, a run goes on");
+        return Fault { message, ..fault.clone() }.with("hint", hint).into();
+    }
     let fate = "the output is incomplete, and the run may go on; it fails if piped input was cut";
     let message = format!("{}; {fate}", fault.message);
     let hint = format!("`jaco job logs -f {id}` follows it, and `jaco job cancel {id}` ends it");
@@ -334,12 +339,14 @@ mod tests {
     #[test]
     fn only_a_lost_connection_says_that_the_run_goes_on() {
         let hint = |fault: Fault| {
-            let failure = explain_cut(fault.into(), "shop-web.run7");
+            let failure = explain_cut(fault.into(), "shop-web.run7", false);
             failure.fault().unwrap().detail("hint").map(str::to_owned)
         };
         let lost = Fault::new(ErrorCode::Unreachable, "lost");
         assert!(hint(lost.clone()).unwrap().contains("jaco job cancel shop-web.run7"));
         assert!(hint(Fault::new(ErrorCode::DockerError, "broke").with("op", "wait")).is_some());
+        let hung_up = explain_cut(lost.clone().into(), "shop-web.run7", true);
+        assert!(hung_up.fault().unwrap().message.contains("hung up"));
         assert_eq!(hint(lost.with("outcome", "not_started")), None);
         assert_eq!(hint(Fault::new(ErrorCode::RunCanceled, "canceled")), None);
     }

@@ -50,10 +50,9 @@ impl Clients {
         let left = || EngineFault { op: "start", ..failed("its client has left") };
         let client = self.lock().get(name).cloned().ok_or_else(left)?;
         let mut process = engine.attach_run(container, has_terminal).await?;
-        // The engine never closes the input of a terminal.
-        let note = if has_terminal { None } else { Some(files.note_open_input(name).await) };
+        let note = files.note_open_input(name).await;
         engine.request_start(container).await?;
-        process.open_input = note.map(|note| OpenInput::new(note, deliver.clone()));
+        process.open_input = Some(OpenInput::new(note, deliver.clone()));
         let state = engine.inspect_container(container).await.ok().and_then(|found| found.state);
         process.pid = pid_of(state.and_then(|state| state.pid));
         // The run goes on if the client has just left.

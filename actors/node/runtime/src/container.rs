@@ -20,7 +20,9 @@ use futures_util::stream::{StreamExt as _, TryStreamExt as _};
 use jaco_kit::Clock;
 use jaco_model::Millis;
 use jaco_model::spec::IdShift;
-use jaco_runtime_core::{ContainerFacts, ContainerPlan, EngineFault, Label, inherit_search};
+use jaco_runtime_core::{
+    ContainerFacts, ContainerPlan, EngineFault, Label, Recipients, inherit_search,
+};
 use std::time::Duration;
 
 /// Maximum number of concurrent inspections during an observation.
@@ -217,6 +219,7 @@ impl Engine {
         &self,
         container: &str,
         grace: Millis,
+        recipients: Recipients,
         files: &Files,
     ) -> Result<(), EngineFault> {
         let note = stop_deadline_file(container);
@@ -224,7 +227,7 @@ impl Engine {
         let Some(noted) = files.read(&note).await.and_then(|text| text.parse::<u64>().ok()) else {
             // A full disk must not keep a container from stopping.
             let _ = files.write(&note, &deadline.to_string()).await;
-            let stopped = self.stop(container, grace).await;
+            let stopped = self.stop_with_recipients(container, grace, recipients).await;
             files.remove(&note).await;
             return stopped;
         };
@@ -240,6 +243,23 @@ impl Engine {
             Err(error) if status(&error) == Some(409) => Ok(()),
             killed => ignore_not_found("stop", killed),
         }
+    }
+
+    async fn stop_with_recipients(
+        &self,
+        container: &str,
+        grace: Millis,
+        recipients: Recipients,
+    ) -> Result<(), EngineFault> {
+        let mut stop = Box::pin(self.stop(container, grace));
+        let Some(shell) = self.signal_others(container, recipients).await else {
+            return stop.await;
+        };
+        tokio::select! {
+            stopped = &mut stop => return stopped,
+            () = shell.release() => {}
+        }
+        stop.await
     }
 
     /// Removes a stopped container and its anonymous volumes.

@@ -256,9 +256,10 @@ impl Inner {
                 self.commands.end(&container, grace.std()).await;
                 Input::Finished { op, result: Ok(()) }
             }
-            Effect::Stop { op, container, grace } => {
-                let request =
-                    async { self.engine("stop")?.stop_once(&container, grace, &self.files).await };
+            Effect::Stop { op, container, grace, recipients } => {
+                let request = async {
+                    self.engine("stop")?.stop_once(&container, grace, recipients, &self.files).await
+                };
                 Input::Finished { op, result: request.await }
             }
             Effect::Remove { op, container } => {

@@ -49,6 +49,7 @@ mod shortages;
 mod trial;
 mod usage;
 mod volume_agent;
+mod waiting_shell;
 mod watch;
 mod writers;
 

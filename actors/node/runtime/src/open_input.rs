@@ -1,7 +1,8 @@
-//! Notes of the attached runs whose piped input has not reached its end.
+//! Notes of the attached runs whose input has not reached its end.
 //!
-//! The engine closes such an input with its connection, and the command takes that for the end. A
-//! note is a file, so that the next daemon learns of the cut as well.
+//! The engine closes a piped input with its connection, and the command takes that for the end. It
+//! never closes a terminal, so a shell would wait forever. A note is a file, so that the next daemon
+//! learns of the cut as well.
 
 use crate::files::Files;
 use crate::watch::Deliver;

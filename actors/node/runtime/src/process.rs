@@ -73,7 +73,7 @@ pub struct Process {
     pub(crate) pid: Option<Pid>,
     /// An exec is bound until it ends, and a run while a part of its piped input is outstanding.
     is_bound: AtomicBool,
-    /// Only a run without a terminal has one.
+    /// Only a run has one.
     pub(crate) open_input: Option<OpenInput>,
     output: Mutex<Output>,
     input: Mutex<OwnedWriteHalf>,

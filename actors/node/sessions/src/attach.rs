@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// Returns the reasons why the instance of a run waits, and an error once it no longer does.
 pub type Progress = Arc<dyn Fn(InstanceId) -> Items<String> + Send + Sync>;
 
-/// The process of a run, which goes on when its client is lost.
+/// The process of a run, which goes on when its client is lost, unless it has a terminal.
 struct Attached(Arc<Process>);
 
 pub(crate) async fn run(
@@ -59,10 +59,10 @@ async fn await_start(session: &Session, mut progress: Items<String>) -> Result<P
 
 impl Drop for Attached {
     /// Keeps the streams open, because the run would take their end for the end of its input. A run
-    /// that has got a part of its input is killed instead.
+    /// that has got a part of its input is killed instead, and the runtime hangs up a terminal.
     fn drop(&mut self) {
         let process = self.0.clone();
-        if !process.is_bound() {
+        if !process.is_bound() && !process.is_terminal_run() {
             tokio::spawn(task::isolated("detached-run", async move {
                 process.discard_output().await;
                 // An exit that was seen here shows that the input was not cut.

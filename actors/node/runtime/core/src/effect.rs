@@ -116,6 +116,7 @@ pub enum Effect {
         container: String,
         /// Time between the stop signal and the kill.
         grace: Millis,
+        recipients: Recipients,
     },
     /// Remove a stopped container and its anonymous volumes.
     Remove {
@@ -213,6 +214,17 @@ impl Effect {
             | Effect::RemoveVolume { op, .. } => Some(*op),
         }
     }
+}
+
+/// The processes of a container that are told of its stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipients {
+    /// The first process gets the stop signal, as in Compose.
+    FirstProcess,
+    /// If the first process is a shell, the programs that it runs get the signal too.
+    BehindShell,
+    /// All processes get SIGHUP before the stop signal, because their terminal is gone.
+    Terminal,
 }
 
 /// A bridge network for one (deployment, network).

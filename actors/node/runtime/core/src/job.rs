@@ -41,8 +41,14 @@ impl Clients {
         is_attached && !self.waiting.contains(assignment.id())
     }
 
-    pub(crate) fn is_input_cut(&self, run: &InstanceId) -> bool {
-        self.cut_inputs.contains(run)
+    /// Returns true for a run without a terminal whose input has ended too early.
+    pub(crate) fn is_input_cut(&self, assignment: &Assignment) -> bool {
+        self.cut_inputs.contains(assignment.id()) && !assignment.service().container.tty
+    }
+
+    /// Returns true for a run with a terminal that has lost its client. No other can attach.
+    pub(crate) fn has_hung_up(&self, assignment: &Assignment) -> bool {
+        self.cut_inputs.contains(assignment.id()) && assignment.service().container.tty
     }
 }
 

@@ -44,7 +44,7 @@ mod template;
 pub use crate::core::RuntimeCore;
 pub use copies::{copy_at, copy_plan, volume_location};
 pub use effect::{
-    BridgePlan, ContainerPlan, Effect, Endpoint, NetworkPlan, PlannedMount, VolumePlan,
+    BridgePlan, ContainerPlan, Effect, Endpoint, NetworkPlan, PlannedMount, Recipients, VolumePlan,
 };
 pub use hold::{HeldRuns, HoldKind, HoldNotice, HoldRequest};
 pub use input::{

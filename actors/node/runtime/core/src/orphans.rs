@@ -70,6 +70,7 @@ impl Orphans {
                     op,
                     container,
                     grace: GRACE,
+                    recipients: crate::Recipients::FirstProcess,
                 })),
                 Step::Stopped => {
                     Step::Remove(ops.issue(subject, |op| Effect::Remove { op, container }))

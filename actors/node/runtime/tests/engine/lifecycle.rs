@@ -10,7 +10,7 @@ use jaco_model::spec::{
 use jaco_runtime::{LogError, LogQuery, LogSource};
 use jaco_runtime_core::{
     ContainerPlan, Effect, Endpoint, EngineEvent, EngineFault, ExecOutcome, Health, Input,
-    NetworkPlan, Observation, PlannedMount, VolumePlan,
+    NetworkPlan, Observation, PlannedMount, Recipients, VolumePlan,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
@@ -145,7 +145,10 @@ async fn a_container_lives_from_create_to_remove() {
 
     let container = id.clone();
     let grace = Millis(500);
-    harness.finish(|op| Effect::Stop { op, container, grace }).await.unwrap();
+    harness
+        .finish(|op| Effect::Stop { op, container, grace, recipients: Recipients::FirstProcess })
+        .await
+        .unwrap();
     harness.event(&id, EngineEvent::Died { exit_code: 0 }).await;
     assert_eq!(harness.inspect(&id).await.unwrap().exit_code, Some(0));
     let lines: Vec<_> =
@@ -154,7 +157,15 @@ async fn a_container_lives_from_create_to_remove() {
 
     for _ in 0..2 {
         let container = id.clone();
-        harness.finish(|op| Effect::Stop { op, container, grace }).await.unwrap();
+        harness
+            .finish(|op| Effect::Stop {
+                op,
+                container,
+                grace,
+                recipients: Recipients::FirstProcess,
+            })
+            .await
+            .unwrap();
         harness.finish(|op| Effect::Remove { op, container: id.clone() }).await.unwrap();
         let name = "jaco_shop_front".to_owned();
         harness.finish(|op| Effect::RemoveNetwork { op, name }).await.unwrap();

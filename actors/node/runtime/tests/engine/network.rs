@@ -3,7 +3,7 @@
 use crate::harness::{CLUSTER, Harness, probe_plan, texts};
 use jaco_model::spec::ContainerSpec;
 use jaco_runtime_core::{
-    BridgePlan, Connections, ContainerPlan, Effect, Endpoint, Input, Label, NetworkPlan,
+    BridgePlan, Connections, ContainerPlan, Effect, Endpoint, Input, Label, NetworkPlan, Recipients,
 };
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -145,7 +145,15 @@ async fn a_container_gets_the_address_and_the_servers_that_were_planned() {
     for container in [guest, id] {
         let stopped = container.clone();
         let grace = jaco_model::Millis(500);
-        harness.finish(|op| Effect::Stop { op, container: stopped, grace }).await.unwrap();
+        harness
+            .finish(|op| Effect::Stop {
+                op,
+                container: stopped,
+                grace,
+                recipients: Recipients::FirstProcess,
+            })
+            .await
+            .unwrap();
         harness.finish(|op| Effect::Remove { op, container }).await.unwrap();
     }
     assert!(!std::fs::exists(&file).unwrap(), "the file goes with its container");

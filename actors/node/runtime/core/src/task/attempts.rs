@@ -296,7 +296,7 @@ impl Attempts {
         let exit = ending.process;
         self.exit_code = Some(exit.code);
         // A command exits with 0 also after a part of its input.
-        let is_input_cut = cx.clients.is_input_cut(assignment.id());
+        let is_input_cut = cx.clients.is_input_cut(assignment);
         if is_input_cut {
             self.mark_signalled();
         }

@@ -70,6 +70,11 @@ pub(super) fn no_client(within: Duration) -> Fault {
     Fault::new(ErrorCode::WaitTimeout, message).with("hint", hint)
 }
 
+pub(super) fn hung_up() -> Fault {
+    let hint = "with -T or --detach, `jaco run` outlives its connection";
+    Fault::new(ErrorCode::Canceled, "hung up, because its terminal is gone").with("hint", hint)
+}
+
 pub(super) fn post_start_failed(result: Result<ExecOutcome, EngineFault>) -> Fault {
     match result {
         Ok(outcome) => Exit::with_code(outcome.exit_code)

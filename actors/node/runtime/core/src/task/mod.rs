@@ -114,6 +114,10 @@ impl Task {
         if !matches!(phase, Phase::Running(_)) {
             return None;
         }
+        if cx.clients.has_hung_up(assignment) {
+            attempts.set_fault(faults::hung_up());
+            return Some(Phase::stop(AfterStop::End, cx.now));
+        }
         let after = match cx.namespaces.host_status(assignment, container) {
             // The restart waits for a new lease.
             HostStatus::Unchanged if lease.has_expired(cx.lease, cx.now.mono) => {

@@ -250,12 +250,13 @@ impl Script {
         self.world.write(fixture::schedule(steps));
     }
 
-    /// Creates and places a run, which is `attached` or has a `command` of its own.
+    /// Creates and places a run, which may be `attached`, with a `terminal`, or have a `command`.
     fn start_run(&mut self, service: &str, words: &[&str]) {
         let deployment = DeploymentName::from(fixture::DEPLOYMENT);
         let options = RunOptions {
             command: if words.contains(&"command") { Some(vec!["dump".to_owned()]) } else { None },
             attached: words.contains(&"attached"),
+            tty: words.contains(&"terminal"),
             ..RunOptions::default()
         };
         let run = NewRun {

@@ -1,7 +1,7 @@
 //! Formats effects as lines of the golden scripts.
 
 use jaco_model::command::{Command, InstanceReport};
-use jaco_runtime_core::{ContainerPlan, Effect};
+use jaco_runtime_core::{ContainerPlan, Effect, Recipients};
 
 /// Formats an effect with its time. Lease renewals, polls and the end of commands are omitted.
 pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
@@ -43,7 +43,14 @@ pub(crate) fn effect(now: u64, effect: &Effect) -> Vec<String> {
         Effect::Start { container, directories, .. } => {
             format!("start {container}{}", requiring(directories))
         }
-        Effect::Stop { container, grace, .. } => format!("stop {container} grace {grace}"),
+        Effect::Stop { container, grace, recipients, .. } => {
+            let others = match recipients {
+                Recipients::FirstProcess => "",
+                Recipients::BehindShell => ", also behind a shell",
+                Recipients::Terminal => ", after SIGHUP",
+            };
+            format!("stop {container} grace {grace}{others}")
+        }
         Effect::Remove { container, .. } => format!("remove {container}"),
         Effect::Inspect { container, .. } => format!("inspect {container}"),
         Effect::Exec { container, hook, timeout, .. } => {

@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::lease::LeasePolicy;
 use crate::task::attempts::Attempts;
 use crate::task::{Assignment, TrackedContainer};
-use crate::{Connections, Effect, EngineFault};
+use crate::{Connections, Effect, EngineFault, Recipients};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::Millis;
 use std::time::Duration;
@@ -307,7 +307,14 @@ impl GracefulStop {
 
     fn send_signal(self, assignment: &Assignment, container: &str, cx: &mut Context<'_>) -> Step {
         let grace = self.grace_left(assignment, cx.now.mono);
-        let stop = |op| Effect::Stop { op, container: container.to_owned(), grace };
+        let recipients = if cx.clients.has_hung_up(assignment) {
+            Recipients::Terminal
+        } else if assignment.is_job() {
+            Recipients::BehindShell
+        } else {
+            Recipients::FirstProcess
+        };
+        let stop = |op| Effect::Stop { op, container: container.to_owned(), grace, recipients };
         Step::Stop { op: cx.ops.issue_for(assignment.id(), stop) }
     }
 

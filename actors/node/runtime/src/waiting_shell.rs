@@ -1,0 +1,207 @@
+//! Passes the stop signal of a job to the programs that its shell runs.
+//!
+//! The engine signals only the first process. A shell there drops a signal for which it has no trap,
+//! and runs a trap only after the program in the foreground has ended. That program would be killed
+//! without any signal. The shell is suspended while its programs end, so it starts no next one.
+
+use crate::engine::Engine;
+use crate::process::pid_of;
+use crate::processes::{self, POLL_EVERY, signal_each};
+use jaco_runtime_core::Recipients;
+use rustix::process::{Pid, Signal};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// Programs that pass a signal to their only child.
+const INITS: [&str; 2] = ["docker-init", "tini"];
+/// The time for the engine to send the stop signal.
+const SIGNAL_WITHIN: Duration = Duration::from_secs(2);
+
+/// A suspended shell whose programs have got the signal. Dropping it resumes the shell.
+#[derive(Debug)]
+pub(crate) struct WaitingShell {
+    container: String,
+    shell: Member,
+    programs: Vec<Pid>,
+    signal: Signal,
+}
+
+/// A process of the container.
+#[derive(Clone, Copy, Debug)]
+struct Member {
+    pid: Pid,
+    parent: Pid,
+    is_shell: bool,
+    caught: SignalSet,
+    ignored: SignalSet,
+    pending: SignalSet,
+}
+
+/// A mask of `proc_pid_status(5)`.
+#[derive(Clone, Copy, Debug, Default)]
+struct SignalSet(u64);
+
+impl Engine {
+    /// Signals the recipients other than the first process. Returns the shell that waits for them.
+    pub(crate) async fn signal_others(
+        &self,
+        container: &str,
+        recipients: Recipients,
+    ) -> Option<WaitingShell> {
+        if recipients == Recipients::FirstProcess {
+            return None;
+        }
+        let found = self.inspect_container(container).await.ok()?;
+        let first = pid_of(found.state?.pid)?;
+        if recipients == Recipients::Terminal {
+            let shell = WaitingShell::suspend(container, first, Signal::HUP);
+            signal_each(container, &Vec::from_iter(processes::of(container)), Signal::HUP);
+            return shell;
+        }
+        let name = found.config?.stop_signal.unwrap_or_default();
+        let shell = WaitingShell::suspend(container, first, parse_signal(&name)?)?;
+        signal_each(container, &shell.programs, shell.signal);
+        Some(shell)
+    }
+}
+
+impl WaitingShell {
+    /// Suspends the shell of a container, if it has one that does not ignore the signal.
+    fn suspend(container: &str, first: Pid, signal: Signal) -> Option<WaitingShell> {
+        let members = || processes::of(container).filter_map(Member::read);
+        let (program, _) = processes::command_line(first)?;
+        let shell = if INITS.contains(&program.as_str()) {
+            members().find(|member| member.parent == first)?
+        } else {
+            members().find(|member| member.pid == first)?
+        };
+        if !shell.is_shell || shell.ignored.contains(signal) {
+            return None;
+        }
+        signal_each(container, &[shell.pid], Signal::STOP);
+        let programs = programs_of(&shell, &Vec::from_iter(members()), signal);
+        Some(WaitingShell { container: container.to_owned(), shell, programs, signal })
+    }
+
+    /// Waits for the end of the programs. Then the shell runs its trap, or is killed if it has none.
+    pub(crate) async fn release(self) {
+        processes::until_gone(&self.container, &self.programs).await;
+        if !self.shell.caught.contains(self.signal) {
+            return signal_each(&self.container, &[self.shell.pid], Signal::KILL);
+        }
+        let lacks_signal = |shell: Member| !shell.pending.contains(self.signal);
+        let signalled = async {
+            while Member::read(self.shell.pid).is_some_and(lacks_signal) {
+                sleep(POLL_EVERY).await;
+            }
+        };
+        let _ = timeout(SIGNAL_WITHIN, signalled).await;
+    }
+}
+
+impl Drop for WaitingShell {
+    fn drop(&mut self) {
+        signal_each(&self.container, &[self.shell.pid], Signal::CONT);
+    }
+}
+
+/// Returns the processes below a shell to which it does not pass the signal, parents first. A trap
+/// is left to deal with those in the background, which POSIX marks by an ignored SIGINT.
+fn programs_of(shell: &Member, members: &[Member], signal: Signal) -> Vec<Pid> {
+    let has_trap = shell.caught.contains(signal);
+    let mut programs = Vec::new();
+    for child in members.iter().filter(|member| member.parent == shell.pid) {
+        if has_trap && child.ignored.contains(Signal::INT) {
+            continue;
+        }
+        programs.push(child.pid);
+        if child.is_shell {
+            programs.extend(programs_of(child, members, signal));
+        }
+    }
+    programs
+}
+
+/// Parses the engine's name of a stop signal. Returns `None` for one that ends no program.
+fn parse_signal(name: &str) -> Option<Signal> {
+    let name = name.to_ascii_uppercase();
+    match name.trim_start_matches("SIG") {
+        "" | "TERM" => Some(Signal::TERM),
+        "HUP" => Some(Signal::HUP),
+        "INT" => Some(Signal::INT),
+        "QUIT" => Some(Signal::QUIT),
+        "USR1" => Some(Signal::USR1),
+        "USR2" => Some(Signal::USR2),
+        number => Signal::from_named_raw(number.parse().ok()?),
+    }
+}
+
+impl Member {
+    fn read(pid: Pid) -> Option<Member> {
+        let status = std::fs::read(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
+        let status = String::from_utf8_lossy(&status);
+        let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+        let set = |name| u64::from_str_radix(field(name)?, 16).ok().map(SignalSet);
+        Some(Member {
+            pid,
+            parent: Pid::from_raw(field("PPid:")?.parse().ok()?)?,
+            is_shell: processes::shell_arguments(pid).is_some(),
+            caught: set("SigCgt:")?,
+            ignored: set("SigIgn:")?,
+            pending: set("ShdPnd:")?,
+        })
+    }
+}
+
+impl SignalSet {
+    fn of(signal: Signal) -> SignalSet {
+        SignalSet(1 << (signal.as_raw() - 1))
+    }
+
+    fn contains(self, signal: Signal) -> bool {
+        self.0 & SignalSet::of(signal).0 != 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn program(pid: i32, parent: i32) -> Member {
+        Member {
+            pid: Pid::from_raw(pid).unwrap(),
+            parent: Pid::from_raw(parent).unwrap(),
+            is_shell: false,
+            caught: SignalSet::default(),
+            ignored: SignalSet::default(),
+            pending: SignalSet::default(),
+        }
+    }
+
+    #[test]
+    fn the_signal_passes_shells_but_no_programs_and_a_trap_keeps_its_background() {
+        let members = [
+            Member { ignored: SignalSet::of(Signal::INT), ..program(11, 10) },
+            Member { is_shell: true, ..program(12, 10) },
+            program(13, 12),
+            program(14, 13),
+        ];
+        let signalled = |caught| {
+            let shell = Member { is_shell: true, caught, ..program(10, 1) };
+            Vec::from_iter(
+                programs_of(&shell, &members, Signal::TERM).into_iter().map(Pid::as_raw_pid),
+            )
+        };
+        assert_eq!(signalled(SignalSet::default()), [11, 12, 13]);
+        assert_eq!(signalled(SignalSet::of(Signal::TERM)), [12, 13]);
+    }
+
+    #[test]
+    fn a_stop_signal_has_a_name_or_a_number() {
+        for name in ["", "SIGTERM", "term", "15"] {
+            assert_eq!(parse_signal(name), Some(Signal::TERM), "{name}");
+        }
+        assert_eq!(parse_signal("SIGQUIT"), Some(Signal::QUIT));
+        assert_eq!(parse_signal("SIGRTMIN+3"), None);
+    }
+}
