@@ -9,6 +9,7 @@ use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
 use crate::inspect::{container_facts, parse_rfc3339_ms};
 use crate::runs::{note_restart, restarts_file};
+use crate::terminal::console_size;
 use crate::watch::Deliver;
 use bollard::errors::Error as ClientError;
 use bollard::models::{EndpointSettings, NetworkConnectRequest};
@@ -81,6 +82,7 @@ impl Engine {
         &self,
         plan: &ContainerPlan,
         files: &Files,
+        clients: &Clients,
     ) -> Result<(String, Vec<String>), EngineFault> {
         // If the image is missing, let the engine report that below.
         let (name, found) = self.inspect_pinned(&plan.image).await.ok().flatten().unzip();
@@ -97,7 +99,12 @@ impl Engine {
         self.require_primaries(named.chain(&request.anonymous_volumes).cloned().collect()).await?;
         self.update_devices(&plan.device_volumes).await?;
         self.create_missing(&plan.guarded_volumes).await?;
-        let (id, warnings) = match self.post_create(&request).await {
+        let has_terminal = plan.is_attached && request.body.tty == Some(true);
+        if has_terminal && self.sizes_terminals() {
+            let size = clients.terminal_size(&request.name).await;
+            request.body.host_config.get_or_insert_default().console_size = size.map(console_size);
+        }
+        let (mut id, warnings) = match self.post_create(&request).await {
             Ok(created) => created,
             Err(error) if status(&error) == Some(409) => {
                 match self.adopt(&request.name, plan, error).await? {
@@ -110,6 +117,11 @@ impl Engine {
             }
             Err(error) => return Err(fault("create", &error)),
         };
+        if has_terminal && let Some(entrypoint) = self.delayed_entrypoint(&id).await {
+            request.body.entrypoint = Some(entrypoint);
+            request.body.cmd = None;
+            id = self.create_again(&id, &request).await?;
+        }
         for volume in &request.anonymous_volumes {
             self.sync_options(volume).await;
         }
@@ -182,10 +194,8 @@ impl Engine {
         files.remove(&stop_deadline_file(container)).await;
         let found = self.inspect_container(container).await.map_err(|error| start_fault(&error))?;
         require_primary_mounts(found.mounts.as_deref().unwrap_or_default()).await?;
-        if let Some(config) = found.config.filter(|config| config.stdin_once == Some(true)) {
-            let name = found.name.as_deref().unwrap_or_default().trim_start_matches('/');
-            let has_terminal = config.tty == Some(true);
-            return clients.start(self, (container, name), has_terminal, files, deliver).await;
+        if found.config.as_ref().is_some_and(|config| config.stdin_once == Some(true)) {
+            return clients.start(self, container, &found, files, deliver).await;
         }
         let ended = found.state.filter(|state| state.running == Some(false));
         let is_restart = ended.and_then(|state| parse_rfc3339_ms(&state.started_at?)).is_some();
@@ -325,6 +335,18 @@ impl Engine {
         Ok((created.id, created.warnings))
     }
 
+    /// Replaces a container that never ran, and returns the new id.
+    async fn create_again(&self, id: &str, request: &CreateRequest) -> Result<String, EngineFault> {
+        self.remove_unstarted(id).await?;
+        let created = self.post_create(request).await;
+        created.map(|(id, _)| id).map_err(|error| fault("create", &error))
+    }
+
+    async fn remove_unstarted(&self, id: &str) -> Result<(), EngineFault> {
+        let options = RemoveContainerOptionsBuilder::new().v(true).build();
+        ignore_not_found("create", self.command_client().remove_container(id, Some(options)).await)
+    }
+
     /// Resolves a name conflict. Returns the id of the existing container if it matches the plan
     /// and never ran, which happens when the response to a create was lost.
     ///
@@ -350,9 +372,7 @@ impl Engine {
         if facts.has_addresses_of(plan) && facts.volumes.is_superset(&plan.volumes()) {
             return Ok(Some(facts.id));
         }
-        let options = RemoveContainerOptionsBuilder::new().v(true).build();
-        let removed = self.command_client().remove_container(&facts.id, Some(options)).await;
-        ignore_not_found("create", removed).map(|()| None)
+        self.remove_unstarted(&facts.id).await.map(|()| None)
     }
 
     async fn connect_network(

@@ -14,6 +14,7 @@ use crate::probe::probe;
 use crate::process::Process;
 use crate::processes;
 use crate::saved_logs::SavedLogs;
+use crate::terminal::TerminalSize;
 use crate::watch::{Deliver, watch};
 use jaco_kit::{Branch, task};
 use jaco_model::spec::{FileMount, Hook, ProbeCheck};
@@ -163,8 +164,12 @@ impl DriverHandle {
 
     /// Lets an attached run start, and returns its process. Returns `None` if another client waits
     /// for it. Never completes for a run that fails to start.
-    pub async fn attach(&self, instance: &InstanceId) -> Option<Process> {
-        self.inner.clients.wait(instance, &self.inner.deliver).await
+    pub async fn attach(
+        &self,
+        instance: &InstanceId,
+        terminal: Option<TerminalSize>,
+    ) -> Option<Process> {
+        self.inner.clients.wait(instance, terminal, &self.inner.deliver).await
     }
 
     /// Announces a command in the container with this id, which its owner ends before a stop.
@@ -240,7 +245,9 @@ impl Inner {
                 Input::Finished { op, result: request.await }
             }
             Effect::Create { op, plan } => {
-                let request = async { self.engine("create")?.create(&plan, &self.files).await };
+                let request = async {
+                    self.engine("create")?.create(&plan, &self.files, &self.clients).await
+                };
                 Input::Created { op, result: request.await }
             }
             Effect::ListWriters { op, container } => {

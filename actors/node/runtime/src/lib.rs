@@ -46,6 +46,7 @@ mod run_log;
 mod runs;
 mod saved_logs;
 mod shortages;
+mod terminal;
 mod trial;
 mod usage;
 mod volume_agent;
@@ -78,6 +79,7 @@ pub use load_sampler::LoadSampler;
 pub use locks::CopyLock;
 pub use logs::{LogError, LogLine, LogQuery, LogSource, LogStream};
 pub use shortages::scarce_memory;
+pub use terminal::TerminalSize;
 pub use usage::{Cgroup, Counters};
 pub use volume_agent::{
     AgentContainer, AgentEnd, AgentMount, AgentPlan, AgentSource, KEEPER_VERB, VolumeLayout,

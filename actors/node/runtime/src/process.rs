@@ -6,6 +6,7 @@ use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use crate::open_input::OpenInput;
 use crate::processes;
+use crate::terminal::{RELEASE, TerminalSize, console_size, delayed};
 use bollard::models::{ExecConfig, ExecInspectResponse};
 use bollard::query_parameters::{ResizeContainerTTYOptionsBuilder, ResizeExecOptionsBuilder};
 use jaco_kit::task;
@@ -41,8 +42,8 @@ pub struct ProcessSpec {
     /// `NAME=value`.
     pub environment: Vec<String>,
     pub is_privileged: bool,
-    /// The columns and rows of its terminal, if it has one.
-    pub terminal: Option<(u16, u16)>,
+    /// The size of its terminal, if it has one.
+    pub terminal: Option<TerminalSize>,
 }
 
 /// The reason why a command has not started.
@@ -92,15 +93,23 @@ impl Engine {
     pub async fn start_process(
         &self,
         container: &str,
-        spec: ProcessSpec,
+        mut spec: ProcessSpec,
     ) -> Result<Process, NotStarted> {
+        let is_delayed = self.should_delay_exec(container, &spec).await;
+        if is_delayed {
+            spec.command = delayed(spec.command);
+        }
         // Only a command that has started can be killed, so the start outlasts its caller.
         let engine = self.clone();
         let container = container.to_owned();
         let start = tokio::spawn(task::awaited("process-start", async move {
             let terminal = spec.terminal;
             let exec = engine.create_exec(&container, spec).await?;
-            start(engine, container, exec, terminal).await
+            let process = start(engine, container, exec, terminal).await?;
+            if is_delayed {
+                process.write(RELEASE).await;
+            }
+            Ok::<_, NotStarted>(process)
         }));
         start.await.map_err(|error| failed(error.to_string()))?
     }
@@ -116,7 +125,7 @@ impl Engine {
             attach_stdout: Some(true),
             attach_stderr: Some(true),
             tty: Some(spec.terminal.is_some()),
-            console_size: spec.terminal.map(|(columns, rows)| vec![rows.into(), columns.into()]),
+            console_size: spec.terminal.map(console_size),
             detach_keys: Some(DETACH_KEYS.to_owned()),
             cmd: Some(spec.command),
             user: spec.user,
@@ -152,7 +161,7 @@ pub(crate) async fn start(
     engine: Engine,
     container: String,
     exec: String,
-    terminal: Option<(u16, u16)>,
+    terminal: Option<TerminalSize>,
 ) -> Result<Process, NotStarted> {
     let streams = engine.attach_exec(&exec).await?;
     let mut process = Process::new(engine, container, Kind::Exec(exec.clone()), streams);

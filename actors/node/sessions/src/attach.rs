@@ -8,6 +8,7 @@ use jaco_endpoints::frame::{Frame, STDOUT};
 use jaco_kit::task;
 use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_peers::rpc::Items;
+use jaco_runtime::TerminalSize;
 use jaco_runtime::process::Process;
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,14 +25,12 @@ pub(crate) async fn run(
     request: AttachRequest,
     progress: Items<String>,
 ) -> Result<u8, Fault> {
-    let started = await_start(&session, progress).await;
+    let terminal = request.terminal.map(|size| (size.columns, size.rows));
+    let started = await_start(&session, terminal, progress).await;
     let attached =
         Attached(Arc::new(started.map_err(|fault| fault.with("outcome", "not_started"))?));
     let process = &*attached.0;
     let has_terminal = process.is_terminal_run();
-    if has_terminal && let Some(size) = request.terminal {
-        process.resize(size.columns, size.rows).await;
-    }
     // The first data tells the client that its keys now go to the program.
     session.output.send(Frame::Data(STDOUT, Vec::new())).await?;
     tokio::select! {
@@ -41,9 +40,13 @@ pub(crate) async fn run(
 }
 
 /// Reads no input, so a slow pull does not count as silence of the client.
-async fn await_start(session: &Session, mut progress: Items<String>) -> Result<Process, Fault> {
+async fn await_start(
+    session: &Session,
+    terminal: Option<TerminalSize>,
+    mut progress: Items<String>,
+) -> Result<Process, Fault> {
     let instance = &session.container.instance;
-    let mut started = pin!(session.driver.attach(instance));
+    let mut started = pin!(session.driver.attach(instance, terminal));
     loop {
         tokio::select! {
             // The process is handed over before the state shows that it has started.
