@@ -3,7 +3,8 @@
 
 use jaco_endpoints::frame::{Control, Frame, READ_SIZE, STDERR, STDIN, Size};
 use rustix::io::Errno;
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use rustix::process::getpgrp;
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcgetwinsize, tcsetattr};
 use std::io::{self, IsTerminal};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
@@ -15,9 +16,39 @@ pub(crate) const QUEUED: usize = 8;
 /// Output, after its channel.
 pub(crate) type Block = (u32, Vec<u8>);
 
+/// The input of a command in a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Input {
+    Standard,
+    Empty,
+}
+
+impl Input {
+    /// Returns standard input, unless it is refused or is the terminal of another process group. The
+    /// kernel suspends a process that reads or configures that, as one under `timeout` would.
+    pub(crate) fn choose(is_refused: bool) -> Input {
+        let is_in_background = tcgetpgrp(io::stdin()).is_ok_and(|group| group != getpgrp());
+        if is_refused || is_in_background { Input::Empty } else { Input::Standard }
+    }
+
+    /// Returns the size of the terminal, if both input and output are one.
+    pub(crate) fn terminal_size(self) -> Option<Size> {
+        if self == Input::Empty || !io::stdin().is_terminal() {
+            return None;
+        }
+        let size = tcgetwinsize(io::stdout()).ok()?;
+        Some(Size { columns: size.ws_col, rows: size.ws_row })
+    }
+}
+
 /// Reads standard input in the background. The last item is [`Control::End`] or an error.
-pub(crate) fn read_input() -> mpsc::Receiver<io::Result<Frame>> {
+pub(crate) fn read_input(input: Input) -> mpsc::Receiver<io::Result<Frame>> {
     let (sender, frames) = mpsc::channel(QUEUED);
+    if input == Input::Empty {
+        // The queue has room.
+        let _ = sender.try_send(Ok(Control::End { channel: STDIN }.into()));
+        return frames;
+    }
     std::thread::spawn(move || {
         let mut buffer = vec![0; READ_SIZE];
         let last = loop {
@@ -68,15 +99,6 @@ fn patiently(mut call: impl FnMut() -> Result<usize, Errno>) -> io::Result<usize
             result => return Ok(result?),
         }
     }
-}
-
-/// Returns the size of the terminal, if both input and output are one.
-pub(crate) fn terminal_size() -> Option<Size> {
-    if !io::stdin().is_terminal() {
-        return None;
-    }
-    let size = tcgetwinsize(io::stdout()).ok()?;
-    Some(Size { columns: size.ws_col, rows: size.ws_row })
 }
 
 /// Passes every key on, until it is dropped.

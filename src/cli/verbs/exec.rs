@@ -4,7 +4,7 @@ mod all;
 pub(super) mod attached;
 
 use crate::client::Client;
-use crate::stdio::terminal_size;
+use crate::stdio::Input;
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::ReplicaState;
@@ -40,7 +40,10 @@ macro_rules! verb {
             /// use no terminal, although input and output are one
             #[argh(switch, short = 'T')]
             no_tty: bool,
-            /// no effect: input is always attached
+            /// give the command an empty input, and no terminal (also --interactive=false)
+            #[argh(switch)]
+            no_input: bool,
+            /// no effect: input is attached by default
             #[argh(switch, short = 'i')]
             #[expect(dead_code, reason = "a habit from Docker")]
             interactive: bool,
@@ -57,11 +60,11 @@ macro_rules! verb {
         }
 
         impl $name {
-            fn call(self, globals: &Globals, client: &Client) -> Result<jaco_endpoints::Exec, Failure> {
+            fn call(self, globals: &Globals, client: &Client, input: Input) -> Result<jaco_endpoints::Exec, Failure> {
                 let target = project::target(globals, client, Some(&self.target))?;
                 let body = ExecRequest {
                     command: self.command,
-                   terminal: if self.no_tty { None } else { terminal_size() },
+                    terminal: if self.no_tty { None } else { input.terminal_size() },
                     user: self.user,
                     working_dir: self.workdir,
                     environment: environment(self.env)?,
@@ -98,17 +101,23 @@ verb! {
 pub(crate) fn exec(globals: &Globals, verb: Exec) -> Outcome {
     conclude(globals, |client| {
         let is_for_all = verb.all;
-        let call = verb.call(globals, client)?;
-        if is_for_all { all::run(client, call) } else { attached::run(globals, client, call) }
+        let input = Input::choose(verb.no_input);
+        let call = verb.call(globals, client, input)?;
+        if is_for_all {
+            all::run(client, call)
+        } else {
+            attached::run(globals, client, call, input)
+        }
     })
 }
 
 pub(crate) fn debug(globals: &Globals, verb: DebugVerb) -> Outcome {
     conclude(globals, |client| {
         let image = Some(verb.image.clone());
-        let mut call = verb.call(globals, client)?;
+        let input = Input::choose(verb.no_input);
+        let mut call = verb.call(globals, client, input)?;
         call.body.image = image;
-        attached::run(globals, client, call)
+        attached::run(globals, client, call, input)
     })
 }
 

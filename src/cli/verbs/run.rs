@@ -7,7 +7,7 @@ use crate::output::{notice, one_line, show};
 use crate::progress::parse_timeout;
 use crate::project::Project;
 use crate::reconnect::{or_too_old, warn};
-use crate::stdio::terminal_size;
+use crate::stdio::Input;
 use crate::{Failure, Globals, Outcome, runs, upload};
 use argh::{ArgsInfo, FromArgs};
 use futures_util::future::maybe_done;
@@ -59,6 +59,9 @@ pub(crate) struct Run {
     /// use no terminal, although input and output are one
     #[argh(switch, short = 'T')]
     no_tty: bool,
+    /// give the command an empty input, and no terminal (also --interactive=false)
+    #[argh(switch)]
+    no_input: bool,
     /// no effect: input is attached unless the run is detached
     #[argh(switch, short = 'i')]
     #[expect(dead_code, reason = "a habit from Compose")]
@@ -110,13 +113,16 @@ impl Run {
 
 pub(crate) fn run(globals: &Globals, verb: Run) -> Outcome {
     conclude(globals, |client| {
-        let mut body = verb.request(terminal_size().is_some())?;
+        let input = Input::choose(verb.no_input);
+        let mut body = verb.request(input.terminal_size().is_some())?;
         let name;
         (name, body.service) = resolve(globals, client, &body.service)?;
         let attaches = body.attach.then_some(body.tty);
         let run = start(globals, client, StartRun { name, body })?;
         match attaches {
-            Some(has_terminal) => client.block_on(attached(globals, client, &run, has_terminal)),
+            Some(has_terminal) => {
+                client.block_on(attached(globals, client, &run, input, has_terminal))
+            }
             None => client.block_on(detached(globals, client, run)),
         }
     })
@@ -190,6 +196,7 @@ async fn attached(
     globals: &Globals,
     client: &Client,
     run: &RunView,
+    input: Input,
     has_terminal: bool,
 ) -> Result<u8, Failure> {
     // After an earlier signal nothing attaches, so the command never starts.
@@ -197,7 +204,7 @@ async fn attached(
     announce(globals, run);
     let id = &run.run;
     let mut canceled = pin!(maybe_done(cancel(client, id)));
-    let size = if has_terminal { terminal_size() } else { None };
+    let size = if has_terminal { input.terminal_size() } else { None };
     let body = AttachRequest { terminal: size };
     let open = client.duplex(AttachRun { query: AttachQuery { run: id.clone() }, body });
     let terminal = if has_terminal { Terminal::RawOnceStarted } else { Terminal::Unused };
@@ -205,7 +212,9 @@ async fn attached(
         biased;
         (_, code) = signals.next() => Ok(End::Signalled { code, exit: None }),
         opened = open => match opened {
-            Ok(session) => relay(globals, session, terminal, &mut signals, canceled.as_mut()).await,
+            Ok(session) => {
+                relay(globals, session, input, terminal, &mut signals, canceled.as_mut()).await
+            }
             Err(failure) => Err(failure),
         },
     };

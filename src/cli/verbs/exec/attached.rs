@@ -2,7 +2,7 @@
 
 use crate::client::{Client, Duplex};
 use crate::ssh::printable;
-use crate::stdio::{QUEUED, RawMode, read_input, terminal_size, write_output};
+use crate::stdio::{Input, QUEUED, RawMode, read_input, write_output};
 use crate::{Failure, Globals};
 use jaco_endpoints::Exec;
 use jaco_endpoints::frame::{Control, Frame, STDERR, Signal};
@@ -48,11 +48,17 @@ pub(crate) enum Terminal {
 }
 
 /// Runs the command and returns its exit code.
-pub(super) fn run(globals: &Globals, client: &Client, call: Exec) -> Result<u8, Failure> {
+pub(super) fn run(
+    globals: &Globals,
+    client: &Client,
+    call: Exec,
+    input: Input,
+) -> Result<u8, Failure> {
     let terminal = if call.body.terminal.is_some() { Terminal::Raw } else { Terminal::Unused };
     client.block_on(async {
         let session = client.duplex(call).await?;
-        match relay(globals, session, terminal, &mut Signals::catch()?, pin!(async {})).await? {
+        let mut signals = Signals::catch()?;
+        match relay(globals, session, input, terminal, &mut signals, pin!(async {})).await? {
             End::Exited(code) => Ok(code),
             End::Cut(failure) => Err(explain_cut(failure)),
             End::Signalled { code, exit } => Ok(exit.unwrap_or(code)),
@@ -65,6 +71,7 @@ pub(super) fn run(globals: &Globals, client: &Client, call: Exec) -> Result<u8, 
 pub(crate) async fn relay(
     globals: &Globals,
     session: Duplex<'_>,
+    source: Input,
     terminal: Terminal,
     signals: &mut Signals,
     after_signal: Pin<&mut dyn Future<Output = ()>>,
@@ -103,7 +110,7 @@ pub(crate) async fn relay(
     let (signal, code) = tokio::select! {
         biased;
         signal = signals.next() => signal,
-        Err(failure) = send_input(&input) => return Err(failure),
+        Err(failure) = send_input(source, &input) => return Err(failure),
         never = send_sizes(&input), if has_terminal => match never {},
         ended = &mut command => return Ok(ended?.map_or_else(End::Cut, End::Exited)),
     };
@@ -154,8 +161,8 @@ pub(super) fn explain_cut(failure: Failure) -> Failure {
     Fault { message, ..fault }.into()
 }
 
-async fn send_input(session: &Sender<Frame>) -> Result<Infallible, Failure> {
-    let mut frames = read_input();
+async fn send_input(source: Input, session: &Sender<Frame>) -> Result<Infallible, Failure> {
+    let mut frames = read_input(source);
     while let Some(frame) = frames.recv().await {
         let frame = frame.map_err(|error| {
             Failure::usage(format!("cannot read the input, so the command was killed: {error}"))
@@ -172,7 +179,7 @@ async fn send_input(session: &Sender<Frame>) -> Result<Infallible, Failure> {
 async fn send_sizes(session: &Sender<Frame>) -> Infallible {
     if let Ok(mut changes) = signal(SignalKind::window_change()) {
         // The first covers a change while the session opened.
-        while let Some(size) = terminal_size() {
+        while let Some(size) = Input::Standard.terminal_size() {
             let _ = session.send(Control::Resize(size).into()).await;
             changes.recv().await;
         }
