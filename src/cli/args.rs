@@ -1,8 +1,8 @@
 //! Command-line parsing: normalises the arguments, then passes them to argh.
 //!
-//! argh does not support `--key=value`, combined short flags (`-abc`) or global flags after a
-//! subcommand, but Docker users type all three. The arguments are therefore rewritten first, using
-//! argh's own metadata for each command. Unknown flags get a suggestion.
+//! argh does not support `--key=value`, `--switch=false`, combined short flags (`-abc`) or global
+//! flags after a subcommand, but Docker users type them all. The arguments are therefore rewritten
+//! first, using argh's own metadata for each command. Unknown flags get a suggestion.
 
 mod habits;
 
@@ -13,6 +13,9 @@ use crate::access::Command;
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfo, FlagInfoKind, FromArgs};
 use jaco_model::suggest::closest;
 use jaco_model::{ErrorCode, Fault};
+
+/// The switches that are on by default, each with the switch that `=false` stands for.
+const OPPOSITES: [(&str, &str); 2] = [("--interactive", "--no-input"), ("--tty", "--no-tty")];
 
 /// The result of parsing the command line.
 pub(super) enum Parsed {
@@ -198,10 +201,7 @@ impl<'a> Rewriter<'a> {
                 let value = self.value_of(&flag, given)?;
                 self.words.extend([flag, value]);
             }
-            Some(false) => {
-                reject_value(&flag, given)?;
-                self.words.push(flag);
-            }
+            Some(false) => self.switch(&flag, is_on(&flag, given.as_deref())?),
             None => self.global(&flag, given)?,
         }
         Ok(())
@@ -213,6 +213,8 @@ impl<'a> Rewriter<'a> {
         while let Some(letter) = rest.next() {
             let flag = format!("-{letter}");
             let tail = rest.as_str();
+            // As in Docker, a switch takes a value only after `=`.
+            let assigned = tail.strip_prefix('=');
             let inline = (!tail.is_empty()).then(|| tail.trim_start_matches('=').to_owned());
             if letter == 'h' {
                 self.words.push("--help".to_owned());
@@ -224,16 +226,37 @@ impl<'a> Rewriter<'a> {
                     self.words.extend([flag, value]);
                     return Ok(());
                 }
-                Some(false) => self.words.push(flag),
+                Some(false) => self.switch(&flag, is_on(&flag, assigned)?),
                 // In Compose this is a volume, so it must not pass as `--verbose`.
                 None if letter == 'v' && self.command_name() == "run" => {
                     return self.habit(&flag, inline).map(drop);
                 }
-                None if self.global_switch(&flag) => {}
+                None if self.global_switch(&flag, assigned)? => {}
+                None if assigned.is_some() && self.habitual_switch(&flag, assigned)? => {}
                 None => return self.global(&flag, inline),
+            }
+            if assigned.is_some() {
+                break;
             }
         }
         Ok(())
+    }
+
+    /// Turns a switch of the command on or off. The last mention counts.
+    fn switch(&mut self, flag: &str, is_on: bool) {
+        if is_on {
+            return self.words.push(flag.to_owned());
+        }
+        let flags = self.command().into_iter().flat_map(|command| command.flags);
+        for known in flags.filter(|known| is_flag(flag, known.long, known.short)) {
+            self.words.retain(|word| !is_flag(word, known.long, known.short));
+            let opposite = OPPOSITES.iter().find(|(switch, _)| *switch == known.long);
+            if let Some((_, opposite)) = opposite
+                && self.takes_value(|other| other.long == *opposite).is_some()
+            {
+                self.words.push((*opposite).to_owned());
+            }
+        }
     }
 
     /// Returns true if the matching flag takes a value, or `None` if the command has no such flag.
@@ -249,12 +272,11 @@ impl<'a> Rewriter<'a> {
     }
 
     /// Sets a global switch. Returns false if `flag` is not one.
-    fn global_switch(&mut self, flag: &str) -> bool {
+    fn global_switch(&mut self, flag: &str, given: Option<&str>) -> Result<bool, Failure> {
         let found = SWITCHES.iter().find(|(long, short)| is_flag(flag, long, *short));
-        if let Some((long, _)) = found {
-            self.globals.switch(long);
-        }
-        found.is_some()
+        let Some((long, _)) = found else { return Ok(false) };
+        self.globals.switch(long, is_on(flag, given)?);
+        Ok(true)
     }
 
     /// Sets a global flag, or fails with a suggestion if the flag is unknown.
@@ -263,10 +285,7 @@ impl<'a> Rewriter<'a> {
             let value = self.value_of(flag, given)?;
             return self.globals.set(long, &value);
         }
-        if self.global_switch(flag) {
-            return reject_value(flag, given);
-        }
-        if self.habit(flag, given)? {
+        if self.global_switch(flag, given.as_deref())? || self.habit(flag, given)? {
             return Ok(());
         }
         let own = self.command().into_iter().flat_map(|command| command.flags.iter());
@@ -281,10 +300,12 @@ pub(super) fn is_flag(flag: &str, long: &str, short: Option<char>) -> bool {
     flag == long || short.is_some_and(|short| flag == format!("-{short}"))
 }
 
-fn reject_value(flag: &str, given: Option<String>) -> Result<(), Failure> {
+/// Returns the state of a switch. Its value has the forms of Go's `strconv.ParseBool`, as in Docker.
+fn is_on(flag: &str, given: Option<&str>) -> Result<bool, Failure> {
     match given {
-        Some(_) => Err(usage(format!("{flag} takes no value"), flag).into()),
-        None => Ok(()),
+        None | Some("true" | "True" | "TRUE" | "t" | "T" | "1") => Ok(true),
+        Some("false" | "False" | "FALSE" | "f" | "F" | "0") => Ok(false),
+        Some(_) => Err(usage(format!("{flag} takes no value but true or false"), flag).into()),
     }
 }
 

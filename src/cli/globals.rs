@@ -108,11 +108,11 @@ impl Globals {
     }
 
     /// Sets one switch by its long form.
-    pub(super) fn switch(&mut self, switch: &str) {
+    pub(super) fn switch(&mut self, switch: &str, is_on: bool) {
         match switch {
-            "--quiet" => self.quiet = true,
-            "--verbose" => self.verbose = true,
-            _ => self.yes = true,
+            "--quiet" => self.quiet = is_on,
+            "--verbose" => self.verbose = is_on,
+            _ => self.yes = is_on,
         }
     }
 

@@ -5,7 +5,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
-use super::{Rewriter, is_flag, reject_value};
+use super::{Rewriter, is_flag, is_on};
 use crate::input_flags::InputFlags;
 use crate::{Failure, Format, Globals, OPTIONS, SWITCHES};
 use jaco_model::{ErrorCode, Fault};
@@ -116,7 +116,9 @@ impl Line<'_> {
             return Some((format!("{tool} {first}"), answer));
         }
         if first == "up" {
-            let flag = flags(rest).find(|flag| matches!(*flag, "-d" | "--detach" | "--wait"))?;
+            let detaches =
+                |word: &&str| has("-d|--detach|--wait", switch_on(word).unwrap_or_default());
+            let flag = flags(rest).find(detaches)?;
             return Some((format!("up {flag}"), Answer::Apply));
         }
         let mut inner = self.clone();
@@ -196,6 +198,13 @@ fn split_flag(word: &str) -> (&str, Option<&str>) {
     }
 }
 
+/// Returns the flag of a word such as `--build` or `--build=true`, unless it turns a switch off.
+fn switch_on(word: &str) -> Option<&str> {
+    let (flag, value) =
+        word.split_once('=').map_or((word, None), |(flag, value)| (flag, Some(value)));
+    is_on(flag, value).ok()?.then_some(flag)
+}
+
 fn is_among(known: &[(&str, Option<char>)], flag: &str) -> bool {
     known.iter().any(|(long, short)| is_flag(flag, long, *short))
 }
@@ -254,7 +263,7 @@ fn apply_arguments(typed: &str, args: &[String]) -> Vec<String> {
             "-c" | "--compose-file" | "-f" | "--file" => keep("-f", value()),
             "-p" | "--project-name" => keep("--name", value()),
             _ if has(KEPT_OPTIONS, flag) || is_among(OPTIONS, flag) => keep(flag, value()),
-            _ if has(KEPT_SWITCHES, flag) => keep(flag, None),
+            _ if has(KEPT_SWITCHES, flag) && switch_on(word).is_some() => keep(flag, None),
             "-t" | "--timeout" | "--wait-timeout" | "--scale" | "--data-dir" => drop(value()),
             _ if flag.starts_with('-') => {}
             _ if has("deploy|stack deploy|stack up", typed) => keep("--name", Some(word.clone())),
@@ -281,22 +290,20 @@ impl Rewriter<'_> {
             self.globals.project.name = Some(name);
             return Ok(true);
         }
-        let is_for = |commands: &str| match commands {
-            "*" => !has("exec|debug|run", &command),
-            _ => has(commands, &command),
-        };
-        let found = FLAGS.iter().find(|(commands, flags, _)| is_for(commands) && has(flags, flag));
-        match found.map(|(.., answer)| *answer) {
+        if flag.starts_with("--") && self.habitual_switch(flag, given.as_deref())? {
+            return Ok(true);
+        }
+        match self.answer_to(flag) {
             None => return Ok(false),
             Some(FlagAnswer::Option(own)) => {
                 let value = self.value_of(flag, given)?;
                 self.long(&format!("{own}={value}"))?;
             }
-            Some(FlagAnswer::Switch(own)) => {
-                self.long(own)?;
-                self.after_switch(flag, given)?;
+            // The rest of a short switch's word holds further flags.
+            Some(FlagAnswer::Switch(_) | FlagAnswer::Needless) => {
+                self.habitual_switch(flag, None)?;
+                self.short(&given.unwrap_or_default())?;
             }
-            Some(FlagAnswer::Needless) => self.after_switch(flag, given)?,
             Some(FlagAnswer::Format) => match self.value_of(flag, given)?.as_str() {
                 format @ ("json" | "yaml" | "table") => self.globals.set("--output", format)?,
                 _ => {
@@ -309,6 +316,32 @@ impl Rewriter<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// Handles a switch that JACO lacks. Returns false if `flag` is not one.
+    pub(super) fn habitual_switch(
+        &mut self,
+        flag: &str,
+        given: Option<&str>,
+    ) -> Result<bool, Failure> {
+        match self.answer_to(flag) {
+            Some(FlagAnswer::Switch(own)) if is_on(flag, given)? => self.long(own)?,
+            Some(FlagAnswer::Switch(_) | FlagAnswer::Needless) => _ = is_on(flag, given)?,
+            Some(FlagAnswer::Option(_) | FlagAnswer::Format | FlagAnswer::Advice(_)) | None => {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn answer_to(&self, flag: &str) -> Option<FlagAnswer> {
+        let command = self.command_name();
+        let is_for = |commands: &str| match commands {
+            "*" => !has("exec|debug|run", &command),
+            _ => has(commands, &command),
+        };
+        let found = FLAGS.iter().find(|(commands, flags, _)| is_for(commands) && has(flags, flag));
+        found.map(|(.., answer)| *answer)
     }
 
     /// Refuses a flag that JACO has, where Docker and Compose mean something else by it.
@@ -332,14 +365,5 @@ impl Rewriter<'_> {
             return Err(refusal(message, &hint));
         }
         Ok(())
-    }
-
-    /// Handles the rest of a switch's word, which for a short one holds further flags.
-    fn after_switch(&mut self, flag: &str, rest: Option<String>) -> Result<(), Failure> {
-        if flag.starts_with("--") {
-            reject_value(flag, rest)
-        } else {
-            self.short(&rest.unwrap_or_default())
-        }
     }
 }

@@ -46,6 +46,29 @@ fn words_are_rewritten_for_argh() {
 }
 
 #[test]
+fn a_switch_takes_true_or_false_and_the_last_mention_counts() {
+    for (typed, given) in [
+        ("logs --follow=true -t=1 shop", "logs --follow -t -- shop"),
+        ("logs -f --follow=false shop", "logs -- shop"),
+        ("logs -tf=false shop", "logs -t -- shop"),
+        ("delete --volumes --volumes=0 shop", "delete -- shop"),
+        ("exec --interactive=false db ls", "exec --no-input -- db ls"),
+        ("exec -i=false --tty=false db ls", "exec --no-input --no-tty -- db ls"),
+        ("exec --no-TTY=true db ls", "exec --no-tty -- db ls"),
+        ("run --rm=false --no-TTY=false --detach=false web", "run -- web"),
+        ("image prune -a=false", "image prune"),
+        ("image prune -a=true", "image prune --all-unused"),
+        ("apply --remove-orphans=true", "apply"),
+        ("logs -f=maybe shop", "-f takes no value but true or false"),
+    ] {
+        assert_eq!(rewritten(typed), given, "{typed}");
+    }
+    let mut globals = Globals::plain();
+    rewrite(&words("delete shop -y --yes=false -q=true"), &mut globals).unwrap();
+    assert!(globals.quiet && !globals.yes);
+}
+
+#[test]
 fn flags_end_at_the_first_word_of_a_program() {
     for (typed, given) in [
         ("exec db pg_dump -t users", "exec -- db pg_dump -t users"),
@@ -94,7 +117,7 @@ fn errors_suggest_the_closest_known_name() {
         ("logs shop --flow", "unknown flag --flow (--follow?)"),
         ("status --ouput json", "unknown flag --ouput (--output?)"),
         ("logs shop --tail", "--tail needs a value"),
-        ("logs shop --follow=yes", "--follow takes no value"),
+        ("logs shop --follow=yes", "--follow takes no value but true or false"),
         ("status -o xml", "--output: xml is not table, json or yaml"),
         ("status --log-level loud", "--log-level: loud is not error, warn, info or debug"),
         ("status --request-timeout soon", "--request-timeout: soon is not a duration such as 15s"),

@@ -191,7 +191,7 @@ pub(super) const FLAGS: &[(&str, &str, FlagAnswer)] = {
         ("run", "--build|--pull", Advice("a run has the deployed image; run `jaco apply --build` first, or name another with --image")),
         ("run", "--cap-add|--cap-drop|-l|--label", Advice(IN_THE_FILE)),
         ("run", "--env-from-file", Advice("pass each variable with -e, or set env_file in the compose file")),
-        ("run", "--no-TTY", Switch("no-tty")),
+        ("exec|run", "--no-TTY", Switch("no-tty")),
         ("run", "--remove-orphans|--quiet-pull|--quiet-build", Needless),
         ("down", "--rmi", Advice("run `jaco down`, then `jaco image prune`")),
         ("rm", "-f|--force|-s|--stop", Needless),
