@@ -109,13 +109,10 @@ impl Sessions {
         handlers.stream(
             context.clone(),
             |(all, daemon, images), _, call: Call<exec::Command>, input| {
-                all.start(
-                    daemon,
-                    call.container,
-                    Some(call.request.kind()),
-                    input,
-                    |session, input| exec::run(session, input, call.request, images),
-                )
+                let kind = call.request.kind();
+                all.start(daemon, call.container, Some(kind), input, |session, input| {
+                    exec::run(session, input, call.request, images)
+                })
             },
         );
         handlers.stream(context.clone(), |(all, daemon, _), _, call: Call<CopyRequest>, input| {

@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, run_id};
+use jaco_it::{Cluster, Run, Stack, jaco_binary, run_id};
 use jaco_lab::{Tmux, until};
 use serde_json::{Value, json};
 
@@ -32,6 +32,9 @@ pub(crate) fn check(c: &Cluster) -> Result<()> {
 
     streams_and_code_are_the_programs_own(c).context("streams")?;
     a_terminal_passes_ctrl_c_on(c).context("a terminal")?;
+    a_terminal_has_its_size_from_the_start(c).context("the size of a terminal")?;
+    a_background_client_leaves_the_terminal_alone(c).context("a client under timeout")?;
+    a_shell_ends_with_its_terminal(c).context("a closed terminal")?;
     ctrl_c_without_a_terminal_cancels(c).context("Ctrl-C")?;
     a_run_outlives_its_client_in_no_name(c).context("a killed client")?;
     a_disabled_service_runs(c).context("a profile")?;
@@ -76,6 +79,43 @@ fn a_terminal_passes_ctrl_c_on(c: &Cluster) -> Result<()> {
     tmux.press(&["C-c"])?;
     ensure!(tmux.exit_code()? == 5, "{}", tmux.screen()?);
     tmux.wait_for("probe: got SIGINT").map(drop)
+}
+
+fn a_terminal_has_its_size_from_the_start(c: &Cluster) -> Result<()> {
+    for verb in ["exec", "run"] {
+        let client = c.node(0).command(&[verb, "shop/web", "stty", "size"]);
+        let tmux = Tmux::start(c.node(0).host(), &client, 100, 24)?;
+        ensure!(tmux.exit_code()? == 0, "{}", tmux.screen()?);
+        tmux.wait_for("24 100")?;
+    }
+    Ok(())
+}
+
+/// `timeout` moves into a process group of its own, which may not touch the terminal.
+fn a_background_client_leaves_the_terminal_alone(c: &Cluster) -> Result<()> {
+    for verb in ["exec", "run"] {
+        let mut client = c.node(0).host().command("timeout");
+        client.args(["--kill-after=1", "30"]).arg(jaco_binary()?);
+        client.args([verb, "shop/web", "sh", "-c", "cat; exit 4"]);
+        client.env("JACO_SOCKET", c.node(0).socket());
+        let tmux = Tmux::start(c.node(0).host(), &client, 100, 24)?;
+        ensure!(tmux.exit_code()? == 4, "{}", tmux.screen()?);
+    }
+    Ok(())
+}
+
+fn a_shell_ends_with_its_terminal(c: &Cluster) -> Result<()> {
+    let shell = c.node(0).command(&["run", "shop/web", "sh"]);
+    let tmux = Tmux::start(c.node(0).host(), &shell, 100, 24)?;
+    tmux.wait_for("#")?;
+    tmux.type_text("sh -c 'trap \"echo hung up\" HUP; echo $((6 * 7)); read line'\n")?;
+    tmux.wait_for("42")?;
+    let open = c.node(0).runs("shop/web")?.pop().context("no run")?;
+    drop(tmux);
+    let has_ended = |run: &Value| run["run"] == open["run"] && run["ended"] == true;
+    let run = c.node(0).run_until("shop/web", has_ended)?;
+    ensure!(run["message"].to_string().contains("its terminal is gone"), "{run:#}");
+    c.node(0).run_log_until(&run, "\nhung up").map(drop)
 }
 
 /// The program ignores signals, so only the cancellation can end it.

@@ -11,7 +11,7 @@ use jaco_it::{Cluster, probe, with_cluster, with_libraries};
 use jaco_lab::Program;
 use serde_json::{Value, json};
 
-/// The probe as `/probe`, which is the default command, with `sh` and `cat`.
+/// The probe as `/probe`, which is the default command, with `sh`, `cat` and `stty`.
 const IMAGE: &str = "shell:1";
 
 #[test]
@@ -31,6 +31,7 @@ fn import_image(c: &Cluster) -> Result<()> {
     let mut files = BTreeMap::from([("probe".to_owned(), std::fs::read(c.probe())?)]);
     files.extend(with_libraries(&Program::fetch("dash", "dash")?, "bin/sh")?);
     files.extend(with_libraries(&Program::fetch("coreutils", "cat")?, "bin/cat")?);
+    files.extend(with_libraries(&Program::fetch("coreutils", "stty")?, "bin/stty")?);
     c.lab().import_image_everywhere(&Vec::from_iter(files), &json!({ "Cmd": ["/probe"] }), IMAGE)
 }
 
