@@ -17,8 +17,11 @@ pub(super) const fn daemon_restart(kind: WorkKind) -> Rule {
             Continues.rule(Nothing, "The new daemon adopts its container.")
         }
         Singleton => Continues.rule(Nothing, "It stops only if its lease expires, after 15 s."),
-        OneOffRun => Continues.rule(Client, "It goes on without its client, but its input is cut."),
-        ReplicaCommand => Continues.rule(Nothing, "The new daemon finds it, and reports its end."),
+        OneOffRun => Continues
+            .rule(Client, "It goes on, but its input is cut. One with a terminal is hung up."),
+        ReplicaCommand => {
+            Continues.rule(Nothing, "The new daemon reports its end. Its log is whole.")
+        }
         Session => Ended.rule(Client, "Its connection is cut."),
         Backup => FAILED_BACKUP,
         Restore => FAILED_RESTORE,
