@@ -112,6 +112,12 @@ impl PemBundle {
 
     /// Returns the error message for a domain that the certificate does not cover.
     pub fn mismatch_message(&self, domain: &str) -> String {
+        if self.leaf.names.is_empty() {
+            return format!(
+                "the certificate has no DNS name, and clients ignore its common name; issue it \
+                 with subjectAltName=DNS:{domain}"
+            );
+        }
         format!("the certificate is for {}, not for {domain}", self.leaf.names.join(", "))
     }
 

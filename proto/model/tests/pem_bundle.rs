@@ -178,3 +178,13 @@ fn unusable_bundles_are_rejected_with_a_reason() {
         assert!(error.contains(reason), "{reason}: {error}");
     }
 }
+
+#[test]
+fn a_certificate_with_only_a_common_name_is_told_what_it_lacks() {
+    let key = KeyPair::generate().unwrap();
+    let mut params = params("shop.test", false);
+    params.subject_alt_names.clear();
+    let pem = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();
+    let message = PemBundle::read(&pem).unwrap().mismatch_message("shop.test");
+    assert!(message.ends_with("subjectAltName=DNS:shop.test"), "{message}");
+}

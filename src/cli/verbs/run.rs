@@ -150,6 +150,7 @@ fn resolve(globals: &Globals, client: &Client, word: &str) -> Result<(String, St
         client.call(ListDeployments {})?.into_iter().find(|deployment| deployment.name == word);
     let message = match deployment.as_ref().map(|deployment| deployment.services.as_slice()) {
         Some([only]) => return Ok((word.to_owned(), only.clone())),
+        Some([]) => format!("{word} has no services"),
         Some(services) => format!("name one of the services of {word}: {}", services.join(", ")),
         None => format!("{word} is no deployment, and this is not the directory of a project"),
     };

@@ -65,6 +65,9 @@ fn only_service(state: &State, deployment: DeploymentName) -> Result<Target, Fau
     if let [service] = services[..] {
         return Ok(Target::Service(deployment, service.clone()));
     }
+    if services.is_empty() {
+        return Err(invalid_field("target", "ambiguous", format!("{deployment} has no services")));
+    }
     let names: Vec<String> =
         services.iter().map(|service| format!("{deployment}/{service}")).collect();
     let message = format!("name one service of {deployment}: {}", names.join(", "));
