@@ -6,8 +6,8 @@ use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
-use jaco_model::command::{DataReport, DataStep, Step};
-use jaco_model::entity::{InstanceState, Node, NodeStatus};
+use jaco_model::command::{DataChange, DataReport, DataStep, NewPromotion, Step};
+use jaco_model::entity::{DataPhase, DataWork, InstanceState, Node, NodeStatus};
 use std::sync::Arc;
 
 fn plan(body: RestoreRequest) -> PlanRestore {
@@ -73,6 +73,32 @@ async fn a_restore_names_the_promotion_that_undoes_it() {
     finish(&server, "a", promotion.id);
     assert_eq!(undo(promotion.id).await.unwrap(), "jaco promote shop/db --copy 1");
     assert_eq!(undo(restore).await, None);
+}
+
+#[actix_web::test]
+async fn no_refusal_after_a_failed_overwrite_advises_the_cancel_that_is_refused() {
+    let server = shop().await;
+    let body = RestoreRequest { overwrite: true, ..of_db() };
+    let id = server.call(RestoreVolumes { name: "shop".into(), body }).await.unwrap().id;
+    server.daemon.change(|state| {
+        let operation = Arc::make_mut(state.data_operations.get_mut(&id).unwrap());
+        operation.phase = DataPhase::Failed;
+        let DataWork::Restore(restore) = &mut operation.work else { panic!("it is no restore") };
+        restore.blocks_start = true;
+        restore.has_incomplete_files = true;
+    });
+
+    let group = fixtures::data::group_key("shop", "db", 0);
+    let promotion = NewPromotion { group: group.clone(), number: 0, node: None, skips_jobs: false };
+    for command in [
+        fixtures::data::change(DataChange::Cancel { group }),
+        fixtures::data::change(DataChange::Promote(promotion)),
+        fixtures::apply(fixtures::deployment("shop", &[fixtures::service("other", &[])])),
+    ] {
+        let refusal = server.daemon.commit(command).unwrap_err();
+        let hint = refusal.detail("hint").unwrap_or_default();
+        assert!(hint.contains("--overwrite`") && !hint.contains("--cancel"), "{refusal:?}");
+    }
 }
 
 #[actix_web::test]
