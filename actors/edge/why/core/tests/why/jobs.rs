@@ -4,7 +4,7 @@
 use crate::world::World;
 use jaco_fixtures::{self as fixtures, START, service};
 use jaco_model::command::{Command, InstanceReport, RunChange, RunStep, Step};
-use jaco_model::entity::{InstanceState, RevisionRecord, ScheduleKey, Slot};
+use jaco_model::entity::{InstanceState, RevisionRecord, Run, RunState, ScheduleKey, Slot};
 use jaco_model::spec::{Concurrency, JobSpec, RestartCondition, Schedule, ServiceMode};
 use jaco_model::{ErrorCode, Fault, InstanceId, WallMs, level};
 
@@ -19,6 +19,15 @@ impl World {
                 let mut record = RevisionRecord::clone(self.state.current(&"work".into()).unwrap());
                 record.skipped_jobs.insert(name.into());
                 self.state.revisions.insert(("work".into(), record.number), record.into());
+                return;
+            }
+            ["unknown", id, cause] => {
+                let code =
+                    if cause == "engine" { ErrorCode::DockerError } else { ErrorCode::NodeLost };
+                let fault = Some(Fault::new(code, "its result is not known"));
+                let run =
+                    Run { state: RunState::Unknown, fault, ..Run::clone(&self.state.runs[id]) };
+                self.state.runs.insert(run.id.clone(), run.into());
                 return;
             }
             ["pause", name] => {
