@@ -5,7 +5,7 @@
 //! after the kill of a child. So a kill counts as the end of the first process only if that ends
 //! with SIGKILL right after it, and nothing has signalled it in between.
 //!
-//! Tested by `tests/testdata/47_memory.txt`.
+//! Tested by `tests/testdata/48_memory.txt`.
 
 use super::Assignment;
 use crate::ContainerFacts;
