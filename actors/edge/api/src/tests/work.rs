@@ -46,8 +46,8 @@ async fn busy_shop() -> Server {
         decide(&server, vec![fixtures::add_replica("shop", service, 0), place]);
         runs::report(&server, &format!("{replica}.g1"), InstanceState::Running, None);
     }
-    start_nightly(&server).await;
-    start_on_a(&server, &server.call(runs::start(runs::of("web"))).await.expect("a run").run);
+    start_on_a(&server, &server.call(schedules::run("nightly", None)).await.expect("a run").run);
+    start_one_off(&server, "web").await;
     let sweep = server.call(schedules::run("web", Some("sweep"))).await.expect("a run").run;
     let instance = "shop-web-0.g1".parse().expect("an id");
     runs::decide(&server, RunStep::Assign { run: sweep.as_str().into(), instance });
@@ -58,10 +58,9 @@ async fn busy_shop() -> Server {
     server
 }
 
-async fn start_nightly(server: &Server) -> String {
-    let run = server.call(schedules::run("nightly", None)).await.expect("a run").run;
-    start_on_a(server, &run);
-    run
+async fn start_one_off(server: &Server, service: &str) {
+    let request = RunRequest { command: vec!["report".into()], ..runs::of(service) };
+    start_on_a(server, &server.call(runs::start(request)).await.expect("a run").run);
 }
 
 fn start_on_a(server: &Server, run: &str) {
@@ -329,8 +328,7 @@ async fn a_deployment_is_deleted_once_the_nodes_that_are_up_have_removed_its_vol
 #[actix_web::test]
 async fn the_plan_of_a_restore_names_the_runs_on_its_data() {
     let server = volume_backups::shop().await;
-    let request = RunRequest { command: vec!["report".into()], ..runs::of("db") };
-    start_on_a(&server, &server.call(runs::start(request)).await.unwrap().run);
+    start_one_off(&server, "db").await;
     let body = RestoreRequest { service: "db".into(), ..RestoreRequest::default() };
     let plan = server.call(PlanRestore { name: "shop".into(), body }).await.unwrap();
     assert_named(&plan.restart.work, &[("ended", &["one-off run shop-db.run1"])]);
