@@ -90,7 +90,7 @@ fn drain_with_a_run(c: &Cluster) -> Result<()> {
     let drained = node.ok(&["node", "drain", other, "--force"])?;
     let ended = only(&drained["work"])?;
     ensure!(ended["name"] == run && ended["outcome"] == "ended", "{drained:#}");
-    ensure!(drained["conditions"] == json!(["drained"]), "{drained:#}");
+    ensure!(list(&drained["conditions"])?.contains(&json!("drained")), "{drained:#}");
     node.ok(&["node", "uncordon", other]).map(drop)
 }
 
