@@ -136,7 +136,9 @@ fn confined_token_sees_its_own(node: &Node) -> Result<()> {
     ensure!(curl(node, &[&url("/readyz")])? == "ok\n");
     let token = node.issue_token("ci", &["--scope", "deploy:shop"])?;
     let text = curl(node, &["--oauth2-bearer", &token, &url("/metrics")])?;
-    let is_own = |line: &str| line.starts_with('#') || line.contains("service=\"shop/");
+    let own_labels = ["service=\"shop/", "deployment=\"shop\""];
+    let is_own =
+        |line: &str| line.starts_with('#') || own_labels.iter().any(|label| line.contains(label));
     ensure!(text.contains("\njaco_replica_state{") && text.lines().all(is_own), "{text}");
     Ok(())
 }
