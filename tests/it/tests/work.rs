@@ -229,7 +229,8 @@ fn disrupt(c: &mut Cluster, stack: &Stack, roles: Roles, disruption: Disruption)
         Disruption::Rescue => {
             c.node_mut(leader).daemon().kill()?;
             c.lab().cut(&host, c.node(entry).name())?;
-            let mut rescue = c.node(home).command(&["cluster", "recover", "--confirm", "work"]);
+            let mut rescue =
+                c.node(home).command(&["--yes", "cluster", "recover", "--confirm", "work"]);
             let mut rescue = rescue.stdout(Stdio::null()).spawn()?;
             let status = c.supervise("the rescue", |_| Ok(rescue.try_wait()?))?;
             ensure!(status.success(), "the rescue has failed");
