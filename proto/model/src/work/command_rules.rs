@@ -21,7 +21,10 @@ pub(super) const fn new_revision(kind: WorkKind) -> Rule {
         }
         ReplicaCommand => Ended.rule(Named, "It ends with its replica, and the run fails."),
         Session => Ended.rule(Named, "It ends with its replica. A `port-forward` takes the next."),
-        Backup => Continues.rule(Named, "It ends only if its target changes or its group is gone."),
+        Backup => Continues.rule(
+            Named,
+            "It ends only with its target or group, or with the container of its dump or `tar`.",
+        ),
         Restore => Continues.rule(Named, "It fails only if the group's volumes change."),
     }
 }

@@ -109,8 +109,15 @@ pub(super) fn drain(globals: &Globals, client: &Client, verb: &Drain) -> Outcome
         client.pause(POLL_INTERVAL);
         node = member(client, host)?;
     }
+    let is_down = node.status == NodeState::Down;
     let done = if is_drained(&node) { "Drained" } else { "Draining" };
     show(globals, &NodeView { work, ..node }, || format!("{done} node {host}\n"));
+    if is_down {
+        notice(
+            globals,
+            &format!("{host} is down; containers that still run there stop when it is back"),
+        );
+    }
     Ok(())
 }
 

@@ -143,7 +143,10 @@ impl Impact {
     /// Returns the outcome of the table, or the exception that its rule states.
     fn outcome(&self, work: &Work<'_>, changes: &Changes) -> Outcome {
         if let WorkEntity::Operation(operation) = work.entity {
-            if self.has_ended(operation) || changes.remove_group(&operation.group) {
+            if self.has_ended(operation)
+                || self.cuts_dump(operation, changes)
+                || changes.remove_group(&operation.group)
+            {
                 return Outcome::Ended;
             }
             if self.disruption == Disruption::Delete && operation.phase == DataPhase::Switched {
@@ -158,6 +161,16 @@ impl Impact {
 
     fn has_ended(&self, operation: &DataOperation) -> bool {
         self.after.data_operations.get(&operation.id).is_none_or(|after| after.phase.has_ended())
+    }
+
+    /// Returns true if a backup is reading a dump or tar from a container that stops.
+    fn cuts_dump(&self, operation: &DataOperation, changes: &Changes) -> bool {
+        let key = &operation.group;
+        let is_stopped_in = |state: &State| state.is_stopped(&key.deployment, &key.service);
+        let gets_stopped = is_stopped_in(&self.after) && !is_stopped_in(&self.before);
+        operation.phase == DataPhase::Capturing
+            && (gets_stopped || changes.interrupt_group(key))
+            && self.before.group(key).is_some_and(|group| group.needs_container())
     }
 
     fn session_view(&self, session: &OpenSession, around: &Work<'_>) -> WorkView {

@@ -5,7 +5,7 @@ use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{Command, RunStep, Step, VolumeReport};
-use jaco_model::entity::{InstanceState, NodeStatus};
+use jaco_model::entity::{DataPhase, InstanceState, NodeStatus};
 use jaco_model::work::{OpenSession, SessionKind};
 use jaco_model::{ErrorCode, Fault, WallMs};
 use std::sync::Arc;
@@ -202,6 +202,23 @@ async fn an_apply_names_the_backup_that_it_ends() {
 }
 
 #[actix_web::test]
+async fn a_stop_or_restart_ends_the_backup_that_reads_a_dump() {
+    let server = shop().await;
+    let with_dump = "{to: offsite, dump: {command: [dump], name: shop.sql}}";
+    runs::apply(&server, &SHOP.replace("{to: offsite}", with_dump)).await;
+    start_backup(&server).await;
+    let restart = || Restart { body: RestartRequest { target: "shop/db".into(), in_place: true } };
+    assert_named(&server.call(restart()).await.unwrap().work, &[("continues", &[BACKUP])]);
+
+    server.daemon.change(|state| {
+        let id = state.open_operations().next().unwrap().id;
+        Arc::make_mut(state.data_operations.get_mut(&id).unwrap()).phase = DataPhase::Capturing;
+    });
+    assert_named(&server.call(restart()).await.unwrap().work, &[("ended", &[BACKUP])]);
+    assert_named(&server.call(stop(&["db"])).await.unwrap().work, &[("ended", &[BACKUP])]);
+}
+
+#[actix_web::test]
 async fn a_restart_and_a_scale_name_the_work_of_their_services() {
     let of_web: [(&str, &[&str]); 2] = [("ended", &[COMMAND, SESSION]), ("continues", &[ONE_OFF])];
     for in_place in [false, true] {
@@ -282,6 +299,8 @@ async fn a_deployment_is_not_stopped_while_a_run_may_go_on_on_a_down_node() {
     assert_eq!(state_of_shop(&server).await, DeploymentState::Stopping);
     let error = wait(&server, WaitFor::Stopped).await.unwrap();
     assert_eq!(error.message, "shop-backup.run1 may still run: a is down");
+    let deletion = PlanDelete { name: "shop".into(), query: DeleteQuery::default() };
+    assert_eq!(server.call(deletion).await.unwrap().pending_hosts, ["a"]);
 
     set_status_of_a(&server, NodeStatus::Ready);
     assert_eq!(state_of_shop(&server).await, DeploymentState::Stopped);

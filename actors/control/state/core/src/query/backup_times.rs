@@ -50,9 +50,15 @@ impl State {
 
     /// Returns true if a backup takes its data from a command in a service that is stopped.
     pub(crate) fn awaits_start(&self, group: &DataGroup) -> bool {
-        let has_dump = group.backup.as_ref().is_some_and(|backup| backup.dump.is_some());
-        (has_dump || matches!(group.capture, Capture::Tar { .. }))
-            && self.is_stopped(&group.key.deployment, &group.key.service)
+        group.needs_container() && self.is_stopped(&group.key.deployment, &group.key.service)
+    }
+}
+
+impl DataGroup {
+    /// Returns true if a backup takes data from a command in the group's first service.
+    pub fn needs_container(&self) -> bool {
+        let has_dump = self.backup.as_ref().is_some_and(|backup| backup.dump.is_some());
+        has_dump || matches!(self.capture, Capture::Tar { .. })
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::host_of;
 use crate::State;
-use jaco_model::entity::{InstanceState, NodeStatus, Role};
+use jaco_model::entity::{InstanceState, NodeStatus, Role, RunState};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
 use std::collections::BTreeSet;
 
@@ -24,12 +24,16 @@ impl State {
     /// Returns the members from which a deletion removes containers, or `with_volumes` also volumes.
     pub fn nodes_to_clear(&self, name: &DeploymentName, with_volumes: bool) -> BTreeSet<&NodeId> {
         let mut nodes = BTreeSet::from_iter(self.instances_in(name).map(|instance| &instance.node));
-        // The state gives up the instances of a down node, whose containers stay until its return.
+        // The state gives up the instances and runs of a down node, whose containers stay there.
         let replicas = self.replicas.values().filter(|replica| replica.deployment == *name);
         let given_up = replicas
             .flat_map(|replica| &replica.past)
             .filter(|past| past.status.state == InstanceState::Lost && !self.can_act(&past.node));
         nodes.extend(given_up.map(|past| &past.node));
+        let runs = self.runs.values().filter(|run| run.deployment == *name);
+        let unknown = runs.filter(|run| run.state == RunState::Unknown);
+        nodes
+            .extend(unknown.filter_map(|run| run.node.as_ref()).filter(|node| !self.can_act(node)));
         if with_volumes {
             let own = self.volumes.values().filter(|volume| volume.deployment == *name);
             nodes.extend(own.filter(|volume| !self.is_adopted(volume)).map(|volume| &volume.node));

@@ -85,6 +85,11 @@ impl Changes {
         }
     }
 
+    /// Returns true if the container of the replica that names a data group stops.
+    pub(super) fn interrupt_group(&self, group: &GroupKey) -> bool {
+        self.interrupted.contains(&replica_in(&group.deployment, &group.service, &group.slot))
+    }
+
     /// Returns true if a data group is scaled away. A service without replicas keeps its first.
     pub(super) fn remove_group(&self, group: &GroupKey) -> bool {
         group.slot != Slot::Index(0)
