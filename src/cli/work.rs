@@ -4,6 +4,7 @@ use crate::Globals;
 use crate::output::{eprint_line, notice};
 use jaco_endpoints::view::{NodeView, WorkKind, WorkOutcome, WorkView};
 use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeMap;
 
 /// Names the work that a request has met.
 pub(crate) fn announce(globals: &Globals, work: &[WorkView]) {
@@ -104,7 +105,8 @@ pub(crate) fn not_removed_yet(host: &str, last_seen: &NodeView) -> Fault {
     with_remaining(fault, last_seen)
 }
 
-/// Adds the work that is left on a node to the error of a deadline, with the commands that end it.
+/// Adds the work that is left on a node to the error of a deadline, with the reasons why replicas
+/// do not move and the commands that end other work.
 pub(crate) fn with_remaining(mut fault: Fault, node: &NodeView) -> Fault {
     if node.remaining.is_empty() {
         return fault;
@@ -112,8 +114,23 @@ pub(crate) fn with_remaining(mut fault: Fault, node: &NodeView) -> Fault {
     fault.message = format!("{}, and waits for {}", fault.message, summary(node));
     let names = Vec::from_iter(node.remaining.iter().map(|view| view.name.as_str()));
     let commands = Vec::from_iter(node.remaining.iter().filter_map(|view| view.cancel.as_deref()));
-    let fault = fault.with("remaining", names.join(", "));
+    fault = fault.with("remaining", names.join(", "));
+    let obstacles = obstacles(node);
+    if !obstacles.is_empty() {
+        fault = fault.with("cause", obstacles.join("\n"));
+    }
     if commands.is_empty() { fault } else { fault.with("cancel", commands.join("; ")) }
+}
+
+/// Returns a line for each reason why replicas do not leave the node.
+pub(crate) fn obstacles(node: &NodeView) -> Vec<String> {
+    let mut held: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for view in &node.remaining {
+        if let Some(obstacle) = &view.obstacle {
+            held.entry(obstacle.as_str()).or_default().push(view.name.as_str());
+        }
+    }
+    held.iter().map(|(obstacle, names)| format!("{}: {obstacle}", names.join(", "))).collect()
 }
 
 #[cfg(test)]
@@ -155,6 +172,21 @@ mod tests {
         assert_eq!(fault.message, "it continues, and waits for 1 replica, backup of shop/db");
         assert_eq!(fault.detail("remaining"), Some("shop-web-0, shop/db"));
         assert_eq!(fault.detail("cancel"), Some("jaco volume backup shop/db --cancel"));
+    }
+
+    #[test]
+    fn a_deadline_gives_each_reason_why_replicas_do_not_move_once() {
+        let held = |name: &str, obstacle: &str| WorkView {
+            kind: WorkKind::Replica,
+            name: name.into(),
+            obstacle: Some(obstacle.into()),
+            ..WorkView::default()
+        };
+        let remaining =
+            vec![held("web-0", "no room"), held("api-0", "paused"), held("web-1", "no room")];
+        let node = NodeView { remaining, ..NodeView::default() };
+        let fault = with_remaining(Fault::new(ErrorCode::DrainTimeout, "it continues"), &node);
+        assert_eq!(fault.detail("cause"), Some("web-0, web-1: no room\napi-0: paused"));
     }
 
     #[test]

@@ -25,6 +25,9 @@ pub struct WorkView {
     /// The command that ends it, if the request does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancel: Option<String>,
+    /// For a replica that is left on a node which is drained or removed, why it does not move.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<String>,
 }
 
 open_enum! {

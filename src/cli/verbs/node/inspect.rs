@@ -53,8 +53,11 @@ fn text(globals: &Globals, node: &NodeView) -> String {
     let misplaced =
         Some(node.constraint_violated.join(", ")).filter(|violated| !violated.is_empty());
     let remaining = if node.remaining.is_empty() { None } else { Some(work::summary(node)) };
+    let obstacles = work::obstacles(node);
+    let cause = if obstacles.is_empty() { None } else { Some(obstacles.join("; ")) };
     let occasional = [
         ("Waiting for", remaining),
+        ("Cause", cause),
         ("Last contact", node.last_contact_seconds.map(|seconds| format!("{seconds}s ago"))),
         ("Down since", node.down_since.clone()),
         ("Flapping until", node.flapping_until.clone()),

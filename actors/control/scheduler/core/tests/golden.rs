@@ -139,6 +139,7 @@ impl Script {
             }
             "plan" => self.plan(&words),
             "show" => self.show(),
+            "obstacles" => self.obstacles(rest),
             "status" => self.status(rest),
             "events" => self.events(rest.parse().unwrap()),
             _ => self.run_jobs(word, rest),
@@ -210,6 +211,19 @@ impl Script {
             }
             other => panic!("no such command: {other}"),
         }
+    }
+
+    /// `obstacles a`: the reasons why replicas do not leave the node.
+    fn obstacles(&self, host: &str) -> String {
+        let state = &self.world.state;
+        let node = self.world.node_id(host);
+        let mut text = String::new();
+        for work in state.work_on(&node) {
+            if let Some(obstacle) = state.obstacle_to_move(&work) {
+                writeln!(text, "{} stays: {obstacle}", work.name()).unwrap();
+            }
+        }
+        text
     }
 
     fn send(&mut self, make: impl FnOnce(&Script) -> Command) -> String {

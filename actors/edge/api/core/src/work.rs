@@ -189,7 +189,11 @@ impl Impact {
 pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
     let Some(disruption) = disruption_of(node) else { return Vec::new() };
     let left = state.work_on(&node.id);
-    left.map(|work| view(state, &work, outcome_on_node(state, &work, disruption))).collect()
+    left.map(|work| WorkView {
+        obstacle: state.obstacle_to_move(&work),
+        ..view(state, &work, outcome_on_node(state, &work, disruption))
+    })
+    .collect()
 }
 
 /// Returns the outcome of the table. A node that is down is removed without a wait, and cannot be
@@ -215,6 +219,7 @@ fn view(state: &State, work: &Work<'_>, outcome: Outcome) -> WorkView {
         outcome: outcome.into(),
         lost: has_lost_engine || work.node.is_some_and(|node| is_down(state, node)),
         cancel: if outcome.interrupts() { None } else { cancel_command(work) },
+        obstacle: None,
     }
 }
 

@@ -1,9 +1,12 @@
 //! The work that goes on, of every kind that the state records. Sessions are known only to their
 //! nodes.
 
+use super::assessment::with_node_reasons;
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
-use jaco_model::entity::{DataOperation, Drain, Instance, Leaving, Node, Run, Trigger};
+use jaco_model::entity::{
+    DataOperation, Desired, Drain, Instance, Leaving, Node, RolloutState, Run, Slot, Trigger,
+};
 use jaco_model::work::{Disruption, Outcome, WorkKind};
 use jaco_model::{DeploymentName, InstanceId, NodeId, ServiceName};
 
@@ -134,6 +137,32 @@ impl State {
     /// Returns true if a drain has left no work on the node.
     pub fn is_drained(&self, node: &Node) -> bool {
         node.drain.is_some() && self.work_on(&node.id).next().is_none()
+    }
+
+    /// Returns the reason why a replica does not leave its node, which is drained or removed.
+    pub fn obstacle_to_move(&self, work: &Work<'_>) -> Option<String> {
+        let instance = work.instance()?;
+        let is_replica = matches!(work.kind, WorkKind::Replica | WorkKind::Singleton);
+        // A global replica does not move, but stops last.
+        let moves = is_replica && matches!(instance.slot, Slot::Index(_));
+        if !moves || instance.desired == Desired::Stop {
+            return None;
+        }
+        if let Some(reason) = &self.replicas.get(&instance.id.replica)?.waiting {
+            return Some(with_node_reasons(reason).message);
+        }
+        let rollout =
+            self.rollouts.get(&(instance.deployment.clone(), instance.service.clone()))?;
+        match (rollout.state, &rollout.reason) {
+            (RolloutState::Paused, Some(cause)) => Some(format!(
+                "its rollout is paused until an apply, rollback or restart: {}",
+                cause.message
+            )),
+            (RolloutState::Completed, _) if rollout.failures > 0 => {
+                Some("its successor has failed; an apply or restart tries again".to_owned())
+            }
+            _ => None,
+        }
     }
 }
 
