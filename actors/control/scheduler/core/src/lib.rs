@@ -40,6 +40,7 @@ mod visit;
 // Rules for the number of slots and their instances.
 mod awaited;
 mod dependencies;
+mod evictions;
 mod fill_slots;
 mod jobs;
 mod leftovers;

@@ -5,7 +5,7 @@
 
 use crate::capacity::NodeIndex;
 use crate::decisions::{Decisions, Rollouts};
-use crate::node_status::is_drained;
+use crate::node_status::{is_drained, is_drained_by_force};
 use crate::placer::{OldInstance, Placer};
 use crate::revisit::Revisit;
 use crate::rollout_steps::{free_steps, is_in_flight, max_unavailable, will_be_filled};
@@ -13,7 +13,6 @@ use crate::service::Service;
 use crate::slot_view::SlotView;
 use crate::snapshot::Snapshot;
 use crate::{siblings, waiting_reasons};
-use jaco_model::entity::Drain;
 use jaco_model::spec::{UpdateOrder, UpdatePolicy};
 use jaco_model::{Fault, NodeId, level};
 use jaco_state::{ServiceKey, State};
@@ -224,8 +223,7 @@ fn check_fallback(
 
 /// Returns true if a forced drain stops the slot's instance even without a replacement.
 fn must_stop(state: &State, slot: &SlotView<'_>) -> bool {
-    let mut nodes = slot.outdated.iter().filter_map(|old| state.nodes.get(&old.node));
-    nodes.any(|node| node.drain == Some(Drain::Stop))
+    slot.outdated.iter().any(|old| is_drained_by_force(state, &old.node))
 }
 
 /// Takes a ready slot from the `max_unavailable` budget.

@@ -11,9 +11,9 @@ use crate::service::Service;
 use crate::snapshot::Snapshot;
 use crate::timers::VisitTimers;
 use crate::{
-    awaited, crash_loop, data_handover, dependencies, even_spread, fill_slots, handover, jobs,
-    lost_data, node_loss, removal, restores, rollout_monitor, rollout_steps, runs, scale, stop,
-    waiting_reasons,
+    awaited, crash_loop, data_handover, dependencies, even_spread, evictions, fill_slots, handover,
+    jobs, lost_data, node_loss, removal, restores, rollout_monitor, rollout_steps, runs, scale,
+    stop, waiting_reasons,
 };
 use jaco_model::Revision;
 use jaco_model::entity::{Deployment, RevisionRecord};
@@ -98,6 +98,7 @@ impl<'p, 'a> Visit<'p, 'a> {
         lost_data::strand_slots(state, service);
         self.reconcile_rollout(service);
         let Visit { decisions, placer, revisit, .. } = self;
+        evictions::evict(state, service, placer, decisions);
         data_handover::release_data(state, service, decisions, revisit);
         fill_slots::fill(state, service, placer, decisions, revisit);
         // Optional moves come last, so that required placements get the capacity first.
