@@ -1,4 +1,4 @@
-//! The words for the end of a process, and for a kill for lack of memory.
+//! The words for the end of a process, for a kill for lack of memory, and for an unclean stop.
 //!
 //! Every message about an exit comes from [`Exit`]. Code 137 alone proves no lack of memory: a
 //! `docker kill` and the end of a grace period have it too.
@@ -11,6 +11,7 @@ use std::fmt;
 /// The detail of a fault that is `true` if a kill for lack of memory has caused it.
 const OOM_KILLED: &str = "oom_killed";
 const EXIT_CODE: &str = "exit_code";
+const UNCLEAN_STOP: &str = "unclean_stop";
 
 /// The end of a process. Displayed as a predicate: `ended with code 3`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +94,16 @@ impl Exit {
         };
         Some(meaning.to_owned())
     }
+}
+
+/// Marks the error as one of a requested stop: a failed hook, or a kill after the grace period. It
+/// becomes an event, and is no failure of the instance.
+pub fn unclean_stop(fault: Fault) -> Fault {
+    fault.with(UNCLEAN_STOP, true)
+}
+
+pub fn is_unclean_stop(fault: &Fault) -> bool {
+    fault.detail(UNCLEAN_STOP).is_some()
 }
 
 impl fmt::Display for Exit {

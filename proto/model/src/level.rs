@@ -234,6 +234,9 @@ pub const DRAINED_RESTORES: u32 = 7;
 /// Enables [`crate::entity::InstanceStatus::memory_killed_at`].
 pub const MEMORY_KILLS: u32 = 7;
 
+/// Enables the report of an [unclean stop](crate::exit::unclean_stop).
+pub const UNCLEAN_STOPS: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

@@ -9,7 +9,7 @@ mod replica;
 
 pub(super) use audited::audited;
 pub(super) use data::{backup_not_started, backups_forgotten, copy_kept, data_operation};
-pub(super) use replica::{instance, instance_ended, waiting};
+pub(super) use replica::{instance, instance_ended, unclean_stop, waiting};
 
 use super::Tx;
 use crate::State;

@@ -8,6 +8,7 @@ use super::volume::{release_volumes, report_volume};
 use super::{Tx, address, node::unknown_node};
 use jaco_model::command::{InstanceReport, Reply, VolumeReport};
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus, Replica, Transition};
+use jaco_model::exit::is_unclean_stop;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 
 pub(super) fn report(
@@ -61,8 +62,14 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     if is_created || from.has_process() != report.state.has_process() {
         super::directories::record(tx, &instance);
     }
+    let mut fault = report.fault.clone();
+    if tx.state.feature_level() >= level::UNCLEAN_STOPS
+        && let Some(cause) = fault.take_if(|fault| is_unclean_stop(fault))
+    {
+        super::events::unclean_stop(tx, &instance, &cause);
+    }
     let mut instance =
-        Instance { status: next_status(&instance.status, report), ..(*instance).clone() };
+        Instance { status: next_status(&instance.status, report, fault), ..(*instance).clone() };
     if tx.state.feature_level() >= level::MEMORY_KILLS {
         instance.status.memory_killed_at = report.memory_killed_at;
     }
@@ -74,10 +81,14 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
     Ok(())
 }
 
-fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus {
+fn next_status(
+    old: &InstanceStatus,
+    report: &InstanceReport,
+    fault: Option<Fault>,
+) -> InstanceStatus {
     let mut status = InstanceStatus {
         state: report.state,
-        fault: report.fault.clone(),
+        fault: fault.clone(),
         container_id: report.container_id.clone(),
         addresses: report.addresses.clone(),
         restarts: report.restarts,
@@ -92,7 +103,6 @@ fn next_status(old: &InstanceStatus, report: &InstanceReport) -> InstanceStatus 
         memory_killed_at: old.memory_killed_at,
     };
     if old.state != report.state {
-        let fault = report.fault.clone();
         status.record_transition(Transition {
             ts: report.at,
             from: old.state,

@@ -1,9 +1,10 @@
 //! Tests that events survive a snapshot, stay out of the state hash and hold only plain text.
 
 use crate::feature_level::raise_level;
-use crate::fixture::{Harness, add, apply_command, node, schedule, service};
+use crate::fixture::{Harness, add, apply_command, node, place, report, schedule, service};
 use jaco_model::command::{Command, Step};
-use jaco_model::entity::{NodeFacts, NodeStatus};
+use jaco_model::entity::{InstanceState, NodeFacts, NodeStatus};
+use jaco_model::exit::unclean_stop;
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
 
@@ -38,6 +39,23 @@ fn a_message_is_one_short_line() {
     let message = &harness.state.events.get_max().unwrap().1.message;
     assert!(message.starts_with("waiting:  [2J ü") && message.ends_with("ü…"), "{message}");
     assert!(message.len() < 310, "{message}");
+}
+
+#[test]
+fn an_unclean_stop_is_an_event_and_no_failure_of_the_instance() {
+    let mut harness = with_shop(level::UNCLEAN_STOPS);
+    harness.run(schedule(vec![add("shop", "web", 0), place("shop-web-0", 1, "n1", 1)])).unwrap();
+    let mut stopped = report("n1", &[("shop-web-0.g1", InstanceState::Stopped)], 0);
+    let Command::Report { instances, .. } = &mut stopped else { panic!("not a report") };
+    instances[0].fault = Some(unclean_stop(Fault::new(ErrorCode::HookFailed, "it hung")));
+    harness.run(stopped).unwrap();
+
+    let messages =
+        Vec::from_iter(harness.state.events.values().map(|event| event.message.as_str()));
+    assert!(messages.ends_with(&["unclean stop: it hung", "stopped"]), "{messages:?}");
+    let ended = &harness.state.replicas.values().next().unwrap().past[0].status;
+    assert_eq!(ended.fault, None);
+    assert!(ended.history.iter().all(|step| step.fault.is_none()), "{ended:?}");
 }
 
 #[test]

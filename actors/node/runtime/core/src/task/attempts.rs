@@ -11,7 +11,7 @@ use jaco_kit_core::{Mono, Now};
 use jaco_model::entity::InstanceState;
 use jaco_model::exit::Exit;
 use jaco_model::spec::RestartCondition;
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use std::time::Duration;
 
 /// Exit code assumed when the real one is unknown: 128 + SIGKILL.
@@ -23,6 +23,8 @@ pub(super) struct Attempts {
     retries: RestartState,
     /// The current or most recent reason for not running.
     fault: Option<Fault>,
+    /// The failed hooks and the kill of the stop that has ended the latest process.
+    unclean_stop: Option<Fault>,
     restarts: u32,
     exit_code: Option<i64>,
     /// The number of the last restart by an operator that was carried out.
@@ -64,6 +66,7 @@ impl Attempts {
         Attempts {
             retries: RestartState::new(assignment, settings, seed),
             fault: reported.fault.clone(),
+            unclean_stop: None,
             restarts: reported.restarts,
             exit_code: reported.exit_code,
             in_place_done: reported.in_place_done,
@@ -74,6 +77,10 @@ impl Attempts {
 
     pub(super) fn fault(&self) -> Option<&Fault> {
         self.fault.as_ref()
+    }
+
+    pub(super) fn unclean_stop(&self) -> Option<&Fault> {
+        self.unclean_stop.as_ref()
     }
 
     pub(super) fn restarts(&self) -> u32 {
@@ -142,6 +149,17 @@ impl Attempts {
         self.exit_code = Some(code);
     }
 
+    /// Adds a fault to those of the stop that is in progress.
+    pub(super) fn record_unclean_stop(&mut self, mut fault: Fault, cx: &Context<'_>) {
+        if cx.state.feature_level() < level::UNCLEAN_STOPS {
+            return;
+        }
+        if let Some(earlier) = &self.unclean_stop {
+            fault.message = format!("{}; {}", earlier.message, fault.message);
+        }
+        self.unclean_stop = Some(fault);
+    }
+
     pub(super) fn mark_signalled(&mut self) {
         if !self.is_interrupted() {
             self.interruption = Interruption::Signalled;
@@ -178,6 +196,7 @@ impl Attempts {
 
     pub(super) fn started(&mut self, assignment: &Assignment) {
         self.in_place_done = assignment.instance().in_place;
+        self.unclean_stop = None;
         self.retries.reset_engine_backoff();
         self.retries.forget_failed_starts();
         self.forget_interruption();

@@ -4,8 +4,8 @@ use crate::copies::not_primary_fault;
 use crate::{EngineFault, ExecOutcome};
 use jaco_kit_core::Now;
 use jaco_model::entity::{Block, Scope};
-use jaco_model::exit::{Exit, is_for_memory};
-use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
+use jaco_model::exit::{Exit, is_for_memory, unclean_stop};
+use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_state::missing_volume_fault;
 use std::time::Duration;
 
@@ -82,6 +82,26 @@ pub(super) fn post_start_failed(result: Result<ExecOutcome, EngineFault>) -> Fau
             .with("hook", "post_start"),
         Err(error) => Fault::new(ErrorCode::HookFailed, error.reason).with("hook", "post_start"),
     }
+}
+
+/// Returns the fault of a `pre_stop` hook that has failed. `used_up` is the grace period, if it has
+/// passed. The engine's reason is left out, because it quotes the hook's output.
+pub(super) fn pre_stop_failure(
+    result: &Result<ExecOutcome, EngineFault>,
+    used_up: Option<Millis>,
+) -> Option<Fault> {
+    let message = match (result, used_up) {
+        (Ok(outcome), _) if outcome.exit_code == 0 => return None,
+        (Ok(outcome), _) => format!("a pre_stop hook {}", Exit::with_code(outcome.exit_code)),
+        (Err(_), Some(grace)) => format!("a pre_stop hook did not finish within {grace}"),
+        (Err(_), None) => "a pre_stop hook could not be run".to_owned(),
+    };
+    Some(unclean_stop(Fault::new(ErrorCode::HookFailed, message)))
+}
+
+pub(super) fn killed_after(grace: Millis) -> Fault {
+    let message = format!("the process was killed after its stop_grace_period of {grace}");
+    unclean_stop(Fault::new(ErrorCode::ContainerExited, message))
 }
 
 pub(super) fn exited(exit: Exit, restarts: u32) -> Fault {

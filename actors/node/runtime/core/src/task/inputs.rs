@@ -84,7 +84,9 @@ impl Task {
                     *phase = next;
                 }
             }
-            Phase::Stopping(stop) => stop.executed(op, assignment, container, cx),
+            Phase::Stopping(stop) => {
+                stop.executed(op, &result, assignment, container, attempts, cx);
+            }
             _ => {}
         }
     }
@@ -245,8 +247,8 @@ impl Task {
         match &mut self.phase {
             Phase::Starting(Startup::Requested { has_exited, .. }) => *has_exited = true,
             Phase::Starting(_) | Phase::Running(_) => self.exited(code, cx),
-            Phase::Stopping(_) => {
-                self.attempts.record_exit_code(code);
+            Phase::Stopping(stop) => {
+                stop.exited(code, &self.assignment, &mut self.attempts, cx);
                 self.container.set_running(false);
             }
             Phase::Unseen(_)

@@ -171,7 +171,7 @@ impl Task {
         }
         let fault = match &self.phase {
             Phase::Running(Running::Ready { .. }) => self.health.checks().pause_fault(),
-            Phase::Gone => None,
+            Phase::Gone => self.attempts.unclean_stop().cloned(),
             phase if phase.may_await_retry() => self.attempts.fault().cloned(),
             _ => self.attempts.fault().map(faults::without_retry),
         };

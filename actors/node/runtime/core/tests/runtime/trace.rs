@@ -122,7 +122,7 @@ fn instance(report: &InstanceReport) -> String {
             .map(|(key, value)| format!(" {key}={value}"))
             .collect();
         text.push_str(&format!(" [{}{}]", fault.code, details.concat()));
-        if is_memory {
+        if is_memory || jaco_model::exit::is_unclean_stop(fault) {
             text.push_str(&format!(" {:?}", fault.message));
         }
     }

@@ -220,6 +220,7 @@ impl World {
                 Effect::Stop { grace, container, .. } if self.ignores_stop_signal(container) => {
                     grace.0
                 }
+                Effect::Exec { timeout, .. } if self.hooks_hang() => timeout.0,
                 Effect::Pull { .. } if self.fails("slow-pull") => 60_000,
                 Effect::Create { .. } if self.fails("slow-create") => 60_000,
                 Effect::Start { .. } if self.fails("slow-start") => 2_000,
@@ -242,6 +243,10 @@ impl World {
     fn ignores_stop_signal(&self, container: &str) -> bool {
         self.failing.get("stubborn").is_some_and(|left| *left > 0)
             && self.engine.containers.get(container).is_some_and(|found| found.facts.running)
+    }
+
+    fn hooks_hang(&self) -> bool {
+        self.failing.get("hanging-hook").is_some_and(|left| *left > 0)
     }
 
     fn enqueue(&mut self, wait: u64, scheduled: Scheduled) {

@@ -4,6 +4,7 @@ use super::{caused_by, event, record};
 use crate::apply::Tx;
 use crate::query::{node_problem, why_retired};
 use crate::{State, host_of};
+use jaco_model::Fault;
 use jaco_model::entity::{ClusterEvent, Desired, EventType, Instance, InstanceState, Replica};
 
 /// Records the placement, the retirement or a new status of an instance.
@@ -48,6 +49,16 @@ pub(in crate::apply) fn instance(tx: &mut Tx<'_>, new: &Instance) {
         return;
     };
     record(tx, event);
+}
+
+/// Records that a hook has failed during the stop of an instance, or that it had to be killed.
+pub(in crate::apply) fn unclean_stop(tx: &mut Tx<'_>, instance: &Instance, cause: &Fault) {
+    if instance.run.is_some() {
+        return;
+    }
+    let from = Some(instance.status.state);
+    let event = about(tx, instance, from, "stopping", "unclean stop".to_owned());
+    record(tx, caused_by(event, Some(cause)));
 }
 
 /// Records that an instance has left the state.

@@ -6,10 +6,11 @@ use super::drain::{COUNT_INTERVAL, Traffic};
 use crate::context::Context;
 use crate::lease::LeasePolicy;
 use crate::task::attempts::Attempts;
-use crate::task::{Assignment, TrackedContainer};
-use crate::{Connections, Effect, EngineFault, Recipients};
+use crate::task::{Assignment, TrackedContainer, faults};
+use crate::{Connections, Effect, EngineFault, ExecOutcome, Recipients};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::Millis;
+use jaco_model::exit::Exit;
 use std::time::Duration;
 
 /// The longest time for which new connections prolong a drain. They come from a node that is late
@@ -19,6 +20,9 @@ const ARRIVALS_MAX: Duration = Duration::from_secs(5);
 /// Time to wait for the `die` event after a stop before starting again. A later event would be
 /// mistaken for the exit of the new process.
 const EXIT_EVENT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The time between the stop signal and the kill that hooks cannot take, as in Kubernetes.
+const GRACE_AFTER_HOOKS_MIN: Millis = Millis::secs(2);
 
 /// A container being stopped.
 #[derive(Clone, Copy, Debug)]
@@ -212,18 +216,43 @@ impl GracefulStop {
     pub(in crate::task) fn executed(
         &mut self,
         op: OpId,
+        result: &Result<ExecOutcome, EngineFault>,
         assignment: &Assignment,
         container: &TrackedContainer,
+        attempts: &mut Attempts,
         cx: &mut Context<'_>,
     ) {
         let Step::Hook { op: awaited, index } = self.step else { return };
         if awaited != op {
             return;
         }
+        let used_up = self.used_up_grace(assignment, cx.now.mono);
+        if let Some(fault) = faults::pre_stop_failure(result, used_up) {
+            attempts.record_unclean_stop(fault, cx);
+        }
         self.step = match container.running() {
             Some(running) => self.run_hook(index + 1, assignment, &running.id, cx),
             None => Step::Stopped,
         };
+    }
+
+    /// Records the exit of the process, and the kill if it has outlasted its grace period.
+    pub(in crate::task) fn exited(
+        self,
+        code: i64,
+        assignment: &Assignment,
+        attempts: &mut Attempts,
+        cx: &Context<'_>,
+    ) {
+        attempts.record_exit_code(code);
+        // The event can follow the result of the stop.
+        let was_signalled = matches!(self.step, Step::Stop { .. } | Step::Remove { .. });
+        if code == Exit::KILLED
+            && was_signalled
+            && let Some(grace) = self.used_up_grace(assignment, cx.now.mono)
+        {
+            attempts.record_unclean_stop(faults::killed_after(grace), cx);
+        }
     }
 
     /// Handles the end of the commands, or the result of a stop or a removal.
@@ -306,7 +335,11 @@ impl GracefulStop {
     }
 
     fn send_signal(self, assignment: &Assignment, container: &str, cx: &mut Context<'_>) -> Step {
-        let grace = self.grace_left(assignment, cx.now.mono);
+        let spec = &assignment.service().container;
+        let mut grace = self.grace_left(assignment, cx.now.mono);
+        if matches!(self.step, Step::Hook { .. }) {
+            grace = Millis(grace.0.max(GRACE_AFTER_HOOKS_MIN.0.min(spec.stop_grace_period.0)));
+        }
         let recipients = if cx.clients.has_hung_up(assignment) {
             Recipients::Terminal
         } else if assignment.is_job() {
@@ -323,6 +356,14 @@ impl GracefulStop {
         let grace = assignment.service().container.stop_grace_period.std();
         let left = grace.saturating_sub(now.since(self.began));
         Millis(u64::try_from(left.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the grace period if nothing is left of it.
+    fn used_up_grace(self, assignment: &Assignment, now: Mono) -> Option<Millis> {
+        if self.grace_left(assignment, now).0 > 0 {
+            return None;
+        }
+        Some(assignment.service().container.stop_grace_period)
     }
 
     /// Returns the phase that follows a completed stop.

@@ -64,11 +64,7 @@ impl World {
                 let facts = self.engine.containers.get(&container).map(|found| found.facts.clone());
                 Some(Input::Inspected { op, result: Ok(facts) })
             }
-            Effect::Exec { op, .. } => {
-                let exit_code = i64::from(self.fails("hook"));
-                let result = Ok(ExecOutcome { exit_code, output: String::new() });
-                Some(Input::Executed { op, result })
-            }
+            Effect::Exec { op, .. } => Some(Input::Executed { op, result: self.run_hook() }),
             Effect::CountConnections { op, .. } => Some(self.count_connections(op)),
             Effect::ListPorts { op, .. } => {
                 let result = self
@@ -79,6 +75,13 @@ impl World {
             }
             other => self.finish(other, alive),
         }
+    }
+
+    fn run_hook(&mut self) -> Result<ExecOutcome, EngineFault> {
+        if self.hooks_hang() {
+            return Err(retryable_error("exec", "timed out"));
+        }
+        Ok(ExecOutcome { exit_code: i64::from(self.fails("hook")), output: String::new() })
     }
 
     fn count_connections(&mut self, op: OpId) -> Input {
@@ -109,7 +112,8 @@ impl World {
                 (op, started.map(|caused| event = caused.map(|caused| (container, caused))))
             }
             Effect::Stop { op, container, .. } => {
-                event = self.engine.end(&container, 143).map(|caused| (container, caused));
+                let code = if self.ignores_stop_signal(&container) { 137 } else { 143 };
+                event = self.engine.end(&container, code).map(|caused| (container, caused));
                 (op, Ok(()))
             }
             Effect::Remove { op, container } => {
