@@ -62,12 +62,7 @@ impl World {
             node.status = NodeStatus::Down;
             node.liveness_since = Some(now);
         });
-        let waiting =
-            Some(Fault::new(ErrorCode::VolumeWaiting, "its data is on n2, which is down"));
-        self.send(fixtures::schedule(vec![Step::Explain {
-            replica: "vault-db-0".into(),
-            waiting,
-        }]));
+        self.explain("its data is on n2, which is down");
     }
 
     /// Drops `n2` and the replica's instance, and leaves the record of the volume.
@@ -85,6 +80,13 @@ impl World {
             mesh_address: None,
         };
         self.state.tombstones.insert(node.raft_id, tombstone.into());
+        self.explain("jaco_vault_data was on a removed node");
+    }
+
+    fn explain(&mut self, reason: &str) {
+        let waiting = Some(Fault::new(ErrorCode::VolumeWaiting, reason));
+        let step = Step::Explain { replica: "vault-db-0".into(), waiting };
+        self.send(fixtures::schedule(vec![step]));
     }
 
     /// Advances the open operation.
