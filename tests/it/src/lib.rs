@@ -1,6 +1,6 @@
 //! Integration test harness: lab hosts, each with its own engine and daemon, driven by the CLI.
 //!
-//! No product code is linked. Results are read from the engine and from `jaco -o json`, so a bug
+//! It links no product code. Results are read from the engine and from `jaco -o json`, so a bug
 //! cannot hide in types that both sides share.
 
 #![forbid(unsafe_code)]

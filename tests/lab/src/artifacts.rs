@@ -71,11 +71,15 @@ pub fn release_command(target: &str) -> Result<Command> {
 /// Builds all programs and tests of the workspace and returns the path of `jaco`. A separate build
 /// of `jaco` would enable different dependency features and compile many crates twice.
 pub fn build_jaco_and_tests(env: &[(&str, &Path)]) -> Result<PathBuf> {
-    let mut command = build_command(Path::new(WORKSPACE));
-    command.args(["--workspace", "--tests", "--bins"]);
-    // Only flags of `cargo xtask test` run these, but each build must compile and lint them.
-    command.args(["--test=points", "--test=remote_targets", "--test=s3"]);
-    run_build(command.envs(env.iter().copied()), "jaco")
+    let build = |targets: &[&str]| {
+        let mut command = build_command(Path::new(WORKSPACE));
+        command.args(["--workspace", "--bins"]).args(targets).envs(env.iter().copied());
+        run_build(&mut command, "jaco")
+    };
+    build(&["--tests"])?;
+    // Only flags of `cargo xtask test` run these, but each build must compile and lint them. Beside
+    // `--tests`, cargo ignores their names.
+    build(&["--test=points", "--test=remote_targets", "--test=s3"])
 }
 
 fn build_command(workspace: &Path) -> Command {
