@@ -10,6 +10,7 @@ use crate::files::Files;
 use crate::inspect::{container_facts, parse_rfc3339_ms};
 use crate::runs::{note_restart, restarts_file};
 use crate::terminal::console_size;
+use crate::waiting_shell::releasing;
 use crate::watch::Deliver;
 use bollard::errors::Error as ClientError;
 use bollard::models::{EndpointSettings, NetworkConnectRequest};
@@ -237,15 +238,17 @@ impl Engine {
         let Some(noted) = files.read(&note).await.and_then(|text| text.parse::<u64>().ok()) else {
             // A full disk must not keep a container from stopping.
             let _ = files.write(&note, &deadline.to_string()).await;
-            let stopped = self.stop_with_recipients(container, grace, recipients).await;
+            let shell = self.signal_others(container, recipients).await;
+            let stopped = releasing(shell, Box::pin(self.stop(container, grace))).await;
             files.remove(&note).await;
             return stopped;
         };
+        let shell = self.adopt_shell(container, recipients).await;
         let left = Duration::from_millis(noted.min(deadline).saturating_sub(Clock::since_boot()));
         let docker = self.client(left + STOP_MARGIN);
+        let mut exits = Box::pin(docker.wait_container(container, None));
         // A non-zero exit code is returned as an error. Real errors surface in the kill below.
-        let _ = tokio::time::timeout(left, Box::pin(docker.wait_container(container, None)).next())
-            .await;
+        let _ = tokio::time::timeout(left, releasing(shell, exits.next())).await;
         files.remove(&note).await;
         let docker = self.command_client();
         match self.cutting_copies(container, docker.kill_container(container, None)).await {
@@ -253,23 +256,6 @@ impl Engine {
             Err(error) if status(&error) == Some(409) => Ok(()),
             killed => ignore_not_found("stop", killed),
         }
-    }
-
-    async fn stop_with_recipients(
-        &self,
-        container: &str,
-        grace: Millis,
-        recipients: Recipients,
-    ) -> Result<(), EngineFault> {
-        let mut stop = Box::pin(self.stop(container, grace));
-        let Some(shell) = self.signal_others(container, recipients).await else {
-            return stop.await;
-        };
-        tokio::select! {
-            stopped = &mut stop => return stopped,
-            () = shell.release() => {}
-        }
-        stop.await
     }
 
     /// Removes a stopped container and its anonymous volumes.

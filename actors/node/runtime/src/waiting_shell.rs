@@ -32,6 +32,7 @@ struct Member {
     pid: Pid,
     parent: Pid,
     is_shell: bool,
+    is_suspended: bool,
     caught: SignalSet,
     ignored: SignalSet,
     pending: SignalSet,
@@ -48,43 +49,73 @@ impl Engine {
         container: &str,
         recipients: Recipients,
     ) -> Option<WaitingShell> {
+        let (first, signal) = self.first_process_and_signal(container, recipients).await?;
+        let shell = find_shell(container, first)
+            .and_then(|shell| WaitingShell::suspend(container, shell, signal));
+        if recipients == Recipients::Terminal {
+            signal_each(container, &Vec::from_iter(processes::of(container)), signal);
+        } else if let Some(shell) = &shell {
+            signal_each(container, &shell.programs, signal);
+        }
+        shell
+    }
+
+    /// Returns the shell that an earlier daemon has left suspended. Its programs have the signal.
+    pub(crate) async fn adopt_shell(
+        &self,
+        container: &str,
+        recipients: Recipients,
+    ) -> Option<WaitingShell> {
+        let (first, signal) = self.first_process_and_signal(container, recipients).await?;
+        let shell = find_shell(container, first).filter(|shell| shell.is_suspended)?;
+        WaitingShell::suspend(container, shell, signal)
+    }
+
+    /// Returns the first process and the signal for the others, if they are to get one.
+    async fn first_process_and_signal(
+        &self,
+        container: &str,
+        recipients: Recipients,
+    ) -> Option<(Pid, Signal)> {
         if recipients == Recipients::FirstProcess {
             return None;
         }
         let found = self.inspect_container(container).await.ok()?;
         let first = pid_of(found.state?.pid)?;
         if recipients == Recipients::Terminal {
-            let shell = WaitingShell::suspend(container, first, Signal::HUP);
-            signal_each(container, &Vec::from_iter(processes::of(container)), Signal::HUP);
-            return shell;
+            return Some((first, Signal::HUP));
         }
-        let name = found.config?.stop_signal.unwrap_or_default();
-        let shell = WaitingShell::suspend(container, first, parse_signal(&name)?)?;
-        signal_each(container, &shell.programs, shell.signal);
-        Some(shell)
+        Some((first, parse_signal(&found.config?.stop_signal.unwrap_or_default())?))
     }
 }
 
+/// Waits for `end`, and meanwhile releases the shell once its programs have ended.
+pub(crate) async fn releasing<T>(
+    shell: Option<WaitingShell>,
+    mut end: impl Future<Output = T> + Unpin,
+) -> T {
+    if let Some(shell) = shell {
+        tokio::select! {
+            ended = &mut end => return ended,
+            () = shell.release() => {}
+        }
+    }
+    end.await
+}
+
 impl WaitingShell {
-    /// Suspends the shell of a container, if it has one that does not ignore the signal.
-    fn suspend(container: &str, first: Pid, signal: Signal) -> Option<WaitingShell> {
-        let members = || processes::of(container).filter_map(Member::read);
-        let (program, _) = processes::command_line(first)?;
-        let shell = if INITS.contains(&program.as_str()) {
-            members().find(|member| member.parent == first)?
-        } else {
-            members().find(|member| member.pid == first)?
-        };
-        if !shell.is_shell || shell.ignored.contains(signal) {
+    /// Suspends the shell of a container, unless it ignores the signal.
+    fn suspend(container: &str, shell: Member, signal: Signal) -> Option<WaitingShell> {
+        if shell.ignored.contains(signal) {
             return None;
         }
         signal_each(container, &[shell.pid], Signal::STOP);
-        let programs = programs_of(&shell, &Vec::from_iter(members()), signal);
+        let programs = programs_of(&shell, &Vec::from_iter(members_of(container)), signal);
         Some(WaitingShell { container: container.to_owned(), shell, programs, signal })
     }
 
     /// Waits for the end of the programs. Then the shell runs its trap, or is killed if it has none.
-    pub(crate) async fn release(self) {
+    async fn release(self) {
         processes::until_gone(&self.container, &self.programs).await;
         if !self.shell.caught.contains(self.signal) {
             return signal_each(&self.container, &[self.shell.pid], Signal::KILL);
@@ -103,6 +134,21 @@ impl Drop for WaitingShell {
     fn drop(&mut self) {
         signal_each(&self.container, &[self.shell.pid], Signal::CONT);
     }
+}
+
+/// Returns the shell that is the first process of a container, or the child of its init.
+fn find_shell(container: &str, first: Pid) -> Option<Member> {
+    let (program, _) = processes::command_line(first)?;
+    let main = if INITS.contains(&program.as_str()) {
+        members_of(container).find(|member| member.parent == first)
+    } else {
+        members_of(container).find(|member| member.pid == first)
+    };
+    main.filter(|member| member.is_shell)
+}
+
+fn members_of(container: &str) -> impl Iterator<Item = Member> {
+    processes::of(container).filter_map(Member::read)
 }
 
 /// Returns the processes below a shell to which it does not pass the signal, parents first. A trap
@@ -146,6 +192,7 @@ impl Member {
             pid,
             parent: Pid::from_raw(field("PPid:")?.parse().ok()?)?,
             is_shell: processes::shell_arguments(pid).is_some(),
+            is_suspended: field("State:")?.starts_with('T'),
             caught: set("SigCgt:")?,
             ignored: set("SigIgn:")?,
             pending: set("ShdPnd:")?,
@@ -166,12 +213,15 @@ impl SignalSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::process::{WaitOptions, kill_process, waitpid};
+    use std::process::{Command, Stdio};
 
     fn program(pid: i32, parent: i32) -> Member {
         Member {
             pid: Pid::from_raw(pid).unwrap(),
             parent: Pid::from_raw(parent).unwrap(),
             is_shell: false,
+            is_suspended: false,
             caught: SignalSet::default(),
             ignored: SignalSet::default(),
             pending: SignalSet::default(),
@@ -194,6 +244,20 @@ mod tests {
         };
         assert_eq!(signalled(SignalSet::default()), [11, 12, 13]);
         assert_eq!(signalled(SignalSet::of(Signal::TERM)), [12, 13]);
+    }
+
+    #[test]
+    fn a_shell_that_was_left_suspended_is_told_from_one_that_runs() {
+        let mut shell = Command::new("sh").stdin(Stdio::piped()).spawn().unwrap();
+        let pid = Pid::from_child(&shell);
+        let is_suspended = || Member::read(pid).map(|member| member.is_suspended);
+        let before = is_suspended();
+        kill_process(pid, Signal::STOP).unwrap();
+        waitpid(Some(pid), WaitOptions::UNTRACED).unwrap();
+        let after = is_suspended();
+        shell.kill().unwrap();
+        shell.wait().unwrap();
+        assert_eq!((before, after), (Some(false), Some(true)));
     }
 
     #[test]
