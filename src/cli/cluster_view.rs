@@ -15,6 +15,11 @@ pub(crate) fn own_node<'a>(view: &'a ClusterView, host: &str) -> Option<&'a Node
     uncontacted().find(|node| node.hostname == host)
 }
 
+/// Returns true for a node that removes nothing until it or its engine is back.
+pub(crate) fn cannot_remove(node: &NodeView) -> bool {
+    node.status == NodeState::Down || node.conditions.contains(&NodeCondition::EngineUnavailable)
+}
+
 /// Returns true if the cluster has a majority now, and would have none while `node` restarts. A
 /// single voter does not count, because there is no better time for it.
 pub(crate) fn restart_costs_majority(view: &ClusterView, node: &NodeView) -> bool {

@@ -1,15 +1,14 @@
 //! `jaco delete`, and `down` and `rm` for users of Compose: removes deployments.
 
 use crate::client::Client;
+use crate::cluster_view::cannot_remove;
 use crate::output::{eprint_line, show};
 use crate::progress::{parse_timeout, reach, wait_for};
 use crate::project::Project;
 use crate::prompt::{has_terminal, require_yes};
 use crate::{Failure, Globals, Outcome, origin, project, work};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{
-    DeletedView, DirectoryView, NodeCondition, NodeState, NodeView, VolumeView, WaitFor,
-};
+use jaco_endpoints::view::{DeletedView, DirectoryView, VolumeView, WaitFor};
 use jaco_endpoints::{DeleteDeployment, DeleteQuery, ListNodes, PlanDelete};
 use jaco_model::{ErrorCode, Fault, Millis};
 
@@ -157,19 +156,15 @@ fn remove(
         reach(globals, client, &wait_for(name, WaitFor::Deleted, None, limit))?;
         if !response.pending_hosts.is_empty() {
             let nodes = client.call(ListNodes {})?.nodes;
-            let is_pending =
-                |host: &String| nodes.iter().any(|node| node.hostname == *host && cannot_act(node));
+            let is_pending = |host: &String| {
+                nodes.iter().any(|node| node.hostname == *host && cannot_remove(node))
+            };
             response.pending_hosts.retain(is_pending);
         }
     }
     response.deleted = !verb.detach;
     show(globals, &response, || text(&response));
     Ok(())
-}
-
-/// Returns true for a node that a deletion does not wait for.
-fn cannot_act(node: &NodeView) -> bool {
-    node.status == NodeState::Down || node.conditions.contains(&NodeCondition::EngineUnavailable)
 }
 
 fn text(response: &DeletedView) -> String {

@@ -1,12 +1,13 @@
 //! `jaco volume rm`: removes a volume or a copy, and waits until its node has deleted it.
 
 use crate::client::Client;
+use crate::cluster_view::cannot_remove;
 use crate::output::{notice, show};
 use crate::progress::parse_timeout;
 use crate::prompt::confirm_removal;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{NodeState, NodeView, RemovedVolumeView, VolumeView};
+use jaco_endpoints::view::{NodeView, RemovedVolumeView, VolumeView};
 use jaco_endpoints::{ListNodes, ListVolumes, RemoveVolume, VolumeQuery};
 use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -40,7 +41,7 @@ pub(super) struct Rm {
 enum Removal {
     Done,
     Running,
-    /// The node is down, and deletes the data when it is back.
+    /// The node or its engine is down, and deletes the data when it is back.
     Postponed,
 }
 
@@ -57,7 +58,10 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Rm) -> Outcome {
     let note = if *data_kept { " from the cluster; its data stays on that host" } else { "" };
     show(globals, &removed, || format!("{word} {copy}volume {name} of {host}{note}\n"));
     if removal == Removal::Postponed {
-        notice(globals, &format!("warning: {host} is down, and has the data until it is back"));
+        notice(
+            globals,
+            &format!("warning: {host} or its Docker is down; the data stays until it is back"),
+        );
     }
     Ok(())
 }
@@ -93,7 +97,7 @@ fn progress(removed: &RemovedVolumeView, volumes: &[VolumeView], nodes: &[NodeVi
     if removed.data_kept || !volumes.iter().any(is_left) {
         return Removal::Done;
     }
-    let is_down = |node: &NodeView| node.hostname == removed.host && node.status == NodeState::Down;
+    let is_down = |node: &NodeView| node.hostname == removed.host && cannot_remove(node);
     if nodes.iter().any(is_down) { Removal::Postponed } else { Removal::Running }
 }
 
@@ -107,6 +111,7 @@ fn still_there(RemovedVolumeView { name, host, .. }: &RemovedVolumeView) -> Faul
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::{NodeCondition, NodeState};
 
     #[test]
     fn a_volume_is_removed_only_once_its_node_has_deleted_it() {
@@ -131,6 +136,9 @@ mod tests {
             progress(&removed, &volume("a", true), &node(NodeState::Down)),
             Removal::Postponed
         );
+        let mut without_engine = node(NodeState::Ready);
+        without_engine[0].conditions.push(NodeCondition::EngineUnavailable);
+        assert_eq!(progress(&removed, &volume("a", true), &without_engine), Removal::Postponed);
         assert_eq!(progress(&removed, &volume("b", true), &ready), Removal::Done);
         assert_eq!(progress(&removed, &volume("a", false), &ready), Removal::Done, "a new one");
     }
