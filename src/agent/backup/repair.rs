@@ -33,7 +33,9 @@ fn add_to_index(target: &Opened, packs: &BTreeSet<Id>, limit: Millis) -> Result<
         if stopwatch.elapsed() >= limit.std() {
             break;
         }
-        if is_sound(target, pack)? {
+        // No backup needs such a pack. If the target is away, the next request fails too.
+        let Ok(has_hash) = is_sound(target, pack) else { break };
+        if has_hash {
             sound.insert(*pack);
         }
     }

@@ -145,3 +145,22 @@ fn the_backup_after_a_failed_one_stores_only_what_has_not_arrived_whole() {
     assert!(fs::read(site.restore(&backup).join("file")).unwrap() == noise(0, SIZE));
     site.restic(&["check", "--read-data"]);
 }
+
+#[test]
+fn a_leftover_pack_that_cannot_be_read_fails_no_backup() {
+    let site = Site::with_file("x");
+    site.back_up();
+    let leftover = format!("data/ab/{}", "ab".repeat(32));
+    let file = site.daemon.repository().join(&leftover);
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, "left").unwrap();
+    let denied = Fault::new(ErrorCode::TargetUnavailable, "permission denied");
+    let hook = |request: &Request, _: &[u8]| match request {
+        Request::Store(StoreRequest::Read { path, .. }) if *path == leftover => {
+            Some(Err(denied.clone()))
+        }
+        _ => None,
+    };
+    let (backup, _) = site.run_with(site.task(), hook).unwrap();
+    assert_eq!(site.restored(&backup, "file"), "x");
+}
