@@ -11,7 +11,6 @@ use crate::trouble::{Kind, Trouble};
 use jaco_kit::{Entropy, Stopwatch};
 use pauses::Pauses;
 use std::fmt::Display;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// A request that is delayed for less than this is not worth a word to the user.
@@ -21,13 +20,11 @@ const SHOWN_AFTER: Duration = Duration::from_secs(3);
 pub(crate) struct Retrier {
     patience: Patience,
     place: String,
-    /// A server that has refused every connection is off or misnamed, and gets only a brief wait.
-    was_reached: AtomicBool,
 }
 
 impl Retrier {
     pub(crate) fn new(patience: &Patience, place: &dyn Display) -> Retrier {
-        Retrier { patience: patience.clone(), place: place.to_string(), was_reached: false.into() }
+        Retrier { patience: patience.clone(), place: place.to_string() }
     }
 
     /// Repeats `attempt` until it succeeds, fails for good, or the patience ends.
@@ -42,14 +39,15 @@ impl Retrier {
         loop {
             let outcome = attempt().await;
             if !outcome.as_ref().is_err_and(|trouble| trouble.kind == Kind::Unreachable) {
-                self.was_reached.store(true, Ordering::Relaxed);
+                self.patience.set_reached();
             }
             let trouble = match outcome {
                 Err(trouble) if trouble.kind.is_transient() => trouble,
                 outcome => return outcome,
             };
             let waited = since_failure.get_or_insert_with(Stopwatch::start).elapsed();
-            let Some(pause) = pauses.next(waited, trouble.retry_after, self.limit()) else {
+            let Some(pause) = pauses.next(waited, trouble.retry_after, self.patience.limit())
+            else {
                 return Err(trouble.given_up_after(since_start.elapsed()));
             };
             if since_start.elapsed() + pause >= SHOWN_AFTER {
@@ -57,14 +55,6 @@ impl Retrier {
                 wait.set_cause(trouble.cause_of_wait(&self.place));
             }
             tokio::time::sleep(pause).await;
-        }
-    }
-
-    fn limit(&self) -> Duration {
-        if self.was_reached.load(Ordering::Relaxed) {
-            self.patience.limit()
-        } else {
-            Patience::BRIEF
         }
     }
 }
@@ -75,7 +65,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_server_that_was_reached_gets_lasting_patience() {
-        let retrier = Retrier::new(&Patience::lasting(), &"here");
+        let patience = Patience::lasting();
+        let retrier = Retrier::new(&patience, &"here");
         // No brief wait allows for this pause, so the first attempt is the last.
         let refused = || async {
             Err::<(), _>(
@@ -83,8 +74,9 @@ mod tests {
             )
         };
         assert_eq!(retrier.run(refused).await.unwrap_err().kind, Kind::Unreachable);
-        assert_eq!(retrier.limit(), Patience::BRIEF);
+        assert_eq!(patience.limit(), Patience::BRIEF);
         retrier.run(|| async { Ok(()) }).await.unwrap();
-        assert_eq!(retrier.limit(), Patience::LASTING);
+        let of_next_store = Retrier::new(&patience, &"here");
+        assert_eq!(of_next_store.patience.limit(), Patience::LASTING);
     }
 }

@@ -14,6 +14,8 @@ pub struct Patience(Arc<Shared>);
 struct Shared {
     limit: Duration,
     is_hurried: AtomicBool,
+    /// A server that has refused every connection is off or misnamed, and gets only a brief wait.
+    was_reached: AtomicBool,
     waits: watch::Sender<Waits>,
 }
 
@@ -48,6 +50,7 @@ impl Patience {
         Patience(Arc::new(Shared {
             limit: limit.clamp(Patience::BRIEF, Patience::LASTING),
             is_hurried: false.into(),
+            was_reached: false.into(),
             waits: watch::Sender::default(),
         }))
     }
@@ -69,8 +72,14 @@ impl Patience {
         changed.expect("the sender is a part of self").cause.clone()
     }
 
+    pub(super) fn set_reached(&self) {
+        self.0.was_reached.store(true, Ordering::Relaxed);
+    }
+
     pub(super) fn limit(&self) -> Duration {
-        if self.0.is_hurried.load(Ordering::Relaxed) { Patience::BRIEF } else { self.0.limit }
+        let is_hurried = self.0.is_hurried.load(Ordering::Relaxed);
+        let was_reached = self.0.was_reached.load(Ordering::Relaxed);
+        if was_reached && !is_hurried { self.0.limit } else { Patience::BRIEF }
     }
 
     pub(super) fn begin_wait(&self) -> Wait<'_> {
