@@ -9,7 +9,7 @@ use jaco_https::Trust;
 use lettre::Address;
 use lettre::transport::smtp::client::{CertificateStore, SmtpConnection, TlsParameters};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
-use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::transport::smtp::response::{Response, Severity};
 
 pub(super) type Error = Box<dyn std::error::Error>;
@@ -73,26 +73,14 @@ pub(super) fn transfer(
     required: Recipients,
 ) -> Result<(), Error> {
     let envelope = mail.envelope();
-    let text = mail.formatted();
-    let parameters = parameters(&connection, &text)?;
-    connection.command(Mail::new(envelope.from().cloned(), parameters))?;
+    // It needs no extension: addresses are ASCII, and lettre encodes all other text.
+    connection.command(Mail::new(envelope.from().cloned(), Vec::new()))?;
     name_recipients(&mut connection, envelope.to(), required)?;
     expect(&connection.command(Data)?, Severity::PositiveIntermediate)?;
-    expect(&connection.message(&text)?, Severity::PositiveCompletion)?;
+    expect(&connection.message(&mail.formatted())?, Severity::PositiveCompletion)?;
     // The server has the mail, whatever it replies to `QUIT`.
     connection.abort();
     Ok(())
-}
-
-/// Only an international address puts other bytes than ASCII into a mail (RFC 6531).
-fn parameters(connection: &SmtpConnection, text: &[u8]) -> Result<Vec<MailParameter>, Error> {
-    if text.is_ascii() {
-        return Ok(Vec::new());
-    }
-    if !connection.server_info().supports_feature(Extension::SmtpUtfEight) {
-        return Err("an address is not ASCII, and the server lacks SMTPUTF8".into());
-    }
-    Ok(vec![MailParameter::SmtpUtfEight, MailParameter::Body(MailBodyParameter::EightBitMime)])
 }
 
 fn name_recipients(
