@@ -32,7 +32,7 @@ pub(super) fn fault(first: &Finding<'_>, count: usize) -> Fault {
     let hint = match (closed_port, first.claim.listener) {
         (Some(number), _) => format!(
             "free the port, which the node then opens within 5 s, or {alternative}; \
-             `ss -lntup 'sport = :{number}'` there shows its process"
+             `sudo ss -lntup 'sport = :{number}'` there shows its process"
         ),
         (None, Listener::Port(..)) => {
             "publish the port at an address of a node, or on all".to_owned()
