@@ -3,7 +3,8 @@
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 
-/// Parses one `Name: value` header per line, besides comments. Errors do not quote the text, which is secret.
+/// Parses one `Name: value` header per line, besides comments. Errors do not quote the text, which
+/// is secret.
 pub fn read_headers(text: &str) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (number, line) in jaco_text::lines(text) {
