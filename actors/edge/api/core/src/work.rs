@@ -98,7 +98,11 @@ impl Impact {
             work.kind.rule(self.disruption).report == Report::Named && !has_ended
         };
         let mut met = self.in_scope();
-        if sessions.is_empty() && !met.iter().any(is_named) {
+        let has_session = |work: &Work<'_>| {
+            sessions.iter().any(|session| work.container() == Some(&session.instance))
+        };
+        // The dry run of the scheduler is costly, and most commands meet nothing to name.
+        if !met.iter().any(|work| is_named(work) || has_session(work)) {
             return Vec::new();
         }
         let mut changes = Changes::default();
