@@ -10,7 +10,7 @@ mod changes;
 use changes::Changes;
 use jaco_endpoints::view::WorkView;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
-use jaco_model::entity::{DataOperation, DataPhase, Node, NodeStatus};
+use jaco_model::entity::{DataOperation, DataPhase, Node, NodeStatus, Slot};
 use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
 use jaco_state::{DataGroup, State, Work, WorkEntity, command_for, disruption_of, host_of};
@@ -172,8 +172,11 @@ impl Impact {
         let key = &operation.group;
         let is_stopped_in = |state: &State| state.is_stopped(&key.deployment, &key.service);
         let gets_stopped = is_stopped_in(&self.after) && !is_stopped_in(&self.before);
+        // A global replica leaves a drained node last, after the backup.
+        let is_evicted =
+            self.disruption == Disruption::ForcedDrain && matches!(key.slot, Slot::Index(_));
         operation.phase == DataPhase::Capturing
-            && (gets_stopped || changes.interrupt_group(key))
+            && (gets_stopped || is_evicted || changes.interrupt_group(key))
             && self.before.group(key).is_some_and(|group| group.needs_container())
     }
 

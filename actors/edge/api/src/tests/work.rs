@@ -202,7 +202,7 @@ async fn an_apply_names_the_backup_that_it_ends() {
 }
 
 #[actix_web::test]
-async fn a_stop_or_restart_ends_the_backup_that_reads_a_dump() {
+async fn a_stop_restart_or_forced_drain_ends_the_backup_that_reads_a_dump() {
     let server = shop().await;
     let with_dump = "{to: offsite, dump: {command: [dump], name: shop.sql}}";
     runs::apply(&server, &SHOP.replace("{to: offsite}", with_dump)).await;
@@ -215,6 +215,7 @@ async fn a_stop_or_restart_ends_the_backup_that_reads_a_dump() {
         Arc::make_mut(state.data_operations.get_mut(&id).unwrap()).phase = DataPhase::Capturing;
     });
     assert_named(&server.call(restart()).await.unwrap().work, &[("ended", &[BACKUP])]);
+    assert_named(&server.call(drain(true)).await.unwrap().work, &[("ended", &[BACKUP])]);
     assert_named(&server.call(stop(&["db"])).await.unwrap().work, &[("ended", &[BACKUP])]);
 }
 
