@@ -4,6 +4,7 @@ use crate::backend::{Membership, PeerReachability};
 use crate::context::{Api, Handle};
 use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
+use jaco_api_core::work::remaining_on;
 use jaco_endpoints::view::{
     CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeCondition,
     NodeView, NodesView, PortCheckView, RemoveNodeRequest, RemovedNodeView, Suffrage, WorkView,
@@ -169,10 +170,14 @@ async fn manage(
         let node = find_node(&*api.state()?, name)?.id.clone();
         let command = Command::ManageNode { node, action };
         let after = api.preview(&command)?;
-        Ok((command, row(&after, find_node(&after, name)?, &api.backend.peer_reachability())))
+        let member = row(&after, find_node(&after, name)?, &api.backend.peer_reachability());
+        // The receipt goes into the log and the state, and this list has a row for each replica.
+        Ok((command, NodeView { remaining: Vec::new(), ..member }))
     };
     let (_, member, work) = api.disrupt(&request, prepare).await?;
-    Ok(NodeView { work, ..member })
+    let state = api.state()?;
+    let remaining = find_node(&state, name).map(|node| remaining_on(&state, node));
+    Ok(NodeView { remaining: remaining.unwrap_or_default(), work, ..member })
 }
 
 pub(crate) fn find_node<'a>(state: &'a State, name: &str) -> ApiResult<&'a Node> {
@@ -222,7 +227,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
             .iter()
             .map(ToString::to_string)
             .collect(),
-        remaining: jaco_api_core::work::remaining_on(state, node),
+        remaining: remaining_on(state, node),
         work: Vec::new(),
         wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {
             ip: mesh_ip.clone(),

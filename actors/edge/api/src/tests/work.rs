@@ -267,6 +267,17 @@ async fn a_node_is_not_drained_while_a_run_works_there() {
 }
 
 #[actix_web::test]
+async fn the_receipt_of_a_drain_does_not_grow_with_the_work_on_the_node() {
+    let server = Server { key: Some("0123456789abcdef0123456789abcdef"), ..shop().await };
+    let drained = server.call(drain(true)).await.unwrap();
+    assert_named(&drained.remaining, &[("repeated", &["replica shop-db-0"])]);
+    let state = server.daemon.state();
+    let receipt = state.requests.values().find_map(|record| record.receipt.as_ref()).unwrap();
+    let stored: NodeView = serde_json::from_str(&receipt.response).unwrap();
+    assert_eq!(stored, NodeView { remaining: Vec::new(), ..drained });
+}
+
+#[actix_web::test]
 async fn a_node_is_not_drained_while_a_backup_works_there() {
     let server = shop().await;
     start_backup(&server).await;
