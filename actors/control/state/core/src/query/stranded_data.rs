@@ -28,6 +28,13 @@ impl State {
         if fault.code != ErrorCode::VolumeWaiting || has_own_advice {
             return fault;
         }
+        // To find a group is to locate all slots of its service, and every stranded slot asks.
+        let has_backups = self
+            .live_spec(&replica.deployment)
+            .is_some_and(|spec| spec.services.values().any(|service| service.backup.is_some()));
+        if !has_backups && self.lost_data().is_empty() {
+            return fault;
+        }
         let group = self.find_group(&replica.deployment, &replica.service, Some(&replica.slot));
         let Ok(group) = group else { return fault };
         match &group.location {
