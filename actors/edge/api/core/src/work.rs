@@ -13,7 +13,7 @@ use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::{DataOperation, DataPhase, Node, NodeStatus, Slot};
 use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
-use jaco_state::{DataGroup, State, Work, WorkEntity, command_for, disruption_of, host_of};
+use jaco_state::{DataGroup, State, Work, WorkEntity, disruption_of, host_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -225,21 +225,17 @@ fn view(state: &State, work: &Work<'_>, outcome: Outcome) -> WorkView {
         host: work.node.map(|node| host_of(state, node)),
         outcome: outcome.into(),
         lost: has_lost_engine || work.node.is_some_and(|node| is_down(state, node)),
-        cancel: if outcome.interrupts() { None } else { cancel_command(work) },
+        cancel: if outcome.interrupts() { None } else { cancel_command(state, work) },
         obstacle: None,
     }
 }
 
-fn cancel_command(work: &Work<'_>) -> Option<String> {
-    let WorkEntity::Operation(operation) = work.entity else {
-        let run = work.run().filter(|run| !run.state.has_ended())?;
-        return Some(format!("jaco job cancel {}", run.id));
-    };
-    if operation.phase == DataPhase::Switched {
-        return None;
+fn cancel_command(state: &State, work: &Work<'_>) -> Option<String> {
+    if let WorkEntity::Operation(operation) = work.entity {
+        return state.cancel_command(operation);
     }
-    let verb = if operation.replaces_data() { "restore" } else { "backup" };
-    Some(format!("{} --cancel", command_for(verb, &operation.group)))
+    let run = work.run().filter(|run| !run.state.has_ended())?;
+    Some(format!("jaco job cancel {}", run.id))
 }
 
 fn deployment_of(state: &State, target: &RestartTarget) -> Option<DeploymentName> {
