@@ -37,10 +37,8 @@ pub fn verify(
 ) -> Result<(), Error> {
     let signature = jaco_text::parse(signature, Form::Lines).map_err(|_| Error::NoSignature)?;
     let signature = Signature::decode(&signature).map_err(|_| Error::NoSignature)?;
-    // A list that was saved again is trusted only if its lines are the signed ones.
-    let list = jaco_text::parse(sums, Form::Lines).unwrap_or_default();
-    check_signature(sums, &signature, keys)
-        .or_else(|_| check_signature(list.as_bytes(), &signature, keys))?;
+    check_signature(sums, &signature, keys)?;
+    let list = String::from_utf8_lossy(sums);
     let mut lines = list.lines().filter_map(|line| line.split_once(' '));
     match lines.find(|(_, name)| name.strip_prefix([' ', '*']) == Some(file)) {
         Some((listed, _)) if listed.eq_ignore_ascii_case(digest) => Ok(()),
@@ -107,11 +105,13 @@ trusted comment: release
     }
 
     #[test]
-    fn the_list_and_its_signature_pass_in_each_saved_form() {
+    fn a_signature_passes_in_each_saved_form_but_the_list_only_as_it_was_signed() {
         let keys = [Key::parse(KEY).unwrap()];
-        let lists = jaco_text::samples::commented(LIST);
-        for ((form, list), (_, signed)) in lists.iter().zip(jaco_text::samples::commented(SIGNED)) {
-            assert_eq!(verify("two.tar.gz", "bb", list, &signed, &keys), Ok(()), "{form}");
+        let check = |list: &[u8], signed: &[u8]| verify("two.tar.gz", "bb", list, signed, &keys);
+        for (form, signed) in jaco_text::samples::commented(SIGNED) {
+            assert_eq!(check(LIST.as_bytes(), &signed), Ok(()), "{form}");
         }
+        let with_crlf = LIST.replace('\n', "\r\n");
+        assert_eq!(check(with_crlf.as_bytes(), SIGNED.as_bytes()), Err(Error::Altered));
     }
 }
