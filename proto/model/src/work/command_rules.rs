@@ -78,7 +78,9 @@ pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
         Job => Ended.rule(Named, "The run is canceled. Only an apply or a restart repeats it."),
         ScheduledRun | OneOffRun => Ended.rule(Named, "The run is canceled."),
         ReplicaCommand | Session => Ended.rule(Named, "It ends with its replica."),
-        Backup => Awaited.rule(Named, "It runs to its end. Later ones still start at their times."),
+        Backup => {
+            Awaited.rule(Named, "It runs to its end, but a dump or `tar` fails with its container.")
+        }
         Restore => Awaited.rule(Named, "It runs to its end."),
     }
 }
