@@ -1,6 +1,7 @@
 //! A real PostgreSQL under inserts keeps every acknowledged row, and never runs twice.
 
 use std::fs;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -47,6 +48,8 @@ fn postgresql_loses_no_acknowledged_row() -> Result<()> {
             stack.write(project("postgres", "SIGINT"))?;
             c.node(0).ok(&["apply", &stack.path()])?;
             inserts.go_on("a rename")?;
+            ended_commands_crash_nothing(c)?;
+            inserts.go_on("ended commands")?;
             hosts[HOME].stop_engine()?;
             hosts[HOME].start_engine()?;
             inserts.go_on("a restart of the engine")?;
@@ -72,6 +75,35 @@ fn taken_over_from_compose(c: &Cluster, stack: &Stack, inserts: &Inserts) -> Res
     compose(&["down"])?;
     c.node(0).ok(&["apply", &stack.path()])?;
     inserts.go_on("the takeover")
+}
+
+/// The server is process 1, and would take an orphan that a signal has ended for a crashed backend.
+fn ended_commands_crash_nothing(c: &Cluster) -> Result<()> {
+    let home = c.node(HOME);
+    let container = home.container("shop", "postgres")?.id;
+    let docker = |args: &[&str]| Run::of(&mut home.host().docker(args))?.exits(0);
+    let is_sleeping = || anyhow::Ok(docker(&["top", &container])?.stdout.contains("pg_sleep"));
+    let recoveries = || {
+        let logs = docker(&["logs", &container])?;
+        anyhow::Ok((logs.stdout + &logs.stderr).matches("was terminated by signal").count())
+    };
+    let script = "psql -U postgres -c 'SELECT pg_sleep(60)' | cat; echo next step";
+    // The client passes SIGTERM on. The node kills the command of a client that is gone.
+    for signal in ["-TERM", "-KILL"] {
+        let mut exec = home.command(&["exec", "shop/postgres", "sh", "-c", script]);
+        let client = exec.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+        let has_started = || {
+            let processes = docker(&["top", &container])?.stdout;
+            Ok((processes.matches("pg_sleep").count() > 1).then_some(()))
+        };
+        until("the command", TIMEOUT, has_started)?;
+        Run::of(Command::new("kill").args([signal, &client.id().to_string()]))?.exits(0)?;
+        let output = client.wait_with_output()?;
+        until("its end", TIMEOUT, || Ok((!is_sleeping()?).then_some(())))?;
+        ensure!(!String::from_utf8_lossy(&output.stdout).contains("next step"), "{signal}");
+        ensure!(recoveries()? == 0, "{signal} has crashed the server");
+    }
+    Ok(())
 }
 
 fn removed_and_joined_again(c: &mut Cluster) -> Result<()> {

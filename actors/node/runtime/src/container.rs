@@ -4,6 +4,7 @@ use crate::attached_run::Clients;
 use crate::confinement::Confinement;
 use crate::copies::{require_directories, require_primary_mounts};
 use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
+use crate::early_stop::repeating;
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
@@ -239,7 +240,9 @@ impl Engine {
             // A full disk must not keep a container from stopping.
             let _ = files.write(&note, &deadline.to_string()).await;
             let shell = self.signal_others(container, recipients).await;
-            let stopped = releasing(shell, Box::pin(self.stop(container, grace))).await;
+            let early = self.early_stop(container).await;
+            let stop = repeating(early, Box::pin(self.stop(container, grace)));
+            let stopped = releasing(shell, Box::pin(stop)).await;
             files.remove(&note).await;
             return stopped;
         };

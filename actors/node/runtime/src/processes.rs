@@ -1,5 +1,7 @@
 //! Finds and signals the processes of containers by their cgroup, without the engine.
 
+use crate::children_first::{self, ChildrenFirst};
+use jaco_kit::task;
 use jaco_runtime_core::{EngineFault, Processes};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -31,9 +33,9 @@ pub(crate) async fn find(containers: BTreeSet<String>, socket: &Path) -> Option<
 /// Kills all processes of a container, or sends SIGTERM to those whose parent is outside of it.
 pub(crate) fn terminate(container: &str, by_force: bool) -> Result<(), EngineFault> {
     let pids: Vec<Pid> = of(container).collect();
-    let is_first =
+    let is_top =
         |pid: &&Pid| parent_and_session(**pid).is_none_or(|(parent, _)| !pids.contains(&parent));
-    for pid in pids.iter().filter(|pid| by_force || is_first(pid)) {
+    for pid in pids.iter().filter(|pid| by_force || is_top(pid)) {
         match kill_process(*pid, if by_force { Signal::KILL } else { Signal::TERM }) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => {
@@ -46,15 +48,26 @@ pub(crate) fn terminate(container: &str, by_force: bool) -> Result<(), EngineFau
 
 /// Signals the process group of a command in a container.
 pub(crate) fn signal_group(container: &str, leader: Pid, signal: Signal) {
-    if belongs_to(container, leader) {
-        // The command may just have ended.
-        let _ = kill_process_group(leader, signal);
+    if !belongs_to(container, leader) {
+        return;
     }
+    // A shell answers SIGINT only after its programs have ended.
+    if signal != Signal::INT && children_first::is_needed(container) {
+        let ordered = ChildrenFirst::new(container, suspend_command(container, leader), signal);
+        tokio::spawn(task::isolated("signal-command", ordered.deliver()));
+        return;
+    }
+    // The command may just have ended.
+    let _ = kill_process_group(leader, signal);
 }
 
 /// Kills a command in a container, with all that it has started. The engine has no call for that.
 pub(crate) fn kill_command(container: &str, leader: Pid) {
-    for pid in suspend_command(container, leader) {
+    let members = suspend_command(container, leader);
+    if members.len() > 1 && children_first::is_needed(container) {
+        return ChildrenFirst::new(container, members, Signal::KILL).deliver_now();
+    }
+    for pid in members {
         match kill_process(pid, Signal::KILL) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => tracing::warn!(container, %error, "cannot kill a command"),
@@ -66,8 +79,12 @@ pub(crate) fn kill_command(container: &str, leader: Pid) {
 /// have ended.
 pub(crate) async fn terminate_command(container: &str, leader: Pid) {
     let mut members = suspend_command(container, leader);
-    signal_each(container, &members, Signal::TERM);
-    signal_each(container, &members, Signal::CONT);
+    if children_first::is_needed(container) {
+        ChildrenFirst::new(container, members.clone(), Signal::TERM).deliver().await;
+    } else {
+        signal_each(container, &members, Signal::TERM);
+        signal_each(container, &members, Signal::CONT);
+    }
     // An interactive shell ignores SIGTERM.
     if shell_arguments(leader).is_some_and(|words| words.iter().all(|word| word.starts_with('-'))) {
         members.retain(|pid| *pid != leader);
@@ -81,7 +98,7 @@ pub(crate) async fn terminate_command(container: &str, leader: Pid) {
 
 /// Suspends a command with all that it has started, and returns those processes. If they ended one
 /// by one, the reader of a pipe would take the death of its writer for the end of input.
-fn suspend_command(container: &str, leader: Pid) -> Vec<Pid> {
+pub(crate) fn suspend_command(container: &str, leader: Pid) -> Vec<Pid> {
     let mut suspended = Vec::new();
     loop {
         let is_related = |pid: &Pid| {
@@ -117,6 +134,24 @@ pub(crate) async fn until_gone(container: &str, pids: &[Pid]) {
 pub(crate) fn runs_in(container: &str, pid: Pid) -> bool {
     let is_alive = stat_fields(pid).is_some_and(|fields| !fields.trim_start().starts_with('Z'));
     is_alive && belongs_to(container, pid)
+}
+
+/// Returns true until a process has been reaped.
+pub(crate) fn exists(pid: Pid) -> bool {
+    stat_fields(pid).is_some()
+}
+
+/// Returns the children of a process, with those that it has yet to reap.
+pub(crate) fn children_of(parent: Pid) -> Vec<Pid> {
+    let is_child = |pid: &Pid| parent_and_session(*pid).is_some_and(|(found, _)| found == parent);
+    pids().filter(is_child).collect()
+}
+
+/// Returns true for process 1 of a PID namespace.
+pub(crate) fn is_first(pid: Pid) -> bool {
+    let status = fs::read(format!("/proc/{}/status", pid.as_raw_nonzero())).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    status.lines().any(|line| line.starts_with("NSpid:") && line.ends_with("\t1"))
 }
 
 /// Returns the name of a process's program, without its directory, and its arguments.

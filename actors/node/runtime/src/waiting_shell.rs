@@ -5,6 +5,7 @@
 //! without any signal. The shell is suspended while its programs end, so it starts no next one.
 
 use crate::engine::Engine;
+use crate::member::{Member, members_of, parse_signal};
 use crate::process::pid_of;
 use crate::processes::{self, POLL_EVERY, signal_each};
 use jaco_runtime_core::Recipients;
@@ -25,22 +26,6 @@ pub(crate) struct WaitingShell {
     programs: Vec<Pid>,
     signal: Signal,
 }
-
-/// A process of the container.
-#[derive(Clone, Copy, Debug)]
-struct Member {
-    pid: Pid,
-    parent: Pid,
-    is_shell: bool,
-    is_suspended: bool,
-    caught: SignalSet,
-    ignored: SignalSet,
-    pending: SignalSet,
-}
-
-/// A mask of `proc_pid_status(5)`.
-#[derive(Clone, Copy, Debug, Default)]
-struct SignalSet(u64);
 
 impl Engine {
     /// Signals the recipients other than the first process. Returns the shell that waits for them.
@@ -147,10 +132,6 @@ fn find_shell(container: &str, first: Pid) -> Option<Member> {
     main.filter(|member| member.is_shell)
 }
 
-fn members_of(container: &str) -> impl Iterator<Item = Member> {
-    processes::of(container).filter_map(Member::read)
-}
-
 /// Returns the processes below a shell to which it does not pass the signal, parents first. A trap
 /// is left to deal with those in the background, which POSIX marks by an ignored SIGINT.
 fn programs_of(shell: &Member, members: &[Member], signal: Signal) -> Vec<Pid> {
@@ -168,51 +149,10 @@ fn programs_of(shell: &Member, members: &[Member], signal: Signal) -> Vec<Pid> {
     programs
 }
 
-/// Parses the engine's name of a stop signal. Returns `None` for one that ends no program.
-fn parse_signal(name: &str) -> Option<Signal> {
-    let name = name.to_ascii_uppercase();
-    match name.trim_start_matches("SIG") {
-        "" | "TERM" => Some(Signal::TERM),
-        "HUP" => Some(Signal::HUP),
-        "INT" => Some(Signal::INT),
-        "QUIT" => Some(Signal::QUIT),
-        "USR1" => Some(Signal::USR1),
-        "USR2" => Some(Signal::USR2),
-        number => Signal::from_named_raw(number.parse().ok()?),
-    }
-}
-
-impl Member {
-    fn read(pid: Pid) -> Option<Member> {
-        let status = std::fs::read(format!("/proc/{}/status", pid.as_raw_nonzero())).ok()?;
-        let status = String::from_utf8_lossy(&status);
-        let field = |name| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-        let set = |name| u64::from_str_radix(field(name)?, 16).ok().map(SignalSet);
-        Some(Member {
-            pid,
-            parent: Pid::from_raw(field("PPid:")?.parse().ok()?)?,
-            is_shell: processes::shell_arguments(pid).is_some(),
-            is_suspended: field("State:")?.starts_with('T'),
-            caught: set("SigCgt:")?,
-            ignored: set("SigIgn:")?,
-            pending: set("ShdPnd:")?,
-        })
-    }
-}
-
-impl SignalSet {
-    fn of(signal: Signal) -> SignalSet {
-        SignalSet(1 << (signal.as_raw() - 1))
-    }
-
-    fn contains(self, signal: Signal) -> bool {
-        self.0 & SignalSet::of(signal).0 != 0
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::SignalSet;
     use rustix::process::{WaitOptions, kill_process, waitpid};
     use std::process::{Command, Stdio};
 
@@ -258,14 +198,5 @@ mod tests {
         shell.kill().unwrap();
         shell.wait().unwrap();
         assert_eq!((before, after), (Some(false), Some(true)));
-    }
-
-    #[test]
-    fn a_stop_signal_has_a_name_or_a_number() {
-        for name in ["", "SIGTERM", "term", "15"] {
-            assert_eq!(parse_signal(name), Some(Signal::TERM), "{name}");
-        }
-        assert_eq!(parse_signal("SIGQUIT"), Some(Signal::QUIT));
-        assert_eq!(parse_signal("SIGRTMIN+3"), None);
     }
 }

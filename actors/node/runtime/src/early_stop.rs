@@ -1,0 +1,61 @@
+//! Repeats a stop signal that came before the container's program could take it.
+//!
+//! The kernel drops a signal for which the first process has no handler, and an entrypoint script
+//! may swallow it. A database that is stopped just after its start would be killed after the grace
+//! period.
+
+use crate::engine::Engine;
+use crate::member::{Member, parse_signal};
+use crate::process::pid_of;
+use crate::processes::{POLL_EVERY, signal_each};
+use rustix::process::{Pid, Signal};
+use tokio::time::sleep;
+
+/// A first process that is not ready for its stop signal.
+#[derive(Debug)]
+pub(crate) struct EarlyStop {
+    container: String,
+    first: Pid,
+    signal: Signal,
+}
+
+impl Engine {
+    /// Returns `None` if the container's program would take its stop signal now.
+    pub(crate) async fn early_stop(&self, container: &str) -> Option<EarlyStop> {
+        let found = self.inspect_container(container).await.ok()?;
+        let stop = EarlyStop {
+            container: container.to_owned(),
+            first: pid_of(found.state?.pid)?,
+            signal: parse_signal(&found.config?.stop_signal.unwrap_or_default())?,
+        };
+        if stop.has_handler() { None } else { Some(stop) }
+    }
+}
+
+/// Waits for `end`, and meanwhile repeats the signal once, when the program has got a handler.
+pub(crate) async fn repeating<T>(
+    early: Option<EarlyStop>,
+    mut end: impl Future<Output = T> + Unpin,
+) -> T {
+    if let Some(early) = early {
+        tokio::select! {
+            ended = &mut end => return ended,
+            () = early.repeat() => {}
+        }
+    }
+    end.await
+}
+
+impl EarlyStop {
+    async fn repeat(self) {
+        while !self.has_handler() {
+            sleep(POLL_EVERY).await;
+        }
+        signal_each(&self.container, &[self.first], self.signal);
+    }
+
+    fn has_handler(&self) -> bool {
+        let first = Member::read(self.first);
+        first.is_some_and(|first| !first.is_shell && first.caught.contains(self.signal))
+    }
+}
