@@ -33,6 +33,8 @@ pub(crate) struct GracefulStop {
     began: Mono,
     /// [`Connections::accepted`] of the last count.
     accepted: Option<u64>,
+    /// The hooks may have run before an interruption.
+    is_resumed: bool,
 }
 
 /// The action that follows the stop.
@@ -65,7 +67,7 @@ enum Step {
     },
     /// No connections are left, or the drain timed out.
     Drained,
-    /// The commands in the container use their grace period.
+    /// The commands in the container use their grace period, while the lease lasts.
     EndCommands {
         op: OpId,
     },
@@ -98,12 +100,13 @@ enum Step {
 
 impl GracefulStop {
     pub(in crate::task) fn new(after: AfterStop, now: Mono) -> GracefulStop {
-        GracefulStop { after, step: Step::Begin, began: now, accepted: None }
+        GracefulStop { after, step: Step::Begin, began: now, accepted: None, is_resumed: false }
     }
 
-    /// Resumes a stop that a restart of the engine or the daemon interrupted. Skips the hooks.
+    /// Resumes a stop that a restart of the engine or the daemon interrupted. Skips the drain and
+    /// the hooks.
     pub(in crate::task) fn resumed(after: AfterStop, now: Mono) -> GracefulStop {
-        GracefulStop { step: Step::Again, ..GracefulStop::new(after, now) }
+        GracefulStop { step: Step::Drained, is_resumed: true, ..GracefulStop::new(after, now) }
     }
 
     /// Changes what follows the stop, keeping its progress.
@@ -160,6 +163,10 @@ impl GracefulStop {
             }
             Step::Drain { .. } => Step::Drained,
             Step::Begin | Step::Drained => end_commands(assignment, id, lease, cx),
+            Step::EndCommands { op } if lease.has_expired(cx.lease, now) => {
+                cx.ops.forget(op);
+                return Some(Phase::Stopping(self.after_commands(now)));
+            }
             Step::CommandsEnded => self.run_hook(0, assignment, id, cx),
             Step::Again => self.send_signal(assignment, id, cx),
             Step::AwaitExitEvent { until } if is_running && now < until => return None,
@@ -265,8 +272,7 @@ impl GracefulStop {
         now: Mono,
     ) {
         if self.step == (Step::EndCommands { op }) {
-            // The grace period starts here, so that neither the drain nor a command shortens it.
-            *self = GracefulStop { step: Step::CommandsEnded, began: now, ..*self };
+            *self = self.after_commands(now);
             return;
         }
         let is_removal = self.step == Step::Remove { op };
@@ -311,6 +317,11 @@ impl GracefulStop {
         }
     }
 
+    /// Starts the grace period, which neither the drain nor a command shortens.
+    fn after_commands(self, now: Mono) -> GracefulStop {
+        GracefulStop { step: Step::CommandsEnded, began: now, ..self }
+    }
+
     /// Runs the hook at `index`. Stops the container if no hook or no grace time is left.
     fn run_hook(
         self,
@@ -321,7 +332,7 @@ impl GracefulStop {
     ) -> Step {
         let timeout = self.grace_left(assignment, cx.now.mono);
         match assignment.service().container.pre_stop.get(index) {
-            Some(hook) if timeout.0 > 0 => {
+            Some(hook) if timeout.0 > 0 && !self.is_resumed => {
                 let op = cx.ops.issue_for(assignment.id(), |op| Effect::Exec {
                     op,
                     container: container.to_owned(),
