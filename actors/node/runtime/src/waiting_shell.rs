@@ -18,7 +18,8 @@ const INITS: [&str; 2] = ["docker-init", "tini"];
 /// The time for the engine to send the stop signal.
 const SIGNAL_WITHIN: Duration = Duration::from_secs(2);
 
-/// A suspended shell whose programs have got the signal. Dropping it resumes the shell.
+/// A suspended shell whose programs have got the signal. Dropping it resumes a shell with a trap.
+/// Any other would start its next program, so it is left to the kill or to the next daemon.
 #[derive(Debug)]
 pub(crate) struct WaitingShell {
     container: String,
@@ -117,7 +118,9 @@ impl WaitingShell {
 
 impl Drop for WaitingShell {
     fn drop(&mut self) {
-        signal_each(&self.container, &[self.shell.pid], Signal::CONT);
+        if self.shell.caught.contains(self.signal) {
+            signal_each(&self.container, &[self.shell.pid], Signal::CONT);
+        }
     }
 }
 
