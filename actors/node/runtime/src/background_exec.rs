@@ -124,7 +124,7 @@ impl<'a> BackgroundExec<'a> {
         let unknown = |reason: &str| ExecEnd::Unknown(reason.to_owned());
         loop {
             let found = self.inspect().await;
-            let pid = self.record.pid().or_else(|| found.as_ref().and_then(possible_process));
+            let pid = awaited_process(self.record.pid(), found.as_ref());
             processes::until_gone(self.container, pid.as_slice()).await;
             let Some(found) = found else {
                 return unknown("Docker has restarted, or its container was removed");
@@ -168,8 +168,34 @@ impl<'a> BackgroundExec<'a> {
     }
 }
 
-/// The number of a process that has ended may name another one by now.
+/// Returns the process whose end is still to come, by the record or else by the engine.
+fn awaited_process(recorded: Option<Pid>, found: Option<&ExecInspectResponse>) -> Option<Pid> {
+    let Some(found) = found else { return recorded };
+    if may_run(found) { recorded.or(pid_of(found.pid)) } else { None }
+}
+
 fn possible_process(found: &ExecInspectResponse) -> Option<Pid> {
-    let may_run = found.exit_code.is_none_or(|code| code == OUTPUT_BROKE);
-    if may_run { pid_of(found.pid) } else { None }
+    if may_run(found) { pid_of(found.pid) } else { None }
+}
+
+/// The number of a process that has ended may name another one by now.
+fn may_run(found: &ExecInspectResponse) -> bool {
+    found.exit_code.is_none_or(|code| code == OUTPUT_BROKE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recorded_process_is_awaited_unless_the_engine_has_its_exit_code() {
+        let recorded = Pid::from_raw(7);
+        for (exit_code, awaited) in
+            [(None, recorded), (Some(OUTPUT_BROKE), recorded), (Some(0), None)]
+        {
+            let found = ExecInspectResponse { exit_code, ..ExecInspectResponse::default() };
+            assert_eq!(awaited_process(recorded, Some(&found)), awaited, "{exit_code:?}");
+        }
+        assert_eq!(awaited_process(recorded, None), recorded);
+    }
 }
