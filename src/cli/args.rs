@@ -71,6 +71,7 @@ fn rewrite(args: &[String], globals: &mut Globals) -> Result<Vec<String>, Failur
         args: args.iter(),
         commands: vec![&info],
         words: Vec::new(),
+        opposites: Vec::new(),
         arguments: Vec::new(),
     };
     rewriter.rewrite()
@@ -106,6 +107,8 @@ struct Rewriter<'a> {
     commands: Vec<&'a CommandInfoWithArgs>,
     /// Verbs and their flags.
     words: Vec<String>,
+    /// The switches that a `=false` stands for, unless a later mention takes it back.
+    opposites: Vec<&'static str>,
     /// Positional arguments. They go after `--`, because argh would treat `-` as a flag.
     arguments: Vec<String>,
 }
@@ -127,6 +130,7 @@ impl<'a> Rewriter<'a> {
             self.take_program();
         }
         self.check_meaning()?;
+        self.words.extend(self.opposites.iter().copied().map(str::to_owned));
         if !self.arguments.is_empty() {
             self.words.push("--".to_owned());
             self.words.append(&mut self.arguments);
@@ -244,17 +248,19 @@ impl<'a> Rewriter<'a> {
 
     /// Turns a switch of the command on or off. The last mention counts.
     fn switch(&mut self, flag: &str, is_on: bool) {
-        if is_on {
-            return self.words.push(flag.to_owned());
-        }
         let flags = self.command().into_iter().flat_map(|command| command.flags);
         for known in flags.filter(|known| is_flag(flag, known.long, known.short)) {
+            let pair = OPPOSITES.iter().find(|(switch, _)| *switch == known.long);
+            let opposite: Option<&'static str> = pair.map(|(_, opposite)| *opposite);
+            self.opposites.retain(|word| *word != known.long && Some(*word) != opposite);
+            if is_on {
+                return self.words.push(flag.to_owned());
+            }
             self.words.retain(|word| !is_flag(word, known.long, known.short));
-            let opposite = OPPOSITES.iter().find(|(switch, _)| *switch == known.long);
-            if let Some((_, opposite)) = opposite
-                && self.takes_value(|other| other.long == *opposite).is_some()
+            if let Some(opposite) = opposite
+                && self.takes_value(|other| other.long == opposite).is_some()
             {
-                self.words.push((*opposite).to_owned());
+                self.opposites.push(opposite);
             }
         }
     }
