@@ -195,7 +195,7 @@ fn ports(node: &NodeView) -> Option<Check> {
         return None;
     }
     let message = "an ingress port is in use by another process";
-    let hint = "`jaco why node HOST` shows the port, `ss -ltnp` the process";
+    let hint = "`jaco why node HOST` shows the port, `sudo ss -ltnp` the process";
     Some(Check::warn("ports", message, hint).on_host(&node.hostname))
 }
 
@@ -252,7 +252,7 @@ fn remedy(condition: &NodeCondition) -> &'static str {
             "run `jaco install` there again; the daemon's log has the error"
         }
         NodeCondition::DnsPortInUse => {
-            "bind the host's name server to specific addresses; see `ss -lunp`"
+            "bind the host's name server to specific addresses; see `sudo ss -lunp`"
         }
         NodeCondition::PoolConflict => "remove the route or address that the daemon's log names",
         _ => "see the daemon's log",

@@ -170,7 +170,8 @@ fn free_ports(config: &Config, at: &Addresses) -> Vec<Check> {
     ];
     let failed = required.into_iter().filter_map(|(key, address, error)| {
         let error = error?;
-        let hint = format!("`ss -lntup` shows the process; stop it, or change {key} with --set");
+        let hint =
+            format!("`sudo ss -lntup` shows the process; stop it, or change {key} with --set");
         Some(Check::fail("ports", format!("cannot listen on {address}: {error}"), &hint))
     });
     let mut checks: Vec<Check> = failed.collect();

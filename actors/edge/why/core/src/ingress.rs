@@ -111,8 +111,8 @@ pub(crate) fn listener_link(host: &str, ingress: &IngressFacts, tls: Option<&Tls
             "publish another port"
         };
         let fix = format!(
-            "`ss {flags} 'sport = :{port}'` on {host} shows the process; stop it or {alternative}; \
-             the node retries every 5 s"
+            "`sudo ss {flags} 'sport = :{port}'` on {host} shows the process; \
+             stop it or {alternative}; the node retries every 5 s"
         );
         return broken("port_in_use", detail, fix);
     }
