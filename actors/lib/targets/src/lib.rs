@@ -29,7 +29,7 @@ pub use append_only::{is_append_only, set_append_only};
 pub use directory::Directory;
 pub use jaco_model::view::TargetLogin as Login;
 pub use location::{Location, S3Location, SftpLocation};
-pub use owner::{Owner, Secrets, check_owner, claim, is_generated, owner_of};
+pub use owner::{Owner, Secrets, check_owner, claim, guard_removals, is_generated, owner_of};
 pub use probe::probe;
 pub use retry::Patience;
 pub use store::{Store, Targets, below, connect};

@@ -3,10 +3,14 @@
 use crate::store::random_text;
 use crate::{Login, Store};
 use argon2::{Algorithm, Argon2, Params, Version};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use jaco_kit::task;
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, StoreRequest};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 const FILE: &str = "jaco-owner.json";
 
@@ -92,6 +96,32 @@ pub async fn check_owner(store: &dyn Store, writer: Option<&Owner>) -> Result<()
     match writer {
         Some(writer) if *writer != owner => Err(not_owned(&owner, writer)),
         _ => Ok(()),
+    }
+}
+
+/// Returns the `root` of a target in which each removal first checks that `us` is the owner. Work
+/// that has waited for the target may find that another cluster has taken it over.
+pub fn guard_removals(root: Arc<dyn Store>, us: Owner) -> Arc<dyn Store> {
+    Arc::new(Guarded { root, us })
+}
+
+struct Guarded {
+    root: Arc<dyn Store>,
+    us: Owner,
+}
+
+impl Store for Guarded {
+    fn call(
+        &self,
+        request: StoreRequest,
+        payload: Bytes,
+    ) -> BoxFuture<'_, Result<(Answer, Bytes), Fault>> {
+        Box::pin(async move {
+            if matches!(request, StoreRequest::Remove { .. }) {
+                check_owner(&*self.root, Some(&self.us)).await?;
+            }
+            self.root.call(request, payload).await
+        })
     }
 }
 

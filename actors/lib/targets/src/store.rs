@@ -30,7 +30,8 @@ pub trait Store: Send + Sync {
 
 /// The targets of a cluster.
 pub trait Targets: Send + Sync {
-    /// Returns the root of the target `name`, after [`check_owner`](crate::check_owner).
+    /// Returns the root of the target `name`, after [`check_owner`](crate::check_owner) and with
+    /// [`guard_removals`](crate::guard_removals).
     fn open(
         &self,
         name: &str,

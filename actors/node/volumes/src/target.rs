@@ -8,8 +8,8 @@ use jaco_model::spec::OBJECT_MAX;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_targets::{
-    Location, Login, Owner, Patience, Secrets, Store, Targets, below, check_owner, owner_of,
-    set_append_only,
+    Location, Login, Owner, Patience, Secrets, Store, Targets, below, check_owner, guard_removals,
+    owner_of, set_append_only,
 };
 use jaco_wire::agent::Repository;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ impl Volumes {
             // Version 0.6.0 has kept this only in the record.
             set_append_only(&*root, true).await?;
         }
-        Ok((root, secrets))
+        Ok((guard_removals(root, us), secrets))
     }
 
     pub(crate) async fn secrets(&self, target: &BackupTarget) -> Result<Secrets, Fault> {

@@ -4,7 +4,7 @@ use crate::contract::reason;
 use crate::file_systems::open;
 use jaco_model::ErrorCode::{TargetMissing, TargetNotOwned, WrongPassword};
 use jaco_model::spec::SecretText;
-use jaco_targets::{Owner, check_owner, claim};
+use jaco_targets::{Owner, below, check_owner, claim, guard_removals};
 
 #[tokio::test]
 async fn another_cluster_or_epoch_needs_the_password_and_reads_until_it_takes_over() {
@@ -44,4 +44,24 @@ async fn another_cluster_or_epoch_needs_the_password_and_reads_until_it_takes_ov
     std::fs::write(&file, "{").unwrap();
     let damaged = claim(&*store, &other, &wrong, true, false).await;
     assert_eq!(reason(damaged), "target_unavailable damaged");
+}
+
+#[tokio::test]
+async fn an_open_store_removes_nothing_after_a_take_over() {
+    let root = tempfile::tempdir().unwrap();
+    let store = open(root.path());
+    let password = SecretText::new("the right one");
+    let [former, next] =
+        ["a", "b"].map(|cluster| Owner { cluster: cluster.into(), epoch: 1, lineage: 0 });
+    assert!(claim(&*store, &former, &password, true, false).await.unwrap());
+    let repository = below(guard_removals(store.clone(), former), "shop/db");
+    for name in ["first", "second"] {
+        repository.write(name, "backup".into()).await.unwrap();
+    }
+    repository.remove("first").await.unwrap();
+
+    assert!(claim(&*store, &next, &password, false, true).await.unwrap());
+    assert_eq!(repository.remove("second").await.unwrap_err().code, TargetNotOwned);
+    assert!(repository.read("first").await.unwrap().is_none());
+    assert!(repository.read("second").await.unwrap().is_some());
 }
