@@ -62,7 +62,7 @@ async fn connect(
         let key = match shake_hands(location, pin, algorithms.clone()).await {
             Ok(Handshake::Accepted(connection, key)) => return Ok((connection, key)),
             Ok(Handshake::OtherKey(key)) => key,
-            Err(trouble) if shown.is_empty() => return Err(trouble),
+            Err(trouble) if shown.is_empty() || trouble.kind.is_transient() => return Err(trouble),
             // The server has no further key.
             Err(_) => break,
         };

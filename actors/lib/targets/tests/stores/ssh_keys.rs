@@ -9,6 +9,8 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 
 fn keygen(arguments: &str, file: &Path) -> String {
     let mut command = Command::new("ssh-keygen");
@@ -104,6 +106,39 @@ async fn any_of_a_servers_keys_can_be_pinned_also_by_its_fingerprint() {
     for given in [public_key(&other), keygen("-l", &other)] {
         assert_eq!(reason(log_in(&url, &login, Some(&given)).await), "target_unavailable host_key");
     }
+}
+
+/// Passes one connection after the other to `server`, but drops the second.
+async fn relay_all_but_second(listener: &TcpListener, server: &str) -> std::io::Result<()> {
+    let mut connections = 0;
+    loop {
+        let (mut client, _) = listener.accept().await?;
+        connections += 1;
+        if connections != 2 {
+            let mut upstream = TcpStream::connect(server).await?;
+            drop(copy_bidirectional(&mut client, &mut upstream).await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_connection_that_drops_between_two_types_of_key_is_no_wrong_key() {
+    let mut server = SftpServer::start(Ipv4Addr::LOCALHOST).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let files = ["-t ed25519", "-t ecdsa"].map(|kind| new_key(directory.path(), kind));
+    server.configure(&files, "").unwrap();
+    server.restart(SftpDisk::Sound).unwrap();
+    let url = server.url();
+    let address = url.split(['@', '/']).nth(3).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let relayed_url = url.replace(address, &listener.local_addr().unwrap().to_string());
+    let login = key(&server.identity());
+    let fingerprint = keygen("-l", &files[1]);
+    let shown = tokio::select! {
+        ended = relay_all_but_second(&listener, address) => panic!("{ended:?}"),
+        shown = log_in(&relayed_url, &login, Some(&fingerprint)) => shown,
+    };
+    assert_eq!(shown.unwrap(), public_key(&files[1]));
 }
 
 #[tokio::test]
