@@ -3,7 +3,7 @@
 
 use hyper::HeaderMap;
 use jaco_config::HookUrl;
-use jaco_text::Form;
+use jaco_text::{Cause, Form};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -31,12 +31,22 @@ pub(crate) fn read_headers(path: Option<&Path>) -> Result<HeaderMap, String> {
     headers.map_err(|reason| format!("{}: {reason}", path.display()))
 }
 
-/// Returns the passwords that a file can stand for, in the order in which to try them.
+/// Returns the passwords that a file can stand for, in the order in which to try them. A blank
+/// file is a password too, because some relays check only the user.
 pub(crate) fn read_passwords(path: &Path) -> Result<Vec<String>, String> {
-    open(path, |file| Ok(jaco_text::passwords(&jaco_text::read_bytes(file)?)?))
+    let bytes = open(path, jaco_text::read_bytes)?;
+    match jaco_text::passwords(&bytes) {
+        Ok(passwords) => Ok(passwords),
+        Err(error) if error.cause == Cause::Empty => Ok(vec![read_optional(Some(path))?]),
+        Err(error) => Err(unreadable(path, &error.into())),
+    }
 }
 
 fn open<T>(path: &Path, read: impl FnOnce(File) -> io::Result<T>) -> Result<T, String> {
     let content = File::open(path).and_then(read);
-    content.map_err(|error| format!("cannot read {}: {error}", path.display()))
+    content.map_err(|error| unreadable(path, &error))
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!("cannot read {}: {error}", path.display())
 }

@@ -8,7 +8,6 @@ use crate::secret_files::read_passwords;
 use dialogue::{Encryption, Recipients};
 use jaco_config::Email;
 use jaco_kit::{Branch, task};
-use lettre::transport::smtp;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use lettre::transport::smtp::client::SmtpConnection;
 use std::error::Error;
@@ -18,9 +17,6 @@ use tokio::sync::oneshot;
 
 /// The limit for the connection and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The reply to a wrong user or password (RFC 4954).
-const WRONG_CREDENTIALS: u16 = 535;
 
 pub(crate) async fn send(email: Email, message: Message) -> Result<(), String> {
     on_own_thread(move || submit(&email, &message)).await
@@ -71,7 +67,8 @@ fn logins(email: &Email) -> Result<Vec<Credentials>, String> {
     Ok(passwords.map(|password| Credentials::new(user.clone(), password)).collect())
 }
 
-/// Tries each login on a connection of its own, until one is not wrong.
+/// Tries each login on a connection of its own, until one is not refused for good. Servers differ
+/// in their reply to a wrong password.
 fn log_in(
     email: &Email,
     encryption: &Encryption,
@@ -80,17 +77,13 @@ fn log_in(
     let mut connection = dialogue::connect(email, encryption)?;
     for (index, login) in logins.iter().enumerate() {
         let Err(error) = connection.auth(DEFAULT_MECHANISMS, login) else { break };
-        if !is_wrong_login(&error) || index + 1 == logins.len() {
+        if !error.is_permanent() || index + 1 == logins.len() {
             return Err(error.into());
         }
         connection.abort();
         connection = dialogue::connect(email, encryption)?;
     }
     Ok(connection)
-}
-
-fn is_wrong_login(error: &smtp::Error) -> bool {
-    error.status().map(u16::from) == Some(WRONG_CREDENTIALS)
 }
 
 /// A read that times out fails with `WouldBlock`, which lettre does not count as a timeout.
