@@ -16,6 +16,7 @@ use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use x509_parser::certificate::X509Certificate;
@@ -47,11 +48,21 @@ impl Trust {
     }
 
     fn of_file(path: &Path) -> Result<Trust, String> {
+        let bytes = File::open(path).and_then(jaco_text::read_bytes);
+        Trust::of_content(&bytes.map_err(|error| unreadable(path, &error))?, path)
+    }
+
+    /// The bytes around the PEM blocks need not be text.
+    fn of_content(bytes: &[u8], path: &Path) -> Result<Trust, String> {
+        match jaco_text::parse(bytes, Form::Lines) {
+            Ok(text) => Trust::of_pem(text.as_bytes(), path),
+            Err(error) => Trust::of_pem(bytes, path).map_err(|_| unreadable(path, &error.into())),
+        }
+    }
+
+    fn of_pem(pem: &[u8], path: &Path) -> Result<Trust, String> {
         let shown = path.display();
-        let text = File::open(path)
-            .and_then(|file| jaco_text::read(file, Form::Lines))
-            .map_err(|error| format!("root certificates {shown} cannot be read: {error}"))?;
-        let certificates: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes())
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem)
             .collect::<Result<_, _>>()
             .map_err(|error| format!("{shown}: {error}"))?;
         Trust::of(&certificates).ok_or_else(|| format!("there is no certificate in {shown}"))
@@ -117,6 +128,10 @@ impl ServerCertPolicy for Trust {
 /// Returns the configuration of a client that speaks no TLS, and so needs no trust store.
 pub fn trusting_nothing() -> ClientConfig {
     builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth()
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!("root certificates {} cannot be read: {error}", path.display())
 }
 
 fn builder() -> rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier> {
@@ -238,6 +253,17 @@ mod tests {
         let trust = Trust::of(&self_signed(&parameters)).unwrap();
         let outcome = trust.check_chain(&self_signed(&parameters), "nas.example");
         assert_eq!(outcome, Err(CertificateError::UnknownIssuer.into()));
+    }
+
+    #[test]
+    fn the_bytes_around_a_certificate_need_not_be_text() {
+        let certificate = parameters(&[]).self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let path = Path::new("ca.pem");
+        let mut content = b"subject=Soci\xe9t\xe9\n".to_vec();
+        assert!(Trust::of_content(&content, path).unwrap_err().contains("not UTF-8"));
+        content.extend_from_slice(certificate.pem().as_bytes());
+        let trust = Trust::of_content(&content, path).unwrap();
+        assert_eq!(trust.check_chain(&[certificate.into()], "nas.example"), Ok(()));
     }
 
     #[test]
