@@ -259,6 +259,23 @@ impl Plan {
         Plan { level: self.level.min(RELEASED_LEVEL), ..self }
     }
 
+    /// Gives a scenario a cluster of `founders` at the newest level, without the special cases that
+    /// a plan may have drawn.
+    pub(crate) fn with_plain_cluster(self, founders: usize) -> Plan {
+        Plan {
+            hosts: founders,
+            founders,
+            is_old_format: false,
+            grows_first: false,
+            level: jaco_model::level::NEWEST,
+            old_hosts: 0,
+            runs_ahead: false,
+            has_hopeless: false,
+            loses_data_host: false,
+            ..self
+        }
+    }
+
     fn draw_versions(self, random: &mut Random) -> Plan {
         let level =
             if self.is_old_format || random.chance(500) { 1 } else { jaco_model::level::NEWEST };

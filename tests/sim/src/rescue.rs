@@ -74,10 +74,6 @@ impl Plan {
     pub(crate) fn with_rescue(self, random: &mut Random) -> Plan {
         let founders = [2, 3, 4, 5][random.weighted(&[2, 4, 1, 3])];
         Plan {
-            hosts: founders,
-            founders,
-            is_old_format: false,
-            grows_first: false,
             // The scenario ends the faults.
             chaos: 3_600 * SECOND,
             faults: FAULTS
@@ -87,11 +83,7 @@ impl Plan {
             clients: 3,
             think: (200 * MILLI, 1_500 * MILLI),
             level: [5, level::NEWEST][random.weighted(&[1, 1])],
-            old_hosts: 0,
-            runs_ahead: false,
-            has_hopeless: false,
-            loses_data_host: false,
-            ..self
+            ..self.with_plain_cluster(founders)
         }
     }
 }

@@ -17,7 +17,7 @@ use jaco_liveness_core::health::{Check, Outcome};
 use jaco_model::command::Command;
 use jaco_model::entity::{Defect, Node};
 use jaco_model::view::ProblemKind;
-use jaco_model::{DeploymentName, InstanceId, Millis, Revision, level};
+use jaco_model::{DeploymentName, InstanceId, Millis, Revision};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -114,10 +114,6 @@ impl Plan {
     pub(crate) fn with_unfit_host(self, random: &mut Random) -> Plan {
         let founders = [3, 4, 5][random.weighted(&[4, 1, 1])];
         Plan {
-            hosts: founders,
-            founders,
-            is_old_format: false,
-            grows_first: false,
             chaos: 10 * LIMIT,
             first_fault: 20 * LIMIT,
             network: NetworkConditions::healthy(),
@@ -125,12 +121,7 @@ impl Plan {
             has_readers: false,
             think: (SECOND, 3 * SECOND),
             engine_faults: 0,
-            level: level::NEWEST,
-            old_hosts: 0,
-            runs_ahead: false,
-            has_hopeless: false,
-            loses_data_host: false,
-            ..self
+            ..self.with_plain_cluster(founders)
         }
     }
 }

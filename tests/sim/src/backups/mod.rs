@@ -22,7 +22,7 @@ use crate::world::World;
 use jaco_model::command::{Command, DataChange, NewPromotion, RestartTarget};
 use jaco_model::entity::{DataPhase, DataWork, NodeStatus, Role};
 use jaco_model::spec::Capture;
-use jaco_model::{Millis, NodeId, level};
+use jaco_model::{Millis, NodeId};
 use jaco_state::{DataGroup, State};
 use records::restore;
 use std::collections::BTreeSet;
@@ -75,20 +75,11 @@ impl Plan {
     pub(crate) fn with_backups(self, random: &mut Random) -> Plan {
         let founders = [3, 4][random.weighted(&[2, 1])];
         Plan {
-            hosts: founders,
-            founders,
-            is_old_format: false,
-            grows_first: false,
             chaos: random.between(40, 60) * SECOND,
             first_fault: random.between(1, 10) * SECOND,
             fault_every: random.between(2, 8) * SECOND,
             clients: 0,
-            level: level::NEWEST,
-            old_hosts: 0,
-            runs_ahead: false,
-            has_hopeless: false,
-            loses_data_host: false,
-            ..self
+            ..self.with_plain_cluster(founders)
         }
     }
 }

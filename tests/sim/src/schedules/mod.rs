@@ -21,7 +21,7 @@ use jaco_model::entity::{ImagePin, Leaving};
 use jaco_model::spec::{
     Concurrency, JobSpec, RestartCondition, Schedule, ServiceMode, ServiceSpec,
 };
-use jaco_model::{DeploymentName, InstanceId, Millis, level};
+use jaco_model::{DeploymentName, InstanceId, Millis};
 use ledger::{Ledger, Tracked};
 
 /// The seeds from this one on run the scenario, except those of the later scenarios.
@@ -149,20 +149,11 @@ impl Plan {
             weight * u64::from(KINDS_OF_FAULT.contains(&fault) && random.chance(600))
         };
         Plan {
-            hosts: founders,
-            founders,
-            is_old_format: false,
-            grows_first: false,
             faults: FAULTS.map(weight).into(),
             chaos: random.between(60, 90) * SECOND,
             fault_every: random.between(2, 10) * SECOND,
             clients: 0,
-            level: level::NEWEST,
-            old_hosts: 0,
-            runs_ahead: false,
-            has_hopeless: false,
-            loses_data_host: false,
-            ..self
+            ..self.with_plain_cluster(founders)
         }
     }
 }

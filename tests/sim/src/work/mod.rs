@@ -16,9 +16,9 @@ use crate::queue::{Micros, SECOND};
 use crate::random::Random;
 use crate::requests::{Owner, RequestKind};
 use crate::world::World;
+use jaco_model::Fault;
 use jaco_model::command::Command;
 use jaco_model::work::{Disruption, WorkKind};
-use jaco_model::{Fault, level};
 use office::{Office, Service};
 use operator::Operator;
 use std::collections::BTreeSet;
@@ -76,21 +76,12 @@ impl Plan {
     pub(crate) fn with_work(self, random: &mut Random) -> Plan {
         let weight = |(fault, weight)| weight * u64::from(KINDS_OF_FAULT.contains(&fault));
         Plan {
-            hosts: 3,
-            founders: 3,
-            is_old_format: false,
-            grows_first: false,
             faults: FAULTS.map(weight).into(),
             chaos: random.between(80, 110) * SECOND,
             first_fault: random.between(10, 60) * SECOND,
             fault_every: random.between(10, 40) * SECOND,
             clients: 0,
-            level: level::NEWEST,
-            old_hosts: 0,
-            runs_ahead: false,
-            has_hopeless: false,
-            loses_data_host: false,
-            ..self
+            ..self.with_plain_cluster(3)
         }
     }
 }
