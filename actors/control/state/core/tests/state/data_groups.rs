@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 
-use crate::data::{World, spec, with};
+use crate::data::{World, back_up, spec, with};
 use jaco_fixtures::data::{backup_spec, mount};
 use jaco_fixtures::{self as fixtures, bind};
 use jaco_model::data::DataSource;
@@ -63,6 +63,20 @@ fn replicas_are_one_group_only_if_they_share_their_data() {
     assert_eq!(groups(scaled(2, |volume| volume.shared = true)), one);
     let own = ["shop/db: db: jaco_shop_data_0", "shop/db@1: db: jaco_shop_data_1"];
     assert_eq!(groups(scaled(2, |volume| volume.per_replica = true)), own);
+}
+
+#[test]
+fn the_command_that_cancels_names_the_first_replica_only_beside_others() {
+    let mut single = World::running(mount("data"), "read");
+    single.local(back_up("shop"));
+    let backup = &single.state().data_operations[&1];
+    let command = single.state().cancel_command(backup).unwrap();
+    assert_eq!(command, "jaco volume backup shop/db --cancel");
+
+    let mut several = World::new();
+    several.local(fixtures::apply(scaled(2, |volume| volume.per_replica = true)));
+    let command = several.state().cancel_command(backup).unwrap();
+    assert_eq!(command, "jaco volume backup shop/db --replica 0 --cancel");
 }
 
 #[test]
