@@ -160,7 +160,8 @@ fn instance_row(state: &State, instance: &Instance) -> ReplicaRow {
     let slot = slot.filter(|slot| slot.instance.is_some_and(|shown| shown.id == instance.id));
     // An instance without an error of its own shows the reason why it is not replaced.
     let fault = verdict.reason().or(status.fault.as_ref()).or_else(|| slot.as_ref()?.obstacle());
-    let waived = waived(state, &instance.deployment, &instance.service, fault);
+    let kept = if fault.is_none() { kept_run(state, instance) } else { None };
+    let waived = kept.or_else(|| waived(state, &instance.deployment, &instance.service, fault));
     let shown_fault = if slot.is_some() { waived.as_ref().or(fault) } else { fault };
     let (code, mut message, mut details) = reason(shown_fault);
     // A kill that the replica has survived does not explain its state, and so has no code.
@@ -226,6 +227,23 @@ fn waiting_row(state: &State, replica: &Replica) -> ReplicaRow {
         details,
         ..ReplicaRow::default()
     }
+}
+
+/// Returns the reason to show for a skipped job whose earlier run goes on or has succeeded.
+fn kept_run(state: &State, instance: &Instance) -> Option<Fault> {
+    if !state.current(&instance.deployment)?.skipped_jobs.contains(&instance.service) {
+        return None;
+    }
+    let verb = if instance.status.state == InstanceState::Completed {
+        "ran"
+    } else if state.is_running_job(instance) {
+        "still runs"
+    } else {
+        return None;
+    };
+    let waiver = state.waiver(&instance.deployment, &instance.service)?;
+    let message = format!("it {verb} for revision {}; a new run was {waiver}", instance.revision);
+    Some(Fault::new(ErrorCode::RunSkipped, message))
 }
 
 /// Returns the reason to show for a job that a rollback has waived, with the error of its last run.

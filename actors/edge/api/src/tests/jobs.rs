@@ -67,7 +67,26 @@ async fn a_rollback_names_the_job_whose_effects_stay() {
     assert!(!services[0].completed);
     assert_eq!(services[0].doing, ["skipped by the rollback"]);
     let rows = server.call(ListReplicas { query: Default::default() }).await.unwrap();
-    assert!(rows.iter().any(|row| row.message.as_deref() == Some("skipped by the rollback")));
+    let reason = "it ran for revision 2; a new run was skipped by the rollback";
+    assert!(rows.iter().any(|row| row.message.as_deref() == Some(reason)), "{rows:?}");
+}
+
+#[actix_web::test]
+async fn a_rollback_names_the_running_job_that_it_skips() {
+    let compose =
+        |image| format!("services: {{job: {{image: {image}, deploy: {{mode: replicated-job}}}}}}");
+    let server = shop(&compose("old")).await;
+    place_replica(&server, "job", InstanceState::Completed, Some(0));
+    apply(&server, &compose("new")).await;
+    let placed = jaco_fixtures::schedule(vec![jaco_fixtures::place("shop-job-0", 2, "a", 2)]);
+    server.daemon.commit(placed).unwrap();
+    super::runs::report(&server, "shop-job-0.g2", InstanceState::Running, None);
+
+    let rollback = Rollback { name: "shop".into(), body: Default::default() };
+    let work = server.call(rollback).await.unwrap().work;
+    let [job] = work.as_slice() else { panic!("{work:?}") };
+    assert_eq!(job.outcome.as_str(), "continues");
+    assert_eq!(job.cancel, Some(format!("jaco job cancel {}", job.name)));
 }
 
 #[actix_web::test]

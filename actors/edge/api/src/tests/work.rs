@@ -193,6 +193,14 @@ async fn an_apply_its_plan_and_a_rollback_end_only_the_work_in_replaced_replicas
 }
 
 #[actix_web::test]
+async fn an_apply_names_the_running_job_that_it_removes() {
+    let without_job =
+        SHOP.replace("  migrate: {image: migrate, deploy: {mode: replicated-job}}\n", "");
+    let applied = runs::apply(&busy_shop().await, &without_job).await;
+    assert_named(&applied.work, &[("continues", &[JOB, SCHEDULED, ONE_OFF, BACKUP])]);
+}
+
+#[actix_web::test]
 async fn an_apply_names_the_backup_that_it_ends() {
     let server = shop().await;
     start_backup(&server).await;

@@ -44,7 +44,7 @@ impl State {
                 && !self.is_skipped_by_restore(record, service)
             {
                 let message = format!(
-                    "the rollback does not undo job {service}: its effects from revision {number} stay"
+                    "the rollback does not undo job {service}: any effects from revision {number} stay"
                 );
                 warnings.push(Fault::new(ErrorCode::RunSkipped, message).with("service", service));
             }

@@ -21,6 +21,9 @@ pub(super) struct Changes {
     interrupted: BTreeSet<ReplicaId>,
     services: BTreeSet<ServiceKey>,
     removed: BTreeSet<ReplicaId>,
+    /// The services that a new revision changes, removes or skips. The dry run keeps the replica
+    /// of a job that a rollback skips.
+    redefined: BTreeSet<ServiceKey>,
 }
 
 impl Changes {
@@ -34,6 +37,7 @@ impl Changes {
         for name in deployments {
             if is_revised(before, after, name) {
                 changes.revised.insert(name.clone());
+                changes.redefined.extend(redefined_services(before, after, name));
             }
             // A restart in place needs no step of the scheduler.
             for instance in after.instances_in(name) {
@@ -67,6 +71,7 @@ impl Changes {
     pub(super) fn meet(&self, state: &State, work: &Work<'_>) -> bool {
         let is_in_interrupted_replica =
             work.container().is_some_and(|container| self.interrupted.contains(&container.replica));
+        let service = (work.deployment.clone(), work.service.clone());
         match work.kind {
             WorkKind::Replica
             | WorkKind::Singleton
@@ -74,11 +79,10 @@ impl Changes {
             | WorkKind::Session => is_in_interrupted_replica,
             // One that has not started is replaced like a replica.
             WorkKind::Job => {
-                is_in_interrupted_replica
+                (is_in_interrupted_replica || self.redefined.contains(&service))
                     && work.instance().is_some_and(|instance| state.is_running_job(instance))
             }
             WorkKind::ScheduledRun | WorkKind::OneOffRun | WorkKind::Backup | WorkKind::Restore => {
-                let service = (work.deployment.clone(), work.service.clone());
                 work.node.is_some()
                     && (self.revised.contains(work.deployment) || self.services.contains(&service))
             }
@@ -95,4 +99,13 @@ impl Changes {
         group.slot != Slot::Index(0)
             && self.removed.contains(&replica_in(&group.deployment, &group.service, &group.slot))
     }
+}
+
+/// Returns the services of `before` that `after` changes, removes or skips.
+fn redefined_services(before: &State, after: &State, name: &DeploymentName) -> Vec<ServiceKey> {
+    let Some((old, new)) = before.current(name).zip(after.current(name)) else { return Vec::new() };
+    let redefined = old.hashes.keys().filter(|service| {
+        old.hashes.get(*service) != new.hashes.get(*service) || new.skipped_jobs.contains(*service)
+    });
+    redefined.map(|service| (name.clone(), service.clone())).collect()
 }
