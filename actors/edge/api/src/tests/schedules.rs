@@ -1,9 +1,11 @@
 //! Schedules: their selection, and their times and problems in `status` and `plan`.
 
-use super::runs::{finish, shop};
+use super::runs::{decide, finish, place, report, shop};
 use jaco_endpoints::view::{DocumentsRequest, PlanRequest, ScheduleRequest, SwitchRequest};
 use jaco_endpoints::*;
-use jaco_model::{ErrorCode, Millis};
+use jaco_model::command::RunStep;
+use jaco_model::entity::InstanceState;
+use jaco_model::{ErrorCode, Fault, Millis};
 
 pub(super) const SHOP: &str = "
 services:
@@ -107,4 +109,37 @@ async fn a_run_has_the_deadline_of_its_cron_entry() {
         let id = server.call(run("web", Some(name))).await.unwrap().run;
         assert_eq!(server.daemon.state().runs[id.as_str()].active_deadline, deadline);
     }
+}
+
+#[actix_web::test]
+async fn the_problem_of_a_schedule_leads_with_the_run_that_waits() {
+    let server = shop(SHOP).await;
+    let failed = server.call(run("backup", None)).await.unwrap().run;
+    finish(&server, &failed, 1);
+    let next = server.call(run("backup", None)).await.unwrap().run;
+    let waiting = Fault::new(ErrorCode::VolumeWaiting, "its data is on b");
+    decide(&server, RunStep::Explain { run: next.as_str().into(), waiting });
+
+    let mut listed = server.call(ListSchedules { query: Default::default() }).await.unwrap();
+    let problem = listed.remove(0).problem.unwrap();
+    assert_eq!(problem.code, ErrorCode::VolumeWaiting);
+    let lead = format!("run {next} of shop/backup waits: its data is on b; also, run {failed}");
+    assert!(problem.message.starts_with(&lead), "{problem}");
+}
+
+#[actix_web::test]
+async fn a_run_that_a_stop_has_canceled_is_no_problem() {
+    let server = shop(SHOP).await;
+    let started = server.call(run("backup", None)).await.unwrap().run;
+    let instance = format!("{started}.g1");
+    place(&server, &started);
+    report(&server, &instance, InstanceState::Running, None);
+    let body = SwitchRequest { services: vec!["backup".into()] };
+    server.call(StopServices { name: "shop".into(), body }).await.unwrap();
+    report(&server, &instance, InstanceState::Stopped, Some(143));
+
+    let mut listed = server.call(ListSchedules { query: Default::default() }).await.unwrap();
+    let backup = listed.remove(0);
+    assert_eq!(backup.last.unwrap().state.as_str(), "failed");
+    assert_eq!(backup.problem, None);
 }

@@ -7,6 +7,9 @@ use jaco_model::{DeploymentName, ErrorCode, Fault};
 use std::sync::Arc;
 
 impl State {
+    /// The message of a run that `jaco stop` has canceled.
+    pub(crate) const CANCELED_BY_STOP: &'static str = "its service was stopped";
+
     /// Returns the schedules of a deployment's current revision.
     pub fn schedules_of<'a>(
         &'a self,
@@ -39,14 +42,42 @@ impl State {
         self.runs_of_schedule(key).next_back()
     }
 
+    /// Returns the problem to show for a schedule: that of [`State::schedule_failure`], led by the
+    /// reason why a run waits, since no better result can come before that run starts.
+    pub fn schedule_problem(&self, key: &ScheduleKey) -> Option<Fault> {
+        let failure = self.schedule_failure(key)?;
+        let Some(wait) = self.runs_of_schedule(key).find_map(|run| self.wait_of(key, run)) else {
+            return Some(failure);
+        };
+        if failure.code == ErrorCode::RunCanceled {
+            return Some(wait);
+        }
+        let message = format!("{}; also, {}", wait.message, failure.message);
+        Some(Fault { message, ..wait })
+    }
+
+    /// Returns the reason why a run of a schedule does not start.
+    fn wait_of(&self, key: &ScheduleKey, run: &Run) -> Option<Fault> {
+        let (state, cause) = self.shown_run(run);
+        if state != RunState::Pending || run.stop_cause().is_some() {
+            return None;
+        }
+        let cause = cause?;
+        let message = format!("run {} of {key} waits: {}", run.id, cause.message);
+        Some(Fault { message, ..cause }.with("schedule", key).with("run", &run.id))
+    }
+
     /// Returns an error if the latest result of a schedule is no success, or if its last two times
     /// were skipped. One run that the next has replaced is no result, but two in a row are: the job
-    /// no longer ends in time.
-    pub fn schedule_problem(&self, key: &ScheduleKey) -> Option<Fault> {
+    /// no longer ends in time. A run that `jaco stop` has canceled is no result either.
+    pub fn schedule_failure(&self, key: &ScheduleKey) -> Option<Fault> {
         let mut follows_skip = false;
         let mut replaced = None;
         for run in self.runs_of_schedule(key).rev() {
             let (state, cause) = self.shown_run(run);
+            if is_canceled_by_stop(run) {
+                continue;
+            }
             let is_replaced =
                 run.stop_cause().and_then(|cause| cause.detail("reason")) == Some("replaced");
             if state == RunState::Failed && is_replaced {
@@ -79,6 +110,10 @@ impl State {
     fn keeps_one_run(&self, key: &ScheduleKey) -> bool {
         self.job(&key.deployment, &key.service).is_some_and(|job| job.history < 2)
     }
+}
+
+fn is_canceled_by_stop(run: &Run) -> bool {
+    run.stop_cause().is_some_and(|cause| cause.message == State::CANCELED_BY_STOP)
 }
 
 fn never_ends(key: &ScheduleKey, run: &Run) -> Fault {

@@ -174,7 +174,7 @@ impl Search<'_> {
         let cx = self.cx;
         let owner = Some(&key.deployment);
         let fault =
-            cx.state.schedule_problem(key).filter(|fault| fault.code != ErrorCode::RunCanceled);
+            cx.state.schedule_failure(key).filter(|fault| fault.code != ErrorCode::RunCanceled);
         if let Some(run) = fault.and_then(|fault| cx.state.runs.get(fault.detail("run")?))
             && !has_forgotten_result(run)
         {

@@ -31,7 +31,7 @@ pub(in crate::apply) fn cancel_stopped(
             is_all_stopped
         };
         if is_meant && before.lost_instance(run).is_none() {
-            stop(tx, run, Fault::new(ErrorCode::RunCanceled, "its service was stopped"));
+            stop(tx, run, Fault::new(ErrorCode::RunCanceled, crate::State::CANCELED_BY_STOP));
         }
     }
 }
