@@ -1,4 +1,4 @@
-//! The ways back to the data of a replica whose node is down or was removed.
+//! The ways back to the data of a replica whose node is drained, down or removed.
 //!
 //! They are ordered by what they keep: the node itself, a copy, the last backup, and nothing.
 //!
@@ -7,7 +7,7 @@
 use super::{DataGroup, RestoreLock, host_of};
 use crate::State;
 use crate::location::Location;
-use jaco_model::entity::{NodeStatus, Replica, Slot};
+use jaco_model::entity::{Node, NodeStatus, Replica, Slot};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 
 /// The detail of a fault that has the command which restores the replica's data.
@@ -28,6 +28,11 @@ impl State {
         if fault.code != ErrorCode::VolumeWaiting || has_own_advice {
             return fault;
         }
+        if let Some(node) = self.drained_host(&fault) {
+            let hint = format!("`jaco node uncordon {}` lets it start", node.name);
+            let message = format!("{}; {hint}", fault.message);
+            return Fault { message, ..fault }.with("hint", hint);
+        }
         // To find a group is to locate all slots of its service, and every stranded slot asks.
         let has_backups = self
             .live_spec(&replica.deployment)
@@ -42,6 +47,15 @@ impl State {
             Location::Lost(node) => self.on_removed_node(&group, node, fault),
             Location::Ambiguous(_) | Location::Missing(_) | Location::Nowhere => fault,
         }
+    }
+
+    /// Returns the node that a fault names, if only a drain keeps replicas from it.
+    fn drained_host(&self, fault: &Fault) -> Option<&Node> {
+        let host = fault.detail("host")?;
+        let node = self.nodes.values().find(|node| node.name.as_str() == host)?;
+        let is_usable =
+            node.status != NodeStatus::Down && node.leaving.is_none() && !node.lacks_engine();
+        if node.drain.is_some() && is_usable { Some(&**node) } else { None }
     }
 
     fn on_down_node(&self, group: &DataGroup, node: &NodeId, fault: Fault) -> Fault {
