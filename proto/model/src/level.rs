@@ -231,6 +231,9 @@ pub const RESCUED_RUNS: u32 = 7;
 /// A restore outlasts the drain of its node, and refuses one that would keep its services stopped.
 pub const DRAINED_RESTORES: u32 = 7;
 
+/// A run with data on a node refuses no drain or removal, which waits for it instead.
+pub const AWAITED_RUNS: u32 = 7;
+
 /// Enables [`crate::entity::InstanceStatus::memory_killed_at`].
 pub const MEMORY_KILLS: u32 = 7;
 

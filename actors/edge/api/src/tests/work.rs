@@ -256,6 +256,12 @@ async fn a_forced_drain_waits_only_for_the_backup_and_a_forced_removal_for_nothi
 }
 
 #[actix_web::test]
+async fn a_run_with_data_on_a_node_is_no_pinned_replica() {
+    let refusal = busy_shop().await.call(drain(false)).await.unwrap_err();
+    assert_eq!(refusal.detail("by"), Some("shop-db-0, shop-web-0"));
+}
+
+#[actix_web::test]
 async fn a_node_is_not_drained_while_a_run_works_there() {
     let server = runs::shop(schedules::SHOP).await;
     let run = server.call(schedules::run("backup", None)).await.unwrap().run;

@@ -294,10 +294,12 @@ pub(super) fn check_not_pinned(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> 
         })
     };
     let is_indexed = |instance: &Instance| matches!(instance.slot, Slot::Index(_));
+    let awaits_runs = tx.state.feature_level() >= level::AWAITED_RUNS;
+    let is_awaited = |instance: &Instance| awaits_runs && instance.run.is_some();
     let pinned: Vec<String> = tx
         .state
         .instances_on(&member.id)
-        .filter(|instance| is_indexed(instance) && mounts_local(instance))
+        .filter(|instance| is_indexed(instance) && !is_awaited(instance) && mounts_local(instance))
         .map(|instance| instance.id.replica.to_string())
         .collect();
     if pinned.is_empty() {
