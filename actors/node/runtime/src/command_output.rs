@@ -7,21 +7,24 @@ use bytes::Bytes;
 use jaco_kit::task;
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault};
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 /// Chunks that wait for the reader, each of about 128 KiB.
 const QUEUED_MAX: usize = 4;
 /// Standard error that is kept while the command runs.
 const STDERR_MAX: usize = 4096;
+/// The time between SIGTERM and the kill of a command that has lost its reader.
+const GRACE: Duration = Duration::from_secs(5);
 
 type Item = Result<Option<Bytes>, Fault>;
 
-/// The output of a running command. Dropping it kills the command.
+/// The output of a running command. Dropping it ends the command.
 #[derive(Debug)]
 pub struct CommandOutput {
     items: mpsc::Receiver<Item>,
     end: Option<Item>,
-    _task: task::AbortOnDrop,
 }
 
 impl CommandOutput {
@@ -73,9 +76,10 @@ impl DriverHandle {
             })?;
         let (sender, items) = mpsc::channel(QUEUED_MAX);
         // A task of its own, because the engine drops the last output unless it is taken in time.
-        let pump = tokio::spawn(task::isolated("command-output", async move {
+        tokio::spawn(task::isolated("command-output", async move {
             let stopped = || failed("got SIGTERM, because its replica is stopping".to_owned());
-            let (end, stop) = process.guarded(guard, pass_output(&process, &sender), stopped).await;
+            let (end, stop) =
+                process.guarded(guard, serve_reader(&process, &sender), stopped).await;
             // A program may answer SIGTERM with exit code 0.
             let end = stop.map_or(end, Err);
             let end = end.map_err(|fault| Fault {
@@ -85,8 +89,21 @@ impl DriverHandle {
             // Nobody needs the end once the reader is gone.
             let _ = sender.send(end.map(|()| None)).await;
         }));
-        Ok(CommandOutput { items, end: None, _task: task::AbortOnDrop::of(&pump) })
+        Ok(CommandOutput { items, end: None })
     }
+}
+
+/// Passes on the output while it has a reader, and then terminates the command.
+async fn serve_reader(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(), Fault> {
+    tokio::select! {
+        biased;
+        () = sender.closed() => {}
+        end = pass_output(process, sender) => return end,
+    }
+    let ended = async { tokio::join!(process.terminate(), process.discard_output()) };
+    // Dropping the process kills what is left.
+    let _ = timeout(GRACE, ended).await;
+    Err(lost_reader())
 }
 
 /// Passes on standard output. The message of a fault lacks its subject.
@@ -101,7 +118,7 @@ async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(
             tokio::select! {
                 biased;
                 sent = sender.send(Ok(Some(bytes.into()))) => {
-                    sent.map_err(|_| failed("has lost its reader".to_owned()))?;
+                    sent.map_err(|_| lost_reader())?;
                 }
                 never = process.keep_output() => match never {},
             }
@@ -120,6 +137,10 @@ async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(
             Err(if text.is_empty() { fault } else { fault.with(jaco_state::OUTPUT_DETAIL, text) })
         }
     }
+}
+
+fn lost_reader() -> Fault {
+    failed("has lost its reader".to_owned())
 }
 
 fn failed(message: String) -> Fault {

@@ -287,7 +287,7 @@ impl Process {
 
     /// Sends SIGTERM to the command and all that it has started, and waits for their end. Returns
     /// false if the command had already ended.
-    async fn terminate(&self) -> bool {
+    pub(crate) async fn terminate(&self) -> bool {
         let Some(pid) = self.pid.filter(|pid| processes::runs_in(&self.container, *pid)) else {
             return false;
         };

@@ -62,6 +62,27 @@ async fn output(driver: &DriverHandle, of: &Instance, command: &[&str]) -> Resul
     Ok(String::from_utf8(all).unwrap())
 }
 
+/// The probe answers SIGTERM with exit code 0. Two commands have run before.
+async fn a_command_without_a_reader_gets_sigterm(harness: &Harness, instance: &Instance) {
+    let command = texts(&["/probe", "worker"]);
+    let mut output = harness.driver.run_for_output(instance, &command, None).await.unwrap();
+    output.next().await.unwrap();
+    drop(output);
+    let format = "--format={{.Actor.Attributes.exitCode}}";
+    let ended_commands = ["events", "--since=10m", "--until=0s", "--filter=event=exec_die", format];
+    let exit_code = async {
+        loop {
+            sleep(Duration::from_millis(100)).await;
+            let events = harness.host().docker(ended_commands).output().unwrap();
+            let codes = String::from_utf8(events.stdout).unwrap();
+            if let Some(code) = codes.lines().nth(2) {
+                return code.to_owned();
+            }
+        }
+    };
+    assert_eq!(timeout(LONG, exit_code).await.unwrap(), "0");
+}
+
 #[tokio::test]
 async fn a_hold_always_ends_and_tells_whether_it_was_broken() {
     let mut harness = Harness::up("rthold").await;
@@ -78,6 +99,7 @@ async fn a_hold_always_ends_and_tells_whether_it_was_broken() {
     let fault = output(&harness.driver, &instance, &["/probe", "nonsense"]).await.unwrap_err();
     assert_eq!(fault.message, "`/probe` in shop-web-0 ended with code 2");
     assert!(fault.detail("output").is_some(), "{fault:?}");
+    a_command_without_a_reader_gets_sigterm(&harness, &instance).await;
 
     let held = hold(&mut harness, &id, LONG).await.unwrap();
     assert!(harness.inspect(&id).await.unwrap().paused);
