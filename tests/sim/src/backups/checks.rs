@@ -106,7 +106,9 @@ fn replaced_volume(host: &Host, facts: &ContainerFacts, state: &State) -> Option
     let is_of_other_host = |slot: &Slot| matches!(slot, Slot::Node(name) if *name != host.name);
     let is_replaced = |volume: &&String| {
         let epoch = host.engine.markers.get(*volume).map_or(0, |marker| marker.epoch);
-        let mut copies = state.copies_named(name_of(volume));
+        // The data of a deleted deployment replaces nothing, also while its record lasts.
+        let copies = state.copies_named(name_of(volume));
+        let mut copies = copies.filter(|copy| copy.role != Role::Removing);
         copies.any(|copy| copy.epoch > epoch && !is_of_other_host(&copy.group.slot))
     };
     facts.volumes.iter().find(is_replaced).cloned()
