@@ -4,14 +4,14 @@ use crate::attached_run::Clients;
 use crate::confinement::Confinement;
 use crate::copies::{require_directories, require_primary_mounts};
 use crate::create::{CreateRequest, ImageDefaults, create_request, whole_seconds};
-use crate::early_stop::repeating;
+use crate::early_stop::EarlyStop;
 use crate::engine::{Engine, cluster_filter};
 use crate::error::{fault, ignore_not_found, is_not_found, status};
 use crate::files::Files;
 use crate::inspect::{container_facts, parse_rfc3339_ms};
 use crate::runs::{note_restart, restarts_file};
 use crate::terminal::console_size;
-use crate::waiting_shell::releasing;
+use crate::waiting_shell::WaitingShell;
 use crate::watch::Deliver;
 use bollard::errors::Error as ClientError;
 use bollard::models::{EndpointSettings, NetworkConnectRequest};
@@ -241,8 +241,9 @@ impl Engine {
             let _ = files.write(&note, &deadline.to_string()).await;
             let shell = self.signal_others(container, recipients).await;
             let early = self.early_stop(container).await;
-            let stop = repeating(early, Box::pin(self.stop(container, grace)));
-            let stopped = releasing(shell, Box::pin(stop)).await;
+            let stop =
+                meanwhile(early.map(EarlyStop::repeat), Box::pin(self.stop(container, grace)));
+            let stopped = meanwhile(shell.map(WaitingShell::release), Box::pin(stop)).await;
             files.remove(&note).await;
             return stopped;
         };
@@ -251,7 +252,8 @@ impl Engine {
         let docker = self.client(left + STOP_MARGIN);
         let mut exits = Box::pin(docker.wait_container(container, None));
         // A non-zero exit code is returned as an error. Real errors surface in the kill below.
-        let _ = tokio::time::timeout(left, releasing(shell, exits.next())).await;
+        let exit = meanwhile(shell.map(WaitingShell::release), exits.next());
+        let _ = tokio::time::timeout(left, exit).await;
         files.remove(&note).await;
         let docker = self.command_client();
         match self.cutting_copies(container, docker.kill_container(container, None)).await {
@@ -391,4 +393,18 @@ fn start_fault(error: &ClientError) -> EngineFault {
 /// The name of the file that holds the deadline of a stop in progress.
 fn stop_deadline_file(container: &str) -> String {
     format!("{container}.stop")
+}
+
+/// Waits for `end`, and runs `side_task` until then.
+async fn meanwhile<T>(
+    side_task: Option<impl Future<Output = ()>>,
+    mut end: impl Future<Output = T> + Unpin,
+) -> T {
+    if let Some(side_task) = side_task {
+        tokio::select! {
+            ended = &mut end => return ended,
+            () = side_task => {}
+        }
+    }
+    end.await
 }

@@ -32,22 +32,9 @@ impl Engine {
     }
 }
 
-/// Waits for `end`, and meanwhile repeats the signal once, when the program has got a handler.
-pub(crate) async fn repeating<T>(
-    early: Option<EarlyStop>,
-    mut end: impl Future<Output = T> + Unpin,
-) -> T {
-    if let Some(early) = early {
-        tokio::select! {
-            ended = &mut end => return ended,
-            () = early.repeat() => {}
-        }
-    }
-    end.await
-}
-
 impl EarlyStop {
-    async fn repeat(self) {
+    /// Repeats the signal once, when the program has got a handler.
+    pub(crate) async fn repeat(self) {
         while !self.has_handler() {
             sleep(POLL_EVERY).await;
         }

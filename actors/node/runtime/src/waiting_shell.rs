@@ -75,20 +75,6 @@ impl Engine {
     }
 }
 
-/// Waits for `end`, and meanwhile releases the shell once its programs have ended.
-pub(crate) async fn releasing<T>(
-    shell: Option<WaitingShell>,
-    mut end: impl Future<Output = T> + Unpin,
-) -> T {
-    if let Some(shell) = shell {
-        tokio::select! {
-            ended = &mut end => return ended,
-            () = shell.release() => {}
-        }
-    }
-    end.await
-}
-
 impl WaitingShell {
     /// Suspends the shell of a container, unless it ignores the signal.
     fn suspend(container: &str, shell: Member, signal: Signal) -> Option<WaitingShell> {
@@ -101,7 +87,7 @@ impl WaitingShell {
     }
 
     /// Waits for the end of the programs. Then the shell runs its trap, or is killed if it has none.
-    async fn release(self) {
+    pub(crate) async fn release(self) {
         processes::until_gone(&self.container, &self.programs).await;
         if !self.shell.caught.contains(self.signal) {
             return signal_each(&self.container, &[self.shell.pid], Signal::KILL);
