@@ -307,6 +307,15 @@ endpoints! {
     /// Starts replacing the data of a group by a retired copy. The replaced copy stays.
     Promote { path: name, body: PromoteRequest } -> Json<OperationView>
         = post("/v1/deployments/{name}/promotions", Operate).accepted(), on Deployment(name);
+    /// Previews a move: checks it, and measures the data.
+    PlanMove { path: name, body: MoveRequest } -> Json<MovePlanView>
+        = post("/v1/deployments/{name}/moves/plan", Documents).slow(), on Deployment(name);
+    /// Starts moving the services that share data to another node, with that data.
+    MoveService { path: name, body: MoveRequest } -> Json<OperationView>
+        = post("/v1/deployments/{name}/moves", Operate).slow().accepted(), on Deployment(name);
+    /// Ends a move that has not switched. The services go on, or start again, on their old node.
+    CancelMove { path: name, body: GroupRequest } -> Json<OperationView>
+        = post("/v1/deployments/{name}/moves/cancel", Operate), on Deployment(name);
     /// Ends a restore or promotion that has not switched, and lets the services start with the data
     /// they have.
     CancelRestore { path: name, body: GroupRequest } -> Json<OperationView>

@@ -15,6 +15,7 @@ mod address;
 mod advice;
 mod certificate;
 mod cluster;
+mod data_move;
 mod deploy;
 mod deployment;
 mod image;
@@ -41,6 +42,7 @@ pub use cluster::{
     ChangeSettingsRequest, ChildView, ClusterView, FeatureView, InitRequest, InitView, JoinRequest,
     JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, SupervisorName, VersionView,
 };
+pub use data_move::{MovePlanView, MoveProgressView, MoveRequest, MoveView, MovedPartView};
 pub use deploy::{
     AppliedView, ApplyRequest, DeletedView, DirectoryView, DocumentsRequest, PlanRequest,
     PreviewView, Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason,

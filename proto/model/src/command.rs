@@ -16,7 +16,9 @@ mod resource;
 mod run;
 
 pub use acme::{AcmeChange, AcmeStep};
-pub use data::{DataChange, DataReport, DataStep, Maintenance, NewPromotion, NewRestore};
+pub use data::{
+    DataChange, DataReport, DataStep, Maintenance, MoveReport, NewMove, NewPromotion, NewRestore,
+};
 pub use description::{Description, Proposer};
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
@@ -294,6 +296,8 @@ pub enum NodeAction {
     Uncordon,
     /// Cordons the node and moves its replicas away.
     Drain { drain: Drain },
+    /// Like [`NodeAction::Drain`], and starts these moves of the node's data, or none of them.
+    DrainWithData { drain: Drain, moves: Vec<NewMove> },
     /// Sets and removes labels.
     Label { set: BTreeMap<String, String>, remove: BTreeSet<String> },
 }
@@ -327,6 +331,9 @@ impl Command {
             }
             Command::RemoveNode { .. } => user("remove_node"),
             Command::RaiseFeatureLevel { .. } => user("raise_feature_level"),
+            Command::ManageNode { action: NodeAction::DrainWithData { .. }, .. } => {
+                user("manage_node").since(level::MOVES, "draining a node with its data")
+            }
             Command::ManageNode { .. } => user("manage_node")
                 .since(level::MAINTENANCE, "cordoning, draining or labelling a node"),
             Command::RemoveVolume { .. } => {

@@ -16,6 +16,7 @@ mod image;
 mod incident;
 mod instance;
 mod keyring;
+mod move_work;
 mod node;
 mod recovery;
 mod resource;
@@ -52,6 +53,7 @@ pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, RunSpec, Slot, Transition,
 };
 pub use keyring::{Keyring, KeyringMember};
+pub use move_work::{MoveEstimate, MoveOptions, MoveWork};
 pub use node::{
     Capacity, ClusterCaPem, ClusterMeta, Drain, JoinToken, JoinTokenUse, Leaving, Node, NodeFacts,
     NodeStatus, Platform, Tombstone, WrittenDirectory,

@@ -129,6 +129,8 @@ error_codes! {
     BackupIncomplete "backup_incomplete" 500 1 false,
     BackupFailed "backup_failed" 500 1 false,
     RestoreFailed "restore_failed" 500 1 false,
+    MoveFailed "move_failed" 500 1 false,
+    DowntimeTooLong "downtime_too_long" 409 1 false,
     TargetUnavailable "target_unavailable" 502 1 true,
     TargetMissing "target_missing" 424 1 true,
     TargetNotOwned "target_not_owned" 409 1 false,

@@ -243,6 +243,9 @@ pub const UNCLEAN_STOPS: u32 = 7;
 /// Rewords stored errors and the summaries of revisions, and names replica 0 in stored hints.
 pub const PLAIN_WORDS: u32 = 7;
 
+/// Enables [`crate::entity::MoveWork`], and a node of its own for each path of a project.
+pub const MOVES: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

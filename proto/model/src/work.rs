@@ -55,6 +55,8 @@ listed_enum! {
         Backup = "backup",
         /// A restore or a promotion.
         Restore = "restore",
+        /// A move of a data group, which is work on both of its nodes.
+        Move = "move",
     }
 }
 

@@ -5,10 +5,14 @@
 
 mod frame;
 mod message;
+mod refresh;
 mod task;
 
 pub use frame::{Lengths, PAYLOAD_MAX, encode};
 pub use message::{Answer, Entry, Outcome, Reply, Request, Source, StoreRequest};
+pub use refresh::{
+    DirectoryUse, PassKind, PassProgress, PassResult, ReceiveTask, ReceivedPlace, SendTask,
+};
 pub use task::{
     BackUpTask, CopyAction, IdShifts, MarkerFile, OverwriteTask, OverwrittenPlace, Place,
     Repository, RestoreTask, RestoredPlace, Task,

@@ -144,6 +144,12 @@ numbers! {
         CheckListeners = 30,
         /// Get the samples that the peer keeps of its last hour.
         RecallUsage = 31,
+        /// List and measure the parts of a data group, or the room for them.
+        SurveyData = 32,
+        /// Exchange the bytes of a refresh with an agent on the peer (a stream).
+        SendData = 33,
+        /// Get the progress of a move to the peer.
+        MoveProgress = 34,
     }
 }
 

@@ -1,12 +1,12 @@
-//! The progress and result of a backup, restore or promotion.
+//! The progress and result of a backup, restore, promotion or move.
 
-use super::{ForgottenView, VolumeBackupView, Warning};
+use super::{ForgottenView, MoveView, VolumeBackupView, Warning};
 use jaco_model::entity::{DataPhase, DataWork};
 use jaco_model::{Fault, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A backup or restore of a data group that is in progress, or has recently ended.
+/// A backup, restore or move of a data group that is in progress, or has recently ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OperationView {
     pub id: u64,
@@ -15,7 +15,7 @@ pub struct OperationView {
     pub kind: OperationKind,
     /// The node that performs it.
     pub node: String,
-    /// Empty for a promotion.
+    /// Empty for a promotion or a move.
     pub target: String,
     pub phase: OperationPhase,
     /// True if the phase never changes again.
@@ -29,6 +29,9 @@ pub struct OperationView {
     /// The failure of a request to the target, while the node waits and repeats it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_wait: Option<Fault>,
+    /// The details of a move.
+    #[serde(default, rename = "move", skip_serializing_if = "Option::is_none")]
+    pub moving: Option<MoveView>,
     /// The reason why it has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Fault>,
@@ -45,6 +48,7 @@ open_enum! {
         Restore = "restore",
         /// A switch to a retired copy.
         Promotion = "promotion",
+        Move = "move",
     }
 }
 
@@ -54,13 +58,15 @@ impl From<&DataWork> for OperationKind {
             DataWork::Backup(_) => OperationKind::Backup,
             DataWork::Restore(_) => OperationKind::Restore,
             DataWork::Promote(_) => OperationKind::Promotion,
+            DataWork::Move(_) => OperationKind::Move,
         }
     }
 }
 
 open_enum! {
     /// The phase of an operation. Between `waiting` and its end, a backup is `capturing`,
-    /// `uploading` and `verifying`, and a restore is `filling`, `stopping` and `switched`.
+    /// `uploading` and `verifying`, and a restore is `filling`, `stopping` and `switched`. A move
+    /// has `finishing` before `switched`.
     pub enum OperationPhase {
         Waiting = "waiting",
         Capturing = "capturing",
@@ -68,6 +74,7 @@ open_enum! {
         Verifying = "verifying",
         Filling = "filling",
         Stopping = "stopping",
+        Finishing = "finishing",
         Switched = "switched",
         Succeeded = "succeeded",
         Failed = "failed",
@@ -83,6 +90,7 @@ impl From<DataPhase> for OperationPhase {
             DataPhase::Verifying => OperationPhase::Verifying,
             DataPhase::Filling => OperationPhase::Filling,
             DataPhase::Stopping => OperationPhase::Stopping,
+            DataPhase::Finishing => OperationPhase::Finishing,
             DataPhase::Switched => OperationPhase::Switched,
             DataPhase::Succeeded => OperationPhase::Succeeded,
             DataPhase::Failed => OperationPhase::Failed,

@@ -5,7 +5,7 @@ use jaco_model::work;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A replica, run, session, backup or restore, and the effect of a request on it.
+/// A replica, run, session, backup, restore or move, and the effect of a request on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkView {
     pub kind: WorkKind,
@@ -43,6 +43,7 @@ open_enum! {
         Backup = "backup",
         /// Also a promotion.
         Restore = "restore",
+        Move = "move",
     }
 }
 
@@ -58,6 +59,7 @@ impl From<work::WorkKind> for WorkKind {
             work::WorkKind::Session => WorkKind::Session,
             work::WorkKind::Backup => WorkKind::Backup,
             work::WorkKind::Restore => WorkKind::Restore,
+            work::WorkKind::Move => WorkKind::Move,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Changes to backup targets, data operations and copies: by users, the scheduler and nodes.
 
 use crate::entity::{
-    Backup, BackupTarget, CopyKey, DataPhase, ForgottenBackup, GroupKey, Part, RestoreOptions, Role,
+    Backup, BackupTarget, CopyKey, DataPhase, ForgottenBackup, GroupKey, MoveEstimate, MoveOptions,
+    Part, RestoreOptions, Role,
 };
 use crate::level::{self, Feature};
 use crate::{Fault, NodeId, WallMs};
@@ -35,12 +36,14 @@ pub enum DataChange {
     /// Removes a retired copy.
     RemoveCopy(CopyKey),
     Promote(NewPromotion),
+    Move(NewMove),
 }
 
 impl DataChange {
     pub(crate) fn feature(&self) -> Feature {
         let (level, name) = match self {
             DataChange::Promote(_) => (level::PROMOTIONS, "a promotion"),
+            DataChange::Move(_) => (level::MOVES, "a move"),
             DataChange::Restore(new) if !new.options.is_default() => {
                 (level::RESTORE_OPTIONS, "a restore with --skip-jobs or --overwrite")
             }
@@ -59,6 +62,15 @@ pub struct NewPromotion {
     /// Their node. It is required if several have such copies.
     pub node: Option<NodeId>,
     pub skips_jobs: bool,
+}
+
+/// A move to start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewMove {
+    pub group: GroupKey,
+    /// The node to move to.
+    pub node: NodeId,
+    pub options: MoveOptions,
 }
 
 /// A restore to start.
@@ -88,6 +100,10 @@ pub enum DataStep {
     Switch { operation: u64 },
     /// Has a retired copy removed that is no longer needed.
     Expire(CopyKey),
+    /// Lets the services of a move stop: its copies are close, and no other work is in the way.
+    Stop { operation: u64 },
+    /// Lets a move send the last changes, once the group's services have stopped.
+    Finish { operation: u64 },
 }
 
 /// A node's report about its own operations and copies.
@@ -144,6 +160,25 @@ pub enum DataReport {
         repository: String,
         fault: Fault,
     },
+    /// A step of a move, from the node that receives the data.
+    Move {
+        operation: u64,
+        step: MoveReport,
+    },
+}
+
+/// The steps of a move, in their order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MoveReport {
+    /// The source has these parts, among them the volumes that only an image declares. Each gets a
+    /// `filling` copy.
+    Listed { parts: Vec<Part> },
+    /// The images are on the node, and live passes have brought the copies close. `anonymous` is as
+    /// in [`DataReport::Filled`].
+    Close { estimate: MoveEstimate, anonymous: Vec<(Part, String)> },
+    /// The copies are synced, and equal to the data of the stopped services. Its entry is the switch.
+    Finished,
 }
 
 impl DataReport {
@@ -154,6 +189,7 @@ impl DataReport {
             }
             DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
+            DataReport::Move { .. } => level::MOVES,
             _ => level::VOLUME_BACKUPS,
         };
         Feature { level, name: "a backup of volumes" }

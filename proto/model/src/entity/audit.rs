@@ -122,6 +122,7 @@ audit_types! {
     VolumeBackup "volume_backup",
     VolumeBackupAcknowledge "volume_backup_acknowledge",
     VolumeCancel "volume_cancel",
+    VolumeMove "volume_move",
     VolumePromote "volume_promote",
     VolumeRemove "volume_remove",
     VolumeRestore "volume_restore",

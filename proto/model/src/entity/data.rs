@@ -236,9 +236,9 @@ impl VolumeCopy {
 pub enum Role {
     /// Containers mount it.
     Primary,
-    /// A restore writes it.
+    /// A restore or a move writes it.
     Filling,
-    /// A restore or a promotion has replaced it.
+    /// A restore, promotion or move has replaced it.
     Retired,
     /// Its node must remove it.
     Removing,

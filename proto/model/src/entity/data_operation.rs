@@ -1,19 +1,19 @@
-//! Backups, restores and promotions of data groups that are in progress, or have just ended.
+//! Backups, restores, promotions and moves of data groups that are in progress, or have just ended.
 
-use super::{Backup, CopyKey, GroupKey, Part};
+use super::{Backup, CopyKey, GroupKey, MoveWork, Part};
 use crate::{Fault, NodeId, WallMs};
 use serde::{Deserialize, Serialize};
 
-/// One backup, restore or promotion. A group has at most one that has not ended.
+/// One backup, restore, promotion or move. A group has at most one that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataOperation {
     /// Never used again in the cluster.
     pub id: u64,
     pub group: GroupKey,
-    /// The name of the target. Empty for a promotion.
+    /// The name of the target. Empty for a promotion or a move.
     pub target: String,
     pub work: DataWork,
-    /// The node that performs it.
+    /// The node that performs it, which for a move is the one that receives the data.
     pub node: NodeId,
     pub phase: DataPhase,
     pub created_at: WallMs,
@@ -42,9 +42,22 @@ impl DataOperation {
         !self.overwritten().is_empty() || self.has_incomplete_files()
     }
 
-    /// Returns true for a restore or a promotion, which stop the group's services for a switch.
+    /// Returns true for all but a backup: they stop the group's services for a switch.
     pub fn replaces_data(&self) -> bool {
-        matches!(self.work, DataWork::Restore(_) | DataWork::Promote(_))
+        !matches!(self.work, DataWork::Backup(_))
+    }
+
+    /// Returns the details of a move, or `None` for other work.
+    pub fn as_move(&self) -> Option<&MoveWork> {
+        match &self.work {
+            DataWork::Move(work) => Some(work),
+            _ => None,
+        }
+    }
+
+    /// Returns true if it needs this node, which may be the source of a move.
+    pub fn involves(&self, node: &NodeId) -> bool {
+        self.node == *node || self.as_move().is_some_and(|work| work.source == *node)
     }
 
     /// Returns the copies that the switch makes the primaries.
@@ -52,6 +65,7 @@ impl DataOperation {
         match &self.work {
             DataWork::Restore(restore) => restore.copies.iter().map(|(_, key)| key).collect(),
             DataWork::Promote(promotion) => promotion.copies.iter().collect(),
+            DataWork::Move(work) => work.copies.iter().collect(),
             DataWork::Backup(_) => Vec::new(),
         }
     }
@@ -84,6 +98,7 @@ pub enum DataWork {
     Backup(Option<Backup>),
     Restore(RestoreWork),
     Promote(PromoteWork),
+    Move(MoveWork),
 }
 
 /// The source and the destinations of a restore.
@@ -152,6 +167,7 @@ pub struct PromoteWork {
 /// | backup | `waiting`, `capturing`, `uploading`, `verifying`, `succeeded` |
 /// | restore | `waiting`, `filling`, `stopping`, `switched`, `succeeded` |
 /// | promotion | `waiting`, `stopping`, `switched`, `succeeded` |
+/// | move | `waiting`, `filling`, `stopping`, `finishing`, `switched`, `succeeded` |
 ///
 /// Each phase can lead to `failed`, but `switched` only while parts are overwritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -164,8 +180,10 @@ pub enum DataPhase {
     Verifying,
     /// New copies are written while the services run.
     Filling,
-    /// The copies are whole and synced, and the scheduler stops the services.
+    /// The scheduler stops the services. Except in a move, the copies are whole and synced.
     Stopping,
+    /// The services have stopped, and a move sends their last changes.
+    Finishing,
     /// The new copies are the primaries. The services start once their markers say so.
     Switched,
     Succeeded,
@@ -182,6 +200,7 @@ impl DataPhase {
             DataPhase::Verifying => "verifying",
             DataPhase::Filling => "filling",
             DataPhase::Stopping => "stopping",
+            DataPhase::Finishing => "finishing",
             DataPhase::Switched => "switched",
             DataPhase::Succeeded => "succeeded",
             DataPhase::Failed => "failed",

@@ -1,6 +1,6 @@
 //! The requests of an agent, and the answers of its daemon.
 
-use super::Task;
+use super::{DirectoryUse, PassKind, PassProgress, PassResult, Task};
 use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
 use jaco_model::entity::{Backup, DataPhase, ForgottenBackup};
@@ -40,6 +40,14 @@ pub enum Request {
     /// Reverses this connection, without an answer: the daemon sends [`StoreRequest`]s, and the
     /// agent replies.
     Serve,
+    /// Turns this connection into a pipe to the other agent of a refresh, without an answer. Plain
+    /// bytes follow in both directions.
+    Pipe,
+    /// Returns [`Answer::Pass`] once the receiver shall begin one, or [`Answer::Done`] to end its task.
+    NextPass,
+    Progress(PassProgress),
+    /// The copies have the pass, and are synced.
+    Passed(PassResult),
     /// The last request.
     Finish(Box<Result<Outcome, Fault>>),
 }
@@ -77,6 +85,7 @@ pub enum Answer {
     Time(WallMs),
     /// The whole length of a pause, with the time that the engine took to begin and end it.
     Held(Millis),
+    Pass(PassKind),
 }
 
 /// A file in a target.
@@ -97,4 +106,5 @@ pub enum Outcome {
     Listed(Catalog),
     /// A file has changed.
     Written,
+    Measured(Vec<DirectoryUse>),
 }

@@ -1,5 +1,6 @@
 //! The tasks of an agent. Each agent performs one. Paths are those inside its container.
 
+use super::{ReceiveTask, SendTask};
 use jaco_model::entity::{Contents, Marker, Part};
 use jaco_model::spec::{Capture, IdShift, Retention, SecretText};
 use jaco_model::{Millis, WallMs};
@@ -17,6 +18,12 @@ pub enum Task {
     Check(Repository),
     Restore(RestoreTask),
     Overwrite(OverwriteTask),
+    Send(SendTask),
+    Receive(ReceiveTask),
+    /// Returns [`super::Outcome::Measured`] for each directory.
+    Measure(Vec<PathBuf>),
+    /// Like [`Task::Measure`], but reads only the room and the device, and no directory.
+    MeasureRoom(Vec<PathBuf>),
     /// Returns [`super::Outcome::Written`] if a file below the directory has changed after that time.
     FindWrites {
         directory: PathBuf,
@@ -111,7 +118,7 @@ pub struct RestoredPlace {
 /// The host's ids of the containers' root, which differ between ranges of `userns-remap`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct IdShifts {
-    /// At the backup.
+    /// At the backup, or on the node that sends.
     pub from: IdShift,
     /// On this node.
     pub to: IdShift,

@@ -1,0 +1,87 @@
+//! Requests and responses for moves of services with their data.
+
+use super::{Warning, WorkView};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Body of `POST /v1/deployments/{name}/moves`, and of its preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MoveRequest {
+    /// Any of the services that share the data.
+    pub service: String,
+    /// The index of a replica with data of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<String>,
+    /// The node to move to. Without it, the node with the most room among those that fit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+    /// The move fails instead of keeping the services stopped for longer. Defaults to 60 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_downtime_ms: Option<u64>,
+    /// Leave behind the changes that containers have made to uploaded files.
+    #[serde(default)]
+    pub discard_writes: bool,
+}
+
+/// The effect that a move would have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MovePlanView {
+    /// The data group, such as `shop/db`, or `shop/db@1` for a further replica.
+    pub group: String,
+    /// The services that are stopped for the switch, and then start on the new node.
+    pub services: Vec<String>,
+    /// The node that has the data.
+    pub from: String,
+    /// Equal to `from` if there is nothing to move.
+    pub to: String,
+    /// The volumes and host directories that move.
+    pub parts: Vec<MovedPartView>,
+    /// Bytes of all their files.
+    pub size: u64,
+    /// The work other than replicas that the move waits for or ends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
+    pub warnings: Vec<Warning>,
+}
+
+/// A volume or host directory that moves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MovedPartView {
+    /// The name of the volume, or the path of the directory.
+    pub name: String,
+    /// Bytes of its files.
+    pub size: u64,
+}
+
+/// The details of an operation that is a move. Its `node` is the one that it moves to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MoveView {
+    /// The node that has the data until the switch.
+    pub from: String,
+    /// Bytes of all files, once they have been copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+    /// The downtime that the copying so far lets expect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_downtime_ms: Option<u64>,
+    /// After a success: the time from the stop of the services until they could start again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_ms: Option<u64>,
+    /// The reason why it does not go on at present, such as a rollout or another move.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_for: Option<String>,
+    /// Omitted unless files are being copied, and the new node responds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<MoveProgressView>,
+}
+
+/// The progress of one pass over the files. Each pass after the first sends only changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MoveProgressView {
+    /// Counts from 1.
+    pub pass: u32,
+    pub done_bytes: u64,
+    pub total_bytes: u64,
+    pub bytes_per_second: u64,
+}
