@@ -156,6 +156,7 @@ pub(crate) fn deployment_row(
         rollout: rollout_view(state, deployment),
         stopped: state.stopped_services(&deployment.name),
         overrides: state.overrides(&deployment.name),
+        moves: Vec::new(),
     };
     crate::ports::mark_row(&mut row, &deployment.name, ports);
     row

@@ -1,8 +1,8 @@
 //! The response of `status`, with its row for each deployment.
 
 use super::{
-    BackupRow, CertificateView, DeploymentState, OverrideView, Problem, ReplicaRow, RouteRow,
-    ScheduleView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentState, OperationView, OverrideView, Problem, ReplicaRow,
+    RouteRow, ScheduleView, Warning, WrittenFileRow,
 };
 use jaco_model::{entity, open_enum};
 use schemars::JsonSchema;
@@ -97,6 +97,10 @@ pub struct DeploymentRow {
     /// The replica counts of the files that `jaco scale` overrides.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<OverrideView>,
+    /// The moves of its services with their data that are in progress, or have failed within the
+    /// last hour.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<OperationView>,
 }
 
 /// The progress of a rollout, summed over all services of a deployment.

@@ -43,6 +43,12 @@ pub struct VolumeView {
     /// Set for a retired copy that never expires, because no backup has some of its files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsaved: Option<UnsavedFiles>,
+    /// For a primary that is being moved: the new node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving_to: Option<String>,
+    /// For a copy that a move fills: the old node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moving_from: Option<String>,
 }
 
 open_enum! {
