@@ -220,9 +220,12 @@ endpoints! {
     CordonNode { path: name } -> Json<NodeView> = post("/v1/nodes/{name}/cordon", Admin);
     /// Allows new replicas on a node again, and ends a drain.
     UncordonNode { path: name } -> Json<NodeView> = post("/v1/nodes/{name}/uncordon", Admin);
-    /// Starts moving the replicas off a node.
+    /// Previews a drain: checks it, and with `with_data` measures the data and chooses its nodes.
+    PlanDrain { path: name, body: DrainNodeRequest } -> Json<DrainPlanView>
+        = post("/v1/nodes/{name}/drain/plan", Admin).slow();
+    /// Starts moving the replicas off a node, and with `with_data` also its data.
     DrainNode { path: name, body: DrainNodeRequest } -> Json<NodeView>
-        = post("/v1/nodes/{name}/drain", Admin);
+        = post("/v1/nodes/{name}/drain", Admin).slow();
     /// Changes the labels of a node.
     LabelNode { path: name, body: LabelNodeRequest } -> Json<NodeView>
         = post("/v1/nodes/{name}/labels", Admin);
@@ -310,7 +313,8 @@ endpoints! {
     /// Previews a move: checks it, and measures the data.
     PlanMove { path: name, body: MoveRequest } -> Json<MovePlanView>
         = post("/v1/deployments/{name}/moves/plan", Documents).slow(), on Deployment(name);
-    /// Starts moving the services that share data to another node, with that data.
+    /// Starts moving the services that share data to another node, with that data. Returns the move
+    /// in progress if there is one, and an ended one with the id 0 if the data is on that node.
     MoveService { path: name, body: MoveRequest } -> Json<OperationView>
         = post("/v1/deployments/{name}/moves", Operate).slow().accepted(), on Deployment(name);
     /// Ends a move that has not switched. The services go on, or start again, on their old node.

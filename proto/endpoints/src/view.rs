@@ -42,7 +42,9 @@ pub use cluster::{
     ChangeSettingsRequest, ChildView, ClusterView, FeatureView, InitRequest, InitView, JoinRequest,
     JoinTokenRequest, JoinTokenView, JoinView, QuorumView, RaisedView, SupervisorName, VersionView,
 };
-pub use data_move::{MovePlanView, MoveProgressView, MoveRequest, MoveView, MovedPartView};
+pub use data_move::{
+    MovePlanView, MoveProgressView, MoveRequest, MoveView, MovedPartView, OldCopyView,
+};
 pub use deploy::{
     AppliedView, ApplyRequest, DeletedView, DirectoryView, DocumentsRequest, PlanRequest,
     PreviewView, Progress, ResolveImage, RestartRequest, RestartedView, RestoredReason,
@@ -56,8 +58,9 @@ pub use deployment::{
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{
-    CapacityView, DefectView, DrainNodeRequest, LabelNodeRequest, MeshKind, MeshNodeView, MeshPath,
-    NodeState, NodeView, NodesView, PortCheckView, RemoveNodeRequest, RemovedNodeView, Suffrage,
+    CapacityView, DefectView, DrainNodeRequest, DrainPlanView, LabelNodeRequest, MeshKind,
+    MeshNodeView, MeshPath, NodeState, NodeView, NodesView, PortCheckView, RemoveNodeRequest,
+    RemovedNodeView, Suffrage,
 };
 pub use node_condition::NodeCondition;
 pub use operation::{OperationKind, OperationPhase, OperationView};

@@ -41,11 +41,11 @@ const WORDS: &[(&str, &str)] = &[
         draining drained not_followed leaving suspect cordoned",
     ),
     ("NodeState", "joining ready down"),
-    ("OperationKind", "backup restore promotion"),
+    ("OperationKind", "backup restore promotion move"),
     (
         "OperationPhase",
-        "waiting capturing uploading verifying filling stopping switched \
-        succeeded failed",
+        "waiting capturing uploading verifying filling stopping finishing \
+        switched succeeded failed",
     ),
     ("OutputStream", "stdout stderr"),
     ("PathMatch", "segments characters exact"),
@@ -71,7 +71,7 @@ const WORDS: &[(&str, &str)] = &[
     (
         "WorkKind",
         "replica singleton job scheduled_run one_off_run replica_command session \
-        backup restore",
+        backup restore move",
     ),
     ("WorkOutcome", "continues awaited ended repeated"),
 ];

@@ -234,6 +234,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
             .collect(),
         remaining: remaining_on(state, node),
         work: Vec::new(),
+        moves: Vec::new(),
         wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {
             ip: mesh_ip.clone(),
             address: mesh_ip,

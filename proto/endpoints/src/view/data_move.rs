@@ -1,6 +1,6 @@
 //! Requests and responses for moves of services with their data.
 
-use super::{Warning, WorkView};
+use super::{OperationView, Warning, WorkView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +43,9 @@ pub struct MovePlanView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub work: Vec<WorkView>,
     pub warnings: Vec<Warning>,
+    /// The move that is already in progress. The request then starts no other, and measures nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_progress: Option<OperationView>,
 }
 
 /// A volume or host directory that moves.
@@ -59,6 +62,12 @@ pub struct MovedPartView {
 pub struct MoveView {
     /// The node that has the data until the switch.
     pub from: String,
+    /// The services that share the data, in the order in which they start.
+    #[serde(default)]
+    pub services: Vec<String>,
+    /// The move fails instead of keeping the services stopped for longer.
+    #[serde(default)]
+    pub max_downtime_ms: u64,
     /// Bytes of all files, once they have been copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
@@ -74,6 +83,18 @@ pub struct MoveView {
     /// Omitted unless files are being copied, and the new node responds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<MoveProgressView>,
+    /// After a success: the volumes and directories that are kept on the old node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub old_copies: Vec<OldCopyView>,
+}
+
+/// A volume or host directory that a move has left on the old node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OldCopyView {
+    /// Its name in Docker, or its path.
+    pub location: String,
+    /// The command that removes it.
+    pub remove: String,
 }
 
 /// The progress of one pass over the files. Each pass after the first sends only changes.

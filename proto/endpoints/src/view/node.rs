@@ -1,6 +1,6 @@
 //! Requests and responses for the nodes of the cluster.
 
-use super::{NodeCondition, WorkView};
+use super::{MovePlanView, NodeCondition, OperationView, WorkView};
 use jaco_model::entity::{self, Capacity, NodeStatus, Platform};
 use jaco_model::open_enum;
 use schemars::JsonSchema;
@@ -16,13 +16,32 @@ pub struct RemoveNodeRequest {
     pub force: bool,
 }
 
-/// Body of `POST /v1/nodes/{name}/drain`.
+/// Body of `POST /v1/nodes/{name}/drain`, and of its preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainNodeRequest {
     /// Stop replicas that fit on no other node.
     #[serde(default)]
     pub force: bool,
+    /// Also move the services whose data is on the node, with that data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub with_data: bool,
+    /// With `with_data`, the longest downtime of each move. Defaults to 60 seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_downtime_ms: Option<u64>,
+    /// With `with_data`, leave behind the changes that containers have made to uploaded files.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub discard_writes: bool,
+}
+
+/// The effect that a drain would have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DrainPlanView {
+    pub host: String,
+    /// The moves of the node's data, in the order in which they take their turns.
+    pub moves: Vec<MovePlanView>,
+    /// The work other than replicas that the drain ends or waits for.
+    pub work: Vec<WorkView>,
 }
 
 /// Body of `POST /v1/nodes/{name}/labels`.
@@ -130,6 +149,9 @@ pub struct NodeView {
     /// In the response to a drain, the work other than replicas that it ends or waits for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub work: Vec<WorkView>,
+    /// In the response to a drain with `with_data`, the moves from the node, in their order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<OperationView>,
 }
 
 open_enum! {

@@ -91,7 +91,7 @@ pub(super) fn uncordon(globals: &Globals, client: &Client, verb: &Uncordon) -> O
 pub(super) fn drain(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
     let limit = parse_duration_flag("--deadline", &verb.deadline)?;
     let host = &verb.host;
-    let body = DrainNodeRequest { force: verb.force };
+    let body = DrainNodeRequest { force: verb.force, ..Default::default() };
     let work = client.call(DrainNode { name: host.clone(), body })?.work;
     work::announce(globals, &work);
     let clock = Clock::new();

@@ -114,7 +114,7 @@ fn stop(services: &[&str]) -> StopServices {
 }
 
 fn drain(force: bool) -> DrainNode {
-    DrainNode { name: "a".into(), body: DrainNodeRequest { force } }
+    DrainNode { name: "a".into(), body: DrainNodeRequest { force, ..Default::default() } }
 }
 
 fn documents(compose: &str) -> DocumentsRequest {
