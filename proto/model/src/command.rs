@@ -377,7 +377,9 @@ impl Command {
             Command::SetDefects { .. } => {
                 leader("set_defects").since(level::DEFECTS, "a defect of a node")
             }
-            Command::Schedule { .. } => leader("schedule"),
+            Command::Schedule { steps, .. } => {
+                leader("schedule").needing(steps.iter().find_map(Step::feature))
+            }
             Command::Acme(_) => leader("acme"),
             Command::ChangeIncidents { .. } => {
                 leader("change_incidents").since(level::INCIDENTS, "an alert")
@@ -592,8 +594,17 @@ pub enum Step {
     ReleaseBlock { scope: Scope, node: NodeId },
     /// Records, places or ends a run.
     Run { change: RunStep },
-    /// Starts a backup of volumes, or advances or ends a backup or restore.
+    /// Starts a backup of volumes, or advances or ends a backup, restore or move.
     Data { change: DataStep },
+}
+
+impl Step {
+    const fn feature(&self) -> Option<Feature> {
+        match self {
+            Step::Data { change } => change.feature(),
+            _ => None,
+        }
+    }
 }
 
 /// The result of a successful command. It is stored for a while, so that a retry gets the same
@@ -625,7 +636,7 @@ pub enum Reply {
     },
     /// Reply to the start or cancellation of a run.
     Run { run: RunId },
-    /// Reply to the start or cancellation of a backup or restore of volumes.
+    /// Reply to the start or cancellation of a backup, restore or move of volumes.
     Operation { id: u64 },
     /// Reply to `JoinNode` and `RejoinNode`.
     Joined {

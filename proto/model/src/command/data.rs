@@ -106,6 +106,20 @@ pub enum DataStep {
     Finish { operation: u64 },
 }
 
+impl DataStep {
+    pub(crate) const fn feature(&self) -> Option<Feature> {
+        match self {
+            DataStep::Stop { .. } | DataStep::Finish { .. } => {
+                Some(Feature { level: level::MOVES, name: "a move" })
+            }
+            DataStep::BackUp { .. }
+            | DataStep::Fail { .. }
+            | DataStep::Switch { .. }
+            | DataStep::Expire(_) => None,
+        }
+    }
+}
+
 /// A node's report about its own operations and copies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -189,7 +203,7 @@ impl DataReport {
             }
             DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
-            DataReport::Move { .. } => level::MOVES,
+            DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },
             _ => level::VOLUME_BACKUPS,
         };
         Feature { level, name: "a backup of volumes" }

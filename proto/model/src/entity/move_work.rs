@@ -15,8 +15,24 @@ pub struct MoveWork {
     pub copies: Vec<CopyKey>,
     /// It is set once the copies are so close to the data that the services could stop.
     pub estimate: Option<MoveEstimate>,
+    /// The time of the first `estimate`, from which the move waits for rollouts and runs.
+    pub close_at: Option<WallMs>,
     /// The time at which the services began to stop.
     pub stopped_at: Option<WallMs>,
+}
+
+impl MoveWork {
+    /// Returns a move that has yet to begin.
+    pub const fn new(source: NodeId, options: MoveOptions) -> MoveWork {
+        MoveWork {
+            source,
+            options,
+            copies: Vec::new(),
+            estimate: None,
+            close_at: None,
+            stopped_at: None,
+        }
+    }
 }
 
 /// A user's choices for a move.

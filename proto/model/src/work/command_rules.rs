@@ -3,7 +3,8 @@
 use super::Outcome::{Awaited, Continues, Ended, Repeated};
 use super::Report::{Named, Progress};
 use super::WorkKind::{
-    Backup, Job, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session, Singleton,
+    Backup, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
+    Singleton,
 };
 use super::{Rule, WorkKind};
 
@@ -29,6 +30,11 @@ pub(super) const fn new_revision(kind: WorkKind) -> Rule {
             "It fails if its data, its target or the container of its dump or `tar` is removed.",
         ),
         Restore => Continues.rule(Named, "It fails only if the volumes of its services change."),
+        Move => Continues.rule(
+            Named,
+            "It fails if the volumes or images of its services change, or if they no longer fit \
+             on the new node.",
+        ),
     }
 }
 
@@ -49,7 +55,9 @@ pub(super) const fn stop(kind: WorkKind) -> Rule {
         Backup => {
             Continues.rule(Named, "It goes on, but a dump or `tar` fails when its container stops.")
         }
-        Restore => Continues.rule(Named, "It goes on, and the services stay stopped after it."),
+        Restore | Move => {
+            Continues.rule(Named, "It goes on, and the services stay stopped after it.")
+        }
     }
 }
 
@@ -60,6 +68,7 @@ pub(super) const fn delete(kind: WorkKind) -> Rule {
         ReplicaCommand | Session => Ended.rule(Named, "It ends with its replica."),
         Backup => Ended.rule(Named, "It ends without an alert. Earlier backups stay."),
         Restore => Ended.rule(Named, "It fails, unless it has switched to the new data."),
+        Move => Ended.rule(Named, "It fails, unless it has switched to the new node."),
     }
 }
 
@@ -71,6 +80,11 @@ pub(super) const fn drain(kind: WorkKind) -> Rule {
         Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
         Job | ScheduledRun | OneOffRun => Awaited.rule(Named, "It runs to its end."),
         Restore => AWAITED_RESTORE,
+        Move => Awaited.rule(
+            Named,
+            "It runs to its end, and the drain ends if the move fails. The command is refused \
+             for the new node.",
+        ),
         ReplicaCommand => Awaited.rule(Named, "It runs to its end, and then its replica moves."),
         Session => Ended
             .rule(Named, "It ends with its replica. A `port-forward` switches to another replica."),
@@ -91,6 +105,7 @@ pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
         Backup => Awaited
             .rule(Named, "It runs to its end, but a dump or `tar` fails when its container stops."),
         Restore => Awaited.rule(Named, "It runs to its end."),
+        Move => Awaited.rule(Named, "It runs to its end, but fails if its new node is drained."),
     }
 }
 
@@ -102,6 +117,9 @@ pub(super) const fn node_remove(kind: WorkKind) -> Rule {
         Singleton => Repeated.rule(Progress, "It stops, and then starts on another node."),
         Job | ScheduledRun | OneOffRun | Backup => Awaited.rule(Named, "It runs to its end."),
         Restore => AWAITED_RESTORE,
+        Move => {
+            Awaited.rule(Named, "The command is refused for as long as the move needs the node.")
+        }
         ReplicaCommand => Awaited.rule(Named, "It runs to its end, and then its replica moves."),
         Session => Ended
             .rule(Named, "It ends with its replica. A `port-forward` switches to another replica."),
@@ -117,5 +135,6 @@ pub(super) const fn forced_remove(kind: WorkKind) -> Rule {
         ScheduledRun | OneOffRun | ReplicaCommand => Ended.rule(Named, "Its result is `unknown`."),
         Session => Ended.rule(Named, "Its connection is cut."),
         Backup | Restore => Ended.rule(Named, "It fails."),
+        Move => Ended.rule(Named, "It fails, unless it has already left the node."),
     }
 }

@@ -3,13 +3,18 @@
 use super::Outcome::{Awaited, Continues, Ended, Repeated};
 use super::Report::{Alert, Client, Nothing, Status};
 use super::WorkKind::{
-    Backup, Job, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session, Singleton,
+    Backup, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
+    Singleton,
 };
 use super::{Rule, WorkKind};
 
 const FAILED_BACKUP: Rule = Repeated.rule(Alert, "It fails, and is tried again after 5 minutes.");
 const FAILED_RESTORE: Rule =
     Ended.rule(Alert, "It fails and changes nothing, unless it has switched to the new data.");
+const RESUMED_MOVE: Rule = Continues.rule(
+    Nothing,
+    "It resumes where it was. If its services have stopped, it fails at `--max-downtime`.",
+);
 
 pub(super) const fn daemon_restart(kind: WorkKind) -> Rule {
     match kind {
@@ -27,6 +32,7 @@ pub(super) const fn daemon_restart(kind: WorkKind) -> Rule {
         Session => Ended.rule(Client, "Its connection is cut."),
         Backup => FAILED_BACKUP,
         Restore => FAILED_RESTORE,
+        Move => RESUMED_MOVE,
     }
 }
 
@@ -40,6 +46,7 @@ pub(super) const fn engine_restart(kind: WorkKind) -> Rule {
         Session => Ended.rule(Client, "It ends with its replica's container."),
         Backup => FAILED_BACKUP,
         Restore => FAILED_RESTORE,
+        Move => RESUMED_MOVE,
     }
 }
 
@@ -52,6 +59,11 @@ pub(super) const fn node_loss(kind: WorkKind) -> Rule {
         Session => Ended.rule(Client, "Its connection is cut."),
         Backup => FAILED_BACKUP,
         Restore => FAILED_RESTORE,
+        Move => Ended.rule(
+            Status,
+            "It fails after 10 minutes, or at once if its services have stopped. The data stays \
+             on the old node.",
+        ),
     }
 }
 
@@ -64,6 +76,10 @@ pub(super) const fn leader_loss(kind: WorkKind) -> Rule {
         Job | ScheduledRun | OneOffRun | ReplicaCommand | Backup | Restore => {
             Continues.rule(Nothing, "Its node reports to the next leader.")
         }
+        Move => Continues.rule(
+            Nothing,
+            "Its node reports to the next leader. Services that have stopped wait for that leader.",
+        ),
     }
 }
 
@@ -78,5 +94,6 @@ pub(super) const fn rescue(kind: WorkKind) -> Rule {
             Ended.rule(Alert, "It fails. Later backups need a `--take-over` of their target.")
         }
         Restore => FAILED_RESTORE,
+        Move => Ended.rule(Status, "It fails, unless it has switched to the new node."),
     }
 }
