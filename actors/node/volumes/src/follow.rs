@@ -1,6 +1,5 @@
 //! Follows the state, and starts the work that it has for this node.
 
-use crate::plan::{Work, is_performed, next_work};
 use crate::volumes::Volumes;
 use crate::{backup, copies, promote, recover, restore};
 use futures_util::StreamExt;
@@ -10,6 +9,7 @@ use jaco_model::entity::{DataOperation, DataPhase, DataWork};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use jaco_targets::Patience;
+use jaco_volumes_core::{Work, is_performed, next_work};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

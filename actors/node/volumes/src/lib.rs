@@ -1,7 +1,7 @@
 //! Backups and restores of the volumes on a node.
 //!
 //! ```text
-//! follow, plan             the choice of the next work from the state
+//! follow                   the start of the work that `jaco-volumes-core` chooses
 //! backup, restore, copies  that work, and `report` for its results
 //! recover                  the leftovers of a daemon that was killed
 //! keeper                   the container that protects volumes from a prune
@@ -19,10 +19,8 @@ mod copies;
 mod directory;
 mod follow;
 mod keeper;
+mod moves;
 mod notes;
-mod plan;
-#[cfg(test)]
-mod plan_tests;
 mod promote;
 mod reading;
 mod recover;
@@ -34,4 +32,5 @@ mod target;
 mod volumes;
 mod worker;
 
+pub use moves::{MeasuredPart, MoveProgress, Survey};
 pub use volumes::{Member, Volumes};

@@ -8,7 +8,6 @@
 //! | any other | `Begin` until the engine is up, `Done` |
 
 use super::records::backup_of;
-use super::work::{Work, is_backup, is_performed, next_work};
 use crate::engine::Mode;
 use crate::event::HostId;
 use crate::phase::Phase;
@@ -21,6 +20,7 @@ use jaco_model::work::WorkKind;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest, copy_plan};
 use jaco_state::State;
+use jaco_volumes_core::{Work, is_backup, is_performed, next_work};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -7,8 +7,6 @@ mod checks;
 mod driver;
 mod holds;
 pub(crate) mod records;
-#[path = "../../../../actors/node/volumes/src/plan.rs"]
-mod work;
 
 pub(crate) use driver::Driver;
 pub(crate) use holds::Note;

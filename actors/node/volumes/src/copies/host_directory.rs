@@ -145,7 +145,10 @@ fn refusal(message: String) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples::copy;
+
+    fn copy(name: &str, number: u32, role: Role) -> VolumeCopy {
+        jaco_fixtures::data::directory_copy(&"me".into(), name, number, role)
+    }
 
     /// Plans for copies that are all unmarked.
     fn renames(primary: Option<u32>, retired: &[u32], present: &[u32]) -> String {

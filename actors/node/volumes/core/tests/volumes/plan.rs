@@ -1,10 +1,10 @@
-//! Tests of `plan.rs`.
+//! The choice of the next work.
 
-use crate::plan::{Work, next_work};
 use crate::samples::{copy, group, operation, restore};
 use DataPhase::{Capturing, Failed, Filling, Stopping, Switched, Waiting};
 use jaco_model::entity::{DataOperation, DataPhase, Role, VolumeCopy};
 use jaco_state::State;
+use jaco_volumes_core::{Work, next_work};
 use std::sync::Arc;
 
 fn plan(operations: &[DataOperation], copies: &[VolumeCopy], running: &[Work]) -> Vec<Work> {

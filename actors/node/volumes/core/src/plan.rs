@@ -1,7 +1,4 @@
 //! The choice of this node's next work, as a pure function of the state.
-//!
-//! The simulator compiles this file too, so it uses nothing of this crate, and its tests are in
-//! `plan_tests.rs`.
 
 use jaco_model::NodeId;
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role, VolumeCopy};
@@ -13,11 +10,13 @@ const OPERATIONS_MAX: usize = 2;
 
 /// One piece of work. None runs twice at a time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Work {
+pub enum Work {
     /// Cleans up after the previous daemon. Operations wait for it.
     Recover,
     /// Performs a backup, prepares the switch of a restore or promotion, or overwrites after it.
     Operate(u64, GroupKey),
+    /// Performs a move to this node, or resumes it. It takes no place from other operations.
+    Move(u64, GroupKey),
     /// Fails an operation that has begun and that nothing performs.
     FailInterrupted(u64),
     /// Gives the copies of a volume or directory their roles on the disk.
@@ -26,11 +25,12 @@ pub(crate) enum Work {
 }
 
 /// Returns the work to start beside that which is `running`.
-pub(crate) fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Work> {
+pub fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Work> {
     let mut busy = Vec::from_iter(running.iter().filter_map(|work| match work {
-        Work::Operate(_, group) => Some(group),
-        _ => None,
+        Work::Operate(_, group) | Work::Move(_, group) => Some(group),
+        Work::Recover | Work::FailInterrupted(_) | Work::Mark(_) | Work::Remove(_) => None,
     }));
+    let mut n_operating = running.iter().filter(|work| matches!(work, Work::Operate(..))).count();
     let mut next = BTreeSet::new();
     for copy in state.volume_copies.values() {
         if copy.key.node == *me && !copy.is_marked {
@@ -42,11 +42,16 @@ pub(crate) fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) ->
             if busy.contains(&&operation.group) {
                 continue;
             }
-            let has_room = busy.len() < OPERATIONS_MAX;
-            if is_performed(operation.phase) {
+            let has_room = n_operating < OPERATIONS_MAX;
+            if operation.as_move().is_some() {
+                if is_move_due(state, operation) {
+                    next.insert(Work::Move(operation.id, operation.group.clone()));
+                }
+            } else if is_performed(operation.phase) {
                 next.insert(Work::FailInterrupted(operation.id));
             } else if is_urgent(state, operation) || (has_room && may_begin(state, operation)) {
                 busy.push(&operation.group);
+                n_operating += 1;
                 next.insert(Work::Operate(operation.id, operation.group.clone()));
             }
         }
@@ -59,7 +64,7 @@ fn work_on_copy(copy: &VolumeCopy, busy: &[&GroupKey]) -> Option<Work> {
     match copy.role {
         Role::Filling => None,
         Role::Primary | Role::Retired => Some(Work::Mark(copy.key.name.clone())),
-        // The agent of a restore that has just failed may still write to it.
+        // The agent of a restore or move that has just failed may still write to it.
         Role::Removing if copy.epoch == 0 && busy.contains(&&copy.group) => None,
         Role::Removing => Some(Work::Remove(copy.key.clone())),
     }
@@ -73,8 +78,8 @@ fn operations_of<'a>(state: &'a State, me: &NodeId) -> Vec<&'a DataOperation> {
     operations
 }
 
-/// Returns true for the phases in which an operation needs its node's agent.
-pub(crate) fn is_performed(phase: DataPhase) -> bool {
+/// Returns true for the phases in which a backup or restore needs its node's agent.
+pub fn is_performed(phase: DataPhase) -> bool {
     use DataPhase::{Capturing, Filling, Uploading, Verifying};
     matches!(phase, Capturing | Uploading | Verifying | Filling)
 }
@@ -91,11 +96,19 @@ fn is_urgent(state: &State, operation: &DataOperation) -> bool {
     operation.is_overwriting() && own.all(|copy| copy.is_marked || copy.role == Role::Removing)
 }
 
+/// Returns true for a move that has its turn, or has begun and not switched.
+fn is_move_due(state: &State, operation: &DataOperation) -> bool {
+    if operation.phase == DataPhase::Waiting {
+        return state.may_begin_move(operation);
+    }
+    operation.phase < DataPhase::Switched
+}
+
 fn may_begin(state: &State, operation: &DataOperation) -> bool {
     operation.phase == DataPhase::Waiting
         && (!is_backup(operation) || state.may_begin_backup(operation))
 }
 
-pub(crate) fn is_backup(operation: &DataOperation) -> bool {
+pub fn is_backup(operation: &DataOperation) -> bool {
     matches!(operation.work, DataWork::Backup(_))
 }

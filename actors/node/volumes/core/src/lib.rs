@@ -1,0 +1,21 @@
+//! The decisions of a node about its volumes. `jaco-volumes` and the simulator act on them.
+//!
+//! ```text
+//! plan         the choice of the next work from the state
+//! mover        the next step of a move on its new node
+//! convergence  the end of the live passes, and the estimate of the downtime
+//! retries      the errors after which a move goes on
+//! source       the answers of the old node
+//! ```
+
+#![forbid(unsafe_code)]
+
+mod convergence;
+mod mover;
+mod plan;
+mod retries;
+mod source;
+
+pub use mover::{MoveStep, Mover};
+pub use plan::{Work, is_backup, is_performed, next_work};
+pub use source::{Permission, may_pause, may_send};

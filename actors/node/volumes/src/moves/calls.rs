@@ -1,0 +1,104 @@
+//! The calls about moves, and the methods by which the API makes them on any node.
+
+use crate::volumes::Volumes;
+use jaco_model::entity::{DataOperation, GroupKey, Part};
+use jaco_model::{Fault, NodeId};
+use jaco_peers::rpc::{Call, Method};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The data of a group, as its node has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survey {
+    pub group: GroupKey,
+    /// With the volumes that only an image declares.
+    pub parts: Vec<MeasuredPart>,
+}
+
+/// A volume or host directory, and its size.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MeasuredPart {
+    pub part: Part,
+    /// The name of the volume, or the path of the directory, as in the records of its copies.
+    pub name: String,
+    /// Bytes of its files, without holes.
+    pub size: u64,
+}
+
+impl Survey {
+    /// Returns the bytes of all parts.
+    pub fn size(&self) -> u64 {
+        self.parts.iter().map(|part| part.size).sum()
+    }
+}
+
+/// The progress of the pass that runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveProgress {
+    /// Counts from 1, since the start of the new node's daemon.
+    pub pass: u32,
+    pub done_bytes: u64,
+    pub total_bytes: u64,
+    pub bytes_per_second: u64,
+}
+
+impl Volumes {
+    /// Lists and measures the data of a group on `node`, which has it. It changes nothing.
+    ///
+    /// # Errors
+    /// Fails with each obstacle to a move that only that node can see.
+    pub async fn survey_data(&self, node: &NodeId, group: &GroupKey) -> Result<Survey, Fault> {
+        self.cluster.rpc().call(node, MeasureParts { measure: group.clone() }).await
+    }
+
+    /// Returns the bytes that `node` would have left on the fullest file system that takes a part.
+    ///
+    /// # Errors
+    /// Fails with `no_space` if the parts do not fit, and with each other obstacle on that node.
+    pub async fn room_after(&self, node: &NodeId, survey: &Survey) -> Result<u64, Fault> {
+        self.cluster.rpc().call(node, FindRoom { room_for: survey.clone() }).await
+    }
+
+    /// Returns `None` unless a pass of the move runs, and its new node answers within a second.
+    pub async fn move_progress(&self, operation: &DataOperation) -> Option<MoveProgress> {
+        let call = GetProgress { operation: operation.id };
+        self.cluster.rpc().call(&operation.node, call).await.ok()?
+    }
+}
+
+/// Asks the node of a group for its parts and their sizes.
+#[derive(Serialize, Deserialize)]
+pub(super) struct MeasureParts {
+    pub(super) measure: GroupKey,
+}
+
+impl Call for MeasureParts {
+    const METHOD: Method = Method::SurveyData;
+    /// It lists every file.
+    const TIMEOUT: Duration = Duration::from_secs(600);
+    type Reply = Survey;
+}
+
+/// Asks a node whether it could take the parts of a group.
+#[derive(Serialize, Deserialize)]
+pub(super) struct FindRoom {
+    pub(super) room_for: Survey,
+}
+
+impl Call for FindRoom {
+    const METHOD: Method = Method::SurveyData;
+    const TIMEOUT: Duration = Duration::from_secs(180);
+    type Reply = u64;
+}
+
+/// Asks the new node of a move for its progress.
+#[derive(Serialize, Deserialize)]
+pub(super) struct GetProgress {
+    pub(super) operation: u64,
+}
+
+impl Call for GetProgress {
+    const METHOD: Method = Method::MoveProgress;
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    type Reply = Option<MoveProgress>;
+}
