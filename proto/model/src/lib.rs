@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod byte_size;
 pub mod catalog;
 pub mod client_address;
 pub mod command;
@@ -33,6 +34,7 @@ pub mod trace;
 pub mod view;
 pub mod work;
 
+pub use byte_size::ByteSize;
 pub use error::{ErrorCode, Fault};
 pub use id::{
     ClusterId, ContentId, DeploymentName, Generation, Identity, InstanceId, NodeId, NodeName,

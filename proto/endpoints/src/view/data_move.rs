@@ -62,7 +62,7 @@ pub struct MovedPartView {
 pub struct MoveView {
     /// The node that has the data until the switch.
     pub from: String,
-    /// The services that share the data, in the order in which they start.
+    /// The long-running services that share the data, in the order in which they start.
     #[serde(default)]
     pub services: Vec<String>,
     /// The move fails instead of keeping the services stopped for longer.
@@ -83,6 +83,9 @@ pub struct MoveView {
     /// Omitted unless files are being copied, and the new node responds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<MoveProgressView>,
+    /// In the response that starts it, the work other than replicas that it waits for or ends.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub work: Vec<WorkView>,
     /// After a success: the volumes and directories that are kept on the old node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_copies: Vec<OldCopyView>,
