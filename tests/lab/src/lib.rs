@@ -46,6 +46,7 @@ mod fd_store;
 mod http_relay;
 mod image;
 mod image_files;
+pub mod ledger;
 mod mock_dns;
 mod pebble;
 mod python;

@@ -1,0 +1,203 @@
+//! A real database under a steady load of commits, with checks that show a lost or damaged one.
+//!
+//! The table `accounts` gives the database its size. Each row of `entries` is one commit, which also
+//! adds 1 to the balance of a random account. A quarter of each account does not compress.
+//!
+//! One image is both the server and its client. Its program `/ledger` has these verbs:
+//!
+//! | verb | action |
+//! |---|---|
+//! | `serve DIR` | runs the server, and creates the tables if they are missing |
+//! | `session HOST` | sends each line of its input to a server, prints the rows, and ends at an error |
+//! | `fill ACCOUNTS` | adds the accounts to the server in this container |
+//! | `check` | runs the database's own check of the server in this container |
+
+mod writer;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+
+pub use writer::{Commit, Writer};
+
+use crate::host::Host;
+use crate::image_files::ImageFiles;
+use crate::lab::Lab;
+use crate::run::output;
+use crate::wait::until;
+
+/// The directory at which a server needs its volume.
+pub const DATA: &str = "/data";
+
+/// The directory of the database's files. It is an argument of the server's process.
+pub const FILES: &str = "/data/db";
+
+/// The port on which a server listens.
+pub const PORT: u16 = 5432;
+
+/// An account takes about 1 kB in each database.
+const ACCOUNTS_PER_MEGABYTE: u64 = 1000;
+
+/// Timeout for a server to start, recover and answer.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+const SQLITE_SCRIPT: &str = "#!/bin/sh\nexec python3 /sqlite_ledger.py \"$@\"\n";
+
+/// A program that can keep the ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Database {
+    Postgres,
+    MariaDb,
+    Sqlite,
+}
+
+impl Database {
+    /// Returns the name of the image, whose default command is the server.
+    #[must_use]
+    pub fn image(self) -> &'static str {
+        match self {
+            Database::Postgres => "ledger-postgres:dev",
+            Database::MariaDb => "ledger-mariadb:dev",
+            Database::Sqlite => "ledger-sqlite:dev",
+        }
+    }
+
+    /// Imports the image on every host.
+    pub fn import(self, lab: &Lab) -> Result<()> {
+        let mut files = ImageFiles::python()?;
+        files.add_program("coreutils", "sleep")?;
+        files.add(Path::new("bin/sh"), Path::new("/bin/dash"))?;
+        let mut path = "PATH=/usr/sbin:/usr/bin:/bin".to_owned();
+        let (script, stop_signal) = match self {
+            Database::Postgres => {
+                path = format!("{path}:{}", files.add_postgres()?);
+                (include_str!("ledger/postgres.sh"), "SIGINT")
+            }
+            Database::MariaDb => {
+                add_mariadb(&mut files)?;
+                (include_str!("ledger/mariadb.sh"), "SIGTERM")
+            }
+            Database::Sqlite => {
+                // Python's module needs its library.
+                files.add_program("sqlite3", "sqlite3")?;
+                (SQLITE_SCRIPT, "SIGTERM")
+            }
+        };
+        let files = files.with_texts(&[
+            ("ledger", script),
+            ("ledger_writer.py", include_str!("ledger/ledger_writer.py")),
+            ("sqlite_ledger.py", include_str!("ledger/sqlite_ledger.py")),
+            ("run/.keep", ""),
+            ("var/run/postgresql/.keep", ""),
+            ("usr/share/zoneinfo/.keep", ""),
+        ]);
+        let config = json!({
+            "Cmd": ["/ledger", "serve", FILES],
+            // Docker passes the name of a stopped container on to a name server that never answers.
+            "Env": [path, format!("PORT={PORT}"), "RES_OPTIONS=timeout:1 attempts:1"],
+            "StopSignal": stop_signal,
+        });
+        lab.import_image_everywhere(&files, &config, self.image())
+    }
+
+    /// Returns the compose service of a server that keeps its files in `volume`.
+    #[must_use]
+    pub fn server(self, volume: &str) -> Value {
+        json!({
+            "image": self.image(),
+            "pull_policy": "never",
+            "volumes": [format!("{volume}:{DATA}")],
+            "stop_grace_period": "1m",
+            "deploy": { "update_config": { "monitor": "500ms" } },
+        })
+    }
+
+    /// Returns the compose service of an idle container on `node`, in which a [`Writer`] can run.
+    #[must_use]
+    pub fn client(self, node: &str) -> Value {
+        json!({
+            "image": self.image(),
+            "pull_policy": "never",
+            "command": ["sleep", "infinity"],
+            "stop_signal": "SIGKILL",
+            "deploy": {
+                "update_config": { "monitor": "500ms" },
+                "placement": { "constraints": [format!("node.hostname == {node}")] },
+            },
+        })
+    }
+}
+
+fn add_mariadb(files: &mut ImageFiles) -> Result<()> {
+    for (package, name) in [
+        ("coreutils", "cat"),
+        ("coreutils", "mkdir"),
+        ("mariadb-server", "mariadbd"),
+        ("mariadb-server", "mariadb"),
+    ] {
+        files.add_program(package, name)?;
+    }
+    Ok(())
+}
+
+/// A running container of a [`Database`]'s image.
+#[derive(Clone, Debug)]
+pub struct Ledger {
+    host: Host,
+    container: String,
+}
+
+impl Ledger {
+    /// `container` is a name or an id.
+    #[must_use]
+    pub fn in_container(host: &Host, container: &str) -> Ledger {
+        Ledger { host: host.clone(), container: container.to_owned() }
+    }
+
+    /// Gives the new server in this container accounts of about this size. A writer needs some.
+    pub fn fill(&self, megabytes: u64) -> Result<()> {
+        self.query("SELECT 1")?;
+        let accounts = (megabytes * ACCOUNTS_PER_MEGABYTE).to_string();
+        output(&mut self.exec(&["/ledger", "fill", &accounts])).map(drop)
+    }
+
+    /// Starts committing 100 entries a second from this container to the host `server`.
+    pub fn write_to(&self, server: &str) -> Result<Writer> {
+        Writer::start(self.exec(&["python3", "/ledger_writer.py", server]))
+    }
+
+    /// Checks that the server in this container has these commits, that its balances agree with its
+    /// entries, and that the database finds no damage. A writer may go on meanwhile.
+    pub fn verify(&self, acknowledged: &[Commit]) -> Result<()> {
+        let stored = self.query("SELECT n FROM entries")?;
+        let stored = stored.lines().map(str::parse).collect::<Result<BTreeSet<u64>, _>>()?;
+        let lost = acknowledged.iter().filter(|commit| !stored.contains(&commit.number)).count();
+        ensure!(lost == 0, "{lost} of {} acknowledged rows are lost", acknowledged.len());
+        let surplus =
+            self.query("SELECT sum(balance) - (SELECT count(*) FROM entries) FROM accounts")?;
+        ensure!(surplus.trim() == "0", "the balances differ from the entries by {surplus}");
+        output(&mut self.exec(&["/ledger", "check"])).map(drop)
+    }
+
+    /// Sends a statement as soon as the server in this container accepts it.
+    fn query(&self, statement: &str) -> Result<String> {
+        let script = r#"echo "$1;" | /ledger session 127.0.0.1"#;
+        let mut refusal = String::new();
+        until("the database", START_TIMEOUT, || {
+            match output(&mut self.exec(&["sh", "-c", script, "sh", statement])) {
+                Ok(rows) => return Ok(Some(rows)),
+                Err(error) => refusal = error.to_string(),
+            }
+            Ok(None)
+        })
+        .context(refusal)
+    }
+
+    fn exec(&self, command: &[&str]) -> Command {
+        self.host.docker([&["exec", "--interactive", &self.container], command].concat())
+    }
+}

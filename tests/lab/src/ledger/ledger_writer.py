@@ -1,0 +1,68 @@
+"""`ledger_writer.py HOST` commits 100 entries a second, and connects again whenever that fails.
+
+It prints the number of each acknowledged entry, and the milliseconds since its own start. It ends
+when its input is closed.
+"""
+
+import contextlib
+import itertools
+import os
+import random
+import select
+import socket
+import subprocess
+import sys
+import threading
+import time
+
+INTERVAL_S = 0.01
+# A short timeout keeps the measured downtime close to the real one.
+CONNECT_TIMEOUT_S = 0.2
+CONNECT_PAUSE_S = 0.05
+REPLY_TIMEOUT_S = 10
+
+HOST = sys.argv[1]
+STARTED = time.monotonic()
+# The entries of an earlier writer have lower numbers.
+NUMBERS = itertools.count(time.time_ns() // 1000)
+
+
+def query(session: subprocess.Popen[bytes], statement: str) -> int:
+    assert session.stdin and session.stdout
+    session.stdin.write(f"{statement};\n".encode())
+    if not select.select([session.stdout], [], [], REPLY_TIMEOUT_S)[0]:
+        raise TimeoutError
+    return int(session.stdout.readline())
+
+
+def write(session: subprocess.Popen[bytes]) -> None:
+    accounts = query(session, "SELECT max(id) FROM accounts")
+    due = time.monotonic()
+    for number in NUMBERS:
+        entry = f"{number}, {random.randint(1, accounts)}"
+        assert query(session, f"INSERT INTO entries VALUES ({entry}) RETURNING n") == number
+        print(number, round((time.monotonic() - STARTED) * 1000), flush=True)
+        due += INTERVAL_S
+        time.sleep(max(0, due - time.monotonic()))
+
+
+def connect_and_write() -> None:
+    socket.create_connection((HOST, int(os.environ["PORT"])), CONNECT_TIMEOUT_S).close()
+    pipe = subprocess.PIPE
+    with subprocess.Popen(["/ledger", "session", HOST], 0, stdin=pipe, stdout=pipe) as session:
+        try:
+            write(session)
+        finally:
+            session.kill()
+
+
+def exit_with_input() -> None:
+    sys.stdin.read()
+    os._exit(0)
+
+
+threading.Thread(target=exit_with_input, daemon=True).start()
+while True:
+    with contextlib.suppress(OSError, ValueError):
+        connect_and_write()
+    time.sleep(CONNECT_PAUSE_S)

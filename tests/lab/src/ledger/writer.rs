@@ -1,0 +1,89 @@
+//! The client that commits to a ledger, and its record of what the server has acknowledged.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+
+use super::START_TIMEOUT;
+use crate::wait::until;
+
+/// The number of commits that shows that a server works.
+const SOME_COMMITS: usize = 50;
+
+/// A running client. Dropping it ends the client.
+#[derive(Debug)]
+pub struct Writer {
+    process: Child,
+    commits: Arc<Mutex<Vec<Commit>>>,
+}
+
+/// An entry that the server has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Commit {
+    pub number: u64,
+    /// The time of the acknowledgement, since the start of the writer.
+    pub time: Duration,
+}
+
+impl Writer {
+    pub(super) fn start(mut command: Command) -> Result<Writer> {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut process = command.spawn().context("cannot start the writer")?;
+        let output = process.stdout.take().context("no stdout")?;
+        let writer = Writer { process, commits: Arc::default() };
+        let commits = Arc::clone(&writer.commits);
+        thread::spawn(move || record(output, &commits));
+        Ok(writer)
+    }
+
+    /// Returns all commits so far, oldest first.
+    #[must_use]
+    pub fn commits(&self) -> Vec<Commit> {
+        lock(&self.commits).clone()
+    }
+
+    /// Waits until the server has acknowledged some more commits, and returns all.
+    pub fn await_more(&self) -> Result<Vec<Commit>> {
+        let enough = lock(&self.commits).len() + SOME_COMMITS;
+        until("more commits", START_TIMEOUT, || {
+            Ok((lock(&self.commits).len() >= enough).then_some(()))
+        })?;
+        Ok(self.commits())
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        // `wait` closes the input, which ends the client. `drop` cannot report an error.
+        let _ = self.process.wait();
+    }
+}
+
+impl Commit {
+    /// Returns the longest time between two of these commits, which is the downtime for the client.
+    #[must_use]
+    pub fn longest_gap(commits: &[Commit]) -> Duration {
+        let gaps = commits.windows(2).map(|pair| pair[1].time.saturating_sub(pair[0].time));
+        gaps.max().unwrap_or_default()
+    }
+
+    fn parse(line: &str) -> Option<Commit> {
+        let (number, time_ms) = line.split_once(' ')?;
+        let time = Duration::from_millis(time_ms.parse().ok()?);
+        Some(Commit { number: number.parse().ok()?, time })
+    }
+}
+
+fn record(output: ChildStdout, commits: &Mutex<Vec<Commit>>) {
+    for line in BufReader::new(output).lines().map_while(Result::ok) {
+        lock(commits).extend(Commit::parse(&line));
+    }
+}
+
+fn lock(commits: &Mutex<Vec<Commit>>) -> MutexGuard<'_, Vec<Commit>> {
+    commits.lock().unwrap_or_else(PoisonError::into_inner)
+}
