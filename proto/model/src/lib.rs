@@ -25,6 +25,7 @@ pub mod level;
 pub mod load;
 pub mod name;
 pub mod pem_bundle;
+pub mod prose;
 pub mod spec;
 pub mod suggest;
 pub mod template;
