@@ -179,15 +179,16 @@ fn excludes(loaded: &Loaded) -> io::Result<Excludes> {
     Excludes::new(patterns)
 }
 
-/// Parses the mutually exclusive `--adopt-volumes`, `--new-volumes` and `--rebind`.
+/// Parses `--adopt-volumes`, `--new-volumes` and `--rebind`, of which the first excludes the others.
 pub(crate) fn volume_choice(flags: [bool; 3]) -> Result<Option<VolumeChoice>, Failure> {
-    let choices = [VolumeChoice::Adopt, VolumeChoice::New, VolumeChoice::Rebind];
-    let mut given =
-        choices.into_iter().zip(flags).filter_map(|(choice, is_set)| is_set.then_some(choice));
-    match (given.next(), given.next()) {
-        (choice, None) => Ok(choice),
-        _ => Err(Failure::usage(
-            "--adopt-volumes, --new-volumes and --rebind are mutually exclusive",
-        )),
+    match flags {
+        [false, false, false] => Ok(None),
+        [true, false, false] => Ok(Some(VolumeChoice::Adopt)),
+        [false, true, false] => Ok(Some(VolumeChoice::New)),
+        [false, false, true] => Ok(Some(VolumeChoice::Rebind)),
+        [false, true, true] => Ok(Some(VolumeChoice::RebindNew)),
+        [true, ..] => {
+            Err(Failure::usage("--adopt-volumes cannot be combined with --new-volumes or --rebind"))
+        }
     }
 }

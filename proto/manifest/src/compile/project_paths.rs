@@ -111,10 +111,9 @@ pub(super) fn resolve<'a>(
     paths.data = written.into_iter().filter(|path| paths.holds_data(path)).collect();
 
     let node = kept.map(|home| &home.node).or(cluster.node.as_ref());
-    let mut pins = Pins::new(node.zip(directory).map(|(node, directory)| BoundPath {
-        node: node.clone(),
-        directory: directory.to_owned(),
-    }));
+    let mut pins = Pins::new(
+        node.zip(directory).map(|(node, directory)| BoundPath::new(node.clone(), directory)),
+    );
     devices.iter().for_each(|path| pins.bind(path, &paths.uses.overlapping(path), cluster));
     let mut treatments = BTreeMap::new();
     for path in mounts().filter_map(|mount| mount.project_path.as_ref()) {

@@ -191,6 +191,15 @@ impl ServiceSpec {
         mounts.iter().filter_map(Mount::host_directory)
     }
 
+    /// Returns the project paths for which an apply may pin the service, as [`Constraint::data`]
+    /// names them: those that are bound in place, and the uploads that it can write to.
+    pub fn pinning_paths(&self) -> impl Iterator<Item = String> {
+        let files = self.container.files.iter().filter(|file| !file.read_only);
+        let uploaded = files.filter_map(|file| file.source.project_path());
+        let bound = self.placement.bound_paths.keys().map(String::as_str);
+        bound.chain(uploaded).map(|path| format!("./{path}"))
+    }
+
     /// Returns the first of [`ServiceSpec::local_directories`].
     pub fn data_directory(&self) -> Option<&str> {
         self.local_directories().next()

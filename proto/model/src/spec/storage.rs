@@ -3,7 +3,7 @@
 use crate::entity::Slot;
 use crate::{Millis, NodeId, NodeName, template};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One named volume of a deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,12 +32,28 @@ pub struct VolumeSpec {
     pub adopted_slots: Vec<(Slot, NodeId)>,
 }
 
-/// The location of a writable project path, fixed by the first apply.
+/// The location of a project path that is bound in place. The first apply fixes it, and a switch of
+/// its data changes the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundPath {
     pub node: NodeName,
     /// The project directory on that node.
     pub directory: String,
+    /// The nodes from which a switch has taken the path. It has `node` only after a `--rebind`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub moved_from: BTreeSet<NodeName>,
+}
+
+impl BoundPath {
+    /// Returns the location of a path that was never moved.
+    pub fn new(node: NodeName, directory: &str) -> BoundPath {
+        BoundPath { node, directory: directory.to_owned(), moved_from: BTreeSet::new() }
+    }
+
+    /// Returns the host path of the project's `path`.
+    pub fn absolute(&self, path: &str) -> String {
+        crate::name::normalise_path(&format!("{}/{path}", self.directory))
+    }
 }
 
 impl VolumeSpec {

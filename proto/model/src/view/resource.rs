@@ -76,4 +76,25 @@ pub enum VolumeChoice {
     New,
     /// Bind project paths from the caller's directory, even if their data was elsewhere.
     Rebind,
+    /// Both `new` and `rebind`. This also binds a path on a node from which its data was moved.
+    RebindNew,
+}
+
+impl ProjectFiles {
+    /// Returns true if the caller has passed `--new-volumes`.
+    pub fn has_new_volumes(&self) -> bool {
+        self.volumes.is_some_and(VolumeChoice::has_new_volumes)
+    }
+
+    /// Returns true if the caller has passed `--rebind`.
+    pub fn rebinds(&self) -> bool {
+        matches!(self.volumes, Some(VolumeChoice::Rebind | VolumeChoice::RebindNew))
+    }
+}
+
+impl VolumeChoice {
+    /// Returns true if it includes `--new-volumes`.
+    pub fn has_new_volumes(self) -> bool {
+        matches!(self, VolumeChoice::New | VolumeChoice::RebindNew)
+    }
 }

@@ -21,7 +21,7 @@ mod unused_backups;
 use crate::decision::Findings;
 use crate::facts::{BackupQuery, Facts, ListPurpose, Undecided};
 use crate::request::{Request, Requester};
-use jaco_endpoints::view::{VolumeChoice, Warning};
+use jaco_endpoints::view::Warning;
 use jaco_model::command::{ApplyDeployment, Command, NewRestore};
 use jaco_model::data::{declared_parts, linked_services};
 use jaco_model::entity::{PartKind, Role, Slot};
@@ -41,7 +41,7 @@ pub(crate) fn decide_new_groups(
     command: &ApplyDeployment,
     findings: &mut Findings,
 ) -> Result<Vec<NewRestore>, Undecided> {
-    if request.project.volumes != Some(VolumeChoice::New) {
+    if !request.project.has_new_volumes() {
         unused_backups::check(request, facts, command, findings)?;
         findings.stop_if_opposed(&request.options)?;
     }

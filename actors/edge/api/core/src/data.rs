@@ -82,7 +82,7 @@ fn adopt_existing(
 
     earlier_copies::check_slots(&slot_candidates, &found, choice)?;
     earlier_copies::adopt(spec, &mut candidates, &found, choice)?;
-    if choice == Some(VolumeChoice::New) {
+    if choice.is_some_and(VolumeChoice::has_new_volumes) {
         earlier_copies::hide_outdated(&mut found);
     }
     adoption::adopt_volumes(spec, &candidates, &found, choice)?;

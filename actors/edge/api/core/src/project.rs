@@ -1,6 +1,6 @@
 //! Binds an apply to the caller's project: the node that has its directory, and the paths in it.
 
-use jaco_endpoints::view::{PathKind, ProjectFiles, VolumeChoice, Warning};
+use jaco_endpoints::view::{PathKind, ProjectFiles, Warning};
 use jaco_manifest::ClusterContext;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ServiceSpec};
@@ -32,7 +32,7 @@ pub(crate) fn check_rebind(
     home: Option<&Home>,
 ) -> Result<(), Fault> {
     let is_bound = state.current(name).is_some_and(|record| !record.spec.bound_paths().is_empty());
-    if is_bound && home.is_none() && project.volumes == Some(VolumeChoice::Rebind) {
+    if is_bound && home.is_none() && project.rebinds() {
         let fault = Fault::new(ErrorCode::ValidationFailed, "--rebind needs a checkout on a node");
         return Err(fault.with("hint", "run the apply on the node that has the data"));
     }
@@ -67,12 +67,12 @@ pub(crate) fn site<'a>(
         nodes,
         current,
         volumes: existing.map(|volume| &volume.key).chain(declared).cloned().collect(),
-        has_new_volumes: project.volumes == Some(VolumeChoice::New),
+        has_new_volumes: project.has_new_volumes(),
         is_remote_client: false,
         adds_binds: true,
         failed_service: record.and_then(|record| record.failure.as_ref()?.detail("service")),
         freed_ports: state.freed_ports(),
-        rebinds: project.volumes == Some(VolumeChoice::Rebind),
+        rebinds: project.rebinds(),
     }
 }
 

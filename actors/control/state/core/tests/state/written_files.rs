@@ -45,7 +45,7 @@ fn written() -> Harness {
 fn a_revision_is_rejected_if_containers_would_see_other_content() {
     let same = project_file("users", "v2");
     let mut in_place = request(&[]);
-    let at = BoundPath { node: "alpha".into(), directory: "/src".to_owned() };
+    let at = BoundPath::new("alpha".into(), "/src");
     in_place
         .spec
         .services

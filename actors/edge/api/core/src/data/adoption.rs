@@ -76,7 +76,8 @@ fn recorded_name(
     names: &[String],
     choice: Option<VolumeChoice>,
 ) -> Option<String> {
-    let is_declined = |name: &String| choice == Some(VolumeChoice::New) && *name != names[0];
+    let is_declined =
+        |name: &String| choice.is_some_and(VolumeChoice::has_new_volumes) && *name != names[0];
     let volumes = state.volumes.values();
     let own: Vec<_> =
         volumes.filter(|volume| volume.deployment == *deployment && volume.key == key).collect();
@@ -167,7 +168,7 @@ pub(super) fn adopt_volumes(
         // A volume named in the file is adopted without confirmation, as Docker does.
         if *name != volume.name {
             match choice {
-                Some(VolumeChoice::New) => continue,
+                Some(VolumeChoice::New | VolumeChoice::RebindNew) => continue,
                 Some(VolumeChoice::Adopt) => check_unused(found, name)?,
                 None | Some(VolumeChoice::Rebind) => {
                     offers.extend(nodes.iter().map(|node| format!("{name} on {}", node.name)));

@@ -22,7 +22,7 @@ pub(super) fn adopt(
     found: &Found<'_>,
     choice: Option<VolumeChoice>,
 ) -> Result<(), Fault> {
-    if choice == Some(VolumeChoice::New) {
+    if choice.is_some_and(VolumeChoice::has_new_volumes) {
         return Ok(());
     }
     for (key, volume) in &mut spec.volumes {
@@ -61,7 +61,7 @@ pub(super) fn check_slots(
 ) -> Result<(), Fault> {
     for SlotVolume { name, .. } in candidates {
         let copies = current_copies(found, |copy| is_copy_of(&copy.name, name));
-        if !copies.is_empty() && choice != Some(VolumeChoice::New) {
+        if !copies.is_empty() && !choice.is_some_and(VolumeChoice::has_new_volumes) {
             let advice =
                 format!("copy its files into a new volume {name} there, and remove the copy");
             return Err(refusal(name, &copies, &advice));

@@ -10,7 +10,7 @@
 //! These are no errors, because a new name is also the usual way to start afresh.
 
 use crate::inventory::{Found, Inventory, InventoryRequest, LeftVolume};
-use jaco_endpoints::view::{ProjectFiles, VolumeChoice, Warning};
+use jaco_endpoints::view::{ProjectFiles, Warning};
 use jaco_model::data::{DataSource, declared_parts, is_mounted};
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
@@ -38,7 +38,7 @@ impl<'a> DataChange<'a> {
         spec: &'a DeploymentSpec,
         project: &'a ProjectFiles,
     ) -> Option<DataChange<'a>> {
-        if matches!(project.volumes, Some(VolumeChoice::New | VolumeChoice::Rebind)) {
+        if project.has_new_volumes() || project.rebinds() {
             return None;
         }
         let current = state.current(&spec.name).map(|record| &*record.spec);

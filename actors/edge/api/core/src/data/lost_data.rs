@@ -11,7 +11,7 @@ use jaco_state::{State, host_of, require_scope};
 pub(crate) fn given_up(request: &Request, state: &State) -> Result<GivenUp, Fault> {
     let deployment = &request.compiled.spec.name;
     let only_project_paths = match request.project.volumes {
-        Some(VolumeChoice::New) => false,
+        Some(VolumeChoice::New | VolumeChoice::RebindNew) => false,
         Some(VolumeChoice::Rebind) => true,
         Some(VolumeChoice::Adopt) | None => return Ok(GivenUp::new()),
     };

@@ -2,7 +2,7 @@
 
 use crate::inventory::Found;
 use crate::project::{Home, absolute, bindings};
-use jaco_endpoints::view::{PathKind, ProjectFiles, VolumeChoice, Warning};
+use jaco_endpoints::view::{PathKind, ProjectFiles, Warning};
 use jaco_model::spec::{BoundPath, DeploymentSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
 use jaco_state::{State, host_of};
@@ -86,7 +86,7 @@ fn earlier_data<'a>(
     spec: &DeploymentSpec,
     project: &'a ProjectFiles,
 ) -> Vec<EarlierData<'a>> {
-    let has_chosen = matches!(project.volumes, Some(VolumeChoice::New | VolumeChoice::Rebind));
+    let has_chosen = project.has_new_volumes() || project.rebinds();
     if has_chosen || state.current(&spec.name).is_some() {
         return Vec::new();
     }
