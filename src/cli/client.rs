@@ -152,6 +152,17 @@ impl Client {
         E::Reply::decode(&self.fetch(call.encode(), RETRIES)?).map_err(undecodable)
     }
 
+    /// Like [`Client::call`], but does not repeat a request that is refused because a node is down
+    /// or does not fit.
+    pub(crate) fn call_promptly<E: Endpoint<Reply: Whole>>(
+        &self,
+        call: E,
+    ) -> Result<Reply<E>, Failure> {
+        let mut encoded = Call::new(call.encode(), false)?;
+        encoded.is_prompt = true;
+        E::Reply::decode(&self.block_on(self.send(&encoded, RETRIES))?.body).map_err(undecodable)
+    }
+
     /// Like [`Client::call`], but without retries, for callers that poll.
     pub(crate) fn call_once<E: Endpoint<Reply: Whole>>(
         &self,
@@ -256,8 +267,8 @@ impl Client {
         retries: u32,
     ) -> impl Future<Output = Result<Response<'a>, Failure>> {
         use ErrorCode::{
-            ImagePullFailed, NoLeader, NoSpace, QuorumLost, TargetMissing, TargetUnavailable,
-            Unreachable,
+            ImagePullFailed, NoLeader, NoSpace, NodeLost, QuorumLost, TargetMissing,
+            TargetUnavailable, Unreachable, Unschedulable,
         };
         // The box keeps one copy of this large future out of every caller's.
         Box::pin(async move {
@@ -272,6 +283,7 @@ impl Client {
                     !code.is_retryable()
                         || matches!(code, Unreachable | ImagePullFailed)
                         || matches!(code, TargetUnavailable | TargetMissing | NoSpace)
+                        || (call.is_prompt && matches!(code, NodeLost | Unschedulable))
                 };
                 if retry == retries || code.is_none_or(is_final) {
                     return if may_be_committed { outcome.map_err(in_doubt) } else { outcome };

@@ -35,6 +35,7 @@ mod later_builds;
 mod log_stream;
 mod logging;
 mod manifest;
+mod moves;
 mod notices;
 mod operations;
 mod origin;

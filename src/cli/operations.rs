@@ -1,11 +1,11 @@
-//! Waits for backups and restores of volumes, and explains their results.
+//! Waits for backups, restores and moves of volumes, and explains their results.
 
 use crate::client::Client;
 use crate::output::{eprint_line, notice};
 use crate::reconnect::passing;
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::GetOperation;
-use jaco_endpoints::view::{OperationKind, OperationView, VolumeBackupView};
+use jaco_endpoints::view::{OperationKind, OperationPhase, OperationView, VolumeBackupView};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -14,13 +14,41 @@ use tokio::time::{Instant, sleep};
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The time for which a lost daemon or leader is waited for, which allows for a reboot.
-const OUTAGE_MAX: Duration = Duration::from_secs(300);
+/// The longest pause while services are stopped, so that their downtime can be measured.
+const PAUSE_WHILE_STOPPED: Duration = Duration::from_millis(100);
 
-/// Updates `operation` until it has ended, and prints each new phase and each wait for the target.
-/// Ctrl-C does not end the operation.
+/// The time for which a lost daemon or leader is waited for, which allows for a reboot.
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(300);
+
+/// The line that is shown while the daemon does not answer.
+pub(crate) const OUTAGE_LINE: &str = "  the connection or the leader is lost; waiting";
+
+/// The result of one poll.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Observation<'a> {
+    Operation(&'a OperationView),
+    /// The daemon is away, or has no leader.
+    Outage,
+}
+
+/// Updates a backup, restore or promotion until it has ended, and prints each new phase and each
+/// wait for the target. Ctrl-C does not end the operation.
 pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut OperationView) -> Outcome {
-    let outcome = client.until_interrupted(poll(globals, client, operation));
+    let mut shown = String::new();
+    let mut show = |observation: Observation<'_>| {
+        let line = match observation {
+            Observation::Operation(current) if current.ended => return Ok(()),
+            Observation::Operation(current) => progress(current),
+            Observation::Outage => OUTAGE_LINE.to_owned(),
+        };
+        if line != shown && globals.output == Format::Table {
+            notice(globals, &line);
+            shown = line;
+        }
+        Ok(())
+    };
+    show(Observation::Operation(operation))?;
+    let outcome = client.until_interrupted(poll(client, operation, show));
     outcome.unwrap_or_else(|| {
         let OperationView { kind, group, .. } = operation;
         let verb = if *kind == OperationKind::Promotion { "restore" } else { kind.as_str() };
@@ -31,31 +59,40 @@ pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut Operati
     })
 }
 
-async fn poll(globals: &Globals, client: &Client, operation: &mut OperationView) -> Outcome {
+/// Updates `operation` until it has ended, or until `observe` fails. It outlasts a restart of the
+/// daemon and an election.
+pub(crate) async fn poll(
+    client: &Client,
+    operation: &mut OperationView,
+    mut observe: impl FnMut(Observation<'_>) -> Outcome,
+) -> Outcome {
     let mut pause = PAUSE_MIN;
     let mut answered_at = Instant::now();
-    let mut line = progress(operation);
-    let mut shown = String::new();
     while !operation.ended {
-        if line != shown && globals.output == Format::Table {
-            notice(globals, &line);
-            shown.clone_from(&line);
-        }
         sleep(pause).await;
         pause = (pause * 5 / 4).min(PAUSE_MAX);
         match client.request(GetOperation { id: operation.id.to_string() }).await {
             Ok(current) => {
                 answered_at = Instant::now();
-                line = progress(&current);
                 update(operation, current);
+                if keeps_moved_services_stopped(operation) {
+                    pause = pause.min(PAUSE_WHILE_STOPPED);
+                }
+                observe(Observation::Operation(operation))?;
             }
             Err(failure) if passing(&failure).is_some() && answered_at.elapsed() < OUTAGE_MAX => {
-                line = "  the connection or the leader is lost; waiting".to_owned();
+                observe(Observation::Outage)?;
             }
             Err(failure) => return Err(failure),
         }
     }
     Ok(())
+}
+
+fn keeps_moved_services_stopped(operation: &OperationView) -> bool {
+    use OperationPhase::{Finishing, Stopping, Switched};
+    operation.kind == OperationKind::Move
+        && matches!(operation.phase, Stopping | Finishing | Switched)
 }
 
 fn progress(OperationView { group, phase, target_wait, .. }: &OperationView) -> String {
@@ -74,7 +111,10 @@ fn update(operation: &mut OperationView, mut current: OperationView) {
 
 /// Describes an operation that has just started.
 pub(crate) fn headline(operation: &OperationView) -> String {
-    let OperationView { group, node, target, backup, .. } = operation;
+    let OperationView { group, node, target, backup, moving, .. } = operation;
+    if let Some(moving) = moving {
+        return format!("Moving {group} from {} to {node}", moving.from);
+    }
     match backup {
         _ if operation.kind == OperationKind::Promotion => {
             format!("Promoting a copy of {group} on {node}")
@@ -101,10 +141,10 @@ pub(crate) fn fault(operation: &OperationView) -> Option<Fault> {
     Some(match error.code.exit_code() {
         1 => Fault { message, ..error },
         _ => {
-            let code = if *kind == OperationKind::Backup {
-                ErrorCode::BackupFailed
-            } else {
-                ErrorCode::RestoreFailed
+            let code = match kind {
+                OperationKind::Backup => ErrorCode::BackupFailed,
+                OperationKind::Move => ErrorCode::MoveFailed,
+                _ => ErrorCode::RestoreFailed,
             };
             Fault { code, message, details: error.details }.with("reason", error.code)
         }
@@ -130,6 +170,13 @@ mod tests {
         assert_eq!((canceled.code.exit_code(), canceled.detail("reason")), (1, Some("canceled")));
         assert_eq!(canceled.detail("hint"), Some("what to do"));
         assert_eq!(fault(&OperationView::default()), None);
+    }
+
+    #[test]
+    fn a_move_that_another_command_cancels_is_no_failed_restore() {
+        let error = Some(Fault::new(ErrorCode::Canceled, "it was canceled"));
+        let operation = OperationView { kind: OperationKind::Move, error, ..Default::default() };
+        assert_eq!(fault(&operation).unwrap().code, ErrorCode::MoveFailed);
     }
 
     #[test]

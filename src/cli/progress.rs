@@ -78,6 +78,25 @@ pub(crate) fn reach_unless_stopped(
     Ok(())
 }
 
+/// Waits until a service is active on data that has just been switched. A stopped one stays stopped.
+pub(crate) fn reach_service(
+    globals: &Globals,
+    client: &Client,
+    deployment: &str,
+    service: &str,
+    limit: Millis,
+) -> Outcome {
+    let mut wanted = wait_for(deployment, WaitFor::Active, None, limit);
+    wanted.query.service = Some(service.to_owned());
+    let reached = reach_replicas(globals, client, &wanted);
+    if !reached.as_ref().is_err_and(|failure| failure.fault().is_some_and(is_target_stopped)) {
+        return reached;
+    }
+    let name = format!("{deployment}/{service}");
+    crate::notice(globals, &format!("{name} is stopped; `jaco start {name}` starts it"));
+    Ok(())
+}
+
 /// Returns true if a wait has ended because its target is stopped, rather than a dependency.
 pub(crate) fn is_target_stopped(fault: &Fault) -> bool {
     fault.code == ErrorCode::Stopped && fault.detail("depends_on").is_none()

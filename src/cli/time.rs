@@ -80,12 +80,20 @@ pub(crate) fn format_relative(at: &str, now: u64) -> String {
 
 /// Formats the time from one timestamp to another, or else to `now`: `8s`, `1m30s`, `2h5m`.
 pub(crate) fn format_span(from: &str, until: Option<&str>, now: u64) -> Option<String> {
-    let ms = until.map_or(Some(now), parse)?.saturating_sub(parse(from)?);
-    Some(match ms {
+    Some(format_length(until.map_or(Some(now), parse)?.saturating_sub(parse(from)?)))
+}
+
+/// Formats an expected duration like [`format_span`], rounded up to whole seconds.
+pub(crate) fn format_estimate(ms: u64) -> String {
+    format_length(ms.max(1).div_ceil(SECOND).saturating_mul(SECOND))
+}
+
+fn format_length(ms: u64) -> String {
+    match ms {
         ms if ms < MINUTE => format_duration(ms),
         ms if ms < HOUR => format!("{}m{}s", ms / MINUTE, ms % MINUTE / SECOND),
         ms => format!("{}h{}m", ms / HOUR, ms % HOUR / MINUTE),
-    })
+    }
 }
 
 fn format_duration(ms: u64) -> String {

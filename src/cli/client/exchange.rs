@@ -23,12 +23,14 @@ pub(super) struct Call {
     key: u128,
     /// The caller reads the body of a success.
     is_stream: bool,
+    /// A node that is down or does not fit is reported at once, instead of being waited for.
+    pub(super) is_prompt: bool,
 }
 
 impl Call {
     pub(super) fn new(request: Request, is_stream: bool) -> Result<Call, Failure> {
         let key = Entropy.id().map_err(|error| Failure::internal(error.to_string()))?;
-        Ok(Call { request, key, is_stream })
+        Ok(Call { request, key, is_stream, is_prompt: false })
     }
 
     pub(super) fn is_read(&self) -> bool {

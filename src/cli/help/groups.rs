@@ -35,7 +35,7 @@ pub(crate) const GROUPS: [Group; 6] = [
     Group {
         title: "Manage data and images",
         common: &["volume", "secret", "image"],
-        others: &["promote", "registry", "network"],
+        others: &["move", "promote", "registry", "network"],
     },
     Group {
         title: "Manage the cluster and who uses it",

@@ -11,7 +11,7 @@ use crate::help::Topic;
 use crate::output::print;
 use crate::{Failure, Globals, OPTIONS, Outcome, SWITCHES, project};
 use argh::{ArgsInfo, CommandInfoWithArgs, FlagInfoKind, FromArgs};
-use jaco_endpoints::{GetStatus, ListBackupTargets, ListRuns};
+use jaco_endpoints::{GetStatus, ListBackupTargets, ListNodes, ListRuns};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -100,6 +100,7 @@ fn next(
     if skip {
         match (command.name, before.last().map_or("", String::as_str)) {
             (_, "--context") => found = names(Names::Contexts),
+            (_, "--node") | ("move", "--to") => found = names(Names::Nodes),
             ("apply", "--restore-from")
             | ("backup", "--to")
             | ("backups" | "restore", "--target") => {
@@ -125,6 +126,7 @@ fn next(
             }
             Some("SERVICE") => found = names(Names::Services),
             Some("SCHEDULE") => found = names(Names::Schedules),
+            Some("NODE") => found = names(Names::Nodes),
             Some("RUN") => found = names(Names::Runs),
             Some("DEPLOYMENT") => found = names(Names::Deployments),
             Some("CONTEXT") => found = names(Names::Contexts),
@@ -161,6 +163,7 @@ enum Names {
     Schedules,
     Runs,
     BackupTargets,
+    Nodes,
 }
 
 /// Applies the access flags among `words`, so that names come from the command's own cluster.
@@ -195,6 +198,10 @@ fn names(globals: &Globals, kind: Names) -> BTreeSet<String> {
     if kind == Names::BackupTargets {
         let targets = client.call_within(LIMIT, ListBackupTargets {});
         return targets.into_iter().flatten().map(|target| target.name).collect();
+    }
+    if kind == Names::Nodes {
+        let list = client.call_within(LIMIT, ListNodes {}).unwrap_or_default();
+        return list.nodes.into_iter().map(|node| node.hostname).collect();
     }
     let call = GetStatus { query: Default::default() };
     let Some(view) = client.call_within(LIMIT, call) else { return BTreeSet::new() };
@@ -243,6 +250,7 @@ mod tests {
                 Names::Schedules => &["shop/web/clean"],
                 Names::Runs => &["shop-web.run7"],
                 Names::BackupTargets => &["offsite"],
+                Names::Nodes => &["node-3"],
             };
             all.iter().map(|name| (*name).to_owned()).collect()
         };
@@ -272,6 +280,9 @@ mod tests {
             ("volume backup ", &["shop/web"]),
             ("volume backups shop/web --target ", &["offsite"]),
             ("volume target rm o", &["offsite"]),
+            ("move sh", &["shop/web"]),
+            ("move shop/web --to ", &["node-3"]),
+            ("node drain --with-data n", &["node-3"]),
             ("completion z", &["zsh"]),
             ("help fl", &["flags"]),
             ("help node dr", &["drain"]),

@@ -254,6 +254,10 @@ fn list_volume_backups(list: &mut List) {
     list.read("promote", Fill::make::<OperationView>);
     list.read("POST /v1/deployments/{name}/promotions body", Fill::make::<PromoteRequest>);
     list.read("POST /v1/deployments/{name}/promotions/plan", Fill::make::<PromotionPlanView>);
+    list.read("move", Fill::make::<OperationView>);
+    list.read("move --dry-run", Fill::make::<MovePlanView>);
+    list.read("node drain --dry-run", Fill::make::<DrainPlanView>);
+    list.read("POST /v1/deployments/{name}/moves body", Fill::make::<MoveRequest>);
     list.printed("volume restore --output", Fill::make::<super::volume::export::Exported>);
     list.read("POST /v1/backup-targets body", Fill::make::<AddTargetRequest>);
     list.read("POST /v1/deployments/{name}/backups body", Fill::make::<GroupRequest>);

@@ -1,6 +1,7 @@
 //! `jaco node`: dispatches the node subcommands.
 
 mod add;
+mod drain;
 pub(super) mod inspect;
 pub(super) mod join;
 mod list;
@@ -25,7 +26,7 @@ enum Verb {
     Add(add::Add),
     Check(host::CheckHost),
     Cordon(maintenance::Cordon),
-    Drain(maintenance::Drain),
+    Drain(drain::Drain),
     Inspect(inspect::Inspect),
     IssueJoinToken(join::IssueJoinToken),
     Join(join::Join),
@@ -52,7 +53,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Node) -> Outcome {
         Verb::Add(verb) => add::run(globals, client, verb),
         Verb::Check(verb) => host::check_host(globals, &verb),
         Verb::Cordon(verb) => maintenance::cordon(globals, client, &verb),
-        Verb::Drain(verb) => maintenance::drain(globals, client, &verb),
+        Verb::Drain(verb) => drain::run(globals, client, &verb),
         Verb::Inspect(verb) => inspect::run(globals, client, &verb),
         Verb::Label(verb) => maintenance::label(globals, client, &verb),
         Verb::Uncordon(verb) => maintenance::uncordon(globals, client, &verb),

@@ -4,6 +4,7 @@ mod backup;
 pub(super) mod export;
 mod group;
 pub(crate) mod login;
+pub(super) mod move_service;
 pub(super) mod promote;
 mod remove;
 mod restore;

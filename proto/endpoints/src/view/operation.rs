@@ -41,6 +41,11 @@ pub struct OperationView {
     pub warnings: Vec<Warning>,
 }
 
+impl OperationView {
+    /// The `id` in the response to a move to the node that has the data, which starts nothing.
+    pub const NO_ID: u64 = 0;
+}
+
 open_enum! {
     /// The kind of an operation on a data group.
     pub enum OperationKind {

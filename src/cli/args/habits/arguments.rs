@@ -19,6 +19,7 @@ impl Rewriter<'_> {
         match command.as_str() {
             "scale" => self.arguments = with_joined_counts(&self.arguments),
             "token issue" => self.move_name_to_flag(),
+            "move" => self.move_node_to_flag(),
             "cluster init" => {
                 self.refuse_name_as_host()?;
                 self.add_ssh_schemes();
@@ -37,6 +38,14 @@ impl Rewriter<'_> {
         if self.arguments.len() == 1 && !self.words.iter().any(|word| word == "--name") {
             self.words.push("--name".to_owned());
             self.words.append(&mut self.arguments);
+        }
+    }
+
+    /// Reads `move db node-3` as `move db --to node-3`.
+    fn move_node_to_flag(&mut self) {
+        if self.arguments.len() == 2 && !self.words.iter().any(|word| word == "--to") {
+            self.words.push("--to".to_owned());
+            self.words.extend(self.arguments.pop());
         }
     }
 

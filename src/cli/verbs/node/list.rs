@@ -13,7 +13,11 @@ pub(super) fn members(client: &Client) -> Result<Vec<NodeView>, Failure> {
 }
 
 pub(super) fn member(client: &Client, host: &str) -> Result<NodeView, Failure> {
-    let found = members(client)?.into_iter().find(|node| node.hostname == host);
+    find(members(client)?, host)
+}
+
+pub(super) fn find(nodes: Vec<NodeView>, host: &str) -> Result<NodeView, Failure> {
+    let found = nodes.into_iter().find(|node| node.hostname == host);
     found.ok_or_else(|| {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named \"{host}\""));
         fault.with("kind", "node").with("name", host).into()

@@ -1,23 +1,11 @@
-//! Node maintenance: `jaco node cordon`, `uncordon`, `drain` and `label`.
+//! Node maintenance: `jaco node cordon`, `uncordon` and `label`.
 
-use super::list::member;
 use crate::client::Client;
 use crate::output::{notice, pairs, show};
-use crate::time::parse_duration_flag;
-use crate::work::{self, Remaining};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, work};
 use argh::{ArgsInfo, FromArgs};
-use jaco_endpoints::view::{
-    DrainNodeRequest, LabelNodeRequest, NodeCondition, NodeState, NodeView, RestartRequest,
-};
-use jaco_endpoints::{
-    CordonNode, DrainNode, LabelNode, ListReplicas, ReplicasQuery, Restart, UncordonNode,
-};
-use jaco_kit::Clock;
-use jaco_model::{ErrorCode, Fault};
-use std::time::Duration;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+use jaco_endpoints::view::{LabelNodeRequest, NodeState, RestartRequest};
+use jaco_endpoints::{CordonNode, LabelNode, Restart, UncordonNode};
 
 /// keep new replicas off a node
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -35,24 +23,6 @@ pub(crate) struct Uncordon {
     /// the name of the node, as `jaco node ls` shows it
     #[argh(positional, arg_name = "NODE")]
     host: String,
-}
-
-/// move everything off a node, as before a reboot
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "drain")]
-pub(crate) struct Drain {
-    /// the name of the node, as `jaco node ls` shows it
-    #[argh(positional, arg_name = "NODE")]
-    host: String,
-    /// end running jobs, and stop the replicas that cannot move until you uncordon the node
-    #[argh(switch)]
-    force: bool,
-    /// return as soon as the drain has begun
-    #[argh(switch, short = 'd')]
-    detach: bool,
-    /// stop waiting after this time; 0 waits forever (default: 5m)
-    #[argh(option, arg_name = "DURATION", default = "String::from(\"5m\")")]
-    deadline: String,
 }
 
 /// set or remove the labels of a node
@@ -86,72 +56,6 @@ pub(super) fn uncordon(globals: &Globals, client: &Client, verb: &Uncordon) -> O
         );
     }
     Ok(())
-}
-
-pub(super) fn drain(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
-    let limit = parse_duration_flag("--deadline", &verb.deadline)?;
-    let host = &verb.host;
-    let body = DrainNodeRequest { force: verb.force, ..Default::default() };
-    let work = client.call(DrainNode { name: host.clone(), body })?.work;
-    work::announce(globals, &work);
-    let clock = Clock::new();
-    let mut remaining = Remaining::default();
-    // The response is from before the commit, so only a later look can find the node drained.
-    let mut node = member(client, host)?;
-    while !verb.detach && !is_drained(&node) {
-        if !node.conditions.contains(&NodeCondition::Draining) {
-            return Err(cancelled(host).into());
-        }
-        remaining.show(globals, &node);
-        if limit.0 > 0 && clock.mono().0 >= limit.0 {
-            return Err(drain_timeout_error(client, &node, verb.force)?.into());
-        }
-        client.pause(POLL_INTERVAL);
-        node = member(client, host)?;
-    }
-    let is_down = node.status == NodeState::Down;
-    let done = if is_drained(&node) { "Drained" } else { "Draining" };
-    show(globals, &NodeView { work, ..node }, || format!("{done} node {host}\n"));
-    if is_down {
-        notice(
-            globals,
-            &format!("{host} is down; containers that still run there stop when it is back"),
-        );
-    }
-    Ok(())
-}
-
-fn is_drained(node: &NodeView) -> bool {
-    node.conditions.contains(&NodeCondition::Drained)
-}
-
-fn cancelled(host: &str) -> Fault {
-    Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"))
-        .with("operation", "uncordon")
-}
-
-/// Builds the drain timeout error, which lists the remaining work.
-fn drain_timeout_error(
-    client: &Client,
-    node: &NodeView,
-    is_forced: bool,
-) -> Result<Fault, Failure> {
-    let host = &node.hostname;
-    let message = format!("{host} is not empty yet; it stays cordoned and the drain continues");
-    let hint = if is_forced {
-        "`jaco status` shows why"
-    } else {
-        "`jaco status` shows why; --force ends runs, and stops replicas that cannot move"
-    };
-    let fault = Fault::new(ErrorCode::DrainTimeout, message).with("host", host).with("hint", hint);
-    if !node.remaining.is_empty() {
-        return Ok(work::with_remaining(fault, node));
-    }
-    // A daemon before 0.7 lists only replicas.
-    let query = ReplicasQuery { node: Some(host.clone()), ..Default::default() };
-    let rows = client.call(ListReplicas { query })?;
-    let left: Vec<&str> = rows.iter().map(|row| row.id.as_str()).collect();
-    Ok(fault.with("remaining", left.join(", ")))
 }
 
 pub(super) fn label(globals: &Globals, client: &Client, verb: &Label) -> Outcome {

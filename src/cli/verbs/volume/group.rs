@@ -1,4 +1,4 @@
-//! The data group that the verbs for backups and restores act on.
+//! The data group that the verbs for backups, restores and moves act on.
 
 use crate::client::Client;
 use crate::output::show;

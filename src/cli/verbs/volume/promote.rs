@@ -10,7 +10,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::PlanPromotion;
 use jaco_endpoints::view::{PromoteRequest, PromotionPlanView};
 
-/// undo a restore of a service's volumes
+/// return a service to its data from before a restore or move
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "promote")]
 pub(crate) struct Promote {

@@ -4,11 +4,11 @@
 use super::group::await_success;
 use crate::client::Client;
 use crate::output::{eprint_line, notice, show};
-use crate::progress::{is_target_stopped, reach_replicas, wait_for};
+use crate::progress::reach_service;
 use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::apply::print_warning;
 use crate::{Failure, Globals, Outcome, operations, work};
-use jaco_endpoints::view::{OperationView, RestartPlanView, WaitFor, Warning};
+use jaco_endpoints::view::{OperationView, RestartPlanView, Warning};
 use jaco_model::{ErrorCode, Millis};
 
 /// The fate of the data that a switch replaces.
@@ -125,17 +125,10 @@ impl Switch<'_> {
     }
 
     fn await_start(&self, globals: &Globals, client: &Client, service: &str) -> Outcome {
-        let mut wanted = wait_for(self.deployment, WaitFor::Active, None, self.limit);
-        wanted.query.service = Some(service.to_owned());
-        let outcome = reach_replicas(globals, client, &wanted);
-        let Some(fault) = outcome.as_ref().err().and_then(Failure::fault) else { return outcome };
-        let name = format!("{}/{service}", self.deployment);
-        if is_target_stopped(fault) {
-            notice(globals, &format!("{name} is stopped; `jaco start {name}` starts it"));
-            return Ok(());
-        }
+        let outcome = reach_service(globals, client, self.deployment, service, self.limit);
         let is_job = self.restart.jobs.iter().any(|job| job == service);
-        if is_job && fault.code == ErrorCode::Stopped {
+        if is_job && outcome.as_ref().is_err_and(|failure| failure.is(ErrorCode::Stopped)) {
+            let name = format!("{}/{service}", self.deployment);
             let text = format!("{name} runs once the services that it depends on are started");
             notice(globals, &text);
             return Ok(());
