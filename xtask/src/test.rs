@@ -21,6 +21,9 @@ pub(crate) struct Test {
     /// run the tests with other Docker Engine releases instead; downloads them on first use
     #[argh(switch)]
     engines: bool,
+    /// run the moves of large databases, and moves under faults, instead
+    #[argh(switch)]
+    moves: bool,
     /// check backups of databases under load instead; the variable POINTS sets their number (50)
     #[argh(switch)]
     points: bool,
@@ -49,6 +52,9 @@ const ENGINES: [&str; 6] = ["--package", "jaco-it", "--features", "engines", "--
 /// have the features with which they are already compiled.
 const POINTS: [&str; 3] = ["--workspace", "--test", "points"];
 
+/// Cargo arguments for the moves that take too long for every run.
+const MOVES: [&str; 3] = ["--workspace", "--test", "hard_moves"];
+
 /// Cargo arguments for the tests that need an S3 server, which their manifests leave out of other runs.
 /// A selection of packages would change the features of dependencies, and rebuild them.
 const S3: [&str; 5] = ["--workspace", "--test", "s3", "--test", "remote_targets"];
@@ -61,6 +67,7 @@ impl Test {
     pub(crate) fn all() -> Self {
         Self {
             engines: false,
+            moves: false,
             points: false,
             s3: false,
             releases: false,
@@ -96,7 +103,7 @@ impl Test {
         let env = compiler.map(|compiler| ("RUSTC_WORKSPACE_WRAPPER", compiler));
         let (probe, jaco) = install_and_build(env.as_slice())?;
         phases.end("install tools and build");
-        if self.filters.is_empty() && !self.engines && !self.s3 {
+        if self.filters.is_empty() && !self.engines && !self.moves && !self.s3 {
             crate::client::test(env.as_slice())?;
             // Puts the full form back in the place that both share. Nothing is compiled.
             build_jaco_and_tests(env.as_slice())?;
@@ -105,6 +112,7 @@ impl Test {
         let has_nextest = has_nextest()?;
         let tests: &[&str] = match self {
             Self { engines: true, .. } => &ENGINES,
+            Self { moves: true, .. } => &MOVES,
             Self { s3: true, .. } => &S3,
             _ => &["--workspace"],
         };
@@ -113,7 +121,7 @@ impl Test {
         runner.envs(env).env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
         // Docker starts thousands of short Go processes, which need not collect their garbage.
         runner.env("GOGC", "800");
-        if self.filters.is_empty() && !self.s3 || self.releases {
+        if self.filters.is_empty() && !self.moves && !self.s3 || self.releases {
             releases.prepare()?;
             phases.end("earlier releases");
         }

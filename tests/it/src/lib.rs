@@ -7,6 +7,7 @@
 
 mod absence;
 mod availability;
+pub mod bank;
 mod cluster;
 mod container;
 mod database;
@@ -20,6 +21,7 @@ mod kill_cluster;
 mod kill_node;
 pub mod leak_watch;
 mod load;
+pub mod moves;
 pub mod network_matrix;
 mod node;
 pub mod node_identity;

@@ -109,6 +109,14 @@ impl SmallDisk {
         file.sync_all().context("fill the disk")
     }
 
+    /// Like [`SmallDisk::fill`], but leaves about `room` bytes.
+    pub fn fill_but(&self, room: u64) -> Result<()> {
+        self.fill()?;
+        let filler = File::options().write(true).open(self.mount_point.join(FILLER))?;
+        filler.set_len(filler.metadata()?.len().saturating_sub(room))?;
+        filler.sync_all().context("make room on the disk")
+    }
+
     /// Undoes [`SmallDisk::fill`].
     pub fn free(&self) -> Result<()> {
         match fs::remove_file(self.mount_point.join(FILLER)) {

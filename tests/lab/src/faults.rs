@@ -1,4 +1,4 @@
-//! Network fault injection between hosts: cuts, one-way cuts, partitions and packet loss.
+//! Network fault injection between hosts: cuts, one-way cuts, partitions, packet loss and slow links.
 //!
 //! Packets are dropped at the receiver before any other rule, so the sender gets no error. The
 //! rules live in a separate table in each host's namespace. Only [`Host::link_down`] drops traffic
@@ -6,13 +6,15 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
+use std::fs;
+use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 
 use crate::host::{Host, enter};
 use crate::lab::Lab;
 use crate::network;
-use crate::run::run_with_input;
+use crate::run::{run, run_with_input};
 
 /// Creates the table if it is missing. `eth0` is the host's only uplink.
 const TABLE: &str = "\
@@ -149,5 +151,25 @@ impl Host {
 
     pub fn link_up(&self) -> Result<()> {
         network::set_link(self.veth(), true)
+    }
+
+    /// Limits the traffic to the host, until [`Host::restore_bandwidth`].
+    pub fn limit_bandwidth(&self, megabits_per_second: u32) -> Result<()> {
+        let rate = format!("{megabits_per_second}mbit");
+        self.set_queue(&["tbf", "rate", &rate, "burst", "128k", "latency", "100ms"])
+    }
+
+    pub fn restore_bandwidth(&self) -> Result<()> {
+        self.set_queue(&["pfifo", "limit", "10000"])
+    }
+
+    /// Returns the bytes that the host has received so far.
+    pub fn received_bytes(&self) -> Result<u64> {
+        let counter = format!("/sys/class/net/{}/statistics/tx_bytes", self.veth());
+        Ok(fs::read_to_string(counter)?.trim().parse()?)
+    }
+
+    fn set_queue(&self, queue: &[&str]) -> Result<()> {
+        run(Command::new("tc").args(["qdisc", "replace", "dev", self.veth(), "root"]).args(queue))
     }
 }

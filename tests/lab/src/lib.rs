@@ -21,6 +21,7 @@ mod laptop;
 mod ssh;
 
 // Fault injection.
+mod container_process;
 mod disk;
 mod faults;
 mod reboot;
@@ -72,6 +73,7 @@ pub use artifacts::{
 };
 pub use browser::{Browser, Ui, dashboard_tools};
 pub use build_paths::BuildPaths;
+pub use container_process::ContainerProcess;
 pub use daemon::Daemon;
 pub use debian::Program;
 pub use debian_suite::unpack_packages;

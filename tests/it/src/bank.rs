@@ -1,0 +1,141 @@
+//! The deployment `bank`: a real database that can move, and a client that commits to it by name.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use jaco_lab::ledger::{Commit, Database, Ledger, Writer};
+use serde_json::{Value, json};
+
+use crate::cluster::Cluster;
+use crate::moves;
+use crate::node::Node;
+
+/// The data group of the database.
+pub const GROUP: &str = "bank/db";
+
+/// The directory of the project on the first node. The other nodes do not have it.
+pub const PROJECT: &str = "/srv/bank";
+
+/// The place of a database's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Storage {
+    Volume,
+    /// The directory `./data` of the project.
+    ProjectPath,
+}
+
+/// The running deployment. The database begins on the first node, and the client stays on the last.
+#[derive(Debug)]
+pub struct Bank {
+    /// The compose file, which [`Bank::apply`] applies.
+    pub compose: Value,
+    writer: Writer,
+}
+
+/// A move that has succeeded, as the client has seen it.
+#[derive(Clone, Debug)]
+pub struct Moved {
+    /// The output of `jaco move`.
+    pub operation: Value,
+    /// The commits from shortly before the command until shortly after it.
+    pub commits: Vec<Commit>,
+}
+
+impl Bank {
+    /// Deploys a database of about this size, and starts the commits.
+    pub fn open(c: &Cluster, database: Database, storage: Storage, megabytes: u64) -> Result<Bank> {
+        database.import(c.lab())?;
+        let first = c.node(0);
+        let last = c.nodes().last().context("no nodes")?;
+        let mut compose = match storage {
+            Storage::Volume => {
+                json!({ "services": { "db": database.server("data") }, "volumes": { "data": {} } })
+            }
+            Storage::ProjectPath => json!({ "services": { "db": database.server("./data") } }),
+        };
+        compose["services"]["client"] = database.client(last.name());
+        compose["services"]["client"]["x-jaco"] = json!({ "on_node_loss": { "action": "wait" } });
+        fs::create_dir_all(first.host().path(PROJECT))?;
+        // A constraint chooses the first node, but would forbid a move.
+        if storage == Storage::Volume {
+            apply(first, &moves::pinned(compose.clone(), "db", first))?;
+        }
+        apply(first, &compose)?;
+        ledger(first, "db")?.fill(megabytes)?;
+        let writer = ledger(last, "client")?.write_to("db")?;
+        writer.await_more()?;
+        Ok(Bank { compose, writer })
+    }
+
+    /// Applies [`Bank::compose`] from the project's directory.
+    pub fn apply(&self, c: &Cluster) -> Result<Value> {
+        apply(c.node(0), &self.compose)
+    }
+
+    /// Returns the node on which the database runs. Fails unless there is exactly one.
+    pub fn home(c: &Cluster) -> Result<usize> {
+        match c.nodes_running("bank", "db")?[..] {
+            [node] => Ok(node),
+            ref nodes => bail!("the database runs on the nodes {nodes:?}"),
+        }
+    }
+
+    /// Checks that the database takes commits on this node alone, has all that were ever
+    /// acknowledged, and is sound.
+    pub fn is_whole_on(&self, c: &Cluster, node: usize) -> Result<()> {
+        let acknowledged = self.writer.await_more()?;
+        let home = Bank::home(c)?;
+        ensure!(home == node, "the database runs on {}", c.node(home).name());
+        ledger(c.node(node), "db")?.verify(&acknowledged)
+    }
+
+    /// Runs `jaco move`, and checks the database and that the move has left nothing behind.
+    pub fn move_to(&self, c: &Cluster, node: usize) -> Result<Moved> {
+        let before = self.writer.await_more()?.len();
+        let operation = c.node(0).ok(&["--yes", "move", GROUP, "--to", c.node(node).name()])?;
+        ensure!(operation["phase"] == "succeeded", "{operation:#}");
+        let commits = self.writer.await_more()?.split_off(before - 1);
+        self.is_whole_on(c, node)?;
+        moves::nothing_is_left(c)?;
+        Ok(Moved { operation, commits })
+    }
+
+    /// Returns all acknowledged commits so far, oldest first.
+    #[must_use]
+    pub fn commits(&self) -> Vec<Commit> {
+        self.writer.commits()
+    }
+}
+
+impl Moved {
+    /// Returns the longest time for which the client could not commit.
+    #[must_use]
+    pub fn downtime(&self) -> Duration {
+        Commit::longest_gap(&self.commits)
+    }
+
+    /// Returns the commits per second outside the downtime.
+    #[must_use]
+    pub fn rate(&self) -> f64 {
+        let (Some(first), Some(last)) = (self.commits.first(), self.commits.last()) else {
+            return 0.0;
+        };
+        let uptime = last.time - first.time - self.downtime();
+        self.commits.len() as f64 / uptime.as_secs_f64()
+    }
+}
+
+fn apply(node: &Node, compose: &Value) -> Result<Value> {
+    fs::write(node.host().path(PROJECT).join("compose.yaml"), format!("{compose:#}\n"))?;
+    node.ok(&["apply", PROJECT])
+}
+
+fn ledger(node: &Node, service: &str) -> Result<Ledger> {
+    let containers = node.containers("bank")?;
+    let running = containers
+        .iter()
+        .find(|container| container.service == service && container.state == "running");
+    let running = running.with_context(|| format!("{service} does not run on {}", node.name()))?;
+    Ok(Ledger::in_container(node.host(), &running.id))
+}

@@ -1,0 +1,54 @@
+//! Finds and signals the processes in a host's containers, also while its engine does not answer.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rustix::process::Signal;
+
+use crate::host::Host;
+use crate::process::{self, Process};
+
+/// A process in a container. Signals are ignored once it has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContainerProcess(Process);
+
+impl Host {
+    /// Returns the processes in this host's containers that have `argument` in their command line.
+    #[must_use]
+    pub fn container_processes(&self, argument: &str) -> Vec<ContainerProcess> {
+        let containers = process::directories_in(&self.data_dir().join("docker/containers"));
+        let ids = containers.iter().filter_map(|directory| directory.file_name()?.to_str());
+        let groups = ids.filter_map(|id| {
+            process::control_groups(&format!("{}/{id}", self.layout.cgroup)).into_iter().next()
+        });
+        let processes = groups.flat_map(|group| process::processes_below(&group));
+        processes.filter(|process| has_argument(process, argument)).map(ContainerProcess).collect()
+    }
+}
+
+impl ContainerProcess {
+    /// Returns the path under which the caller reaches the container's absolute path `inside`.
+    #[must_use]
+    pub fn path(&self, inside: &str) -> PathBuf {
+        Path::new(&format!("/proc/{}/root", self.0.pid)).join(inside.trim_start_matches('/'))
+    }
+
+    /// Freezes the process with SIGSTOP.
+    pub fn pause(&self) {
+        process::signal(&self.0, Signal::STOP);
+    }
+
+    pub fn resume(&self) {
+        process::signal(&self.0, Signal::CONT);
+    }
+
+    /// Sends SIGKILL without waiting.
+    pub fn kill(&self) {
+        process::signal(&self.0, Signal::KILL);
+    }
+}
+
+fn has_argument(process: &Process, argument: &str) -> bool {
+    let line = fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default();
+    line.split(|byte| *byte == 0).any(|word| word == argument.as_bytes())
+}
