@@ -1,0 +1,32 @@
+//! The refresh: sends the changed blocks of directories to their copies on another node (ADR 0069).
+//!
+//! A [`Receiver`] leads, and a [`Sender`] answers. They exchange messages over a [`Pipe`], and reach
+//! their disks only through [`Files`] and [`Destination`]. Both are useless after an error, and a new
+//! pair goes on from what has arrived. [`memory::pass`] shows the order of the calls.
+
+#![forbid(unsafe_code)]
+
+mod blocks;
+mod change;
+mod files;
+mod index;
+mod listing;
+pub mod memory;
+mod message;
+mod path;
+mod plan;
+mod reading;
+mod receiver;
+mod record;
+mod sender;
+mod survey;
+mod work;
+
+pub use blocks::BLOCK_BYTES;
+pub use change::{Change, Kind, Metadata, Xattr};
+pub use files::{Destination, Files, OpenFile, Pipe, WorkFile};
+pub use listing::{DATA_BYTES_MAX, FILES_MAX, Listed, Stamp, check_limits};
+pub use message::MESSAGE_BYTES_MAX;
+pub use path::EntryPath;
+pub use receiver::{Passed, Receiver};
+pub use sender::{Demand, Sender};

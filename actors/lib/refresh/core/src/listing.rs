@@ -1,0 +1,118 @@
+//! The entries of all parts at one time, and the limits of their number and size.
+
+use crate::{EntryPath, Files, Kind, Metadata};
+use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeMap;
+
+/// The most entries of all parts. Each takes about 600 bytes of memory on either side.
+pub const FILES_MAX: u64 = 500_000;
+
+/// The most bytes of all files, without holes. Each GiB takes 2 MiB of memory on either side.
+pub const DATA_BYTES_MAX: u64 = 100 << 30;
+
+/// The most bytes of all files with their holes.
+pub(crate) const LENGTH_BYTES_MAX: u64 = 4 << 40;
+
+/// A digest of the host's boot and of an entry's identity, size and times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp(pub(crate) [u8; 16]);
+
+impl Stamp {
+    pub fn new(boot: &[u8], identity: (u64, u64), size: u64, mtime: i128, ctime: i128) -> Stamp {
+        let mut hasher = blake3::Hasher::new();
+        for number in [identity.0.into(), identity.1.into(), size.into(), mtime, ctime] {
+            hasher.update(&i128::to_le_bytes(number));
+        }
+        Stamp(crate::blocks::shortened(hasher.update(boot).finalize()))
+    }
+}
+
+/// An entry as it is on a disk.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    pub path: EntryPath,
+    /// [`Files::list`] gives each name of an entry its real kind, and never [`Kind::HardLink`].
+    pub kind: Kind,
+    pub metadata: Metadata,
+    /// The length of a regular file, and otherwise 0.
+    pub size: u64,
+    /// The part of `size` that is no hole.
+    pub data_bytes: u64,
+    /// The device and the inode.
+    pub identity: (u64, u64),
+    pub has_several_names: bool,
+    pub stamp: Stamp,
+    /// True if its last change is so old that a further one cannot get the same times.
+    pub is_settled: bool,
+}
+
+/// All entries in the order of their paths. Only the first name of an entry has its real kind.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(crate) entries: Vec<Listed>,
+    /// Bytes of all files, without holes.
+    pub(crate) data_bytes: u64,
+}
+
+impl Listing {
+    /// Lists the files, and stops as soon as they exceed a limit.
+    pub(crate) fn of(files: &dyn Files) -> Result<Listing, Fault> {
+        let mut entries = Vec::new();
+        files.list(&mut |listed| {
+            entries.push(listed);
+            check_limits(entries.len() as u64, 0)
+        })?;
+        entries.shrink_to_fit();
+        entries.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        mark_hard_links(&mut entries);
+        let mut data_bytes = 0_u64;
+        let mut length = 0_u64;
+        for listed in &entries {
+            data_bytes = data_bytes.saturating_add(listed.data_bytes);
+            length = length.saturating_add(listed.size);
+        }
+        check_limits(0, data_bytes)?;
+        if length > LENGTH_BYTES_MAX {
+            return Err(too_large(&format!("{} TiB with its holes", LENGTH_BYTES_MAX >> 40)));
+        }
+        Ok(Listing { entries, data_bytes })
+    }
+
+    pub(crate) fn get(&self, path: &EntryPath) -> Option<&Listed> {
+        let position = self.entries.binary_search_by(|listed| listed.path.cmp(path)).ok()?;
+        Some(&self.entries[position])
+    }
+}
+
+fn mark_hard_links(entries: &mut [Listed]) {
+    let mut first_names = BTreeMap::new();
+    for listed in entries {
+        if !listed.has_several_names || listed.kind == Kind::Directory {
+            continue;
+        }
+        let key = (listed.path.part(), listed.identity);
+        let first = first_names.entry(key).or_insert_with(|| listed.path.clone());
+        if *first != listed.path {
+            listed.kind = Kind::HardLink(first.clone());
+            listed.size = 0;
+            listed.data_bytes = 0;
+        }
+    }
+}
+
+/// Fails if a refresh cannot hold the listing and the hashes of that much data in memory.
+pub fn check_limits(files: u64, data_bytes: u64) -> Result<(), Fault> {
+    if files > FILES_MAX {
+        return Err(too_large(&format!("{FILES_MAX} files")));
+    }
+    if data_bytes > DATA_BYTES_MAX {
+        return Err(too_large(&format!("{} GiB", DATA_BYTES_MAX >> 30)));
+    }
+    Ok(())
+}
+
+fn too_large(limit: &str) -> Fault {
+    let message = format!("the data has more than {limit}, which is the most that can be moved");
+    let hint = "stop the service, make a backup, and restore it with `jaco volume restore --node`";
+    Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint)
+}

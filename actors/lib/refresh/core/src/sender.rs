@@ -1,0 +1,146 @@
+//! The side of a refresh that reads the source. It stores nothing.
+
+use crate::index::{Digest, Entry, Index, Origin};
+use crate::listing::Listing;
+use crate::message::{Batch, malformed, single, unpack};
+use crate::plan::plan;
+use crate::reading::Reading;
+use crate::record::{Decoder, Record};
+use crate::{Change, Files, Kind, Listed, Pipe};
+use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::PassKind;
+
+/// The unit in which common file systems allocate.
+pub(crate) const ALLOCATION_BYTES: u64 = 4096;
+
+/// The sending side of a refresh.
+#[derive(Debug, Default)]
+pub struct Sender {
+    /// The receiver's index, after all changes that were sent.
+    index: Option<Index>,
+    /// The pass between its two demands.
+    listed: Option<(PassKind, Listing)>,
+}
+
+/// The work that a message of the receiver asks for. A pass has one of each, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Demand {
+    /// Call [`Sender::list`], for a point once the writers are held.
+    List(PassKind),
+    /// Call [`Sender::send`], and send its result, for a point if the writers were held throughout.
+    Send(PassKind),
+}
+
+impl Sender {
+    /// Handles the next message of the receiver.
+    pub fn receive(&mut self, message: &[u8]) -> Result<Option<Demand>, Fault> {
+        let mut demand = None;
+        for record in Decoder(&unpack(message)?) {
+            match record? {
+                Record::List(kind) => demand = Some(Demand::List(kind)),
+                Record::Send => {
+                    let (kind, _) = self.listed.as_ref().ok_or_else(malformed)?;
+                    demand = Some(Demand::Send(*kind));
+                }
+                Record::Start { key, parts } => self.index = Some(Index::new(key, parts)),
+                record => self.index.as_mut().ok_or_else(malformed)?.import(&record)?,
+            }
+        }
+        Ok(demand)
+    }
+
+    /// Lists the source. The receiver examines its copies meanwhile.
+    pub fn list(&mut self, kind: PassKind, source: &dyn Files) -> Result<(), Fault> {
+        self.listed = Some((kind, Listing::of(source)?));
+        Ok(())
+    }
+
+    /// Reads the source and sends the changes. Returns the message that ends the pass, without which
+    /// the receiver applies no point.
+    pub fn send(&mut self, source: &dyn Files, pipe: &dyn Pipe) -> Result<Vec<u8>, Fault> {
+        let (kind, listing) = self.listed.take().ok_or_else(malformed)?;
+        let index = self.index.as_mut().ok_or_else(malformed)?;
+        if index.parts != source.parts() {
+            return Err(other_parts(source.parts(), &index.parts));
+        }
+        let mut batch = Batch::new(|message| pipe.send(message));
+        let changes = plan(index, &listing)?;
+        batch.push(&forecast(index, &listing))?;
+        for (path, change) in changes {
+            batch.push(&Record::Change(path, change))?;
+        }
+        batch.flush()?;
+        let origins = Vec::from_iter(index.entries.values().map(|entry| entry.origin));
+        Reading { files: source, kind, pipe: Some(pipe) }.run(index, &listing, is_due)?;
+        describe(index, &listing, &origins, &mut batch)?;
+        batch.flush()?;
+        let mut digest = Digest::default();
+        for (listed, entry) in listing.entries.iter().zip(index.entries.values()) {
+            let metadata = has_metadata(listed).then_some(&listed.metadata);
+            digest.add(&listed.path, &listed.kind, metadata, &entry.blocks);
+        }
+        Ok(single(&Record::End { size: listing.data_bytes, digest: digest.finish() }))
+    }
+
+    /// Returns the message that fails the receiver with the sender's fault.
+    pub fn failure(fault: &Fault) -> Vec<u8> {
+        single(&Record::Failed(fault.clone()))
+    }
+}
+
+/// Returns true for a file without an equal trusted stamp.
+fn is_due(listed: &Listed, entry: &Entry) -> bool {
+    listed.kind == Kind::File && entry.origin.stamp != Some(listed.stamp)
+}
+
+fn has_metadata(listed: &Listed) -> bool {
+    !matches!(listed.kind, Kind::HardLink(_))
+}
+
+/// Returns the bytes that the pass will read, and those by which each copy will grow.
+fn forecast(index: &Index, listing: &Listing) -> Record<'static> {
+    let mut total = 0;
+    let mut growth = vec![0; index.parts.len()];
+    for (listed, entry) in listing.entries.iter().zip(index.entries.values()) {
+        if is_due(listed, entry) {
+            total += listed.data_bytes;
+            let needed = listed.data_bytes.next_multiple_of(ALLOCATION_BYTES);
+            growth[listed.path.part()] += needed.saturating_sub(entry.blocks.data_bytes());
+        }
+    }
+    Record::Planned { total, growth }
+}
+
+/// Sends the metadata and the origins that have changed. `origins` are those before the reading.
+///
+/// Metadata comes last, because writing changes the times and clears the setuid bit.
+fn describe(
+    index: &mut Index,
+    listing: &Listing,
+    origins: &[Origin],
+    batch: &mut Batch<'_>,
+) -> Result<(), Fault> {
+    let entries = listing.entries.iter().zip(index.entries.values_mut()).zip(origins);
+    // A new directory stays private until the entries below it have their owners and modes.
+    for ((listed, entry), former) in entries.rev() {
+        let is_outdated = has_metadata(listed) && entry.metadata.as_ref() != Some(&listed.metadata);
+        if is_outdated {
+            entry.metadata = Some(listed.metadata.clone());
+            let change = Change::Describe(listed.metadata.clone());
+            batch.push(&Record::Change(listed.path.clone(), change))?;
+        }
+        if listed.kind == Kind::File {
+            (_, entry.origin.inode) = listed.identity;
+            // The receiver has dropped the stamp of each file that was written.
+            if is_outdated || entry.origin != *former {
+                batch.push(&Record::Origin(listed.path.clone(), entry.origin))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn other_parts(source: &[String], copies: &[String]) -> Fault {
+    let message = format!("the old node sends {source:?}, but the new node expects {copies:?}");
+    Fault::new(ErrorCode::Internal, message)
+}
