@@ -129,4 +129,7 @@ pub struct UnplacedView {
     pub message: String,
     /// The reason for rejecting each node.
     pub nodes: BTreeMap<String, String>,
+    /// A remedy, such as the command that moves the replica with its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }

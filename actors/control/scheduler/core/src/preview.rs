@@ -410,6 +410,7 @@ impl DryRun {
                 .filter(by_node)
                 .map(|(node, reason)| (node.clone(), reason.clone()))
                 .collect(),
+            hint: None,
         };
         waiting
             .filter_map(|slot| Some(view(&slot.id, slot.waiting.as_ref().filter(no_node)?)))
