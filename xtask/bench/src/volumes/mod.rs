@@ -1,15 +1,19 @@
-//! `cargo xtask bench volumes`: backups and restores of a volume, beside Debian's restic.
+//! `cargo xtask bench volumes`: backups, restores and moves of a volume, beside Debian's restic
+//! and rsync.
 
+mod agents;
 mod files;
+mod moves;
 mod restic;
 mod testbed;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
+use jaco_lab::Host;
 use serde_json::Value;
 
 use crate::measure::ms;
@@ -21,9 +25,10 @@ use testbed::{Testbed, mount_xfs};
 enum Part {
     Ext4,
     Xfs,
+    Move,
 }
 
-const PARTS: [PartSpec<Part>; 2] = [
+const PARTS: [PartSpec<Part>; 3] = [
     (
         "ext4",
         Part::Ext4,
@@ -42,16 +47,28 @@ const PARTS: [PartSpec<Part>; 2] = [
         "The files of the part `ext4` are on XFS with reflinks, on a loop device. The service \
          changes a quarter of the large files five times a second during one backup.",
     ),
+    (
+        "move",
+        Part::Move,
+        "PostgreSQL moves between two hosts with one disk, while a client on a third commits 100 \
+         times a second and reconnects by name. Each commit changes a random row, and a quarter of \
+         each row does not compress. The downtime is the longest time between two commits. The \
+         whole move lasts from the command until the client has committed 50 more times after it. \
+         After each move, every acknowledged row is looked up and `pg_amcheck` runs. The peer is \
+         rsync over SSH, `docker stop`, rsync and `docker run`; unlike JACO, it does not sync the \
+         new copy. The figures of 1 GB are medians of five moves. Those of 10 GB are of one move, \
+         beside one of 1 GB. Memory is the highest peak resident size of any agent.",
+    ),
 ];
 
-/// Measure backups and restores of a volume, and the pause of its service.
+/// Measure backups, restores and moves of a volume, and the pause of its service.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "volumes")]
 pub(crate) struct Volumes {
     /// use 10 GB instead of 1 GB; needs 35 GB of disk
     #[argh(switch)]
     large: bool,
-    /// run only this part: ext4 or xfs
+    /// run only this part: ext4, xfs or move
     #[argh(option, from_str_fn(part))]
     part: Vec<Part>,
     /// also write the figures to this file
@@ -72,21 +89,28 @@ impl Volumes {
             if self.large { ("volumes, 10 GB", 10) } else { ("volumes, 1 GB", 1) };
         let jaco = given_or_release(self.jaco)?;
         Reporter::new(suite, self.json, write)?.measure(&PARTS, &self.part, |part, reporter| {
-            on_lab("bench-volumes", Some(jaco.clone()), 1, |binary, hosts| {
-                let host = hosts.first().context("no host")?;
-                if part == Part::Xfs && !mount_xfs(host, 2 * gigabytes + 1)? {
-                    eprintln!("xfs: left out, because this kernel cannot mount it");
-                    return Ok(());
-                }
-                let testbed = Testbed::start(binary, host, gigabytes)?;
-                match part {
-                    Part::Ext4 => on_ext4(&testbed, reporter),
-                    Part::Xfs => on_xfs(&testbed, reporter),
-                }
-            })
+            match part {
+                Part::Ext4 => on_one_host(&jaco, |host| {
+                    on_ext4(&Testbed::start(&jaco, host, gigabytes)?, reporter)
+                }),
+                Part::Xfs => on_one_host(&jaco, |host| {
+                    if !mount_xfs(host, 2 * gigabytes + 1)? {
+                        eprintln!("xfs: left out, because this kernel cannot mount it");
+                        return Ok(());
+                    }
+                    on_xfs(&Testbed::start(&jaco, host, gigabytes)?, reporter)
+                }),
+                Part::Move => moves::measure(&jaco, self.large, reporter),
+            }
         })?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn on_one_host(jaco: &Path, measure: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
+    on_lab("bench-volumes", Some(jaco.to_owned()), 1, |_, hosts| {
+        measure(hosts.first().context("no host")?)
+    })
 }
 
 fn on_ext4(testbed: &Testbed, reporter: &mut Reporter) -> Result<()> {

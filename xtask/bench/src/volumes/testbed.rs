@@ -2,16 +2,16 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result};
 use jaco_lab::site::output;
 use jaco_lab::{Host, ImageFiles, Program};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::agents::{self, Measured};
 use super::files;
-use crate::measure::{peak_rss_mb, sleep, timed};
+use crate::measure::sleep;
 use crate::raft::jaco::Jaco;
 
 const IMAGE: &str = "writer:dev";
@@ -32,20 +32,9 @@ const BUSY: &str = "busy";
 /// A backup reads a younger file again under the pause.
 const SETTLED: Duration = Duration::from_secs(2);
 
-/// The kernel keeps the peak of a process, so only its last moment can be missed.
-const MEMORY_POLL: Duration = Duration::from_millis(100);
-
 pub(super) struct Testbed {
     pub(super) host: Host,
     jaco: Jaco,
-}
-
-/// One command of JACO.
-pub(super) struct Measured {
-    pub(super) time: Duration,
-    /// The highest peak of its agents.
-    pub(super) agent_mib: f64,
-    pub(super) view: Value,
 }
 
 impl Testbed {
@@ -112,19 +101,11 @@ impl Testbed {
     }
 
     fn measure(&self, args: &[&str]) -> Result<Measured> {
-        let mut command = self.jaco.command(0, &[args, &["-o", "json"]].concat())?;
+        let command = self.jaco.command(0, &[args, &["-o", "json"]].concat())?;
         for directory in [self.volume()?, self.target()] {
             rustix::fs::syncfs(File::open(directory)?)?;
         }
-        let (run, mut agent_mib) = (thread::spawn(move || timed(|| output(&mut command))), 0.0);
-        while !run.is_finished() {
-            agent_mib = agents_peak_mib()?.max(agent_mib);
-            sleep(MEMORY_POLL);
-        }
-        let ended = run.join().map_err(|_| anyhow!("the command panicked"))?;
-        let (time, text) = ended.with_context(|| format!("jaco {}", args.join(" ")))?;
-        ensure!(agent_mib > 0.0, "no agent was seen");
-        Ok(Measured { time, agent_mib, view: serde_json::from_str(&text).unwrap_or_default() })
+        agents::watch(command).with_context(|| format!("jaco {}", args.join(" ")))
     }
 }
 
@@ -134,16 +115,6 @@ fn import_writer(host: &Host) -> Result<()> {
     let files = image.with_texts(&[("writer", WRITER)]);
     let files = Vec::from_iter(files.iter().map(|(path, bytes)| (path.as_str(), bytes.as_slice())));
     host.import_files(&files, IMAGE)
-}
-
-fn agents_peak_mib() -> Result<f64> {
-    let names = fs::read_dir("/proc")?.flatten().map(|entry| entry.file_name());
-    let agents = names.filter_map(|name| name.to_str()?.parse().ok()).filter(|pid: &u32| {
-        let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        words.split(|byte| *byte == 0).any(|word| word == b"volume-agent")
-    });
-    let peak_mb = agents.filter_map(|pid| peak_rss_mb(pid).ok()).fold(0.0, f64::max);
-    Ok(peak_mb * 1e6 / f64::from(1 << 20))
 }
 
 fn volumes_of(host: &Host) -> PathBuf {

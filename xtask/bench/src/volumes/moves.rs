@@ -1,0 +1,106 @@
+//! Moves of a PostgreSQL under load, beside rsync, stop, rsync, start.
+
+mod cluster;
+mod rsync;
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use jaco_lab::ledger::{Commit, Database, Writer};
+use jaco_lab::{Host, Lab, LabOptions, ensure_ssh_tools, ensure_tools};
+
+use super::memory;
+use crate::measure::{median, sleep, timed};
+use crate::{Figure, Goal, Reporter};
+use cluster::Cluster;
+use rsync::Rsync;
+
+const DATABASE: Database = Database::Postgres;
+
+const ROUNDS: usize = 5;
+
+/// The time for which the client commits before a move, so that the server has pages to write.
+const WARM_UP: Duration = Duration::from_secs(3);
+
+/// The hosts of a move. The server alternates between the first two.
+struct Hosts<'a> {
+    servers: [&'a Host; 2],
+    client: &'a Host,
+}
+
+/// One move, as its client has seen it.
+struct Round {
+    downtime: Duration,
+    whole: Duration,
+}
+
+/// Measures 1 GB beside rsync, or with `is_large` 10 GB beside 1 GB.
+pub(super) fn measure(binary: &Path, is_large: bool, reporter: &mut Reporter) -> Result<()> {
+    ensure_tools()?;
+    ensure_ssh_tools()?;
+    let lab = Lab::up(LabOptions::new("bench-moves", 3))?;
+    let [first, second, client] = lab.hosts() else { bail!("the lab lacks a host") };
+    let hosts = Hosts { servers: [first, second], client };
+    first.serve_ssh(binary)?;
+    DATABASE.import(&lab)?;
+    let cluster = Cluster::start(binary, lab.hosts(), &hosts)?;
+    let measured =
+        if is_large { by_size(cluster, reporter) } else { beside_rsync(cluster, &hosts, reporter) };
+    measured.and(lab.down())
+}
+
+fn beside_rsync(
+    mut cluster: Cluster<'_>,
+    hosts: &Hosts<'_>,
+    reporter: &mut Reporter,
+) -> Result<()> {
+    cluster.deploy(1)?;
+    let ours = (0..ROUNDS).map(|_| cluster.move_once()).collect::<Result<Vec<_>>>()?;
+    reporter.record(&memory("agent's memory", cluster.agent_mib()))?;
+    // An odd number of rounds leaves the data on the second host.
+    let [destination, source] = hosts.servers;
+    let rsync = Rsync::new(source, cluster.stop()?, destination, hosts.client)?;
+    let theirs = (0..ROUNDS).map(|_| rsync.move_once()).collect::<Result<Vec<_>>>()?;
+    let mut compare = |name: &'static str, of: fn(&Round) -> Duration| {
+        let figure = Figure::new(name, median_seconds(&ours, of), "s", Goal::RatioAtMost(1.5));
+        reporter.record(&Figure { peer: Some(("rsync", median_seconds(&theirs, of))), ..figure })
+    };
+    compare("downtime", |round| round.downtime)?;
+    compare("whole move", |round| round.whole)
+}
+
+fn by_size(mut cluster: Cluster<'_>, reporter: &mut Reporter) -> Result<()> {
+    cluster.deploy(1)?;
+    let small = cluster.move_once()?;
+    cluster.delete()?;
+    cluster.deploy(10)?;
+    let large = cluster.move_once()?;
+    for (name, large, small) in
+        [("downtime", large.downtime, small.downtime), ("whole move", large.whole, small.whole)]
+    {
+        let figure = Figure::new(name, large.as_secs_f64(), "s", Goal::RatioAtMost(10.0));
+        reporter.record(&Figure { peer: Some(("1 GB", small.as_secs_f64())), ..figure })?;
+    }
+    reporter.record(&memory("agent's memory", cluster.agent_mib()))
+}
+
+impl Round {
+    /// Runs `relocate` under the commits of `writer`. Also returns the acknowledged commits.
+    fn of(writer: &Writer, relocate: impl FnOnce() -> Result<()>) -> Result<(Round, Vec<Commit>)> {
+        writer.await_more()?;
+        sleep(WARM_UP);
+        let last_before = writer.commits().len() - 1;
+        let (whole, commits) = timed(|| {
+            relocate()?;
+            writer.await_more()
+        })?;
+        let downtime = Commit::longest_gap(&commits[last_before..]);
+        eprintln!("a move took {whole:.1?}, with a downtime of {downtime:.1?}");
+        Ok((Round { downtime, whole }, commits))
+    }
+}
+
+fn median_seconds(rounds: &[Round], of: fn(&Round) -> Duration) -> f64 {
+    median(&mut Vec::from_iter(rounds.iter().map(|round| of(round).as_secs_f64())))
+}
