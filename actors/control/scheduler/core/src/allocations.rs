@@ -90,7 +90,7 @@ impl NodeAllocation {
         self.ports.extend(claims.ports.iter().map(|claim| (*claim, replica.clone())));
     }
 
-    fn remove(&mut self, claims: &Claims, replica: &ReplicaId, is_active: bool) {
+    pub(crate) fn remove(&mut self, claims: &Claims, replica: &ReplicaId, is_active: bool) {
         self.used.subtract(&claims.resources);
         self.n_instances -= u32::from(is_active);
         for scope in &claims.scopes {

@@ -1,4 +1,4 @@
-//! Proposes the steps of backups and restores that a time makes due.
+//! Proposes the steps of backups, restores and moves that a time makes due.
 //!
 //! | at | step |
 //! |---|---|
@@ -6,16 +6,18 @@
 //! | the `timeout` of a backup after its turn came, or its phase began | fail it |
 //! | [`NODE_GRACE`] after an operation's node went down | fail it, unless it has switched |
 //! | [`STOP_LIMIT`] after a restore began to stop the services | fail it |
+//! | [`MOVE_NODE_GRACE`] after either node of a move went down | fail it, at once if its services have stopped |
+//! | `max_downtime` after a move began to stop the services | fail it |
 //! | the expiry of a retired copy | have it removed |
 //!
 //! Like schedules, these cost no pass and leave their deployments settled.
 //!
-//! Tested by `tests/testdata/70_backups.txt` and `74_backup_turns.txt`.
+//! Tested by `tests/testdata/70_backups.txt`, `74_backup_turns.txt` and `86_move_failures.txt`.
 
 use crate::proposal_timer::timestamp;
 use jaco_kit_core::{Mono, Now};
 use jaco_model::command::{DataStep, Step};
-use jaco_model::entity::{DataOperation, DataPhase, DataWork};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, MoveWork};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
@@ -24,6 +26,9 @@ use std::time::Duration;
 
 /// Lets hours of work outlast a short partition. A restore that has stopped services gets none.
 const NODE_GRACE: Millis = Millis::secs(30);
+
+/// Lets the copying of a move outlast a reboot of either node.
+const MOVE_NODE_GRACE: Millis = Millis::secs(600);
 
 /// The time within which the services of a restore must stop.
 const STOP_LIMIT: Millis = Millis::secs(1_800);
@@ -118,9 +123,9 @@ fn coming_steps(state: &State) -> Vec<(WallMs, DataStep)> {
 
 /// Returns the time at which an operation fails unless it gets further, and the error.
 fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)> {
-    let after = |time: WallMs, delay: Millis| WallMs(time.0.saturating_add(delay.0));
     let (grace, timeout) = match (&operation.work, operation.phase) {
         (_, DataPhase::Switched) => return None,
+        (DataWork::Move(work), _) => return limit_of_move(state, operation, work),
         (_, DataPhase::Stopping) => {
             (Millis(0), Some((after(operation.changed_at, STOP_LIMIT), not_stopped())))
         }
@@ -137,9 +142,48 @@ fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)>
             (NODE_GRACE, since.map(|since| (after(since, limit), timed_out(phase, limit))))
         }
     };
-    let down_since = state.nodes.get(&operation.node).and_then(|node| node.down_since());
-    let loss = down_since.map(|since| (after(since, grace), node_down(state, &operation.node)));
-    loss.into_iter().chain(timeout).min_by_key(|(at, _)| *at)
+    loss_of(state, &operation.node, grace).into_iter().chain(timeout).min_by_key(|(at, _)| *at)
+}
+
+fn limit_of_move(
+    state: &State,
+    operation: &DataOperation,
+    work: &MoveWork,
+) -> Option<(WallMs, Fault)> {
+    let grace = if work.stopped_at.is_some() { Millis(0) } else { MOVE_NODE_GRACE };
+    let nodes = [&work.source, &operation.node].into_iter();
+    let losses = nodes.filter_map(|node| loss_of(state, node, grace));
+    let timeout = work.stopped_at.map(|stopped_at| {
+        let max_downtime = work.options.max_downtime;
+        // Services that a user has stopped lose nothing by a longer wait.
+        if state.group(&operation.group).is_some_and(|group| state.is_group_stopped(&group)) {
+            let limit = max_downtime.max(STOP_LIMIT);
+            let message = format!("it was still {} after {limit}", operation.phase.as_str());
+            return (after(stopped_at, limit), Fault::new(ErrorCode::MoveFailed, message));
+        }
+        (after(stopped_at, max_downtime), downtime_over(operation.phase, max_downtime))
+    });
+    losses.chain(timeout).min_by_key(|(at, _)| *at)
+}
+
+/// Returns the time at which a node that is down fails an operation, and the error.
+fn loss_of(state: &State, node: &NodeId, grace: Millis) -> Option<(WallMs, Fault)> {
+    let down_since = state.nodes.get(node)?.down_since()?;
+    Some((after(down_since, grace), node_down(state, node)))
+}
+
+fn after(time: WallMs, delay: Millis) -> WallMs {
+    WallMs(time.0.saturating_add(delay.0))
+}
+
+fn downtime_over(phase: DataPhase, limit: Millis) -> Fault {
+    let message = if phase == DataPhase::Stopping {
+        format!("the services did not stop within {limit}")
+    } else {
+        format!("the last changes were not copied within {limit} after the stop began")
+    };
+    let fault = Fault::new(ErrorCode::DowntimeTooLong, message).with("limit", limit);
+    fault.with("hint", "allow more with --max-downtime")
 }
 
 fn not_stopped() -> Fault {

@@ -4,11 +4,14 @@
 //! own placements, so that no decision has to recount instances.
 
 use crate::address_filter::{AddressAllocator, AddressDemand};
-use crate::allocations::{Claims, NodeAllocation};
+use crate::allocations::{Allocations, Claims, NodeAllocation};
 use crate::filter::{self, Reason};
+use crate::move_room;
+use crate::node_status::SilentNodes;
 use crate::snapshot::Snapshot;
 use jaco_model::entity::{Node, Scope, Slot, Volume};
-use jaco_model::{NodeId, NodeName, ReplicaId};
+use jaco_model::{NodeId, NodeName, ReplicaId, WallMs};
+use jaco_state::State;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,6 +31,8 @@ pub(crate) struct ClusterCapacity<'a> {
     pub(crate) addresses: AddressAllocator<'a>,
     /// Measured free memory by node; empty until a lost replica needs it.
     free_memory: Vec<Option<u64>>,
+    /// The room that is kept for the replicas of moves. It is part of the nodes' allocations.
+    reserved: BTreeMap<ReplicaId, Vec<(NodeIndex, Claims)>>,
 }
 
 /// The local volumes that share one name. Each node can have its own.
@@ -57,15 +62,24 @@ pub(crate) struct NodeCapacity<'a> {
 
 impl<'a> ClusterCapacity<'a> {
     pub(crate) fn build(snapshot: Snapshot<'a>) -> ClusterCapacity<'a> {
-        let Snapshot { state, allocations, .. } = snapshot;
-        let at = snapshot.timestamp();
+        let Snapshot { state, allocations, silent, .. } = snapshot;
+        ClusterCapacity::of(state, allocations, silent, snapshot.timestamp())
+    }
+
+    /// Returns the capacity at the cluster time `at`.
+    pub(crate) fn of(
+        state: &'a State,
+        allocations: &'a Allocations,
+        silent: &SilentNodes,
+        at: WallMs,
+    ) -> ClusterCapacity<'a> {
         let entry = |node: &'a Arc<Node>| {
             let allocated = allocations.on(&node.id).map_or_else(Cow::default, Cow::Borrowed);
             NodeCapacity {
                 node,
                 allocated,
                 is_flapping: node.steadiness.damped_until(at).is_some(),
-                is_silent: snapshot.silent.contains(&node.id),
+                is_silent: silent.contains(&node.id),
                 rejection: filter::check_available(state, node),
                 engine: filter::check_fitness(state, node),
             }
@@ -77,6 +91,7 @@ impl<'a> ClusterCapacity<'a> {
             copies: BTreeMap::new(),
             addresses: AddressAllocator::from_state(state, at),
             free_memory: Vec::new(),
+            reserved: BTreeMap::new(),
         };
         for volume in state.volumes.values().filter(|volume| !volume.removing) {
             // Below feature level 6, a host that has returned has a second record of its volume.
@@ -101,6 +116,7 @@ impl<'a> ClusterCapacity<'a> {
                 cluster.copies.entry(name.clone()).or_default().on.entry(index).or_default();
             }
         }
+        move_room::reserve_all(state, &mut cluster);
         cluster
     }
 
@@ -146,6 +162,25 @@ impl<'a> ClusterCapacity<'a> {
     /// Returns the address requirements of a replica in these scopes.
     pub(crate) fn demand<'b>(&'b self, scopes: &'b [Scope]) -> AddressDemand<'b> {
         self.addresses.demand(scopes, self.nodes.len(), |node| self.index_of(node))
+    }
+
+    /// Keeps the resources, ports and addresses of a replica that a move will start on a node.
+    pub(crate) fn reserve(&mut self, index: NodeIndex, claims: Claims, replica: &ReplicaId) {
+        let entry = &mut self.nodes[index];
+        entry.allocated.to_mut().add(&claims, replica, false);
+        self.addresses.place(&claims.scopes, index, &entry.node.id);
+        self.reserved.entry(replica.clone()).or_default().push((index, claims));
+    }
+
+    pub(crate) fn is_reserved(&self, replica: &ReplicaId, index: NodeIndex) -> bool {
+        self.reserved.get(replica).is_some_and(|all| all.iter().any(|(node, _)| *node == index))
+    }
+
+    /// Frees the room that was kept for a replica, so that the replica itself can take it.
+    pub(crate) fn release(&mut self, replica: &ReplicaId) {
+        for (index, claims) in self.reserved.remove(replica).unwrap_or_default() {
+            self.nodes[index].allocated.to_mut().remove(&claims, replica, false);
+        }
     }
 
     /// Reserves resources, volumes and addresses for a new instance.

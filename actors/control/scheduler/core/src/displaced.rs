@@ -7,7 +7,7 @@
 
 use crate::decisions::Rollouts;
 use crate::dependencies;
-use crate::node_status::is_drained;
+use crate::node_status::{is_drained, must_leave};
 use crate::service::Service;
 use crate::slot_view::SlotView;
 use jaco_model::entity::Instance;
@@ -31,7 +31,7 @@ pub(crate) fn instance<'a>(
     {
         return None;
     }
-    let is_displaced = if is_drained(state, &last.node) {
+    let is_displaced = if must_leave(state, last) {
         awaits_dependencies(state, rollouts, service)
     } else {
         // A lost replica serves nothing, so it takes the new revision as soon as that can start.

@@ -8,7 +8,7 @@
 //! Tested by `tests/testdata/38_held_drains.txt` and `39_drain_order.txt`.
 
 use crate::decisions::{Decisions, Rollouts};
-use crate::node_status::{is_drained, is_drained_by_force};
+use crate::node_status::{is_drained_by_force, must_leave};
 use crate::placer::{OldInstance, Placer};
 use crate::rollout_steps::{is_in_flight, will_be_filled};
 use crate::service::Service;
@@ -72,7 +72,7 @@ fn is_left_on_drained_node(state: &State, slot: &SlotView<'_>) -> bool {
         && !slot.is_global()
         && slot.awaited_commands.is_empty()
         && !slot.outdated.is_empty()
-        && slot.outdated.iter().all(|old| is_drained(state, &old.node))
+        && slot.outdated.iter().all(|old| must_leave(state, old))
 }
 
 /// Returns true if the rollout cannot move the slot, and no step under way could change that.

@@ -26,6 +26,18 @@ use std::collections::BTreeSet;
 /// Reason code: the restored cluster is paused.
 pub(crate) const PAUSED: &str = "paused";
 
+/// Reason code: the node is cordoned.
+pub(crate) const CORDONED: &str = "cordoned";
+
+/// Reason code: the node is drained.
+pub(crate) const DRAINING: &str = "draining";
+
+/// Reason code: `placement.hosts` lacks the node.
+pub(crate) const NOT_IN_HOSTS: &str = "not_in_hosts";
+
+/// Reason code: the node violates a constraint of the manifest.
+pub(crate) const CONSTRAINT: &str = "constraint";
+
 /// The reason for rejecting a node: a code from a fixed set and an optional detail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
@@ -75,10 +87,10 @@ fn check_schedulable(node: &Node) -> Option<Reason> {
         return Some(reason);
     }
     if node.drain.is_some() {
-        return Some(Reason::new("draining"));
+        return Some(Reason::new(DRAINING));
     }
     if !node.schedulable {
-        return Some(Reason::new("cordoned"));
+        return Some(Reason::new(CORDONED));
     }
     None
 }
@@ -96,7 +108,7 @@ pub(crate) fn accepts_any_node(spec: &ServiceSpec, drivers: &BTreeSet<&str>) -> 
 pub(crate) fn check_constraints(node: &Node, spec: &ServiceSpec) -> Option<Reason> {
     let placement = &spec.placement;
     if placement.policy == PlacementPolicy::Hosts && !placement.hosts.contains(&node.name) {
-        return Some(Reason::new("not_in_hosts"));
+        return Some(Reason::new(NOT_IN_HOSTS));
     }
     if let Some(wanted) = spec.container.platform.as_deref()
         && !node.runs_platform(wanted)
@@ -110,7 +122,7 @@ pub(crate) fn check_constraints(node: &Node, spec: &ServiceSpec) -> Option<Reaso
 fn violation(node: &Node, constraint: &Constraint) -> Reason {
     let data = Vec::from_iter(constraint.data.iter().map(String::as_str)).join(", ");
     if data.is_empty() {
-        Reason::with("constraint", constraint.to_string())
+        Reason::with(CONSTRAINT, constraint.to_string())
     } else if constraint.equal {
         Reason::with("volume_elsewhere", format!("{data} is on {}", constraint.value))
     } else {

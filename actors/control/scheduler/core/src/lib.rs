@@ -44,6 +44,8 @@ mod evictions;
 mod fill_slots;
 mod jobs;
 mod leftovers;
+mod move_room;
+mod moves;
 mod removal;
 mod restores;
 mod runs;
@@ -90,6 +92,7 @@ mod spec_diff;
 
 pub use effect::Effect;
 pub use input::{Dirty, Input};
+pub use move_room::check_move;
 pub use preview::{Preview, preview, preview_commands};
 pub use scheduler::{Pass, Scheduler};
 pub use settings::Settings;

@@ -136,7 +136,8 @@ fn awaits_drained_node(
     }
     let state = snapshot.state;
     let node = state.nodes.get(state.data_node(slot.last_ended()?));
-    let drained = node.filter(|node| node.drain.is_some())?;
+    let drained =
+        node.filter(|node| node.drain.is_some() && !state.is_kept_on(&slot.id, &node.id))?;
     let data = data_on(snapshot, service, slot, drained, revisit)?;
     Some(data_unavailable(drained, &data, "which is drained"))
 }

@@ -1,7 +1,7 @@
 //! Questions about a node that several rules ask.
 
 use jaco_model::NodeId;
-use jaco_model::entity::{Drain, Node, NodeStatus};
+use jaco_model::entity::{Drain, Instance, Node, NodeStatus};
 use jaco_model::work::{Disruption, Outcome, WorkKind};
 use jaco_state::{State, disruption_of};
 use std::collections::BTreeSet;
@@ -27,6 +27,11 @@ pub(crate) fn is_alive(state: &State, node: &NodeId) -> bool {
 /// Returns true if the node is being drained or removed.
 pub(crate) fn is_drained(state: &State, node: &NodeId) -> bool {
     state.nodes.get(node).is_some_and(|node| node.drain.is_some() || node.leaving.is_some())
+}
+
+/// Returns true if a drain or removal evicts an instance. One that a move takes along stays until then.
+pub(crate) fn must_leave(state: &State, instance: &Instance) -> bool {
+    is_drained(state, &instance.node) && !state.is_kept_on(&instance.id.replica, &instance.node)
 }
 
 /// Returns true if the node's drain stops replicas even without a replacement.

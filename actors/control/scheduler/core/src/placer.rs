@@ -153,6 +153,14 @@ impl<'a> Placer<'a> {
         if footprint > 0 {
             cluster.measure(|node| pressure.free_memory(state, node, now.mono));
         }
+        let source = state.source_of_move(&slot.id);
+        if source.is_none() {
+            cluster.release(&slot.id);
+        }
+        // Anonymous volumes alone would not keep a slot on a drained node until its switch.
+        let required = source.filter(|source| state.can_act(source));
+        let home = source.or(slot.replica.and_then(|replica| replica.restored_on.as_ref()));
+        let kept_on = home.filter(|home| state.is_kept_on(&slot.id, home));
         let last = slot.outdated.last().copied().or(slot.last_ended());
         let prefer = last.and_then(|instance| cluster.index_of(&instance.node));
         let request = PlacementRequest {
@@ -164,7 +172,8 @@ impl<'a> Placer<'a> {
             },
             prefer,
             footprint,
-            only,
+            only: only.or(required.and_then(|node| cluster.index_of(node))),
+            kept_on: kept_on.and_then(|node| cluster.index_of(node)),
             past: slot.replica.map_or(&[][..], |replica| &replica.past),
             at: snapshot.timestamp(),
         };

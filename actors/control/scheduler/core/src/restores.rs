@@ -1,7 +1,7 @@
-//! Restores and promotions: locks their slots, and switches once nothing uses the old data.
+//! Restores, promotions and moves: locks their slots, and switches once nothing uses the old data.
 //!
 //! A *locked* slot has its instances stopped and gets no new one until the operation has ended. The
-//! timeouts of all operations are in `backups.rs`.
+//! timeouts of all operations are in `backups.rs`, and the further steps of a move in `moves.rs`.
 //!
 //! As with `jaco stop`, a service stops after those that depend on it, a job at work is stopped too,
 //! and a one-shot that has done its work stays. An instance whose node cannot report is not
@@ -12,9 +12,9 @@
 use crate::decisions::Decisions;
 use crate::revisit::Revisit;
 use crate::service::Service;
-use crate::singleton;
 use crate::slot_view::SlotView;
 use crate::timers::VisitTimers;
+use crate::{moves, singleton};
 use jaco_model::command::{DataStep, Step};
 use jaco_model::entity::{DataPhase, Desired, Instance, RevisionRecord};
 use jaco_model::{ErrorCode, Fault};
@@ -43,7 +43,7 @@ pub(crate) fn set_locked_slots_aside(
     n_locked
 }
 
-/// Takes the next step for each restore of a deployment that has locked its group.
+/// Takes the next step for each operation of a deployment that has locked its group.
 pub(crate) fn reconcile(
     state: &State,
     record: &RevisionRecord,
@@ -55,6 +55,13 @@ pub(crate) fn reconcile(
         let (lost, alive): (Vec<_>, Vec<_>) =
             lock.instances().into_iter().partition(|instance| lock.is_lost(instance));
         stop_in_order(record, &lock, &alive, decisions, revisit);
+        if let Some(work) = lock.operation.as_move() {
+            revisit.mark_unsettled();
+            if let Some(change) = moves::step_while_locked(state, &lock, work) {
+                decisions.push(Step::Data { change });
+            }
+            continue;
+        }
         if lock.operation.phase != DataPhase::Stopping {
             continue;
         }
@@ -93,6 +100,11 @@ fn stop_in_order(
 }
 
 fn canceled_by(lock: &RestoreLock<'_>) -> Fault {
-    let message = format!("a restore replaces the data of {}", lock.group.key);
+    let key = &lock.group.key;
+    let message = if lock.operation.as_move().is_some() {
+        format!("{key} moves to another node")
+    } else {
+        format!("a restore replaces the data of {key}")
+    };
     Fault::new(ErrorCode::RunCanceled, message)
 }

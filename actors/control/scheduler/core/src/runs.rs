@@ -114,6 +114,7 @@ fn starting_step<'a>(
     rollouts: &Rollouts<'_>,
 ) -> Result<RunStep, Fault> {
     check_earlier_stopped(snapshot.state, run)?;
+    snapshot.state.check_run_not_moving(run)?;
     if run.in_replica {
         let replica = replicas::select(snapshot, run)?;
         return Ok(RunStep::Assign { run: run.id.clone(), instance: replica.id.clone() });

@@ -59,6 +59,8 @@ pub(crate) struct PlacementRequest<'a> {
     pub(crate) footprint: u64,
     /// Restricts the selection to this node.
     pub(crate) only: Option<NodeIndex>,
+    /// The node whose cordon or drain does not count, because a move keeps the slot there.
+    pub(crate) kept_on: Option<NodeIndex>,
     /// Terminated instances, used to avoid nodes where the slot failed repeatedly.
     pub(crate) past: &'a [Instance],
     /// Cluster time.
@@ -193,7 +195,11 @@ impl<'a> NodeSelector<'a> {
         node: NodeIndex,
     ) -> Option<Reason> {
         let candidate = &cluster.nodes()[node];
-        if let Some(reason) = &candidate.rejection {
+        let is_waived = |reason: &Reason| {
+            request.kept_on == Some(node)
+                && [filter::CORDONED, filter::DRAINING].contains(&reason.code)
+        };
+        if let Some(reason) = candidate.rejection.as_ref().filter(|reason| !is_waived(reason)) {
             return Some(reason.clone());
         }
         if let Some(Some(reason)) = self.rejected.get(node) {

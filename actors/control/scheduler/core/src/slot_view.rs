@@ -2,7 +2,7 @@
 
 use crate::awaited;
 use crate::decisions::Decisions;
-use crate::node_status::is_alive;
+use crate::node_status::{is_alive, must_leave};
 use crate::rollout_health::ReplicaHealth;
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Run, Slot};
 use jaco_model::work::Disruption;
@@ -335,7 +335,7 @@ fn seems_evicted(state: &State, instance: &Instance) -> bool {
 fn must_move(state: &State, instance: &Instance) -> bool {
     let Some(node) = state.nodes.get(&instance.node) else { return false };
     // The removal of a node requests a replacement for all instances but jobs.
-    let is_evicted = node.drain.is_some()
+    let is_evicted = (node.drain.is_some() && must_leave(state, instance))
         || (node.leaving.is_some() && state.job_of(instance).is_some())
         || state.is_delayed_by_node(instance);
     // Awaited services also finish below the feature level of jobs.

@@ -12,8 +12,8 @@ use crate::snapshot::Snapshot;
 use crate::timers::VisitTimers;
 use crate::{
     awaited, crash_loop, data_handover, dependencies, even_spread, evictions, fill_slots, handover,
-    jobs, lost_data, node_loss, removal, restores, rollout_monitor, rollout_steps, runs, scale,
-    stop, waiting_reasons,
+    jobs, lost_data, moves, node_loss, removal, restores, rollout_monitor, rollout_steps, runs,
+    scale, stop, waiting_reasons,
 };
 use jaco_model::Revision;
 use jaco_model::entity::{Deployment, RevisionRecord};
@@ -75,6 +75,7 @@ impl<'p, 'a> Visit<'p, 'a> {
         let Visit { decisions, placer, timers, revisit, .. } = self;
         rollout::reactivate_revision(deployment, record, decisions);
         restores::reconcile(state, record, decisions, timers, revisit);
+        moves::reconcile(self.snapshot, &deployment.name, decisions, revisit);
         jobs::cancel_drained(state, &deployment.name, decisions);
         runs::reconcile(self.snapshot, deployment, placer, decisions, revisit);
     }

@@ -1,18 +1,18 @@
-//! Property test of backups and restores among applies, stops, deletions and lost nodes.
+//! Property test of backups, restores and moves among applies, stops, deletions, drains and lost nodes.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod world;
 
 use jaco_fixtures::data::group_key;
-use jaco_model::command::{Command, DataStep, Step};
+use jaco_model::command::{Command, DataStep, NodeAction, Step};
 use jaco_model::entity::{DataPhase, Desired, NodeStatus, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeId, ReplicaId};
 use jaco_state::State;
 use proptest::prelude::*;
 use std::time::Duration;
-use world::{World, data, shop, specs};
+use world::{World, data, moves, shop, specs};
 
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 
@@ -39,6 +39,10 @@ enum Action {
     Overwrite(usize),
     /// The position of a set among the retired ones.
     Promote(usize),
+    Move(usize),
+    /// A drain of the group's node, with its data to this one.
+    Drain(usize),
+    Uncordon(usize),
     Fail,
     Stop,
     Start,
@@ -58,6 +62,9 @@ fn any_action() -> impl Strategy<Value = Action> {
         1 => (0..3_usize).prop_map(Action::FirstRestore),
         1 => (0..3_usize).prop_map(Action::Overwrite),
         5 => (0..3_usize).prop_map(Action::Promote),
+        6 => (0..3_usize).prop_map(Action::Move),
+        2 => (0..3_usize).prop_map(Action::Drain),
+        2 => (0..3_usize).prop_map(Action::Uncordon),
         1 => Just(Action::Fail),
         1 => prop_oneof![Just(Action::Stop), Just(Action::Start)],
         3 => (0..3_usize, any::<bool>()).prop_map(|(node, down)| Action::Down(node, down)),
@@ -65,6 +72,18 @@ fn any_action() -> impl Strategy<Value = Action> {
         8 => Just(Action::SimulateNodes),
         14 => Just(Action::Pass),
         2 => prop::sample::select(vec![40, 400, 90_000]).prop_map(Action::Wait),
+    ]
+}
+
+/// Returns the steps of a move, and the troubles after which its service must run again.
+fn any_trouble_of_a_move() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        8 => Just(Action::Data("work")),
+        6 => Just(Action::SimulateNodes),
+        14 => Just(Action::Pass),
+        1 => prop_oneof![Just(Action::Data("cancel db")), Just(Action::Fail)],
+        2 => (0..3_usize, any::<bool>()).prop_map(|(node, down)| Action::Down(node, down)),
+        1 => prop::sample::select(vec![40, 700]).prop_map(Action::Wait),
     ]
 }
 
@@ -100,6 +119,18 @@ fn perform(world: &mut World, action: &Action) {
                 run(world, &format!("promote db {arguments}"));
             }
         }
+        Action::Move(node) if is_member(node) => {
+            moves::run(world, &revision(0), &format!("db to {}", HOSTS[node]));
+        }
+        Action::Drain(node) if is_member(node) => {
+            if let Some(source) = host_with_data(&world.state) {
+                moves::run(world, &revision(0), &format!("drain {source} db:{}", HOSTS[node]));
+            }
+        }
+        Action::Uncordon(node) if is_member(node) => {
+            let node = world.node_id(HOSTS[node]);
+            drop(world.send(Command::ManageNode { node, action: NodeAction::Uncordon }));
+        }
         Action::Fail if is_open => run(world, "fail db"),
         Action::Stop => drop(world.send(Command::Stop { deployment: shop(), services: [].into() })),
         Action::Start => {
@@ -116,6 +147,12 @@ fn perform(world: &mut World, action: &Action) {
         world.state.check().err().filter(|violation| !BYPASSED.contains(&violation.number)),
         None
     );
+}
+
+/// Returns the member that has the data of `shop/db`.
+fn host_with_data(state: &State) -> Option<String> {
+    let node = state.group(&group_key("shop", "db", 0))?.node?;
+    Some(state.nodes.get(&node)?.name.to_string())
 }
 
 /// Returns the number and the host of a set of retired copies on a member.
@@ -138,9 +175,23 @@ fn checked_pass(world: &mut World) {
                 Step::Data { change: DataStep::Switch { operation } } => {
                     check_stopped(&before, operation)
                 }
+                Step::Data { change: DataStep::Finish { operation } } => {
+                    check_source_stopped(&before, operation)
+                }
                 _ => {}
             }
         }
+    }
+}
+
+/// Checks that the last pass of a move begins only when nothing can write on its source.
+fn check_source_stopped(state: &State, id: u64) {
+    let operation = &state.data_operations[&id];
+    let source = &operation.as_move().unwrap().source;
+    assert_eq!(state.nodes[source].status, NodeStatus::Ready);
+    for instance in state.group_instances(&state.group(&operation.group).unwrap()) {
+        let may_write = instance.node == *source && !state.is_finished(instance);
+        assert!(!may_write, "{} may still write", instance.id);
     }
 }
 
@@ -216,5 +267,37 @@ proptest! {
             world.converge();
         }
         check_settled(&world.state);
+    }
+
+    #[test]
+    fn a_move_leaves_the_service_running_on_one_node_with_its_data(
+        with_drain in any::<bool>(),
+        history in prop::collection::vec(any_trouble_of_a_move(), 1..40),
+    ) {
+        let mut world = World::new(3);
+        perform(&mut world, &Action::Data("target"));
+        world.apply(revision(0)).unwrap();
+        world.converge();
+        let source = host_with_data(&world.state).unwrap();
+        let other = HOSTS.iter().position(|host| *host != source).unwrap();
+        perform(&mut world, &if with_drain { Action::Drain(other) } else { Action::Move(other) });
+        for action in &history {
+            perform(&mut world, action);
+        }
+        for node in 0..3 {
+            perform(&mut world, &Action::Down(node, false));
+        }
+        world.converge();
+        while data::work(&mut world, false) {
+            world.converge();
+        }
+        check_settled(&world.state);
+        let mut moved = world.state.data_operations.values().filter(|own| own.as_move().is_some());
+        let has_succeeded = moved.next().unwrap().phase == DataPhase::Succeeded;
+        let expected = if has_succeeded { HOSTS[other] } else { source.as_str() };
+        prop_assert_eq!(host_with_data(&world.state).unwrap(), expected);
+        let placed = world.placed();
+        let suffix = format!("@{expected}");
+        prop_assert!(placed.len() == 1 && placed[0].ends_with(&suffix), "{:?}", placed);
     }
 }

@@ -12,9 +12,9 @@ use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
-    ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation, Deployment,
-    EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object,
-    ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
+    ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation, DataWork,
+    Deployment, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node,
+    Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
     ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
     VolumeCopy,
 };
@@ -241,6 +241,9 @@ impl Entity for DataOperation {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.created_at);
         visit(&mut self.changed_at);
+        if let DataWork::Move(work) = &mut self.work {
+            work.close_at.iter_mut().chain(&mut work.stopped_at).for_each(visit);
+        }
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |operation| {

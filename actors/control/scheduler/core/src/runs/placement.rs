@@ -192,6 +192,7 @@ fn find_node<'a>(
         prefer: None,
         footprint: 0,
         only,
+        kept_on: None,
         past: &[],
         at: snapshot.timestamp(),
     };

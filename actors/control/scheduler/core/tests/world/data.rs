@@ -182,6 +182,7 @@ fn next_report(
         (DataWork::Promote(_), DataPhase::Waiting) => {
             Some(DataReport::Filled { operation, anonymous: Vec::new() })
         }
+        (DataWork::Move(work), _) => super::moves::next_report(state, open, work),
         _ if open.is_overwriting() => Some(DataReport::Overwritten { operation }),
         _ => None,
     }
@@ -251,6 +252,8 @@ pub(crate) fn describe_step(world: &World, step: &DataStep) -> String {
         DataStep::BackUp { group, time: None } => format!("back up {group} again"),
         DataStep::Fail { operation, fault } => format!("fail operation {operation}: {fault}"),
         DataStep::Switch { operation } => format!("switch operation {operation}"),
+        DataStep::Stop { operation } => format!("stop for operation {operation}"),
+        DataStep::Finish { operation } => format!("finish operation {operation}"),
         DataStep::Expire(CopyKey { name, node, number }) => {
             format!("expire copy {number} of {name} on {}", world.node_name(node))
         }

@@ -3,6 +3,7 @@
 #![expect(dead_code, reason = "each test binary uses a part of it")]
 
 pub(crate) mod data;
+pub(crate) mod moves;
 pub(crate) mod runs;
 pub(crate) mod specs;
 

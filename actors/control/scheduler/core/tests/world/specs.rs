@@ -73,9 +73,8 @@ fn set(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &str, va
         "ends" => service.restart.condition = RestartCondition::None,
         "stays" => service.on_node_loss.action = NodeLossAction::Wait,
         "job" => set_job(service, value),
-        "backup" | "dump" | "exclude" | "live" | "anonymous" | "per_replica" => {
-            set_data(deployment, service, key, value)
-        }
+        "backup" | "dump" | "exclude" | "live" | "anonymous" | "per_replica" | "external"
+        | "target" => set_data(deployment, service, key, value),
         _ => set_placement(service, key, value),
     }
 }
@@ -89,6 +88,10 @@ fn set_data(deployment: &mut DeploymentSpec, service: &mut ServiceSpec, key: &st
             service.backup.as_mut().expect("a backup").dump = Some(dump);
         }
         "exclude" => service.backup.as_mut().expect("a backup").exclude.push(value.to_owned()),
+        "external" => deployment.volumes.get_mut(value).expect("a volume").external = true,
+        "target" => {
+            value.clone_into(&mut service.container.mounts.last_mut().expect("a mount").target)
+        }
         "live" => service.capture = Some(Capture::Live),
         "anonymous" => {
             let target = value.to_owned();

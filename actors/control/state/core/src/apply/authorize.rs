@@ -121,6 +121,7 @@ fn check_data(tx: &Tx<'_>, change: &DataChange) -> Result<(), Fault> {
         | DataChange::Cancel { group }
         | DataChange::Acknowledge { group } => require_deployments(tx, [&group.deployment]),
         DataChange::Promote(new) => require_deployments(tx, [&new.group.deployment]),
+        DataChange::Move(new) => require_deployments(tx, [&new.group.deployment]),
         DataChange::Restore(new) => {
             require_deployments(tx, [&new.group.deployment, &new.from.deployment])
         }

@@ -1,4 +1,4 @@
-//! Backups and restores of volumes. This file dispatches the changes, and stores and ends
+//! Backups, restores and moves of volumes. This file dispatches the changes, and stores and ends
 //! operations.
 //!
 //! | file | decides |
@@ -7,6 +7,8 @@
 //! | `backups` | the start and the result of a backup |
 //! | `restores` | the start of a restore, and its progress up to the switch |
 //! | `promotions` | the start of a promotion, and the copies that it may take |
+//! | `moves` | the start of a move, and its progress up to the switch |
+//! | `move_checks` | which groups cannot move |
 //! | `destinations` | which copy each part of a backup fills |
 //! | `switch_checks` | on which node a switch is allowed, and whose data it must not replace |
 //! | `switch` | the change of the primaries, and of the places of the slots |
@@ -16,13 +18,15 @@
 //! | `reports` | which reports of a node count |
 //!
 //! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
-//! `80_device_volumes.txt` and its `tests/data.rs`.
+//! `87_drains_with_data.txt` and its `tests/data.rs`.
 
 mod backups;
 pub(super) mod copies;
 mod destinations;
 pub(super) mod groups;
 mod mounted_volumes;
+mod move_checks;
+pub(super) mod moves;
 mod promotions;
 mod reports;
 mod restores;
@@ -55,6 +59,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &DataChange) -> Result<Reply, Faul
         DataChange::BackUp { group } => backups::start_now(tx, group).map(started),
         DataChange::Restore(new) => restores::start(tx, new, false).map(started),
         DataChange::Promote(new) => promotions::start(tx, new).map(started),
+        DataChange::Move(new) => Ok(started(moves::CheckedMove::of(tx, new)?.start(tx))),
         DataChange::Cancel { group } => cancel(tx, group).map(started),
         DataChange::Acknowledge { group } => backups::acknowledge(tx, group),
         DataChange::RemoveCopy(key) => copies::remove(tx, key),
@@ -70,6 +75,8 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &DataStep) -> Result<(), Fault> {
         }
         DataStep::Switch { operation } => switch::switch(tx, &unswitched(tx.state, *operation)?),
         DataStep::Expire(key) => copies::expire(tx, key),
+        DataStep::Stop { operation } => moves::stop(tx, &unswitched(tx.state, *operation)?),
+        DataStep::Finish { operation } => moves::finish(tx, &unswitched(tx.state, *operation)?),
     }
 }
 
@@ -88,7 +95,10 @@ pub(super) fn interrupt(tx: &mut Tx<'_>) {
 /// Fails the operations of a node that is being removed, and drops the copies that go with it.
 pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     let state = tx.state.clone();
-    for operation in state.open_operations().filter(|operation| operation.node == *node) {
+    let needs_node = |open: &&DataOperation| {
+        open.node == *node || (open.involves(node) && open.phase < DataPhase::Switched)
+    };
+    for operation in state.open_operations().filter(needs_node) {
         let host = host_of(&state, node);
         let fault = Fault::new(ErrorCode::NodeLost, format!("{host} was removed"));
         fail(tx, operation, fault.with("host", host));
@@ -104,9 +114,7 @@ fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     };
     let kind = kind_of(&operation);
     if operation.phase == DataPhase::Switched {
-        let message = format!("the {kind} of {key} has already replaced the data");
-        let fault = Fault::new(ErrorCode::InUse, message).with("operation", kind);
-        return Err(fault.with("hint", "another restore brings other data back"));
+        return Err(has_switched(tx.state, &operation));
     }
     let cause = Fault::new(ErrorCode::RunCanceled, format!("canceled by {}", tx.identity));
     if !operation.has_incomplete_files() {
@@ -119,6 +127,18 @@ fn cancel(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     }
     audit(tx, AuditType::VolumeCancel, key, &[("operation", kind.to_owned())]);
     Ok(operation.id)
+}
+
+fn has_switched(state: &State, operation: &DataOperation) -> Fault {
+    let kind = kind_of(operation);
+    let (done, hint) = if operation.as_move().is_some() {
+        let host = host_of(state, &operation.node);
+        (format!("switched to {host}"), "another move takes the data back")
+    } else {
+        ("replaced the data".to_owned(), "another restore brings other data back")
+    };
+    let message = format!("the {kind} of {} has already {done}", operation.group);
+    Fault::new(ErrorCode::InUse, message).with("operation", kind).with("hint", hint)
 }
 
 fn incomplete_files(state: &State, operation: &DataOperation) -> Fault {
@@ -158,15 +178,24 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
         }
         _ => state.advice_to_wait(open),
     };
-    let message = format!("a {kind} of {key} is in progress on {host}");
+    let message = if open.as_move().is_some() {
+        format!("a move of {key} to {host} is in progress")
+    } else {
+        format!("a {kind} of {key} is in progress on {host}")
+    };
     Err(Fault::new(ErrorCode::InUse, message).with("operation", kind).with("hint", hint))
 }
 
-/// Returns the group's backup on a node that is down, and fails if it has any other operation. A
-/// switch is the answer to a lost node, and must not wait for the backup that ran there.
-fn lost_backup(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
+/// Returns the group's backup or move that reads from a node which is down, and fails if it has any
+/// other operation. A restore or promotion is the answer to a lost node, and must not wait for those.
+fn lost_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
+    let is_lost = |open: &DataOperation| match &open.work {
+        DataWork::Backup(_) => is_down(state, &open.node),
+        DataWork::Move(work) => open.phase < DataPhase::Switched && is_down(state, &work.source),
+        DataWork::Restore(_) | DataWork::Promote(_) => false,
+    };
     match state.open_operation(key) {
-        Some(open) if !open.replaces_data() && is_down(state, &open.node) => Ok(Some(open.clone())),
+        Some(open) if is_lost(open) => Ok(Some(open.clone())),
         _ => check_idle(state, key).map(|()| None),
     }
 }
@@ -251,14 +280,18 @@ fn abandon(tx: &mut Tx<'_>, operation: &DataOperation, cause: Fault) {
 }
 
 fn end_with(tx: &mut Tx<'_>, operation: &DataOperation, fault: Fault) {
+    let fault = moves::stay_on_source(tx, operation, fault);
     restores::undo(tx, operation);
     advance(tx, &DataOperation { fault: Some(fault), ..operation.clone() }, DataPhase::Failed);
 }
 
 /// Builds the general error of an operation's kind.
 fn failure(operation: &DataOperation, message: impl Into<String>) -> Fault {
-    let code =
-        if operation.replaces_data() { ErrorCode::RestoreFailed } else { ErrorCode::BackupFailed };
+    let code = match operation.work {
+        DataWork::Backup(_) => ErrorCode::BackupFailed,
+        DataWork::Restore(_) | DataWork::Promote(_) => ErrorCode::RestoreFailed,
+        DataWork::Move(_) => ErrorCode::MoveFailed,
+    };
     Fault::new(code, message)
 }
 

@@ -10,15 +10,14 @@
 
 use super::node::{invalid, unknown_node};
 use super::report::end_instance;
-use super::{Tx, address, directories, restart, volume};
+use super::{Tx, address, directories, pinned, restart, volume};
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::command::{JoinNode, Reply};
 use jaco_model::entity::{
     AuditType, ClusterCaPem, Instance, InstanceState, JoinToken, JoinTokenUse, Leaving, Node,
-    NodeStatus, Slot, Tombstone,
+    NodeStatus, Tombstone,
 };
 use jaco_model::event::Event;
-use jaco_model::spec::MountKind;
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, NodeName, WallMs, level};
 use std::collections::BTreeMap;
 
@@ -233,11 +232,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, id: &NodeId, leaving: Leaving) -> Result<R
     }
     check_quorum_without(tx, &member)?;
     if leaving == Leaving::Drain {
-        let stopped = || super::stop::check_no_data_on(tx.state, &member);
-        check_not_pinned(tx, &member).and_then(|()| stopped()).map_err(|fault| {
-            let hint = "--force removes the node all the same; what its volumes hold stays there";
-            fault.with("hint", hint)
-        })?;
+        pinned::check_removal(tx.state, &member)?;
     }
     if leaving == Leaving::Drain && member.status != NodeStatus::Down {
         restart::replace_on(tx, id);
@@ -273,44 +268,6 @@ fn check_quorum_without(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> {
         .with("voters", voters)
         .with("healthy", up)
         .with("hint", "bring the nodes that are down back first"))
-}
-
-/// Rejects a drain if a replica has data that exists only on this node, or is about to.
-pub(super) fn check_not_pinned(tx: &Tx<'_>, member: &Node) -> Result<(), Fault> {
-    super::written_file::check_movable(tx.state, member)?;
-    let mounts_local = |instance: &Instance| {
-        let Some(spec) = tx.state.spec_of(instance) else { return false };
-        if spec.data_directory().is_some() && tx.state.feature_level() >= level::INDEX_REUSE {
-            return true;
-        }
-        let mut volumes =
-            tx.state.volumes.values().filter(|volume| {
-                volume.node == member.id && volume.deployment == instance.deployment
-            });
-        volumes.any(|volume| {
-            spec.container.mounts.iter().any(|mount| {
-                matches!(&mount.kind, MountKind::Volume { volume: key, .. } if *key == volume.key)
-            })
-        })
-    };
-    let is_indexed = |instance: &Instance| matches!(instance.slot, Slot::Index(_));
-    let awaits_runs = tx.state.feature_level() >= level::AWAITED_RUNS;
-    let is_awaited = |instance: &Instance| awaits_runs && instance.run.is_some();
-    let pinned: Vec<String> = tx
-        .state
-        .instances_on(&member.id)
-        .filter(|instance| is_indexed(instance) && !is_awaited(instance) && mounts_local(instance))
-        .map(|instance| instance.id.replica.to_string())
-        .collect();
-    if pinned.is_empty() {
-        return super::data::check_not_pinning(tx.state, member);
-    }
-    let list = pinned.join(", ");
-    let message = format!("node hosts pinned replicas: [{list}]");
-    Err(Fault::new(ErrorCode::InUse, message)
-        .with("kind", "node")
-        .with("name", &member.name)
-        .with("by", list))
 }
 
 /// Deletes a node after it has left the raft configuration.
@@ -417,6 +374,9 @@ pub(super) fn set_liveness(
     // Start the drain that was postponed while the node was down.
     if up && member.leaving == Some(Leaving::Drain) {
         restart::replace_on(tx, id);
+    }
+    if up {
+        super::data::moves::follow_return(tx, id);
     }
     let name = member.name.to_string();
     tx.state.put(member);

@@ -32,6 +32,7 @@ mod lost_data;
 mod membership;
 mod node;
 mod node_maintenance;
+mod pinned;
 mod recovery;
 mod report;
 mod resource;

@@ -1,12 +1,12 @@
 //! Node maintenance commands: cordon, uncordon, drain and labels.
 
-use super::Tx;
-use super::membership::check_not_pinned;
+use super::data::moves::{self, CheckedMove};
 use super::node::{invalid, unknown_node};
-use jaco_model::command::{NodeAction, Reply};
+use super::{Tx, pinned};
+use jaco_model::command::{NewMove, NodeAction, Reply};
 use jaco_model::entity::{AuditType, Drain, Node};
 use jaco_model::event::Event;
-use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_model::{ErrorCode, Fault, NodeId};
 
 /// Maximum size of a label's key or value, in bytes.
 const LABEL_MAX: usize = 253;
@@ -30,12 +30,14 @@ pub(super) fn manage(tx: &mut Tx<'_>, id: &NodeId, action: &NodeAction) -> Resul
         }
         NodeAction::Drain { drain } => {
             if *drain == Drain::Move {
-                let hint = force_hint(tx.state.feature_level(), &member);
-                check_not_pinned(tx, &member).map_err(|fault| fault.with("hint", hint))?;
+                pinned::check_drain(tx.state, &member)?;
             }
-            (node.schedulable, node.drain) = (false, Some(*drain));
-            facts.push(("force", (*drain == Drain::Stop).to_string()));
-            AuditType::NodeDrain
+            begin_drain(tx, &mut node, *drain, &mut facts)
+        }
+        NodeAction::DrainWithData { drain, moves } => {
+            start_moves(tx, &member, *drain, moves)?;
+            facts.push(("with_data", "true".to_owned()));
+            begin_drain(tx, &mut node, *drain, &mut facts)
         }
         NodeAction::Label { set, remove } => {
             for (key, value) in set {
@@ -64,10 +66,46 @@ fn list<'a>(keys: impl Iterator<Item = &'a String>) -> String {
     keys.map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the hint for a drain that replicas with local data prevent.
-fn force_hint(feature_level: u32, node: &Node) -> String {
-    if feature_level < level::PLAIN_WORDS {
-        return "--force stops them until the node takes work again".to_owned();
+fn begin_drain(
+    tx: &mut Tx<'_>,
+    node: &mut Node,
+    drain: Drain,
+    facts: &mut Vec<(&'static str, String)>,
+) -> AuditType {
+    if drain == Drain::Stop {
+        moves::follow_forced_drain(tx, node);
     }
-    format!("--force stops them until you run `jaco node uncordon {}`", node.name)
+    node.schedulable = false;
+    node.drain = Some(drain);
+    facts.push(("force", (drain == Drain::Stop).to_string()));
+    AuditType::NodeDrain
+}
+
+/// Starts all the moves of a drain, or none if one of them or the drain is refused.
+fn start_moves(
+    tx: &mut Tx<'_>,
+    node: &Node,
+    drain: Drain,
+    wanted: &[NewMove],
+) -> Result<(), Fault> {
+    let mut checked: Vec<CheckedMove<'_>> = Vec::new();
+    for new in wanted {
+        let next = CheckedMove::of(tx, new)?;
+        if next.source != node.id {
+            let message = format!("the data of {} is not on {}", new.group, node.name);
+            return Err(invalid(message, "moves", "conflict"));
+        }
+        if checked.iter().any(|earlier| earlier.group.key == new.group) {
+            return Err(invalid(format!("{} has two moves", new.group), "moves", "conflict"));
+        }
+        checked.push(next);
+    }
+    if drain == Drain::Move {
+        let groups = Vec::from_iter(checked.iter().map(|checked| &checked.group));
+        pinned::check_drain_with(tx.state, node, &groups)?;
+    }
+    for next in checked {
+        next.start(tx);
+    }
+    Ok(())
 }

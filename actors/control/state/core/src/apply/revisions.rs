@@ -31,6 +31,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     let current = tx.state.current(&name).cloned();
     let number = Revision(deployment.as_ref().map_or(1, |d| d.revision.0.saturating_add(1)));
     super::data::groups::follow_revision(tx, &content.spec);
+    super::data::moves::follow_images(tx, &content.spec, &content.images);
     let hashes = hashes(tx.state, &content.spec, &content.images);
     let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
     let mut record = RevisionRecord {

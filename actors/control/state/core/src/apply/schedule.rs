@@ -158,7 +158,8 @@ fn place(
         )));
     }
     let member = tx.state.nodes.get(node).ok_or_else(|| not_found("node", node))?;
-    if member.status != NodeStatus::Ready || !member.schedulable {
+    let takes_slot = member.schedulable || tx.state.is_kept_on(id, node);
+    if member.status != NodeStatus::Ready || !takes_slot {
         return Err(stale(format!("node {} takes no work now", member.name)));
     }
     let running = tx.state.instances_of(id).filter(|i| i.desired == Desired::Run).count();

@@ -6,7 +6,7 @@
 use super::Tx;
 use crate::State;
 use crate::query::mounts_file;
-use jaco_model::entity::{Node, Slot, Volume};
+use jaco_model::entity::{Instance, Node, Slot, Volume};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault};
 
@@ -45,11 +45,12 @@ pub(super) fn keep_mounted(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     }
 }
 
-/// Rejects moving the replicas off a node on which one of them mounts a written file.
-pub(super) fn check_movable(state: &State, node: &Node) -> Result<(), Fault> {
-    // The replica of a global service does not move.
-    let movable =
-        state.instances_on(&node.id).filter(|instance| matches!(instance.slot, Slot::Index(_)));
+/// Rejects moving the replicas off a node on which one of the `movable` ones mounts a written file.
+pub(super) fn check_movable(
+    state: &State,
+    node: &Node,
+    movable: &[&Instance],
+) -> Result<(), Fault> {
     let mut replicas = Vec::new();
     let mut files = Vec::new();
     for instance in movable {

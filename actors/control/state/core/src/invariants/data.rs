@@ -1,9 +1,8 @@
-//! The invariants of backups and restores of volumes.
+//! The invariants of backups, restores and moves of volumes.
 
 use super::{INTERNAL, Violation, ensure};
 use crate::State;
-use crate::query::restore_of;
-use jaco_model::entity::{DataPhase, Role};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, Role};
 use std::collections::BTreeSet;
 
 const ONE_OPERATION: u8 = 240;
@@ -20,10 +19,10 @@ impl State {
             ensure(self.nodes.contains_key(&operation.node), INTERNAL, || {
                 format!("the operation of {group} has no node")
             })?;
-            if operation.phase != DataPhase::Switched
-                && let Some(restore) = restore_of(operation)
-            {
-                filling.extend(restore.copies.iter().map(|(_, key)| key));
+            self.check_open_move(operation)?;
+            let is_promotion = matches!(operation.work, DataWork::Promote(_));
+            if operation.phase != DataPhase::Switched && !is_promotion {
+                filling.extend(operation.incoming());
             }
         }
         let mut primaries = BTreeSet::new();
@@ -34,14 +33,30 @@ impl State {
                 format!("copy {} of {} is {}", key.number, key.name, copy.role.as_str())
             })?;
         }
-        ensure(filling.is_empty(), INTERNAL, || "a restore lacks a copy".to_owned())?;
+        ensure(filling.is_empty(), INTERNAL, || "an operation lacks a copy".to_owned())?;
         self.check_switched()
     }
 
-    /// Checks that nothing runs on a group's data between a switch and its end.
+    /// Checks that a move has what its phase needs, and that the data stays on its source.
+    fn check_open_move(&self, operation: &DataOperation) -> Result<(), Violation> {
+        let Some(work) = operation.as_move() else { return Ok(()) };
+        let DataOperation { group, phase, .. } = operation;
+        let has_stopped = *phase >= DataPhase::Stopping;
+        let is_complete = work.copies.is_empty() == (*phase == DataPhase::Waiting)
+            && work.stopped_at.is_some() == has_stopped
+            && (work.estimate.is_some() || !has_stopped);
+        ensure(is_complete, INTERNAL, || format!("the move of {group} is {}", phase.as_str()))?;
+        let has_source = self.nodes.contains_key(&work.source) && work.source != operation.node;
+        ensure(has_source || *phase == DataPhase::Switched, INTERNAL, || {
+            format!("the move of {group} has no source")
+        })
+    }
+
+    /// Checks that nothing runs on a group's data from the last pass of a move, or from a switch,
+    /// until the operation ends.
     fn check_switched(&self) -> Result<(), Violation> {
         let switched =
-            self.open_operations().filter(|operation| operation.phase == DataPhase::Switched);
+            self.open_operations().filter(|operation| operation.phase >= DataPhase::Finishing);
         for operation in switched {
             let mut locks = self.restore_locks(&operation.group.deployment).into_iter();
             let Some(lock) = locks.find(|lock| lock.operation.id == operation.id) else { continue };
@@ -49,7 +64,11 @@ impl State {
             let is_unchanged = self
                 .current(&operation.group.deployment)
                 .is_some_and(|record| record.applied_at < operation.changed_at);
-            let runs = lock.instances().iter().any(|instance| instance.status.state.has_process());
+            let mut instances = lock.instances();
+            if let Some(work) = operation.as_move() {
+                instances.retain(|instance| instance.node == work.source);
+            }
+            let runs = instances.iter().any(|instance| instance.status.state.has_process());
             ensure(!(is_unchanged && runs), LOCKED, || {
                 format!("{} runs during its switch", operation.group)
             })?;

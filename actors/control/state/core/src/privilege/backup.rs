@@ -1,4 +1,4 @@
-//! The privileged right for backups and restores, whose agent reads and writes as root.
+//! The privileged right for backups, restores and moves, whose agent reads and writes as root.
 
 use super::{Judge, Refusal, refuse};
 use crate::State;
@@ -16,7 +16,19 @@ impl State {
 
     /// Rejects a restore of host directories, or of data that a privileged service mounts.
     pub fn check_unprivileged_restore(&self, group: &DataGroup) -> Result<(), Fault> {
-        let change = "restore the data of";
+        self.check_unprivileged_switch(group, "restore the data of")
+    }
+
+    /// Rejects a move of host directories, or of data that a privileged service mounts.
+    pub fn check_unprivileged_move(&self, group: &DataGroup) -> Result<(), Fault> {
+        self.check_unprivileged_switch(group, "move the data of")
+    }
+
+    fn check_unprivileged_switch(
+        &self,
+        group: &DataGroup,
+        change: &'static str,
+    ) -> Result<(), Fault> {
         let no_volumes = BTreeSet::new();
         let judge = Judge::new(self, &no_volumes);
         let spec = self.current(&group.key.deployment).map(|record| &*record.spec);

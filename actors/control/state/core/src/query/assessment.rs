@@ -313,9 +313,7 @@ impl<'a> Assessor<'a> {
                 Verdict::Stuck(lock.reason())
             };
         }
-        let reason = self
-            .stored_reason(replica)
-            .filter(|reason| reason.detail(RestoreLock::DETAIL).is_none());
+        let reason = self.stored_reason(replica).filter(|reason| !RestoreLock::is_reason(reason));
         reason.map_or(Verdict::Progressing(None), |fault| self.delayed(replica, &fault))
     }
 

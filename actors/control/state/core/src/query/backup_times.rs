@@ -26,7 +26,8 @@ impl State {
         Some((at, DataStep::BackUp { group: group.key.clone(), time }))
     }
 
-    /// Returns the time from which the group has had no backup for one and a half intervals.
+    /// Returns the time from which the group has had no backup for one and a half intervals. A
+    /// move defers backups, so it is `None` during one, and at least half an interval after its end.
     pub fn backup_overdue_at(&self, group: &DataGroup) -> Option<WallMs> {
         let (record, timetable) = self.schedule_in_effect(group)?;
         let last = record
@@ -36,7 +37,20 @@ impl State {
         let due = timetable.next_after(last)?;
         let interval = timetable.next_after(due)?.0.saturating_sub(due.0);
         // The first term covers an uneven schedule, such as one without weekends.
-        Some(WallMs(due.0.max(last.0.saturating_add(interval)).saturating_add(interval / 2)))
+        let mut expected = due.0.max(last.0.saturating_add(interval));
+        let grace = interval / 2;
+        for operation in self.data_operations.values() {
+            let is_own_move = operation.group == group.key && operation.as_move().is_some();
+            // A move is no excuse for a backup that was overdue before it.
+            if !is_own_move || operation.created_at.0 > expected.saturating_add(grace) {
+                continue;
+            }
+            if !operation.phase.has_ended() {
+                return None;
+            }
+            expected = expected.max(operation.changed_at.0);
+        }
+        Some(WallMs(expected.saturating_add(grace)))
     }
 
     fn schedule_in_effect(&self, group: &DataGroup) -> Option<(&GroupRecord, Timetable)> {

@@ -20,6 +20,7 @@ impl State {
     pub fn may_begin_backup(&self, backup: &DataOperation) -> bool {
         self.group(&backup.group).is_none_or(|group| {
             !self.is_group_rolling_out(&group)
+                && !self.is_starting_after_move(&group, backup)
                 && self.backup_turn_since(&group, backup).is_some()
                 && !(needs_hold(&group) && self.is_other_replica_returning(&group))
         })
@@ -46,9 +47,22 @@ impl State {
         Some(since)
     }
 
+    /// Returns true while the services start after the move that has delayed a backup. A dump or a
+    /// hook would find no container.
+    fn is_starting_after_move(&self, group: &DataGroup, backup: &DataOperation) -> bool {
+        let mut earlier = self.data_operations.range(..backup.id).map(|(_, earlier)| earlier);
+        let previous = earlier.rfind(|earlier| earlier.group == group.key);
+        if previous.is_none_or(|previous| previous.as_move().is_none()) {
+            return false;
+        }
+        let slots = self.restarting_slots(group);
+        let mut replicas = slots.iter().filter_map(|(_, id)| self.replicas.get(id));
+        replicas.any(|replica| matches!(assess(self, replica).verdict, Verdict::Progressing(_)))
+    }
+
     /// Returns true while another replica is about to serve, as after its own backup or restore. One
     /// that an error holds up does not count, or the sound replicas would get no backups.
-    fn is_other_replica_returning(&self, group: &DataGroup) -> bool {
+    pub(super) fn is_other_replica_returning(&self, group: &DataGroup) -> bool {
         let Some(spec) = self.live_spec(&group.key.deployment) else { return false };
         let services = group.services.iter().filter_map(|name| spec.services.get(name));
         services.filter(|service| spec.job(service).is_none()).any(|service| {

@@ -1,4 +1,4 @@
-//! Backups and restores in progress, and the slots that a restore locks.
+//! Backups, restores and moves in progress, and the slots that their switches lock.
 
 use super::data_group::DataGroup;
 use super::{assess_instance, host_of};
@@ -14,7 +14,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
 /// it is never in the message, which logs, events and alerts repeat.
 pub const OUTPUT_DETAIL: &str = "output";
 
-/// A restore or promotion that keeps the users of its group's data from running.
+/// A restore, promotion or move that keeps the users of its group's data from running.
 #[derive(Clone, Debug)]
 pub struct RestoreLock<'a> {
     state: &'a State,
@@ -112,6 +112,9 @@ impl State {
         if open.phase == DataPhase::Switched {
             return None;
         }
+        if open.as_move().is_some() {
+            return Some(format!("{} --cancel", self.move_command(&open.group)));
+        }
         let verb = if open.replaces_data() { "restore" } else { "backup" };
         Some(format!("{} --cancel", self.command_for_group(verb, &open.group)))
     }
@@ -127,6 +130,11 @@ impl State {
     /// Returns the command line of a verb of `jaco volume` for a group.
     pub fn command_for_group(&self, verb: &str, key: &GroupKey) -> String {
         command_for(verb, key, self.has_sibling_groups(key))
+    }
+
+    /// Returns the command line of `jaco move` for a group.
+    pub fn move_command(&self, key: &GroupKey) -> String {
+        format!("jaco move {}", distinct_arguments_for(key, self.has_sibling_groups(key)))
     }
 
     /// Like [`State::command_for_group`], for an error that the state machine stores.
@@ -159,7 +167,15 @@ impl State {
 
 impl<'a> RestoreLock<'a> {
     /// The detail of a waiting reason that has the id of the restore.
-    pub(super) const DETAIL: &'static str = "restore";
+    const RESTORE_DETAIL: &'static str = "restore";
+
+    /// The detail of a waiting reason that has the id of the move.
+    const MOVE_DETAIL: &'static str = "move";
+
+    /// Returns true for a fault that [`RestoreLock::reason`] has built.
+    pub(super) fn is_reason(fault: &Fault) -> bool {
+        fault.detail(Self::RESTORE_DETAIL).or(fault.detail(Self::MOVE_DETAIL)).is_some()
+    }
 
     /// Returns true if it locks a slot of the current revision, which need not exist yet.
     pub fn covers_slot(&self, spec: &DeploymentSpec, service: &ServiceSpec, slot: &Slot) -> bool {
@@ -168,10 +184,13 @@ impl<'a> RestoreLock<'a> {
     }
 
     /// Returns the instances that must end before the switch. A one-shot that has done its work
-    /// stays.
+    /// stays, and in a move also one that has failed, so that it does not run again.
     pub fn instances(&self) -> Vec<&'a Instance> {
         let mut instances = self.state.group_instances(&self.group);
         instances.retain(|instance| !self.state.outlasts_stop(instance));
+        if self.operation.as_move().is_some() {
+            instances.retain(|instance| !self.state.is_finished(instance));
+        }
         instances
     }
 
@@ -181,6 +200,14 @@ impl<'a> RestoreLock<'a> {
         instance.node != self.operation.node
             && (node.is_none_or(|node| node.status == NodeStatus::Down || node.lacks_engine())
                 || assess_instance(self.state, instance).0 == InstanceState::Lost)
+    }
+
+    /// Returns true if no process can be left on the old node of a move, which has reported each stop.
+    pub fn has_source_stopped(&self) -> bool {
+        let Some(work) = self.operation.as_move() else { return false };
+        let is_harmless =
+            |instance: &&Instance| instance.node != work.source && self.is_lost(instance);
+        self.state.can_act(&work.source) && self.instances().iter().all(is_harmless)
     }
 
     /// Returns true if the lock ends without a user's action or the return of a node.
@@ -194,6 +221,12 @@ impl<'a> RestoreLock<'a> {
     pub fn reason(&self) -> Fault {
         let DataOperation { id, node, fault, .. } = self.operation;
         let host = host_of(self.state, node);
+        let down = if self.makes_progress() { "" } else { ", which is down" };
+        if self.operation.as_move().is_some() {
+            let message = format!("its data is being moved to {host}{down}");
+            let reason = Fault::new(ErrorCode::VolumeWaiting, message);
+            return reason.with("host", host).with(Self::MOVE_DETAIL, id);
+        }
         let reason = match fault {
             Some(cause) => {
                 let message = format!("the restore of its data has failed: {}", cause.message);
@@ -201,18 +234,19 @@ impl<'a> RestoreLock<'a> {
                 Fault::new(ErrorCode::RestoreFailed, message).with("hint", hint)
             }
             None => {
-                let down = if self.makes_progress() { "" } else { ", which is down" };
                 let message = format!("its data is being restored on {host}{down}");
                 Fault::new(ErrorCode::VolumeWaiting, message)
             }
         };
-        reason.with("host", host).with(RestoreLock::DETAIL, id)
+        reason.with("host", host).with(Self::RESTORE_DETAIL, id)
     }
 }
 
 fn is_locking(operation: &DataOperation) -> bool {
     match operation.phase {
-        DataPhase::Stopping | DataPhase::Switched => operation.replaces_data(),
+        DataPhase::Stopping | DataPhase::Finishing | DataPhase::Switched => {
+            operation.replaces_data()
+        }
         DataPhase::Succeeded => false,
         _ => operation.blocks_start(),
     }
@@ -225,23 +259,28 @@ pub(crate) fn restore_of(operation: &DataOperation) -> Option<&RestoreWork> {
     }
 }
 
-/// Returns `backup`, `restore` or `promotion`.
+/// Returns `backup`, `restore`, `promotion` or `move`.
 pub(crate) fn kind_of(operation: &DataOperation) -> &'static str {
     match operation.work {
         DataWork::Backup(_) => "backup",
         DataWork::Restore(_) => "restore",
         DataWork::Promote(_) => "promotion",
+        DataWork::Move(_) => "move",
     }
 }
 
-/// Returns the command line of a verb of `jaco volume` for a group. The first replica is named only
-/// if the group has siblings.
+/// Returns the command line of a verb of `jaco volume` for a group.
 pub(super) fn command_for(verb: &str, group: &GroupKey, has_siblings: bool) -> String {
-    let command = format!("jaco volume {verb} {}", arguments_for(group));
+    format!("jaco volume {verb} {}", distinct_arguments_for(group, has_siblings))
+}
+
+/// Like [`arguments_for`], and names the first replica too if the group has siblings.
+fn distinct_arguments_for(group: &GroupKey, has_siblings: bool) -> String {
+    let arguments = arguments_for(group);
     if has_siblings && group.slot == Slot::Index(0) {
-        return format!("{command} --replica 0");
+        return format!("{arguments} --replica 0");
     }
-    command
+    arguments
 }
 
 /// Returns the arguments that name a group on the command line.

@@ -71,6 +71,11 @@ impl State {
     /// Returns true while a rollout replaces instances of the group. That of a stopped or locked
     /// service makes no progress, and does not count.
     pub fn is_group_rolling_out(&self, group: &DataGroup) -> bool {
+        self.rolling_service(group).is_some() && self.restore_locking_group(&group.key).is_none()
+    }
+
+    /// Returns a service of the group that is not stopped, and whose rollout is in progress.
+    pub(super) fn rolling_service<'a>(&self, group: &'a DataGroup) -> Option<&'a ServiceName> {
         let name = &group.key.deployment;
         let is_rolling = |service: &ServiceName| {
             let rollout = self.rollouts.get(&(name.clone(), service.clone()));
@@ -79,6 +84,6 @@ impl State {
                     matches!(rollout.state, RolloutState::InProgress | RolloutState::Aborted)
                 })
         };
-        group.services.iter().any(is_rolling) && self.restore_locking_group(&group.key).is_none()
+        group.services.iter().find(|service| is_rolling(service))
     }
 }

@@ -103,7 +103,10 @@ impl Goal<'_> {
             return None;
         }
         failure.or_else(|| {
-            let failing = failing_replica(state, self.deployment, self.service)?;
+            let (failing, operation) = failing_replica(state, self.deployment, self.service)?;
+            if operation.as_move().is_some() {
+                return described(state, &failing, "keeps failing after the move");
+            }
             described(state, &failing, "keeps failing after the restore")
         })
     }

@@ -1,6 +1,6 @@
-//! Judges the start of services on restored data, which no rollout watches.
+//! Judges the start of services on restored or moved data, which no rollout watches.
 
-use super::{Assessment, Verdict, assess, assess_instance};
+use super::{Assessment, DataGroup, Verdict, assess, assess_instance};
 use crate::State;
 use jaco_model::entity::{DataOperation, DataPhase, Instance};
 use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
@@ -11,21 +11,30 @@ const WATCHED_FOR: Millis = Millis::secs(600);
 /// With this many restarts the next exit is the third, at which a rollout also gives up.
 const RESTARTS_MAX: u32 = 2;
 
-/// Returns a replica that keeps failing on data which was just restored for `service`, or for any.
+/// Returns a replica that keeps failing on data which was just restored or moved for `service`, or
+/// for any, with the latest such operation.
 pub(super) fn failing_replica<'a>(
     state: &'a State,
     name: &DeploymentName,
     service: Option<&ServiceName>,
-) -> Option<Assessment<'a>> {
+) -> Option<(Assessment<'a>, &'a DataOperation)> {
     let is_recent = |operation: &&DataOperation| {
         (&operation.group.deployment, operation.phase) == (name, DataPhase::Succeeded)
             && operation.replaces_data()
             && state.cluster_time().0 <= operation.changed_at.0.saturating_add(WATCHED_FOR.0)
     };
-    let restores = state.data_operations.values().map(AsRef::as_ref).filter(is_recent);
-    let groups = restores.filter_map(|restore| state.group(&restore.group));
-    let meant = groups.filter(|group| service.is_none_or(|name| group.services.contains(name)));
-    let instances = meant.flat_map(|group| state.group_instances(&group));
+    let mut recent = state.data_operations.values().rev().map(AsRef::as_ref).filter(is_recent);
+    recent.find_map(|operation| {
+        let group = state.group(&operation.group)?;
+        if service.is_some_and(|name| !group.services.contains(name)) {
+            return None;
+        }
+        Some((failing_in(state, &group)?, operation))
+    })
+}
+
+fn failing_in<'a>(state: &'a State, group: &DataGroup) -> Option<Assessment<'a>> {
+    let instances = state.group_instances(group).into_iter();
     let replicas = instances.filter_map(|instance| state.replicas.get(&instance.id.replica));
     let is_failing = |assessed: &Assessment<'_>| {
         assessed.is_up_to_date

@@ -106,7 +106,7 @@ impl State {
         };
         let others = Vec::from_iter(self.retired_sets(group).iter().map(describe));
         let hint = if others.is_empty() {
-            "only a restore or a promotion leaves one; see `jaco volume ls`".to_owned()
+            "only a move, a restore or a promotion leaves one; see `jaco volume ls`".to_owned()
         } else {
             format!("its retired copies are {}", others.join("; "))
         };

@@ -35,7 +35,10 @@ pub(crate) fn why_retired(state: &State, instance: &Instance) -> String {
     if deployment.stopped.contains(service) {
         return "the service is stopped".to_owned();
     }
-    if state.restore_locking_slot(&instance.id.replica).is_some() {
+    if let Some(operation) = state.restore_locking_slot(&instance.id.replica) {
+        if operation.as_move().is_some() {
+            return format!("it moves to {} with its data", host_of(state, &operation.node));
+        }
         return "a restore replaces its data".to_owned();
     }
     if target_hash(state, name, service) != Some(instance.spec_hash.as_str()) {

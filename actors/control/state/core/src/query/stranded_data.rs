@@ -24,7 +24,7 @@ impl State {
     /// Adds the ways out to the reason why a replica waits for the node that has its data. Returns
     /// any other fault unchanged.
     pub(super) fn with_ways_to_data(&self, replica: &Replica, fault: Fault) -> Fault {
-        let has_own_advice = fault.detail("hint").or(fault.detail(RestoreLock::DETAIL)).is_some();
+        let has_own_advice = fault.detail("hint").is_some() || RestoreLock::is_reason(&fault);
         if fault.code != ErrorCode::VolumeWaiting || has_own_advice {
             return fault;
         }

@@ -5,19 +5,21 @@ use super::assessment::with_node_reasons;
 use crate::State;
 use crate::injected_bugs::{InjectedBug, is_injected};
 use jaco_model::entity::{
-    DataOperation, Desired, Drain, Instance, Leaving, Node, RolloutState, Run, Slot, Trigger,
+    DataOperation, DataWork, Desired, Drain, Instance, Leaving, Node, RolloutState, Run, Slot,
+    Trigger,
 };
 use jaco_model::work::{Disruption, Outcome, WorkKind};
 use jaco_model::{DeploymentName, InstanceId, NodeId, ServiceName};
 
-/// A replica, run, backup or restore that has not ended, or whose container is yet to be removed.
+/// A replica, run, backup, restore or move that has not ended, or whose container is yet to be removed.
 #[derive(Clone, Copy, Debug)]
 pub struct Work<'a> {
     pub kind: WorkKind,
     pub deployment: &'a DeploymentName,
-    /// For a backup or restore, the service that names its group.
+    /// For a backup, restore or move, the service that names its group.
     pub service: &'a ServiceName,
-    /// `None` for a run that waits for a node or a replica.
+    /// `None` for a run that waits for a node or a replica. A move has its new node, except among the
+    /// work on its old one.
     pub node: Option<&'a NodeId>,
     pub entity: WorkEntity<'a>,
 }
@@ -97,7 +99,9 @@ impl State {
     pub fn work_on<'a>(&'a self, node: &'a NodeId) -> impl Iterator<Item = Work<'a>> {
         let instances = self.unfinished_on(node).map(|instance| self.instance_work(instance));
         let runs = self.active_runs().filter_map(|run| containerless_work(run));
-        let operations = self.open_operations().map(operation_work);
+        let involved = self.open_operations().filter(move |open| open.involves(node));
+        let operations =
+            involved.map(move |open| Work { node: Some(node), ..operation_work(open) });
         let all =
             instances.chain(runs.chain(operations).filter(move |work| work.node == Some(node)));
         all.filter(|work| work.run().is_none() || !is_injected(InjectedBug::DrainedBesideRuns))
@@ -203,7 +207,11 @@ fn containerless_work(run: &Run) -> Option<Work<'_>> {
 
 fn operation_work(operation: &DataOperation) -> Work<'_> {
     Work {
-        kind: if operation.replaces_data() { WorkKind::Restore } else { WorkKind::Backup },
+        kind: match operation.work {
+            DataWork::Backup(_) => WorkKind::Backup,
+            DataWork::Restore(_) | DataWork::Promote(_) => WorkKind::Restore,
+            DataWork::Move(_) => WorkKind::Move,
+        },
         deployment: &operation.group.deployment,
         service: &operation.group.service,
         node: Some(&operation.node),

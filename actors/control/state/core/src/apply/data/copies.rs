@@ -2,26 +2,85 @@
 //!
 //! A host directory is removed only as a retired copy, never with a deployment.
 
-use super::switch;
+use super::destinations::Destination;
+use super::{restores, switch};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, events};
-use crate::query::{FREE_COPY_DETAIL, kind_of, restore_of};
+use crate::query::{FREE_COPY_DETAIL, kind_of};
 use crate::{State, host_of};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, PartKind, Role, Unsaved, Volume, VolumeCopy,
+    AuditType, CopyKey, DataOperation, GroupKey, Part, PartKind, Role, Unsaved, Volume, VolumeCopy,
 };
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs, level};
 
 /// Returns a number above those of the records, and of the copies without one that a node has met.
 pub(super) fn next_number(state: &State, name: &str) -> u32 {
     let free = |operation: &DataOperation| {
-        restore_of(operation)?.copies.iter().find(|(_, key)| key.name == name)?;
+        operation.incoming().into_iter().find(|key| key.name == name)?;
         operation.fault.as_ref()?.detail(FREE_COPY_DETAIL)?.parse().ok()
     };
     let recorded = state.copies_named(name).map(|copy| copy.key.number.saturating_add(1));
     let reported = state.data_operations.values().filter_map(|operation| free(operation));
     recorded.chain(reported).fold(1, u32::max)
+}
+
+/// Adds a `filling` copy on `node` for each destination. Returns each with the part that fills it.
+pub(super) fn add_filling(
+    tx: &mut Tx<'_>,
+    group: &GroupKey,
+    node: &NodeId,
+    destinations: Vec<Destination>,
+    data_as_of: WallMs,
+) -> Vec<(Part, CopyKey)> {
+    let mut shared = None;
+    if tx.state.feature_level() >= level::PROMOTIONS {
+        shared = destinations.iter().map(|to| next_number(tx.state, &to.name)).max();
+    }
+    let mut added = Vec::new();
+    for Destination { saved, part, name, .. } in destinations {
+        let number = shared.unwrap_or_else(|| next_number(tx.state, &name));
+        let key = CopyKey { name, node: node.clone(), number };
+        tx.state.put(VolumeCopy {
+            key: key.clone(),
+            group: group.clone(),
+            part,
+            role: Role::Filling,
+            epoch: 0,
+            data_as_of,
+            changed_at: tx.now,
+            is_marked: false,
+            unsaved: None,
+            is_expired: false,
+        });
+        added.push((saved, key));
+    }
+    added
+}
+
+/// Records the anonymous volumes that the copies of an operation replace on its node, so that the
+/// switch retires them. Only the node knows that they exist.
+pub(super) fn record_anonymous(
+    tx: &mut Tx<'_>,
+    operation: &DataOperation,
+    anonymous: &[(Part, String)],
+) {
+    for copy in restores::copies_of(tx.state, operation) {
+        let key = CopyKey { number: 0, ..copy.key.clone() };
+        if copy.part.kind == PartKind::Anonymous
+            && anonymous.iter().any(|(_, name)| *name == key.name)
+            && !tx.state.volume_copies.contains_key(&key)
+            && tx.state.primary_copy(&key.name, &key.node).is_none()
+        {
+            tx.state.put(VolumeCopy {
+                key,
+                role: Role::Primary,
+                epoch: 0,
+                is_marked: true,
+                ..copy
+            });
+        }
+    }
 }
 
 /// Stores a copy with a role that its node has yet to act on.
@@ -80,7 +139,10 @@ fn obstacle_to_removal(state: &State, copy: &VolumeCopy) -> Option<String> {
         Role::Primary if state.is_primary_needed(copy) => {
             Some("is the one in use; only a retired copy can be removed".to_owned())
         }
-        Role::Filling => Some("is being filled; cancel the restore instead".to_owned()),
+        Role::Filling => {
+            let kind = state.open_operation(&copy.group).map_or("restore", kind_of);
+            Some(format!("is being filled; cancel the {kind} instead"))
+        }
         Role::Retired => obstacle_of_retired(state, copy),
         Role::Primary | Role::Removing => None,
     }
@@ -166,9 +228,11 @@ fn select(state: &State, is_meant: impl Fn(&VolumeCopy) -> bool) -> Vec<VolumeCo
     meant.map(|copy| VolumeCopy::clone(copy)).collect()
 }
 
-/// Rejects the removal of a volume that a restore is about to replace, or has just replaced.
+/// Rejects the removal of a volume that a restore or move is about to replace, or has just replaced.
 pub(in crate::apply) fn check_not_restoring(state: &State, name: &str) -> Result<(), Fault> {
-    let restoring = state.open_operations().find(|open| open.replaced_names().contains(&name));
+    let replaces =
+        |open: &&DataOperation| state.names_replaced_by(open).iter().any(|own| own == name);
+    let restoring = state.open_operations().find(replaces);
     let Some(operation) = restoring else { return Ok(()) };
     let message = format!("a {} of {} uses volume \"{name}\"", kind_of(operation), operation.group);
     let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");

@@ -48,6 +48,11 @@ pub(super) fn of(
     Ok(destinations)
 }
 
+/// Returns a destination for each part that the group's revision declares.
+pub(super) fn declared(group: &DataGroup) -> Vec<Destination> {
+    group.parts.iter().map(|own| Destination::new(&own.0, own.clone())).collect()
+}
+
 /// Returns true if the backup of a restore still maps to the data that it replaces.
 pub(super) fn still_fit(state: &State, group: &DataGroup, restore: &RestoreWork) -> bool {
     let Ok(matched) = match_parts(state, group, &restore.backup) else { return false };
@@ -127,7 +132,7 @@ fn take_only_match(
 }
 
 /// Returns the anonymous volume that an image declares at the path of a saved one.
-fn of_image(state: &State, group: &DataGroup, saved: &Part) -> Option<Destination> {
+pub(super) fn of_image(state: &State, group: &DataGroup, saved: &Part) -> Option<Destination> {
     if saved.kind != PartKind::Anonymous {
         return None;
     }
@@ -153,6 +158,16 @@ fn list<'a>(parts: impl Iterator<Item = &'a Part>) -> String {
 
 /// Rejects data that a copy cannot stand in for.
 fn check_replaceable(state: &State, group: &DataGroup, to: &Destination) -> Result<(), Fault> {
+    let Some(reason) = reason_against_copy(state, group, to) else { return Ok(()) };
+    Err(refusal(state, group, &format!("{} {reason}, which JACO does not replace", to.name)))
+}
+
+/// Returns the reason why no copy can stand in for some data, as the end of a sentence about it.
+pub(super) fn reason_against_copy(
+    state: &State,
+    group: &DataGroup,
+    to: &Destination,
+) -> Option<&'static str> {
     let reason = match &to.source {
         DataSource::Volume { is_external: true, .. } => "is an external volume",
         DataSource::Volume { .. } if has_device(state, group, &to.part) => "is a device",
@@ -160,9 +175,9 @@ fn check_replaceable(state: &State, group: &DataGroup, to: &Destination) -> Resu
             "also has files of other programs"
         }
         DataSource::Directory(path) if path.contains("{{") => "has a template without a value yet",
-        _ => return Ok(()),
+        _ => return None,
     };
-    Err(refusal(state, group, &format!("{} {reason}, which JACO does not replace", to.name)))
+    Some(reason)
 }
 
 fn has_device(state: &State, group: &DataGroup, part: &Part) -> bool {

@@ -15,7 +15,7 @@ use crate::location::Seeker;
 use crate::query::DataGroup;
 use jaco_model::data::{DataSource, DataUse, Declaration, Storage, data_of};
 use jaco_model::entity::{Slot, Volume};
-use jaco_model::spec::{ServiceSpec, VolumeSpec};
+use jaco_model::spec::VolumeSpec;
 use jaco_model::template::Task;
 use jaco_model::{NodeId, level};
 
@@ -29,21 +29,6 @@ struct MountedVolume<'a> {
     record: Option<&'a Volume>,
     /// The new node lacks none of its files.
     can_follow: bool,
-}
-
-/// Returns the slots that a switch binds to its node.
-pub(super) fn moving_slots<'a>(
-    state: &'a State,
-    group: &DataGroup,
-) -> Vec<(&'a ServiceSpec, Slot)> {
-    let mut slots = state.group_slots(group);
-    slots.retain(|(service, slot)| {
-        let home = state.home_of(&group.key.deployment, &service.name, slot);
-        // Any other slot was locked only because it has no node, and may get one of its own.
-        let is_bound = *slot == group.key.slot || home.is_some() && home == group.node.as_ref();
-        is_bound && matches!(slot, Slot::Index(_))
-    });
-    slots
 }
 
 /// Returns a volume whose files would keep a slot on another member than `node`.
@@ -108,7 +93,7 @@ fn is_used_by_staying_slot(state: &State, group: &DataGroup, volume: &Volume) ->
         return true;
     }
     let Some(spec) = state.live_spec(&volume.deployment) else { return false };
-    let moving = moving_slots(state, group);
+    let moving = state.moving_slots(group);
     for service in spec.services.values() {
         for slot in state.slots_of(spec, service) {
             let is_there = state.home_of(&spec.name, &service.name, &slot) == Some(&volume.node);
@@ -135,7 +120,7 @@ fn of_moving_slots<'a>(
     let Some(spec) = state.live_spec(&group.key.deployment) else { return Vec::new() };
     let node = group.node.as_ref().and_then(|id| state.nodes.get(id)).map(AsRef::as_ref);
     let mut volumes = Vec::new();
-    for (service, slot) in moving_slots(state, group) {
+    for (service, slot) in state.moving_slots(group) {
         let home = group.node.as_ref().or(state.home_of(&spec.name, &service.name, &slot));
         let seeker = Seeker { slot: &slot, home, is_exclusive: false };
         let instance = state.last_instance(&spec.name, &service.name, &slot);

@@ -5,7 +5,7 @@
 
 use super::destinations::Destination;
 use super::switch_checks::Work;
-use super::{abandon, audit, begin, find, lost_backup, switch_checks};
+use super::{abandon, audit, begin, find, lost_operation, switch_checks};
 use crate::apply::Tx;
 use crate::query::{DataGroup, RetiredSet};
 use crate::{State, host_of};
@@ -22,7 +22,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
     if !tx.rights().privileged {
         state.check_unprivileged_restore(&group)?;
     }
-    let lost = lost_backup(&state, key)?;
+    let lost = lost_operation(&state, key)?;
     check_not_locked(&state, key)?;
     let set = state.find_retired_set(&group, new.number, new.node.as_ref())?;
     check_available(&state, key, &set)?;
@@ -35,8 +35,12 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
     };
     check_switch(&state, &group, &work, set.node)?;
 
-    if let Some(backup) = lost {
-        abandon(tx, &backup, Fault::new(ErrorCode::RunCanceled, "a promotion has taken its place"));
+    if let Some(earlier) = lost {
+        abandon(
+            tx,
+            &earlier,
+            Fault::new(ErrorCode::RunCanceled, "a promotion has taken its place"),
+        );
     }
     let id = begin(tx, key, "", set.node, DataWork::Promote(work));
     let mut facts = vec![("copy", new.number.to_string()), ("host", host_of(&state, set.node))];
@@ -47,8 +51,9 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewPromotion) -> Result<u64, Fault> {
     Ok(id)
 }
 
-/// Rejects a group that waits for a restore. A failed promotion would let it start without data.
-fn check_not_locked(state: &State, key: &GroupKey) -> Result<(), Fault> {
+/// Rejects a group that waits for a restore. A failed promotion or move would let it start without
+/// data.
+pub(super) fn check_not_locked(state: &State, key: &GroupKey) -> Result<(), Fault> {
     let Some(failed) = state.restore_locking_group(key) else { return Ok(()) };
     let message = format!("{key} waits for a restore that has failed");
     let restore = state.command_for_group("restore", key);

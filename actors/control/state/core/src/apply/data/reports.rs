@@ -2,7 +2,7 @@
 //!
 //! Reports are idempotent: one that repeats or precedes what the state has changes nothing.
 
-use super::{advance, backups, copies, fail, restores, store, targets};
+use super::{advance, backups, copies, fail, moves, restores, store, targets};
 use crate::apply::Tx;
 use crate::apply::node::unknown_node;
 use crate::apply::schedule::not_found;
@@ -42,6 +42,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
         | DataReport::TargetWait { operation, .. }
         | DataReport::BackedUp { operation, .. }
         | DataReport::Filled { operation, .. }
+        | DataReport::Move { operation, .. }
         | DataReport::Failed { operation, .. } => operation,
     };
     let operation = tx.state.data_operations.get(id).cloned();
@@ -56,6 +57,9 @@ fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
     let is_backup = !operation.replaces_data();
     let reached = operation.phase;
     match report {
+        DataReport::Move { step, .. } => moves::follow(tx, operation, step),
+        // These would let a move skip its own steps.
+        DataReport::Phase { .. } | DataReport::Filled { .. } if operation.as_move().is_some() => {}
         DataReport::Phase { phase, .. } if *phase > reached => match (is_backup, phase) {
             (true, Capturing | Uploading | Verifying) | (false, Filling) => {
                 advance(tx, operation, *phase);

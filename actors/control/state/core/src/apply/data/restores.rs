@@ -1,7 +1,9 @@
 //! Starts restores, and follows them until their copies are whole.
 
 use super::destinations::{self, Destination};
-use super::{abandon, advance, audit, begin, copies, fail, find, lost_backup, promotions, targets};
+use super::{
+    abandon, advance, audit, begin, copies, fail, find, lost_operation, moves, promotions, targets,
+};
 use crate::apply::Tx;
 use crate::apply::restart::request_replacement;
 use crate::query::{DataGroup, kind_of, restore_of};
@@ -9,8 +11,8 @@ use crate::{State, host_of};
 use jaco_model::command::NewRestore;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, Node, OverwrittenPart, Part,
-    PartKind, RestoreWork, Role, VolumeCopy,
+    AuditType, DataOperation, DataPhase, DataWork, Desired, Node, OverwrittenPart, Part,
+    RestoreWork, Role, VolumeCopy,
 };
 use jaco_model::name::replica_in;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
@@ -67,7 +69,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
     if !tx.rights().privileged {
         tx.state.check_unprivileged_restore(&group)?;
     }
-    let lost = lost_backup(tx.state, key)?;
+    let lost = lost_operation(tx.state, key)?;
     let destinations = destinations::of(tx.state, &group, &new.backup, node)?;
 
     let failed_first = tx.state.restore_locking_group(key).cloned();
@@ -80,7 +82,7 @@ pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Re
     let work = RestoreWork {
         repository: new.from.to_string(),
         backup: new.backup.clone(),
-        copies: add_copies(tx, new, copied),
+        copies: copies::add_filling(tx, key, node, copied, new.backup.time),
         blocks_start: blocks_start || failed_first.is_some(),
         has_incomplete_files: failed_first.is_some_and(|failed| failed.has_incomplete_files()),
         skips_jobs: new.options.skips_jobs,
@@ -126,59 +128,13 @@ fn overwritten_part(Destination { saved, part, name, .. }: Destination) -> Overw
     OverwrittenPart { saved, part, name }
 }
 
-fn add_copies(tx: &mut Tx<'_>, new: &NewRestore, copied: Vec<Destination>) -> Vec<(Part, CopyKey)> {
-    let mut shared = None;
-    if tx.state.feature_level() >= level::PROMOTIONS {
-        shared = copied.iter().map(|to| copies::next_number(tx.state, &to.name)).max();
-    }
-    let add = |to: Destination| {
-        let number = shared.unwrap_or_else(|| copies::next_number(tx.state, &to.name));
-        add_copy(tx, new, to, number)
-    };
-    copied.into_iter().map(add).collect()
-}
-
-fn add_copy(tx: &mut Tx<'_>, new: &NewRestore, to: Destination, number: u32) -> (Part, CopyKey) {
-    let Destination { saved, part, name, .. } = to;
-    let key = CopyKey { name, node: new.node.clone(), number };
-    tx.state.put(VolumeCopy {
-        key: key.clone(),
-        group: new.group.clone(),
-        part,
-        role: Role::Filling,
-        epoch: 0,
-        data_as_of: new.backup.time,
-        changed_at: tx.now,
-        is_marked: false,
-        unsaved: None,
-        is_expired: false,
-    });
-    (saved, key)
-}
-
 /// Enters the phase `stopping`, unless the switch could not follow. `anonymous` names the anonymous
 /// volumes that the copies replace.
 pub(super) fn filled(tx: &mut Tx<'_>, operation: &DataOperation, anonymous: &[(Part, String)]) {
     if let Err(fault) = check_again(tx.state, operation) {
         return fail(tx, operation, fault);
     }
-    // Only the node knows that these exist. The record lets the switch retire them.
-    for copy in copies_of(tx.state, operation) {
-        let key = CopyKey { number: 0, ..copy.key.clone() };
-        if copy.part.kind == PartKind::Anonymous
-            && anonymous.iter().any(|(_, name)| *name == key.name)
-            && !tx.state.volume_copies.contains_key(&key)
-            && tx.state.primary_copy(&key.name, &key.node).is_none()
-        {
-            tx.state.put(VolumeCopy {
-                key,
-                role: Role::Primary,
-                epoch: 0,
-                is_marked: true,
-                ..copy
-            });
-        }
-    }
+    copies::record_anonymous(tx, operation, anonymous);
     advance(tx, operation, DataPhase::Stopping);
 }
 
@@ -193,7 +149,7 @@ pub(super) fn overwritten(tx: &mut Tx<'_>, operation: &DataOperation) {
     advance(tx, operation, DataPhase::Succeeded);
 }
 
-/// Rejects a drain or removal of a node on which a restore or promotion is about to pin replicas:
+/// Rejects a drain or removal of a node on which a restore, promotion or move is about to pin replicas:
 /// it brings their data there, or they start there after it.
 pub(in crate::apply) fn check_not_pinning(state: &State, node: &Node) -> Result<(), Fault> {
     if state.feature_level() < level::DRAINED_RESTORES {
@@ -233,12 +189,13 @@ pub(super) fn check_again(state: &State, operation: &DataOperation) -> Result<()
     }
 }
 
-/// Returns true if a restore or promotion would still replace the same parts of its group.
+/// Returns true if a restore, promotion or move would still replace the same parts of its group.
 pub(super) fn still_fits(state: &State, group: &DataGroup, operation: &DataOperation) -> bool {
     match &operation.work {
         DataWork::Restore(restore) => destinations::still_fit(state, group, restore),
         DataWork::Promote(work) => promotions::destinations(state, group, work).is_some(),
-        _ => false,
+        DataWork::Move(work) => moves::destinations(state, group, work).is_some(),
+        DataWork::Backup(_) => false,
     }
 }
 
@@ -253,8 +210,8 @@ pub(super) fn copies_of(state: &State, operation: &DataOperation) -> Vec<VolumeC
     copies.map(|copy| VolumeCopy::clone(copy)).collect()
 }
 
-/// Undoes an operation that ends before its switch. The copies of a restore are removed, and those
-/// of a promotion stay retired.
+/// Undoes an operation that ends before its switch. The copies of a restore or move are removed, and
+/// those of a promotion stay retired.
 pub(super) fn undo(tx: &mut Tx<'_>, operation: &DataOperation) {
     for copy in copies_of(tx.state, operation) {
         match copy.role {
@@ -262,7 +219,7 @@ pub(super) fn undo(tx: &mut Tx<'_>, operation: &DataOperation) {
             Role::Retired if operation.phase < DataPhase::Switched => {}
             _ => continue,
         }
-        // The record from `filled`: the original has no marker, and stays in use. One that was
+        // The record from `copies::record_anonymous`: the original has no marker, and stays in use. One that was
         // promoted has an epoch.
         let primary = tx.state.primary_copy(&copy.key.name, &copy.key.node);
         let original = primary.filter(|primary| primary.key.number == 0 && primary.epoch == 0);
@@ -271,7 +228,7 @@ pub(super) fn undo(tx: &mut Tx<'_>, operation: &DataOperation) {
         }
     }
     if let Some(group) = tx.state.group(&operation.group)
-        && operation.phase == DataPhase::Stopping
+        && matches!(operation.phase, DataPhase::Stopping | DataPhase::Finishing)
     {
         request_start(tx, &group);
     }

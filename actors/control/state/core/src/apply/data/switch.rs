@@ -1,4 +1,4 @@
-//! The switch of a restore or promotion: one entry that makes its copies the group's data.
+//! The switch of a restore, promotion or move: one entry that makes its copies the group's data.
 //!
 //! It ends the instances whose nodes cannot stop them. They are then in no route, and a node that
 //! returns removes their containers as orphans. So no instance of an older data epoch is ever in
@@ -31,18 +31,25 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
         fail(tx, operation, fault);
         return Ok(());
     }
+    replace_data(tx, &before, &lock);
+    Ok(())
+}
+
+/// Makes the copies of a lock's operation the primaries. The caller has checked that it may.
+pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'_>) {
+    let operation = lock.operation;
     let group = &lock.group;
     let node = &operation.node;
     for instance in lock.instances() {
-        end_lost(tx, instance);
+        end_lost(tx, operation, instance);
     }
     restores::request_start(tx, group);
-    decide_jobs(tx, &before, group, operation);
+    decide_jobs(tx, before, group, operation);
     let epoch = raise_epoch(tx, group, operation);
     swap_roles(tx, group, operation, epoch);
     move_volumes(tx, group, &operation.replaced_names(), node);
-    mounted_volumes::follow(tx, &before, group, &operation.replaced_names(), node);
-    move_slots(tx, &before, group, node);
+    mounted_volumes::follow(tx, before, group, &operation.replaced_names(), node);
+    move_slots(tx, before, group, node);
     let mut switched = operation.clone();
     // An overwrite leaves no data to go back to, so its failure must lock the services.
     if let DataWork::Restore(restore) = &mut switched.work
@@ -52,9 +59,8 @@ pub(super) fn switch(tx: &mut Tx<'_>, operation: &DataOperation) -> Result<(), F
         restore.has_incomplete_files = true;
     }
     advance(tx, &switched, DataPhase::Switched);
-    let facts = [("epoch", epoch.to_string()), ("host", host_of(&before, node))];
-    audit(tx, AuditType::VolumeSwitch, key, &facts);
-    Ok(())
+    let facts = [("epoch", epoch.to_string()), ("host", host_of(before, node))];
+    audit(tx, AuditType::VolumeSwitch, &operation.group, &facts);
 }
 
 /// Returns the lock of an operation whose instances have all stopped or are lost.
@@ -62,7 +68,8 @@ fn lock_ready_to_switch<'a>(
     state: &'a State,
     operation: &DataOperation,
 ) -> Option<RestoreLock<'a>> {
-    if operation.phase != DataPhase::Stopping {
+    // The copies of a move lack the last changes until its node reports them.
+    if operation.phase != DataPhase::Stopping || operation.as_move().is_some() {
         return None;
     }
     let locks = state.restore_locks(&operation.group.deployment);
@@ -73,12 +80,13 @@ fn lock_ready_to_switch<'a>(
     Some(lock)
 }
 
-fn end_lost(tx: &mut Tx<'_>, instance: &Instance) {
+fn end_lost(tx: &mut Tx<'_>, operation: &DataOperation, instance: &Instance) {
     if is_injected(InjectedBug::LostInstancesKept) {
         return;
     }
     let host = host_of(tx.state, &instance.node);
-    let message = format!("{host} does not report, and a restore has replaced the data");
+    let cause = if operation.as_move().is_some() { "a move" } else { "a restore" };
+    let message = format!("{host} does not report, and {cause} has replaced the data");
     let mut ended = Instance { desired: Desired::Stop, ..instance.clone() };
     ended.status.state = InstanceState::Lost;
     ended.status.fault = Some(Fault::new(ErrorCode::NodeLost, message).with("host", host));
@@ -90,7 +98,7 @@ fn decide_jobs(tx: &mut Tx<'_>, before: &State, group: &DataGroup, operation: &D
     let (point, skips_jobs) = match &operation.work {
         DataWork::Restore(restore) => (restore.backup.time, restore.skips_jobs),
         DataWork::Promote(promotion) => (promotion.data_as_of, promotion.skips_jobs),
-        _ => return,
+        DataWork::Move(_) | DataWork::Backup(_) => return,
     };
     let name = &group.key.deployment;
     let repeated = before.repeated_jobs(group, point);
@@ -146,17 +154,19 @@ fn swap_roles(tx: &mut Tx<'_>, group: &DataGroup, operation: &DataOperation, epo
     let node = &operation.node;
     let left = group.node.as_ref().filter(|old| *old != node);
     for copy in restores::copies_of(tx.state, operation) {
-        // The service of a promoted copy may have another name by now.
+        // The service of a promoted or moved copy may have another name by now.
         let part = match &operation.work {
-            DataWork::Promote(_) => group.part_of(&copy).map(|(part, _)| part),
-            _ => None,
+            DataWork::Promote(_) | DataWork::Move(_) => group.part_of(&copy).map(|(part, _)| part),
+            DataWork::Restore(_) | DataWork::Backup(_) => None,
         };
         let part = part.unwrap_or_else(|| copy.part.clone());
         for node in left.into_iter().chain([node]) {
             let replaced = CopyKey { node: node.clone(), number: 0, ..copy.key.clone() };
             retire(tx, group, &part, replaced, Some(node) == left);
         }
-        let primary = VolumeCopy { group: group.key.clone(), part, epoch, unsaved: None, ..copy };
+        let data_as_of = if operation.as_move().is_some() { tx.now } else { copy.data_as_of };
+        let primary =
+            VolumeCopy { group: group.key.clone(), part, epoch, data_as_of, unsaved: None, ..copy };
         copies::set_role(tx, &primary, Role::Primary);
     }
     let Some(left) = left else { return };
@@ -276,7 +286,7 @@ fn move_volumes(tx: &mut Tx<'_>, group: &DataGroup, replaced: &[&str], node: &No
 fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId) {
     let name = &group.key.deployment;
     let old = group.node.as_ref().unwrap_or(node);
-    for (service, slot) in mounted_volumes::moving_slots(before, group) {
+    for (service, slot) in before.moving_slots(group) {
         let last = before.last_instance(name, &service.name, &slot);
         for directory in before.directories_on(node, name, service, &slot, last) {
             directories::give_up(tx, &directory.path, old);

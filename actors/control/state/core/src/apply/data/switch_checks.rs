@@ -8,19 +8,21 @@ use crate::query::{DataGroup, Obstacle};
 use crate::{State, assess_instance, disruption_of, host_of};
 use jaco_model::data::data_of;
 use jaco_model::entity::{Defect, Instance, InstanceState, Node};
+use jaco_model::spec::Constraint;
 use jaco_model::template::Task;
 use jaco_model::work::{Outcome, WorkKind};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, level};
 use std::fmt::Display;
 
 /// Stands for a name that the caller may not read.
 const OTHER_DEPLOYMENT: &str = "another deployment";
 
-/// The work that a switch completes. It decides only the words of a refusal.
-#[derive(Clone, Copy, Debug)]
+/// The work that a switch completes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Work {
     Restore,
     Promotion,
+    Move,
 }
 
 pub(super) fn check(
@@ -60,10 +62,15 @@ impl Switch<'_> {
         let arriving = Vec::from_iter(self.destinations.iter().map(|to| &to.source));
         for obstacle in self.state.switch_obstacles(self.group, &arriving, self.node) {
             let reason = match obstacle {
+                // A move waits for a node that restarts, and only its start needs a ready one.
+                Obstacle::NotReady(_) if self.work == Work::Move => continue,
                 Obstacle::NotReady(status) => format!("it is {}", status.as_str()),
                 Obstacle::Cordoned if self.is_awaited_by_drain() => continue,
                 Obstacle::Cordoned => "it is cordoned or drained".to_owned(),
                 Obstacle::OtherHost => "the replica belongs to another node".to_owned(),
+                Obstacle::Placement(service, constraint) if self.work == Work::Move => {
+                    return Err(self.excluded(&service, constraint.as_ref()));
+                }
                 Obstacle::Placement(service, _) | Obstacle::OtherData(service) => {
                     format!("the placement of {service} excludes it")
                 }
@@ -79,7 +86,9 @@ impl Switch<'_> {
     /// Returns true if the operation began before a drain or removal, which waits for its end.
     fn is_awaited_by_drain(&self) -> bool {
         let open = self.state.open_operation(&self.group.key);
-        let has_begun = open.is_some_and(|open| open.replaces_data() && open.node == self.node.id);
+        let has_begun = open.is_some_and(|open| {
+            open.replaces_data() && open.as_move().is_none() && open.node == self.node.id
+        });
         let outcome = disruption_of(self.node).map(|drain| WorkKind::Restore.outcome(drain));
         has_begun
             && outcome == Some(Outcome::Awaited)
@@ -126,11 +135,11 @@ impl Switch<'_> {
         Ok(())
     }
 
-    /// Rejects data that the restore or promotion of another group replaces on the node.
+    /// Rejects data that the restore, promotion or move of another group replaces on the node.
     fn check_no_other_switch(&self, to: &Destination) -> Result<(), Fault> {
         for open in self.state.open_operations() {
             let is_other = open.group != self.group.key && open.node == self.node.id;
-            if is_other && open.replaced_names().contains(&to.name.as_str()) {
+            if is_other && self.state.names_replaced_by(open).contains(&to.name) {
                 return Err(self.also_used(to, &open.group.deployment, &open.group));
             }
         }
@@ -169,6 +178,10 @@ impl Switch<'_> {
                 return Err(self.left_behind(old, &source.copy_name(part)));
             }
         }
+        // The user of a move may give written files up, so it has its own check.
+        if self.work == Work::Move {
+            return Ok(());
+        }
         for (service, _) in state.group_slots(group) {
             let files = state.written_files_of(&group.key.deployment, service);
             if let Some(file) = files.iter().find(|file| file.node == *old) {
@@ -200,10 +213,11 @@ impl Switch<'_> {
 
     fn refusal(&self, code: ErrorCode, reason: &str) -> Fault {
         let verb = match self.work {
-            Work::Restore => "be restored",
-            Work::Promotion => "run",
+            Work::Restore => "be restored on",
+            Work::Promotion => "run on",
+            Work::Move => "move to",
         };
-        let message = format!("{} cannot {verb} on {}: {reason}", self.group.key, self.node.name);
+        let message = format!("{} cannot {verb} {}: {reason}", self.group.key, self.node.name);
         Fault::new(code, message)
     }
 
@@ -211,9 +225,18 @@ impl Switch<'_> {
         let hint = match self.work {
             Work::Restore => "choose a node on which its services can run with --node",
             Work::Promotion => "the copy stays on its node, so let the services run there",
+            Work::Move => "choose a node on which its services can run with --to",
         };
         let fault = self.refusal(ErrorCode::Unschedulable, reason);
         fault.with("host", &self.node.name).with("hint", hint)
+    }
+
+    /// Refuses a move to a node that the manifest excludes, by `constraint` or else by `hosts`.
+    fn excluded(&self, service: &ServiceName, constraint: Option<&Constraint>) -> Fault {
+        let rule = constraint.map_or("the list of hosts".to_owned(), |rule| format!("`{rule}`"));
+        let hint = "allow both nodes in the service's placement, apply, and then move";
+        self.unschedulable(&format!("{rule} in the placement of {service} excludes it"))
+            .with("hint", hint)
     }
 
     fn unfit(&self, defect: Defect) -> Fault {
@@ -249,6 +272,13 @@ impl Switch<'_> {
 
     fn left_behind(&self, old: &NodeId, name: &str) -> Fault {
         let host = host_of(self.state, old);
+        if self.work == Work::Move {
+            let reason = format!("{name} would stay on {host}");
+            return self
+                .refusal(ErrorCode::InUse, &reason)
+                .with("kind", "volume")
+                .with("name", name);
+        }
         let message = format!("{} cannot leave {host}: the backup lacks {name}", self.group.key);
         let hint = format!(
             "restore on {host}, or give that data up with `jaco node remove --force {host}`"

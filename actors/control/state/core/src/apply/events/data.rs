@@ -1,4 +1,4 @@
-//! The events of backups and restores of volumes.
+//! The events of backups, restores and moves of volumes.
 
 use super::{caused_by, event, record};
 use crate::apply::Tx;
@@ -11,7 +11,7 @@ use jaco_model::entity::{
     PromoteWork, VolumeCopy,
 };
 
-/// Records the end of an operation, and the start of a restore or promotion.
+/// Records the end of an operation, and the start of a restore, promotion or move.
 pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
     if tx.state.data_operations.get(&new.id).is_some_and(|old| old.phase == new.phase) {
         return;
@@ -19,6 +19,7 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
     let group = &new.group;
     let target = &new.target;
     let kind = kind_of(new);
+    let host = host_of(tx.state, &new.node);
     let (to, message) = match (new.phase, &new.work) {
         (DataPhase::Succeeded, DataWork::Backup(_)) => {
             ("backed_up", format!("{group} backed up to {target}"))
@@ -35,17 +36,24 @@ pub(in crate::apply) fn data_operation(tx: &mut Tx<'_>, new: &DataOperation) {
         (DataPhase::Succeeded, DataWork::Promote(PromoteWork { number, .. })) => {
             ("promoted", format!("copy {number} of {group} promoted"))
         }
+        (DataPhase::Waiting, DataWork::Move(work)) => {
+            ("moving", format!("moving {group} from {} to {host}", host_of(tx.state, &work.source)))
+        }
+        (DataPhase::Succeeded, DataWork::Move(work)) => {
+            ("moved", format!("{group} moved from {} to {host}", host_of(tx.state, &work.source)))
+        }
         (DataPhase::Failed, work) => {
             let to = match work {
                 DataWork::Restore(_) => "restore_failed",
                 DataWork::Promote(_) => "promotion_failed",
-                _ => "backup_failed",
+                DataWork::Move(_) => "move_failed",
+                DataWork::Backup(_) => "backup_failed",
             };
             (to, format!("{kind} of {group} failed"))
         }
         _ => return,
     };
-    let host = Some(host_of(tx.state, &new.node).as_str().into());
+    let host = Some(host.as_str().into());
     let event = ClusterEvent { host, ..of_group(tx, group, to, message) };
     record(tx, caused_by(event, new.fault.as_ref()));
 }

@@ -74,6 +74,7 @@ fn place(tx: &mut Tx<'_>, run: Run, node: &NodeId, slot: &Slot) -> Result<(), Fa
     let scopes = spec.scopes_of(&service);
     let blocks = (tx.state)
         .check_second_server(&spec, declared, &run.options, run.schedule_name() == Some(""))
+        .and_then(|()| tx.state.check_run_not_moving(&run))
         .and_then(|()| tx.state.check_run_not_locked(&spec, declared, slot))
         .and_then(|()| address::reserve(tx, &scopes, node))
         .inspect_err(|fault| store(tx, Run { fault: Some(fault.clone()), ..run.clone() }))?;
@@ -160,6 +161,7 @@ fn spec_of(tx: &Tx<'_>, run: &Run) -> Result<Arc<DeploymentSpec>, Fault> {
 }
 
 fn assign(tx: &mut Tx<'_>, run: Run, id: &InstanceId) -> Result<(), Fault> {
+    tx.state.check_run_not_moving(&run)?;
     let is_ready_replica = |instance: &Arc<Instance>| {
         (&instance.deployment, &instance.service) == (&run.deployment, &run.service)
             && instance.run.is_none()
