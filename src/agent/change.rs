@@ -5,7 +5,7 @@ use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::CopyAction;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, openat, unlinkat};
 use rustix::io::Errno;
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, OsStr};
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -91,8 +91,15 @@ struct Level {
 }
 
 fn remove(path: &Path) -> io::Result<()> {
-    let name = CString::new(path.file_name().ok_or(ErrorKind::InvalidInput)?.as_bytes())?;
+    let name = path.file_name().ok_or(ErrorKind::InvalidInput)?;
     let Some(parent) = open_parent(path)? else { return Ok(()) };
+    remove_entry(&parent, name)?;
+    parent.sync_all()
+}
+
+/// Removes an entry with all below it, if it exists. It follows no link and enters no other mount.
+pub(crate) fn remove_entry(parent: &File, name: &OsStr) -> io::Result<()> {
+    let name = CString::new(name.as_bytes())?;
     let mut levels = vec![Level { directory: parent.try_clone()?.into(), names: vec![name] }];
     while let Some(level) = levels.last_mut() {
         let Some(name) = level.names.last() else {
@@ -104,7 +111,7 @@ fn remove(path: &Path) -> io::Result<()> {
             None => drop(level.names.pop()),
         }
     }
-    parent.sync_all()
+    Ok(())
 }
 
 /// Removes an entry, or opens it if it is a directory that is not empty.

@@ -72,6 +72,10 @@ impl Connection {
         Ok((message, payload))
     }
 
+    pub(crate) fn into_stream(self) -> UnixStream {
+        self.0
+    }
+
     fn read(&self, length: usize) -> Result<Vec<u8>, Fault> {
         let mut bytes = vec![0; length];
         (&self.0).read_exact(&mut bytes).map_err(lost)?;

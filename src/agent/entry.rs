@@ -4,7 +4,7 @@
 //! does, whatever the task is blocked on.
 
 use crate::daemon::{Connection, Daemon};
-use crate::{backup, catalog, change, damage, export, present, restore, serve};
+use crate::{backup, catalog, change, damage, export, measure, present, refresh, restore, serve};
 use jaco_kit::Branch;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::{Answer, Outcome, Reply, Request, Task};
@@ -95,6 +95,10 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
             let written = restore::overwrite(daemon, &task);
             written.map(done).map_err(|fault| damage::note_cause(daemon, &task.repository, fault))
         }
+        Task::Send(task) => refresh::send(daemon, task).map(done),
+        Task::Receive(task) => refresh::receive(daemon, task).map(done),
+        Task::Measure(directories) => measure::sizes(&directories),
+        Task::MeasureRoom(directories) => measure::rooms(&directories),
         Task::FindWrites { directory, since } => present::find_writes(&directory, since),
         Task::Export { repository, backup, is_dump } => {
             let exported = export::run(daemon, &repository, &backup, is_dump);
@@ -107,6 +111,6 @@ fn dispatch(daemon: &Daemon, task: Task) -> Result<Outcome, Fault> {
     }
 }
 
-fn defect(cause: &str) -> Fault {
+pub(crate) fn defect(cause: &str) -> Fault {
     Fault::new(ErrorCode::Internal, format!("the volume agent has failed: {cause}"))
 }

@@ -1,4 +1,4 @@
-//! The volume agent: points of volumes, and restic repositories.
+//! The volume agent: points of volumes, restic repositories, and copies on other nodes.
 //!
 //! It is the only process of a container without a network, a log or a writable root, and performs
 //! one task for its daemon.
@@ -13,11 +13,15 @@ mod daemon;
 mod damage;
 mod entry;
 mod export;
+mod measure;
+mod metadata;
 mod parallel;
 mod point;
 mod present;
+mod refresh;
 mod repository;
 mod restore;
+mod room;
 mod serve;
 mod snapshot;
 

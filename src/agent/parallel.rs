@@ -31,3 +31,7 @@ pub(crate) fn in_parallel<T: Send>(
         Ok(())
     })
 }
+
+pub(crate) fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}

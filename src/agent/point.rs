@@ -18,13 +18,15 @@ use jaco_model::{ErrorCode, Fault};
 use std::io;
 use std::path::Path;
 
+pub(crate) use blocks::is_hole;
 pub(crate) use entry::{Entry, SPECIAL_BITS, Stat};
 pub(crate) use exclude::Excludes;
 pub(crate) use pause::{Listed, Listing, Part, Spooled, rehearse, under_pause};
+pub(crate) use spool::Directory as ScratchDirectory;
 pub(crate) use tar::list as list_tar;
 pub(crate) use tree::{Tree, open_directory};
 pub(crate) use trust::boot_id;
-pub(crate) use walk::names;
+pub(crate) use walk::{names, xattrs};
 
 /// Returns the fault for a file of a volume, which is named as in the backup.
 pub(crate) fn unreadable(path: &Path, error: impl Into<io::Error>) -> Fault {

@@ -8,7 +8,6 @@ mod files;
 mod fill;
 mod metadata;
 mod overwrite;
-mod owners;
 mod room;
 
 pub(crate) use overwrite::run as overwrite;

@@ -151,7 +151,7 @@ fn update_block(
     Ok(())
 }
 
-fn is_hole(file: &File, offset: u64, length: usize) -> bool {
+pub(crate) fn is_hole(file: &File, offset: u64, length: usize) -> bool {
     match seek(file, SeekFrom::Data(offset)) {
         Ok(data) => data >= offset + length as u64,
         Err(error) => error == Errno::NXIO,

@@ -40,7 +40,7 @@ pub(crate) struct Stat {
 }
 
 impl Stat {
-    pub(super) fn of(file: impl AsFd) -> rustix::io::Result<Stat> {
+    pub(crate) fn of(file: impl AsFd) -> rustix::io::Result<Stat> {
         Stat::at(file, OsStr::new(""))
     }
 
@@ -75,7 +75,7 @@ impl Stat {
     }
 
     /// Returns the size without the holes.
-    pub(super) fn data_bytes(&self) -> u64 {
+    pub(crate) fn data_bytes(&self) -> u64 {
         self.allocated.min(self.size)
     }
 

@@ -11,7 +11,7 @@ const OPTIONS: MatchOptions = MatchOptions {
 };
 
 /// The files of a part that a backup omits.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Excludes {
     /// The path in the container of the part's directory `subpath`.
     target: PathBuf,

@@ -5,7 +5,7 @@ mod directory;
 use super::blocks::{Blocks, Hasher, Segment, UpdateError};
 use super::pause::{Pass, Spooled};
 use super::{Entry, Stat, Tree, unreadable};
-use crate::parallel::in_parallel;
+use crate::parallel::{in_parallel, processors};
 use jaco_kit::Entropy;
 use jaco_model::{ErrorCode, Fault};
 use rustix::fs::{ioctl_ficlone, syncfs};
@@ -15,7 +15,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-pub(super) use directory::{Directory, unwritable};
+pub(crate) use directory::Directory;
+pub(super) use directory::unwritable;
 
 /// The copies of one part.
 #[derive(Debug)]
@@ -241,8 +242,4 @@ fn discard(copy: &FileCopy, pass: &Pass) {
         // The spool is removed in the end anyway.
         let _ = fs::remove_file(&copy.path);
     }
-}
-
-fn processors() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
 }

@@ -5,7 +5,7 @@ use super::trust::Trust;
 use super::walk::Walk;
 use super::{Entry, Stat, unreadable};
 use jaco_model::Fault;
-use jaco_model::entity::PartKind;
+use jaco_model::entity::{Part, PartKind};
 use jaco_wire::agent::Place;
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::io::Errno;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub(crate) struct Tree {
     /// Its directory in the backup, with which the paths of its entries begin.
     pub(crate) path: PathBuf,
-    pub(super) root: File,
+    pub(crate) root: File,
     /// The name of a host path that is no directory. `root` is then the directory above it.
     pub(super) single: Option<OsString>,
     excludes: Excludes,
@@ -42,9 +42,22 @@ impl Tree {
             single = Some(name.to_owned());
         }
         let root = root.map_err(|error| unreadable(&path, error))?;
-        let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
+        let trust = Trust::of(&root, Some(work)).map_err(|error| unreadable(&path, error))?;
         let excludes = Excludes::new(exclude, &place.part.target, &place.subpath)?;
         Ok(Tree { path, root, single, excludes, trust })
+    }
+
+    /// Opens a whole directory. `work` is as in [`Tree::open`], if there is such a directory.
+    pub(crate) fn of_directory(
+        part: &Part,
+        directory: &Path,
+        work: Option<&Path>,
+    ) -> Result<Tree, Fault> {
+        let path = PathBuf::from(part.directory());
+        let root =
+            open_directory(CWD, directory.as_os_str()).map_err(|error| unreadable(&path, error))?;
+        let trust = Trust::of(&root, work).map_err(|error| unreadable(&path, error))?;
+        Ok(Tree { path, root, single: None, excludes: Excludes::default(), trust })
     }
 
     pub(crate) fn is_directory(&self) -> bool {
@@ -85,7 +98,7 @@ impl Tree {
         self.trust.is_settled(&entry.stat)
     }
 
-    pub(super) fn has_holes(&self, entry: &Entry) -> bool {
+    pub(crate) fn has_holes(&self, entry: &Entry) -> bool {
         self.trust.has_holes(&entry.stat)
     }
 
@@ -103,7 +116,7 @@ impl Tree {
         Ok(Some(file))
     }
 
-    fn below_root<'a>(&self, path: &'a Path) -> &'a Path {
+    pub(crate) fn below_root<'a>(&self, path: &'a Path) -> &'a Path {
         path.strip_prefix(&self.path).expect("the path is of this tree")
     }
 }

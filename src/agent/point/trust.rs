@@ -59,10 +59,12 @@ impl Flushes {
 
 impl Trust {
     /// Tests the file system in the directory `work`, if that is on it too.
-    pub(super) fn of(root: &File, work: &Path) -> io::Result<Trust> {
+    pub(super) fn of(root: &File, work: Option<&Path>) -> io::Result<Trust> {
         let device = root.metadata()?.dev();
         let is_known = KNOWN.contains(&(rustix::fs::fstatfs(root)?.f_type as u32));
-        let sees_writes = if fs::metadata(work)?.dev() == device {
+        let sees_writes = if let Some(work) = work
+            && fs::metadata(work)?.dev() == device
+        {
             sees_mapped_writes(&work.join("mmap")).unwrap_or(false)
         } else {
             is_known
@@ -142,7 +144,7 @@ mod tests {
         let work = tempfile::tempdir_in("/dev/shm").unwrap();
         let root = File::open(work.path()).unwrap();
         let old = Stat { ctime: 0, ..Stat::of(&root).unwrap() };
-        assert!(!Trust::of(&root, work.path()).unwrap().is_settled(&old));
-        assert!(!Trust::of(&root, Path::new("/proc")).unwrap().is_settled(&old));
+        assert!(!Trust::of(&root, Some(work.path())).unwrap().is_settled(&old));
+        assert!(!Trust::of(&root, Some(Path::new("/proc"))).unwrap().is_settled(&old));
     }
 }

@@ -116,7 +116,7 @@ pub(crate) fn names(directory: &File) -> SystemResult<Vec<OsString>> {
     Ok(names)
 }
 
-fn xattrs(parent: &File, name: &OsStr) -> SystemResult<Vec<(String, Vec<u8>)>> {
+pub(crate) fn xattrs(parent: &File, name: &OsStr) -> SystemResult<Vec<(String, Vec<u8>)>> {
     // Linux has no call for attributes below a descriptor before 6.13.
     let path = Path::new(&format!("/proc/self/fd/{}", parent.as_raw_fd())).join(name);
     if matches!(llistxattr_query(&path), Ok(0) | Err(Errno::NOTSUP)) {

@@ -1,7 +1,7 @@
 //! Creates the entries of one part in its directory, in the order of the backup's tree.
 
 use super::files::Files;
-use super::{Destination, PRIVATE, failed, metadata, open_directory, owners};
+use super::{Destination, PRIVATE, failed, metadata, open_directory};
 use crate::snapshot::{Identity, Snapshot, Step, Walk};
 use jaco_model::Fault;
 use jaco_wire::agent::IdShifts;
@@ -34,7 +34,7 @@ pub(super) fn fill(
         }
         // Only the description says which ids the containers saw. Without it, the owners stay.
         if snapshot.is_described {
-            owners::shift(node, id_shifts);
+            metadata::shift(node, id_shifts);
         }
         match step {
             Step::Enter(path, node) => filler.enter(&path, &node)?,

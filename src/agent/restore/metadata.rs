@@ -1,23 +1,21 @@
-//! Sets the owner, the extended attributes, the mode and the times of an entry, in this order,
-//! because a change of owner clears capabilities and the setuid bit.
+//! Gives an entry the metadata of its node in a backup.
 
-use super::owners::ACLS;
 use super::{PRIVATE, failed};
+use crate::metadata::{Wanted, locate, owners};
 use crate::snapshot::permissions;
 use jaco_model::Fault;
+use jaco_wire::agent::IdShifts;
 use rustic_core::jiff::Timestamp;
 use rustic_core::repofile::Node;
-use rustix::fs::{self, AtFlags, Mode, Timespec, Timestamps, XattrFlags};
+use rustix::fs::{self, Mode, Timespec, Timestamps};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{fchown, lchown};
 use std::path::Path;
 
 /// Makes a root private, and removes the ACLs that it has inherited and would pass on.
 pub(super) fn reset(root: &File) -> io::Result<()> {
-    for name in ACLS {
+    for name in owners::ACLS {
         match fs::fremovexattr(root, name) {
             Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
             Err(error) => return Err(error.into()),
@@ -26,47 +24,33 @@ pub(super) fn reset(root: &File) -> io::Result<()> {
     Ok(fs::fchmod(root, PRIVATE)?)
 }
 
-/// Applies the metadata to a file or directory, whose path in the backup is `shown`.
-pub(super) fn apply(file: &File, node: &Node, shown: &Path) -> Result<(), Fault> {
-    fchown(file, node.meta.uid, node.meta.gid).map_err(failed("set the owner of", shown))?;
-    set_attributes(node, shown, |name, value| {
-        fs::fsetxattr(file, name, value, XattrFlags::empty())
-    })?;
-    fs::fchmod(file, mode(node)).map_err(failed("set the mode of", shown))?;
-    fs::futimens(file, &times(node)).map_err(failed("set the times of", shown))
+/// Moves the ids of a node into the range of this engine.
+pub(super) fn shift(node: &mut Node, shifts: IdShifts) {
+    node.meta.uid = node.meta.uid.map(|uid| owners::shifted_user(uid, shifts));
+    node.meta.gid = node.meta.gid.map(|gid| owners::shifted_group(gid, shifts));
+    for attribute in &mut node.meta.extended_attributes {
+        if let Some(value) = &mut attribute.value {
+            owners::shift_attribute(&attribute.name, value, shifts);
+        }
+    }
+}
+
+/// Applies the metadata to an entry, whose path in the backup is `shown`.
+pub(super) fn apply(entry: &File, node: &Node, shown: &Path) -> Result<(), Fault> {
+    let mut xattrs = Vec::new();
+    for attribute in &node.meta.extended_attributes {
+        xattrs.push((attribute.name.as_str(), attribute.value.as_deref().unwrap_or_default()));
+    }
+    let mode = if node.is_symlink() { None } else { Some(Mode::from_raw_mode(permissions(node))) };
+    let wanted =
+        Wanted { uid: node.meta.uid, gid: node.meta.gid, xattrs, mode, times: times(node) };
+    wanted.apply(entry, |verb, error| failed(verb, shown)(error))
 }
 
 /// Like [`apply`], for a link or a special file, which must not be opened.
 pub(super) fn apply_by_name(parent: &File, node: &Node, shown: &Path) -> Result<(), Fault> {
-    // Before Linux 6.13, no call for attributes takes a directory and a name.
-    let path = Path::new("/proc/self/fd").join(parent.as_raw_fd().to_string()).join(node.name());
-    lchown(&path, node.meta.uid, node.meta.gid).map_err(failed("set the owner of", shown))?;
-    set_attributes(node, shown, |name, value| {
-        fs::lsetxattr(&path, name, value, XattrFlags::empty())
-    })?;
-    if !node.is_symlink() {
-        fs::chmod(&path, mode(node)).map_err(failed("set the mode of", shown))?;
-    }
-    fs::utimensat(parent, &*node.name(), &times(node), AtFlags::SYMLINK_NOFOLLOW)
-        .map_err(failed("set the times of", shown))
-}
-
-fn set_attributes(
-    node: &Node,
-    shown: &Path,
-    set: impl Fn(&str, &[u8]) -> rustix::io::Result<()>,
-) -> Result<(), Fault> {
-    for attribute in &node.meta.extended_attributes {
-        if let Err(error) = set(&attribute.name, attribute.value.as_deref().unwrap_or_default()) {
-            let verb = format!("set the attribute {:?} of", attribute.name);
-            return Err(failed(&verb, shown)(error));
-        }
-    }
-    Ok(())
-}
-
-fn mode(node: &Node) -> Mode {
-    Mode::from_raw_mode(permissions(node))
+    let entry = locate(parent, &node.name()).map_err(failed("open", shown))?;
+    apply(&entry, node, shown)
 }
 
 fn times(node: &Node) -> Timestamps {

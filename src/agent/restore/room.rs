@@ -1,4 +1,4 @@
-//! Refuses to fill a disk beyond 90 %, because the services on it go on writing.
+//! Refuses a restore that would fill a disk beyond 90 %.
 
 use super::{Destination, failed};
 use crate::snapshot::{Identity, Snapshot, Step, Walk};
@@ -47,12 +47,8 @@ pub(super) fn size_below(snapshot: &Snapshot, directory: &Node) -> Result<u64, F
 
 /// Checks that the file system of `file` has room for `bytes` more.
 pub(super) fn check(file: &File, bytes: u64, shown: &Path) -> Result<(), Fault> {
-    let disk = rustix::fs::fstatvfs(file).map_err(failed("examine the disk of", shown))?;
-    // As in `df`, the blocks that are reserved for root do not count.
-    let usable = disk.f_blocks.saturating_sub(disk.f_bfree) + disk.f_bavail;
-    let room = disk.f_bavail.saturating_sub(usable / 10).saturating_mul(disk.f_frsize);
-    // Some file systems, such as those of FUSE, report no size.
-    if bytes <= room || usable == 0 {
+    let room = crate::room::bytes_left(file).map_err(failed("examine the disk of", shown))?;
+    if bytes <= room {
         return Ok(());
     }
     Err(no_room(shown, bytes, room))

@@ -16,7 +16,7 @@ const HINT: &str = "free some room, or use `backup.dump` with `files: false`, `c
 
 /// A new directory, which is removed when dropped.
 #[derive(Debug)]
-pub(in crate::point) struct Directory(PathBuf);
+pub(crate) struct Directory(PathBuf);
 
 impl Directory {
     /// Removes the spools that a killed agent of the group has left.
@@ -27,13 +27,13 @@ impl Directory {
         }
     }
 
-    pub(in crate::point) fn create(work: &Path, group: &str) -> Result<Directory, Fault> {
+    pub(crate) fn create(work: &Path, group: &str) -> Result<Directory, Fault> {
         let path = of_group(work, group).join(format!("{:x}", Entropy.id().map_err(unwritable)?));
         DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(unwritable)?;
         Ok(Directory(path))
     }
 
-    pub(in crate::point) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 

@@ -37,7 +37,7 @@ pub trait OpenFile: Send + Sync {
 
 /// The copies that a receiver writes, and its own files beside them.
 pub trait Destination: Files {
-    /// Fails with `not_found` if an entry that the change needs is absent or of another kind.
+    /// Fails with `conflict` if an entry that the change needs is absent or of another kind.
     fn apply(&mut self, path: &EntryPath, change: &Change<'_>) -> Result<(), Fault>;
 
     /// Returns the present stamp of an entry.

@@ -5,10 +5,10 @@ use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
 /// The most entries of all parts. Each takes about 600 bytes of memory on either side.
-pub const FILES_MAX: u64 = 500_000;
+pub const FILES_MAX: u64 = 1_000_000;
 
 /// The most bytes of all files, without holes. Each GiB takes 2 MiB of memory on either side.
-pub const DATA_BYTES_MAX: u64 = 100 << 30;
+pub const DATA_BYTES_MAX: u64 = 250 << 30;
 
 /// The most bytes of all files with their holes.
 pub(crate) const LENGTH_BYTES_MAX: u64 = 4 << 40;
@@ -114,5 +114,5 @@ pub fn check_limits(files: u64, data_bytes: u64) -> Result<(), Fault> {
 fn too_large(limit: &str) -> Fault {
     let message = format!("the data has more than {limit}, which is the most that can be moved");
     let hint = "stop the service, make a backup, and restore it with `jaco volume restore --node`";
-    Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint)
+    Fault::new(ErrorCode::LimitExceeded, message).with("hint", hint)
 }

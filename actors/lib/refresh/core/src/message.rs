@@ -65,5 +65,5 @@ pub(crate) fn malformed() -> Fault {
 fn too_many_attributes() -> Fault {
     let limit = RECORDS_BYTES_MAX >> 20;
     let message = format!("a file has more than {limit} MiB of extended attributes");
-    Fault::new(ErrorCode::ValidationFailed, message)
+    Fault::new(ErrorCode::LimitExceeded, message)
 }

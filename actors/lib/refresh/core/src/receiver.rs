@@ -36,7 +36,7 @@ struct Pass {
     journal: Option<Writer>,
     progress: PassProgress,
     changed: u64,
-    /// The most bytes that applying the changes can add to each part.
+    /// The most bytes that the journal, or else the last message, can add to each part.
     growth: Vec<u64>,
 }
 
@@ -107,8 +107,14 @@ impl Receiver {
                 record => self.take(record, destination)?,
             }
         }
-        if let Some(Pass { journal: Some(journal), .. }) = &mut self.pass {
-            journal.append(destination, message)?;
+        let pass = self.pass.as_mut().ok_or_else(malformed)?;
+        match &mut pass.journal {
+            Some(journal) => journal.append(destination, message)?,
+            None => {
+                // Others fill the disk too, so the pass goes on only while another such message fits.
+                destination.check_room(&pass.growth)?;
+                pass.growth.fill(0);
+            }
         }
         Ok(None)
     }
@@ -218,7 +224,7 @@ fn recover(destination: &mut dyn Destination) -> Result<(), Fault> {
         return destination.remove_work(WorkFile::CompleteJournal);
     }
     match replay(destination, &mut |destination, path, change| destination.apply(path, change)) {
-        Err(fault) if fault.code != ErrorCode::NotFound => Err(fault),
+        Err(fault) if fault.code != ErrorCode::Conflict => Err(fault),
         _ => close_journal(destination),
     }
 }

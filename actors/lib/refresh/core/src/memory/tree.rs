@@ -147,5 +147,5 @@ impl Tree {
 }
 
 pub(super) fn absent(path: &EntryPath) -> Fault {
-    Fault::new(ErrorCode::NotFound, format!("{path:?} is absent or of another kind"))
+    Fault::new(ErrorCode::Conflict, format!("{path:?} is absent or of another kind"))
 }

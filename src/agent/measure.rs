@@ -1,0 +1,67 @@
+//! Measures directories and the room on their disks. A directory that is absent is empty, and has the
+//! room of the nearest one above it.
+
+use crate::point::{Stat, open_directory};
+use crate::present::{Found, visit_below};
+use crate::room;
+use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{DirectoryUse, Outcome};
+use rustix::fs::{CWD, Mode, OFlags};
+use rustix::io::Errno;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub(crate) fn sizes(directories: &[PathBuf]) -> Result<Outcome, Fault> {
+    measure_each(directories, size_of_directory)
+}
+
+pub(crate) fn rooms(directories: &[PathBuf]) -> Result<Outcome, Fault> {
+    measure_each(directories, room_of_directory)
+}
+
+fn measure_each(
+    directories: &[PathBuf],
+    measure: fn(&Path) -> io::Result<DirectoryUse>,
+) -> Result<Outcome, Fault> {
+    let mut uses = Vec::new();
+    for directory in directories {
+        uses.push(measure(directory).map_err(|error| unmeasurable(directory, &error))?);
+    }
+    Ok(Outcome::Measured(uses))
+}
+
+fn size_of_directory(directory: &Path) -> io::Result<DirectoryUse> {
+    let mut usage = room_of_directory(directory)?;
+    let root = match open_directory(CWD, directory.as_os_str()) {
+        Err(Errno::NOENT) => return Ok(usage),
+        root => root?,
+    };
+    let mut linked = BTreeSet::new();
+    let mut count = |Found { stat, .. }: &Found<'_>| {
+        usage.files += 1;
+        if stat.is_file() && (stat.links <= 1 || linked.insert(stat.identity())) {
+            usage.size += stat.data_bytes();
+        }
+        Ok(())
+    };
+    visit_below(&root, Path::new(""), &mut |_| false, &mut count)?;
+    Ok(usage)
+}
+
+fn room_of_directory(directory: &Path) -> io::Result<DirectoryUse> {
+    for above in directory.ancestors() {
+        let nearest = match rustix::fs::open(above, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()) {
+            Err(Errno::NOENT | Errno::NOTDIR) => continue,
+            nearest => File::from(nearest?),
+        };
+        let room = room::bytes_left(&nearest)?;
+        return Ok(DirectoryUse { size: 0, files: 0, room, device: Stat::of(&nearest)?.device });
+    }
+    Err(Errno::NOENT.into())
+}
+
+fn unmeasurable(directory: &Path, error: &io::Error) -> Fault {
+    Fault::new(ErrorCode::StorageFailed, format!("cannot measure {directory:?}: {error}"))
+}

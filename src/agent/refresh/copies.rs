@@ -1,0 +1,226 @@
+//! The copies of a receiver. Each path is resolved name by name below its root, through no link.
+
+use super::directories::{Directories, Root};
+use super::entries::{self, Slot};
+use super::work::WorkDirectory;
+use super::{check_room, unwritable};
+use crate::point::{Stat, open_directory};
+use jaco_model::Fault;
+use jaco_refresh::{
+    Change, Destination, EntryPath, Files, Kind, Listed, OpenFile, Stamp, WorkFile,
+};
+use jaco_wire::agent::{IdShifts, ReceiveTask};
+use rustix::io::Errno;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::sync::Arc;
+
+/// The copies and the work directory.
+pub(super) struct Copies {
+    directories: Directories,
+    work: WorkDirectory,
+    id_shifts: IdShifts,
+    /// The directory of the last change, in which the next one probably is. A change opens its own
+    /// parent last, so it never removes this directory.
+    last_parent: Option<(EntryPath, Arc<File>)>,
+    /// The file that was written last.
+    last_file: Option<(EntryPath, Arc<File>)>,
+}
+
+impl Copies {
+    pub(super) fn open(task: &ReceiveTask, work: WorkDirectory) -> Result<Copies, Fault> {
+        let mut roots = Vec::new();
+        for place in &task.places {
+            std::fs::create_dir_all(&place.directory).map_err(|error| {
+                unwritable("create", &format!("{:?}", place.part.directory()), error)
+            })?;
+            roots.push(Root::open(&place.part, &place.directory, None)?);
+        }
+        let directories = Directories::new(roots)?;
+        Ok(Copies {
+            directories,
+            work,
+            id_shifts: task.id_shifts,
+            last_parent: None,
+            last_file: None,
+        })
+    }
+
+    /// Returns the directory that has the entry. For a root it is the root itself.
+    fn parent(&mut self, path: &EntryPath) -> io::Result<Arc<File>> {
+        let parent = path.parent().unwrap_or_else(|| path.clone());
+        if let Some((last, directory)) = &self.last_parent
+            && *last == parent
+        {
+            return Ok(Arc::clone(directory));
+        }
+        let mut directory = self.directories.root_of(path)?.try_clone()?;
+        for name in parent.names() {
+            directory = match open_directory(&directory, OsStr::from_bytes(name)) {
+                Err(Errno::LOOP) => return Err(Errno::NOTDIR.into()),
+                inner => inner?,
+            };
+        }
+        let directory = Arc::new(directory);
+        self.last_parent = Some((parent, Arc::clone(&directory)));
+        Ok(directory)
+    }
+
+    /// Like [`Copies::parent`], but `None` if it is gone, as when a journal is applied again.
+    fn parent_if_present(&mut self, path: &EntryPath) -> io::Result<Option<Arc<File>>> {
+        match self.parent(path) {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
+                Ok(None)
+            }
+            parent => parent.map(Some),
+        }
+    }
+
+    fn file(&mut self, path: &EntryPath) -> io::Result<Arc<File>> {
+        if let Some((last, file)) = &self.last_file
+            && last == path
+        {
+            return Ok(Arc::clone(file));
+        }
+        let parent = self.parent(path)?;
+        let file = Arc::new(slot(&parent, path).open_file()?);
+        self.last_file = Some((path.clone(), Arc::clone(&file)));
+        Ok(file)
+    }
+
+    fn create(&mut self, path: &EntryPath, kind: &Kind) -> io::Result<()> {
+        self.last_file = None;
+        if let Kind::HardLink(first) = kind {
+            let first_parent = self.parent(first)?;
+            let parent = self.parent(path)?;
+            return slot(&parent, path).link_to(&slot(&first_parent, first));
+        }
+        let parent = self.parent(path)?;
+        slot(&parent, path).create(kind)
+    }
+
+    fn rename(&mut self, from: &EntryPath, to: &EntryPath) -> io::Result<()> {
+        self.last_file = None;
+        let Some(old_parent) = self.parent_if_present(from)? else { return Ok(()) };
+        let parent = self.parent(to)?;
+        slot(&parent, to).rename_from(&slot(&old_parent, from))
+    }
+
+    fn remove(&mut self, path: &EntryPath) -> io::Result<()> {
+        self.last_file = None;
+        let Some(parent) = self.parent_if_present(path)? else { return Ok(()) };
+        slot(&parent, path).remove()
+    }
+
+    fn failed(&self, verb: &str, path: &EntryPath, error: impl Into<io::Error>) -> Fault {
+        unwritable(verb, &path.shown(self.parts()), error)
+    }
+
+    /// Returns the device and the root of each part, with its name for a message.
+    fn disks(&self) -> Result<Vec<(u64, &File, &String)>, Fault> {
+        let mut disks = Vec::new();
+        for (root, name) in self.directories.root_files().zip(self.parts()) {
+            let stat = Stat::of(root).map_err(|error| unwritable("examine", name, error))?;
+            disks.push((stat.device, root, name));
+        }
+        Ok(disks)
+    }
+}
+
+fn slot<'a>(parent: &'a File, path: &'a EntryPath) -> Slot<'a> {
+    Slot { parent, name: OsStr::from_bytes(path.name().unwrap_or(b".")) }
+}
+
+impl Files for Copies {
+    fn parts(&self) -> &[String] {
+        self.directories.parts()
+    }
+
+    fn list(&self, visit: &mut dyn FnMut(Listed) -> Result<(), Fault>) -> Result<(), Fault> {
+        self.directories.list(visit)
+    }
+
+    fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault> {
+        self.directories.open(path)
+    }
+
+    fn in_parallel(&self, work: &(dyn Fn() -> Result<(), Fault> + Sync)) -> Result<(), Fault> {
+        self.directories.in_parallel(work)
+    }
+}
+
+impl Destination for Copies {
+    fn apply(&mut self, path: &EntryPath, change: &Change<'_>) -> Result<(), Fault> {
+        let (verb, result) = match change {
+            Change::Create(kind) => ("create", self.create(path, kind)),
+            Change::RenameFrom(from) => ("create", self.rename(from, path)),
+            Change::Remove => ("remove", self.remove(path)),
+            Change::Resize(size) => ("write", self.file(path).and_then(|file| file.set_len(*size))),
+            Change::Write { offset, bytes } => {
+                ("write", self.file(path).and_then(|file| entries::write(&file, *offset, bytes)))
+            }
+            Change::Punch { offset, length } => {
+                ("write", self.file(path).and_then(|file| entries::punch(&file, *offset, *length)))
+            }
+            Change::Describe(metadata) => {
+                let parent = self.parent(path).map_err(|error| self.failed("open", path, error))?;
+                let failed = |verb: &str, error: io::Error| self.failed(verb, path, error);
+                return slot(&parent, path).describe(metadata, self.id_shifts, failed);
+            }
+        };
+        result.map_err(|error| self.failed(verb, path, error))
+    }
+
+    fn stamp(&mut self, path: &EntryPath) -> Result<Stamp, Fault> {
+        let stat = self.parent(path).and_then(|parent| Ok(slot(&parent, path).stat()?));
+        Ok(self.directories.stamp(&stat.map_err(|error| self.failed("examine", path, error))?))
+    }
+
+    fn check_room(&self, growth: &[u64]) -> Result<(), Fault> {
+        let mut by_device = BTreeMap::new();
+        for ((device, root, name), bytes) in self.disks()?.into_iter().zip(growth) {
+            let needed = by_device.entry(device).or_insert(0_u64);
+            *needed = needed.saturating_add(*bytes);
+            check_room(root, name, *needed)?;
+        }
+        Ok(())
+    }
+
+    fn sync(&mut self) -> Result<(), Fault> {
+        // Until the next pass, somebody else may change the copies.
+        self.last_parent = None;
+        self.last_file = None;
+        let mut synced = BTreeSet::new();
+        for (device, root, name) in self.disks()? {
+            if synced.insert(device) {
+                rustix::fs::syncfs(root).map_err(|error| unwritable("sync", name, error))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn create_work(&mut self, file: WorkFile) -> Result<(), Fault> {
+        self.work.create(file)
+    }
+
+    fn append_work(&mut self, file: WorkFile, bytes: &[u8]) -> Result<(), Fault> {
+        self.work.append(file, bytes)
+    }
+
+    fn read_work(&self, file: WorkFile, offset: u64, buffer: &mut [u8]) -> Result<bool, Fault> {
+        self.work.read(file, offset, buffer)
+    }
+
+    fn complete_journal(&mut self) -> Result<(), Fault> {
+        self.work.complete_journal()
+    }
+
+    fn remove_work(&mut self, file: WorkFile) -> Result<(), Fault> {
+        self.work.remove(file)
+    }
+}

@@ -1,0 +1,207 @@
+//! Lists and reads the parts of a source, or their copies.
+
+use super::random;
+use crate::parallel::{in_parallel, processors};
+use crate::point::{Entry, ScratchDirectory, Stat, Tree, boot_id, is_hole};
+use jaco_model::entity::Part;
+use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::{EntryPath, Files, Kind, Listed, Metadata, OpenFile, Stamp};
+use jaco_wire::agent::Place;
+use rustix::fs::{CWD, FileType};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The most threads that read. More would outrun the one thread of the receiver.
+const THREADS_MAX: usize = 4;
+
+const SECOND_NANOS: i128 = 1_000_000_000;
+
+/// Open parts, in the order of their names.
+pub(super) struct Directories {
+    names: Vec<String>,
+    roots: Vec<Root>,
+    boot: Vec<u8>,
+}
+
+/// An open part.
+pub(super) struct Root {
+    directory: PathBuf,
+    tree: Arc<Tree>,
+}
+
+impl Root {
+    /// `work` is a new directory for the test of the file system, if there is one.
+    pub(super) fn open(part: &Part, directory: &Path, work: Option<&Path>) -> Result<Root, Fault> {
+        let tree = Tree::of_directory(part, directory, work).map_err(unreadable)?;
+        Ok(Root { directory: directory.to_owned(), tree: Arc::new(tree) })
+    }
+
+    /// Fails if the open directory is no longer the one at its path.
+    fn check_in_place(&self) -> Result<(), Fault> {
+        let identity = |stat: Stat| stat.identity();
+        let present = Stat::at(CWD, self.directory.as_os_str()).map(identity);
+        if present.is_ok() && present == Stat::of(&self.tree.root).map(identity) {
+            return Ok(());
+        }
+        let message = format!("{:?} was removed or replaced during the move", self.tree.path);
+        Err(Fault::new(ErrorCode::Conflict, message))
+    }
+}
+
+impl Directories {
+    pub(super) fn of_source(places: &[Place]) -> Result<Directories, Fault> {
+        let mut roots = Vec::new();
+        for place in places {
+            // A full disk is a reason to move, so the test must not be a condition.
+            let work = ScratchDirectory::create(&place.work, "refresh").ok();
+            let work = work.as_ref().map(ScratchDirectory::path);
+            roots.push(Root::open(&place.part, &place.directory, work)?);
+        }
+        Directories::new(roots)
+    }
+
+    pub(super) fn new(mut roots: Vec<Root>) -> Result<Directories, Fault> {
+        roots.sort_by(|one, other| one.tree.path.cmp(&other.tree.path));
+        let names = roots.iter().map(|root| root.tree.path.display().to_string()).collect();
+        // Without the id of the boot, no stamp equals one of another agent.
+        let boot = match boot_id() {
+            Some(id) => id.into_bytes(),
+            None => random()?.to_vec(),
+        };
+        Ok(Directories { names, roots, boot })
+    }
+
+    /// Returns the root directory of each part.
+    pub(super) fn root_files(&self) -> impl Iterator<Item = &File> {
+        self.roots.iter().map(|root| &root.tree.root)
+    }
+
+    pub(super) fn root_of(&self, path: &EntryPath) -> io::Result<&File> {
+        self.root_files().nth(path.part()).ok_or_else(|| io::ErrorKind::InvalidInput.into())
+    }
+
+    pub(super) fn stamp(&self, stat: &Stat) -> Stamp {
+        Stamp::new(&self.boot, stat.identity(), stat.size, stat.mtime, stat.ctime)
+    }
+
+    fn listed(&self, part: u16, tree: &Tree, entry: Entry) -> Listed {
+        let relative = tree.below_root(&entry.path).as_os_str().as_bytes();
+        let stat = entry.stat;
+        Listed {
+            path: EntryPath::new(part, relative).expect("a walk has only plain names"),
+            kind: kind(&entry),
+            size: if stat.is_file() { stat.size } else { 0 },
+            data_bytes: if stat.is_file() { stat.data_bytes() } else { 0 },
+            identity: stat.identity(),
+            has_several_names: stat.links > 1,
+            stamp: self.stamp(&stat),
+            is_settled: tree.is_settled(&entry),
+            metadata: Metadata {
+                mode: stat.mode & 0o7777,
+                uid: stat.uid,
+                gid: stat.gid,
+                mtime_seconds: stat.mtime.div_euclid(SECOND_NANOS) as i64,
+                mtime_nanos: stat.mtime.rem_euclid(SECOND_NANOS) as u32,
+                xattrs: entry.xattrs.into(),
+            },
+        }
+    }
+}
+
+fn kind(entry: &Entry) -> Kind {
+    match entry.stat.kind() {
+        FileType::Directory => Kind::Directory,
+        FileType::Symlink => Kind::Symlink(entry.link.as_os_str().as_bytes().into()),
+        FileType::Fifo => Kind::Fifo,
+        FileType::BlockDevice => Kind::BlockDevice(entry.stat.special),
+        FileType::CharacterDevice => Kind::CharacterDevice(entry.stat.special),
+        _ => Kind::File,
+    }
+}
+
+impl Files for Directories {
+    fn parts(&self) -> &[String] {
+        &self.names
+    }
+
+    fn list(&self, visit: &mut dyn FnMut(Listed) -> Result<(), Fault>) -> Result<(), Fault> {
+        for (part, root) in (0..).zip(&self.roots) {
+            root.check_in_place()?;
+            for entry in root.tree.walk() {
+                visit(self.listed(part, &root.tree, entry.map_err(unreadable)?))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn open(&self, path: &EntryPath) -> Result<Option<Box<dyn OpenFile + '_>>, Fault> {
+        let Some(Root { tree, .. }) = self.roots.get(path.part()) else { return Ok(None) };
+        let path = tree.path.join(OsStr::from_bytes(&path.relative()));
+        let Some((file, stat)) = tree.open_file(&path).map_err(unreadable)? else {
+            return Ok(None);
+        };
+        let entry = Entry { path, stat, ..Entry::default() };
+        Ok(Some(Box::new(Opened { directories: self, tree, file, entry })))
+    }
+
+    fn in_parallel(&self, work: &(dyn Fn() -> Result<(), Fault> + Sync)) -> Result<(), Fault> {
+        let threads = processors().min(THREADS_MAX);
+        in_parallel(threads, vec![(); threads], |()| work())
+    }
+}
+
+/// A regular file, with its status when it was opened.
+struct Opened<'a> {
+    directories: &'a Directories,
+    tree: &'a Tree,
+    file: File,
+    entry: Entry,
+}
+
+impl Opened<'_> {
+    fn failed(&self, error: impl Into<io::Error>) -> Fault {
+        unreadable(crate::point::unreadable(&self.entry.path, error))
+    }
+}
+
+impl OpenFile for Opened<'_> {
+    fn stamp(&self) -> Result<Stamp, Fault> {
+        let stat = Stat::of(&self.file).map_err(|error| self.failed(error))?;
+        Ok(self.directories.stamp(&stat))
+    }
+
+    fn flush(&self) -> Result<bool, Fault> {
+        if !self.tree.is_settled(&self.entry) {
+            return Ok(false);
+        }
+        self.tree.flush(&self.file, &self.entry).map_err(unreadable)?;
+        Ok(true)
+    }
+
+    fn is_hole(&self, offset: u64, length: u64) -> bool {
+        self.tree.has_holes(&self.entry) && is_hole(&self.file, offset, length as usize)
+    }
+
+    fn read(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Fault> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.file.read_at(&mut buffer[filled..], offset + filled as u64) {
+                Ok(0) => break,
+                Ok(length) => filled += length,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(self.failed(error)),
+            }
+        }
+        Ok(filled)
+    }
+}
+
+/// Replaces the code and the advice of a tree's fault, which are those for a backup.
+fn unreadable(fault: Fault) -> Fault {
+    Fault::new(ErrorCode::StorageFailed, fault.message)
+}
