@@ -40,6 +40,9 @@ pub(crate) struct Sim {
     /// run the scenario of drains, stops and deletions beside runs and backups
     #[argh(switch)]
     work: bool,
+    /// run the scenario of services that move between nodes while they write to their volumes
+    #[argh(switch)]
+    moves: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -73,6 +76,7 @@ impl Sim {
             ("--backups", self.backups),
             ("--unfit", self.unfit),
             ("--work", self.work),
+            ("--moves", self.moves),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -98,6 +102,7 @@ mod tests {
             backups: false,
             unfit: false,
             work: false,
+            moves: false,
             trace: true,
             twice: false,
             keep_going: false,

@@ -16,8 +16,8 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 5] =
-    [&[], &["--rescue"], &["--schedules"], &["--backups"], &["--unfit"]];
+const SCENARIOS: [&[&str]; 7] =
+    [&[], &["--rescue"], &["--schedules"], &["--backups"], &["--unfit"], &["--work"], &["--moves"]];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.
 #[derive(Debug, FromArgs)]

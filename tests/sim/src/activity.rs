@@ -51,6 +51,7 @@ impl World {
                 .extend(containers.filter_map(|(facts, origin)| container(host, facts, origin)));
             activities.extend(commands(host));
             activities.extend(agents(host));
+            activities.extend(agents_of_moves(host));
         }
         activities
     }
@@ -112,13 +113,30 @@ fn commands(host: &Host) -> impl Iterator<Item = Activity> {
 
 fn agents(host: &Host) -> Vec<Activity> {
     let Some(process) = host.running() else { return Vec::new() };
-    let agent = |(operation, kind, group): (u64, WorkKind, &GroupKey)| Activity {
-        host: host.id,
+    let operations = process.volumes.operations();
+    operations.map(|(operation, kind, group)| agent(host.id, operation, kind, group)).collect()
+}
+
+/// Returns the agents of the moves to a host, on both of their nodes.
+fn agents_of_moves(host: &Host) -> Vec<Activity> {
+    let Some(process) = host.running() else { return Vec::new() };
+    let mut agents = Vec::new();
+    for (operation, transfer) in &process.volumes.transfers {
+        let Some(source) = transfer.sending_host() else { continue };
+        for host in [source, host.id] {
+            agents.push(agent(host, *operation, WorkKind::Move, &transfer.group));
+        }
+    }
+    agents
+}
+
+fn agent(host: HostId, operation: u64, kind: WorkKind, group: &GroupKey) -> Activity {
+    Activity {
+        host,
         kind,
         deployment: group.deployment.clone(),
         service: group.service.clone(),
         name: group.to_string(),
         performer: Performer::Agent { operation },
-    };
-    process.volumes.operations().map(agent).collect()
+    }
 }

@@ -160,6 +160,7 @@ impl World {
     /// An operator removes a node.
     pub(crate) fn begin_removal(&mut self, host: HostId, leaving: Leaving) {
         if let Some(node) = self.host(host).node.clone() {
+            self.note_removal(&node, leaving);
             let command = Command::RemoveNode { node, leaving };
             self.start_request(Owner::Operator, RequestKind::Command(command), None);
         }

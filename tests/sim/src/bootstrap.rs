@@ -6,6 +6,7 @@ use crate::clock::{Clock, START};
 use crate::disk::Disk;
 use crate::event::HostId;
 use crate::host::{Host, Membership};
+use crate::moves::Moves;
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::schedules::Schedules;
@@ -71,8 +72,11 @@ impl World {
         // Jobs and backups need the level from the start.
         let jobs = self.schedules.as_ref().map(Schedules::deployments);
         let backups = self.backups.as_ref().map(Backups::commands);
+        let moves = self.moves.as_ref().map(Moves::commands);
         let work = self.work.as_ref().map(Workload::first_commands);
-        for command in jobs.or(backups).into_iter().flatten().chain(work.into_iter().flatten()) {
+        for command in
+            jobs.or(backups).or(moves).into_iter().flatten().chain(work.into_iter().flatten())
+        {
             self.apply_directly(&mut state, command)?;
         }
         let ids = nodes.iter().map(|node| node.raft_id);
@@ -135,7 +139,7 @@ impl World {
         }
         // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
         // restores move data.
-        let moves_data = self.backups.is_some() || self.work.is_some();
+        let moves_data = self.backups.is_some() || self.work.is_some() || self.moves.is_some();
         if self.rescue.is_some() || self.schedules.is_some() || moves_data {
             return commands;
         }

@@ -51,9 +51,11 @@ pub enum Bug {
     DrainedBesideRuns,
     /// A deployment counts as stopped while one of its schedules starts runs.
     StoppedBesideSchedules,
+    /// A move switches without a last pass if its copies were close.
+    NoLastPass,
 }
 
-const ALL: [(Bug, &str); 21] = [
+const ALL: [(Bug, &str); 22] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -75,6 +77,7 @@ const ALL: [(Bug, &str); 21] = [
     (Bug::LostInstancesKept, "lost-instances-kept"),
     (Bug::DrainedBesideRuns, "drained-beside-runs"),
     (Bug::StoppedBesideSchedules, "stopped-beside-schedules"),
+    (Bug::NoLastPass, "no-last-pass"),
 ];
 
 impl Bug {
@@ -135,6 +138,7 @@ impl Bug {
             | Bug::SimultaneousHolds
             | Bug::DrainedBesideRuns
             | Bug::StoppedBesideSchedules
+            | Bug::NoLastPass
             | Bug::LostInstancesKept => {}
         }
         plan
@@ -158,6 +162,7 @@ impl Bug {
             | Bug::SimultaneousHolds
             | Bug::DrainedBesideRuns
             | Bug::StoppedBesideSchedules
+            | Bug::NoLastPass
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog | Bug::LostInstancesKept => &[Fault::DaemonOutage],
         }

@@ -8,6 +8,7 @@ use crate::queue::Micros;
 use jaco_model::entity::{Marker, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{InstanceId, ServiceName};
+use jaco_refresh::memory::Disk;
 use jaco_runtime_core::{
     ContainerFacts, ContainerPlan, DataMount, Endpoint, EngineEvent, EngineFault, Health,
     NetworkPlan, Observation, ObservedNetwork, ObservedVolume, Writer,
@@ -54,7 +55,9 @@ pub(crate) struct Engine {
     containers: BTreeMap<String, Container>,
     networks: BTreeMap<String, ObservedNetwork>,
     volumes: BTreeMap<String, BTreeMap<String, String>>,
-    /// The markers of the volumes that a restore has made or replaced.
+    /// The files of each volume. Only the scenario of moves writes any.
+    pub(crate) files: BTreeMap<String, Disk>,
+    /// The markers of the volumes that a restore or move has made or replaced.
     pub(crate) markers: BTreeMap<String, Marker>,
     pub(crate) execs: Execs,
     made: u64,
@@ -67,6 +70,11 @@ pub(crate) fn transient_error(op: &'static str, reason: &str) -> EngineFault {
     EngineFault { op, reason: reason.to_owned(), retry: true }
 }
 
+/// Returns the files of a new volume.
+pub(crate) fn empty_volume() -> Disk {
+    Disk::new(0, &["data"])
+}
+
 impl Engine {
     pub(crate) fn new() -> Engine {
         Engine {
@@ -77,6 +85,7 @@ impl Engine {
             containers: BTreeMap::new(),
             networks: BTreeMap::new(),
             volumes: BTreeMap::new(),
+            files: BTreeMap::new(),
             markers: BTreeMap::new(),
             execs: Execs::default(),
             made: 0,
@@ -246,6 +255,7 @@ impl Engine {
     }
 
     pub(crate) fn ensure_volume(&mut self, name: String, labels: BTreeMap<String, String>) {
+        self.files.entry(name.clone()).or_insert_with(empty_volume);
         self.volumes.insert(name, labels);
     }
 
@@ -259,6 +269,7 @@ impl Engine {
 
     pub(crate) fn remove_volume(&mut self, name: &str) {
         self.volumes.remove(name);
+        self.files.remove(name);
         self.markers.remove(name);
     }
 
@@ -302,6 +313,7 @@ impl Engine {
         self.containers.clear();
         self.networks.clear();
         self.volumes.clear();
+        self.files.clear();
         self.markers.clear();
         self.execs = Execs::default();
     }

@@ -34,7 +34,7 @@ impl World {
         self.cut_off_outage();
     }
 
-    fn cut_off_outage(&mut self) {
+    pub(crate) fn cut_off_outage(&mut self) {
         if let Some(lost) = self.outage {
             let others = self.all().into_iter().filter(|other| *other != lost);
             self.cuts.extend(others.flat_map(|other| [(lost, other), (other, lost)]));
@@ -80,7 +80,7 @@ impl World {
         self.random.pick(&members)
     }
 
-    fn inject(&mut self, fault: Fault, host: HostId) {
+    pub(crate) fn inject(&mut self, fault: Fault, host: HostId) {
         match fault {
             Fault::Crash => self.crash(host),
             Fault::CrashAll => {

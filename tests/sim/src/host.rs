@@ -110,6 +110,10 @@ impl Host {
         Incarnation { host: self.id, number: self.incarnation }
     }
 
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.is_full)
+    }
+
     /// The running daemon.
     pub(crate) fn running(&self) -> Option<&Process> {
         self.process.as_deref()

@@ -35,6 +35,7 @@ mod client;
 mod decisions;
 mod faults;
 mod hopeless;
+mod moves;
 mod phase;
 mod plan;
 mod requests;
@@ -51,6 +52,7 @@ mod sweep;
 
 pub use backups::BACKUP_SEEDS;
 pub use bug::Bug;
+pub use moves::{MOVE_SEEDS, MoveTally};
 pub use rescue::RESCUE_SEEDS;
 pub use run::{Failure, Outcome, run, run_twice};
 pub use schedules::SCHEDULE_SEEDS;

@@ -9,8 +9,8 @@
 
 use argh::FromArgs;
 use jaco_sim::{
-    BACKUP_SEEDS, Bug, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep, UNFIT_SEEDS,
-    WORK_SEEDS, replay, run, sweep,
+    BACKUP_SEEDS, Bug, Detail, MOVE_SEEDS, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, Sweep,
+    UNFIT_SEEDS, WORK_SEEDS, replay, run, sweep,
 };
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -46,6 +46,9 @@ struct Args {
     /// run the scenario of drains, stops and deletions beside work, from seed 6000000000 on
     #[argh(switch)]
     work: bool,
+    /// run the scenario of moves with data, which has the seeds from 7000000000 on
+    #[argh(switch)]
+    moves: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -136,6 +139,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { backups: true, .. } => BACKUP_SEEDS.start,
         Args { unfit: true, .. } => UNFIT_SEEDS.start,
         Args { work: true, .. } => WORK_SEEDS.start,
+        Args { moves: true, .. } => MOVE_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

@@ -91,8 +91,9 @@ impl World {
         self.advance_unfit();
         self.advance_one_shot();
         self.advance_work();
+        self.advance_moves();
         self.check_words();
-        if self.schedules.is_none() && self.work.is_none() {
+        if self.schedules.is_none() && self.work.is_none() && self.moves.is_none() {
             self.move_data();
             self.end_hopeless_processes();
             self.check_truth();
@@ -173,6 +174,7 @@ impl World {
                 let rescue = self.rescue.as_ref().map(|rescue| self.check_rescue(rescue));
                 let writes = rescue.unwrap_or_else(|| self.check_acknowledged_writes());
                 self.require(writes);
+                self.check_copies_at_end();
                 self.phase = Phase::Over;
             }
             Err(what) if time > HEAL_MAX + self.schedules.as_ref().map_or(0, |_| NEXT_TIME_MAX) => {

@@ -25,7 +25,7 @@ pub(crate) enum Owner {
     Token(u64),
     /// An operator who removes, drains or uncordons a node.
     Operator,
-    /// The operator of `data_moves.rs` or of `backups`.
+    /// The operator of `data_moves.rs`, `backups` or `moves`.
     DataMover,
     /// The work on volumes with this number, in the host's daemon.
     Volumes(HostId, u64),

@@ -6,6 +6,7 @@
 use crate::bootstrap::first_log;
 use crate::disk::Disk;
 use crate::event::HostId;
+use crate::host::Host;
 use crate::plan::{FAULTS, Fault, Plan};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
@@ -48,6 +49,8 @@ pub(crate) struct Rescue {
     next: Option<(Micros, Step)>,
     lost: Vec<HostId>,
     has_two_rescuers: bool,
+    /// The survivors have all that was applied, and the lost hosts hear of the rescue at once.
+    avoids_fork: bool,
     /// The number of leaders of the first lineage, if the lost hosts have returned within reach.
     leaders_at_return: Option<usize>,
     /// The deployments whose apply was acknowledged.
@@ -62,9 +65,20 @@ impl Rescue {
             next: Some((random.between(4 * SECOND, 12 * SECOND), Step::Lose)),
             lost: Vec::new(),
             has_two_rescuers: random.chance(500),
+            avoids_fork: false,
             leaders_at_return: None,
             acknowledged: BTreeSet::new(),
             listed: BTreeSet::new(),
+        }
+    }
+
+    /// Returns a later rescue that forgets no applied entry, and leaves no second cluster behind.
+    pub(crate) fn without_fork(random: &mut Random) -> Rescue {
+        Rescue {
+            next: Some((random.between(10 * SECOND, 30 * SECOND), Step::Lose)),
+            has_two_rescuers: false,
+            avoids_fork: true,
+            ..Rescue::new(random)
         }
     }
 }
@@ -74,17 +88,18 @@ impl Plan {
     pub(crate) fn with_rescue(self, random: &mut Random) -> Plan {
         let founders = [2, 3, 4, 5][random.weighted(&[2, 4, 1, 3])];
         Plan {
-            // The scenario ends the faults.
-            chaos: 3_600 * SECOND,
-            faults: FAULTS
-                .map(|(fault, weight)| weight * u64::from(EARLY_FAULTS.contains(&fault)))
-                .into(),
             has_readers: false,
             clients: 3,
             think: (200 * MILLI, 1_500 * MILLI),
             level: [5, level::NEWEST][random.weighted(&[1, 1])],
-            ..self.with_plain_cluster(founders)
+            ..self.with_plain_cluster(founders).until_rescue()
         }
+    }
+
+    /// Leaves it to a [`Rescue`] to end the faults, and keeps the members as they are until then.
+    pub(crate) fn until_rescue(self) -> Plan {
+        let weight = |(fault, weight)| weight * u64::from(EARLY_FAULTS.contains(&fault));
+        Plan { chaos: 3_600 * SECOND, faults: FAULTS.map(weight).into(), ..self }
     }
 }
 
@@ -92,7 +107,9 @@ impl World {
     /// Takes the next step if it is due.
     pub(crate) fn advance_rescue(&mut self) {
         let Some(mut rescue) = self.rescue.take() else { return };
-        if let Some((_, step)) = rescue.next.filter(|(at, _)| *at <= self.now) {
+        if let Some((_, step)) = rescue.next.filter(|(at, _)| *at <= self.now)
+            && !(rescue.avoids_fork && self.could_fork(step, &rescue))
+        {
             self.trace.note(self.now, &[16, step as u64], || format!("--- {step:?}"));
             let next = match step {
                 Step::Lose => Some(self.lose_majority(&mut rescue)),
@@ -106,6 +123,19 @@ impl World {
         }
         self.rescue = Some(rescue);
         self.follow_rescues();
+    }
+
+    fn could_fork(&self, step: Step, rescue: &Rescue) -> bool {
+        let newest = self.ledger.newest.applied_index;
+        let is_current = |host: &Host| {
+            let log = host.disk.as_ref().map(|disk| &disk.durable);
+            log.is_some_and(|log| log.last_index() == newest)
+        };
+        match step {
+            Step::Lose => !self.hosts.iter().all(is_current),
+            Step::Return => !self.is_rescue_heard(rescue),
+            Step::Rescue | Step::Meet => false,
+        }
     }
 
     fn lose_majority(&mut self, rescue: &mut Rescue) -> Step {
@@ -199,18 +229,22 @@ impl World {
         Replayed::new(&disk.durable, &snapshot).map_err(|error| error.to_string())
     }
 
-    fn return_lost(&mut self, rescue: &mut Rescue) -> Step {
-        let survivors = self.survivors(rescue);
+    /// Returns true if a survivor would tell a returning host of the rescue.
+    fn is_rescue_heard(&self, rescue: &Rescue) -> bool {
         let answers = |host: &HostId| {
             let host = self.host(*host);
             let is_loaded =
                 host.running().is_some_and(|process| process.member.state().cluster.is_some());
             host.lineage != Lineage::FIRST && is_loaded && host.paused_until.is_none()
         };
-        let is_heard = survivors.iter().any(answers);
-        if self.random.chance(500) {
+        self.survivors(rescue).iter().any(answers)
+    }
+
+    fn return_lost(&mut self, rescue: &mut Rescue) -> Step {
+        let survivors = self.survivors(rescue);
+        if !rescue.avoids_fork && self.random.chance(500) {
             self.separate(&rescue.lost, &survivors);
-        } else if is_heard {
+        } else if self.is_rescue_heard(rescue) {
             // Nothing keeps the returning hosts from hearing of the rescue.
             self.network = crate::plan::NetworkConditions::healthy();
             self.plan.faults = FAULTS.map(|(fault, _)| u64::from(fault == Fault::SlowDisk)).into();

@@ -2,6 +2,7 @@
 
 use crate::backups::{BACKUP_SEEDS, Backups};
 use crate::bug::Bug;
+use crate::moves::{MOVE_SEEDS, MoveTally, Moves};
 use crate::plan::Plan;
 use crate::random::Random;
 use crate::rescue::{RESCUE_SEEDS, Rescue};
@@ -29,8 +30,8 @@ pub struct Outcome {
     pub length_ms: u64,
     /// Entries in the log at the end.
     pub entries: u64,
-    /// Operations of clients whose outcome is known, scheduled times with a record, or backups and
-    /// restores.
+    /// Operations of clients whose outcome is known, scheduled times with a record, or backups,
+    /// restores and moves.
     pub operations: u64,
     /// Nodes that the operator had to rejoin or reset, because too many of their peers were gone.
     pub stranded: u64,
@@ -42,6 +43,7 @@ pub struct Outcome {
     pub backups: usize,
     pub restores: usize,
     pub promotions: usize,
+    pub moves: MoveTally,
     /// The drains, stops and deletions that were asked for while work of a kind went on.
     pub met: BTreeSet<(Disruption, WorkKind)>,
     pub failure: Option<Failure>,
@@ -83,6 +85,8 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
     let (begins, n_recorded) =
         schedules.map_or((0, 0), |scenario| (scenario.begins, scenario.n_recorded()));
     let n_acknowledged = rescue.as_ref().map_or(0, |rescue| rescue.acknowledged.len());
+    let moves = world.moves.map(|scenario| scenario.tally).unwrap_or_default();
+    let n_data_operations = backups + restores + moves.succeeded.len();
     let (hash, events) = (trace.hash(), trace.count());
     let lines = trace.into_lines();
     Outcome {
@@ -91,7 +95,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         events,
         length_ms: (now - begins) / 1_000,
         entries: ledger.newest.applied_index,
-        operations: (clients.history.len() + n_acknowledged + n_recorded + backups + restores)
+        operations: (clients.history.len() + n_acknowledged + n_recorded + n_data_operations)
             as u64,
         listed: rescue.map_or(0, |rescue| rescue.listed.len() as u64),
         stranded,
@@ -99,6 +103,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         backups,
         restores,
         promotions: world.backups.as_ref().map_or(0, |scenario| scenario.promotions.len()),
+        moves,
         met: world.work.map(|workload| workload.met).unwrap_or_default(),
         failure: violation.map(|what| Failure { what, lines }),
     }
@@ -129,6 +134,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         backups: 0,
         restores: 0,
         promotions: 0,
+        moves: MoveTally::default(),
         met: BTreeSet::new(),
         failure,
     }
@@ -149,8 +155,14 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         || matches!(bug, Some(Bug::DrainedBesideRuns | Bug::StoppedBesideSchedules));
     let work = has_work.then(|| Workload::with_operator(&mut random));
     let plan = if has_work { plan.with_work(&mut random) } else { plan };
+    let has_moves = MOVE_SEEDS.contains(&seed) || bug == Some(Bug::NoLastPass);
+    let moves = has_moves.then(|| Moves::new(&mut random));
+    let plan = if has_moves { plan.with_moves(&mut random) } else { plan };
+    let rescues_moves = has_moves && seed.is_multiple_of(8);
+    let rescue = if rescues_moves { Some(Rescue::without_fork(&mut random)) } else { rescue };
+    let plan = if rescues_moves { plan.until_rescue() } else { plan };
     // These scenarios use commands of the newest level.
-    let is_newest = has_backups || has_work || unfit.is_some();
+    let is_newest = has_backups || has_work || has_moves || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
@@ -163,6 +175,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         backups,
         unfit,
         work,
+        moves,
         ..World::new(plan, random, detail)
     };
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));

@@ -30,7 +30,8 @@ fn coverage(kind: WorkKind, disruption: Disruption) -> Coverage {
         | WorkKind::OneOffRun
         | WorkKind::ReplicaCommand
         | WorkKind::Backup
-        | WorkKind::Restore => Coverage::Simulated,
+        | WorkKind::Restore
+        | WorkKind::Move => Coverage::Simulated,
     }
 }
 

@@ -1,8 +1,10 @@
 //! Seeds that must pass: a fixed range, and those that once found a bug.
 
+use jaco_model::entity::DataPhase;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
-    BACKUP_SEEDS, Detail, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, WORK_SEEDS, replay, run, run_twice,
+    BACKUP_SEEDS, Detail, MOVE_SEEDS, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS, WORK_SEEDS, replay,
+    run, run_twice,
 };
 use std::fs;
 use std::path::Path;
@@ -106,6 +108,21 @@ fn drains_stops_and_deletions_meet_runs_and_backups() {
             let has_met = outcomes.iter().any(|outcome| outcome.met.contains(&(disruption, kind)));
             assert!(has_met, "no {} has met a {}", disruption.title(), kind.title());
         }
+    }
+}
+
+/// Invariants 250 and 254 say little unless moves succeed, fail, and meet faults in each phase.
+#[test]
+fn moves_meet_a_fault_in_each_phase_and_lose_no_write() {
+    use DataPhase::{Filling, Finishing, Stopping, Switched, Waiting};
+    let outcomes = passing((1..=12).map(|seed| MOVE_SEEDS.start + seed));
+    let tallies = Vec::from_iter(outcomes.iter().map(|outcome| &outcome.moves));
+    assert!(tallies.iter().all(|tally| tally.n_writes > 0));
+    assert!(tallies.iter().map(|tally| tally.succeeded.len()).sum::<usize>() > 2 * tallies.len());
+    assert!(tallies.iter().any(|tally| !tally.failed.is_empty()));
+    for phase in [Waiting, Filling, Stopping, Finishing, Switched] {
+        let has_met = tallies.iter().any(|tally| tally.faulted_phases.contains(&phase));
+        assert!(has_met, "no fault has met a move that was {}", phase.as_str());
     }
 }
 

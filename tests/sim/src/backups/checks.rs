@@ -4,6 +4,7 @@ use super::{DEPLOYMENT, RING_REPLICAS};
 use crate::event::HostId;
 use crate::host::Host;
 use crate::world::World;
+use jaco_model::DeploymentName;
 use jaco_model::entity::{DataPhase, GroupKey, Role, Slot};
 use jaco_runtime_core::{ContainerFacts, Effect, copy_at};
 use jaco_state::{DataGroup, State};
@@ -44,7 +45,7 @@ impl World {
 
     /// Invariant 246: routes and DNS answers have only instances of the state.
     pub(crate) fn check_no_replaced_instance(&mut self) {
-        if self.backups.is_none() {
+        if self.backups.is_none() && self.moves.is_none() {
             return;
         }
         let state = &self.ledger.newest;
@@ -61,6 +62,11 @@ impl World {
         if self.backups.is_none() {
             return Ok(());
         }
+        self.check_operations_ended()?;
+        self.check_groups_run(&DEPLOYMENT.into(), 1 + RING_REPLICAS as usize)
+    }
+
+    pub(crate) fn check_operations_ended(&self) -> Result<(), String> {
         let state = &self.ledger.newest;
         if let Some(open) = state.open_operations().next() {
             return Err(format!("operation {} of {} is {:?}", open.id, open.group, open.phase));
@@ -74,9 +80,17 @@ impl World {
                 return Err(format!("{} has {volume}, and the state does not", host.id));
             }
         }
-        let groups = state.groups_of(&DEPLOYMENT.into());
+        Ok(())
+    }
+
+    pub(crate) fn check_groups_run(
+        &self,
+        deployment: &DeploymentName,
+        n_groups: usize,
+    ) -> Result<(), String> {
+        let groups = self.ledger.newest.groups_of(deployment);
         let (running, off): (Vec<_>, Vec<_>) = groups.iter().partition(|group| self.runs(group));
-        if running.len() != 1 + RING_REPLICAS as usize {
+        if running.len() != n_groups {
             let keys = Vec::from_iter(off.iter().map(|group| &group.key));
             return Err(format!("{keys:?} are off"));
         }
@@ -115,6 +129,6 @@ fn replaced_volume(host: &Host, facts: &ContainerFacts, state: &State) -> Option
 }
 
 /// Returns the name of a volume without the number of its copy.
-fn name_of(volume: &str) -> &str {
+pub(crate) fn name_of(volume: &str) -> &str {
     volume.split_once(".c").map_or(volume, |(name, _)| name)
 }

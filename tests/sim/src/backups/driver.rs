@@ -1,15 +1,17 @@
-//! A daemon's work on volumes, in the steps of `actors/node/volumes` and without files.
+//! A daemon's work on volumes, in the steps of `actors/node/volumes`. Only a move has files.
 //!
 //! | work | steps |
 //! |---|---|
 //! | a backup | `Begin`, `Prepare`, `Reserve`, perhaps `Stop`, `Hold`, `Resume`, `Transfer`, `Done` |
 //! | a restore | `Begin`, `Prepare`, `Transfer`, `Done` |
 //! | a promotion | `Begin`, `Done` |
+//! | a move | `Begin` for as long as its [`Transfer`] goes on, `Done` |
 //! | any other | `Begin` until the engine is up, `Done` |
 
 use super::records::backup_of;
 use crate::engine::Mode;
 use crate::event::HostId;
+use crate::moves::Transfer;
 use crate::phase::Phase;
 use crate::queue::{Micros, SECOND};
 use crate::requests::{Owner, RequestKind};
@@ -24,13 +26,15 @@ use jaco_volumes_core::{Work, is_backup, is_performed, next_work};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The part of a daemon that performs backups and restores.
+/// The part of a daemon that performs backups, restores and moves.
 #[derive(Debug)]
 pub(crate) struct Driver {
     jobs: BTreeMap<Work, Job>,
     last_job: u64,
     /// The runtime core's last notice about the hold of each operation.
     pub(super) notices: BTreeMap<u64, HoldNotice>,
+    /// The moves to this node, by their ids.
+    pub(crate) transfers: BTreeMap<u64, Transfer>,
     /// A state that all cores have processed.
     pub(super) state: Option<Arc<State>>,
 }
@@ -62,7 +66,13 @@ type Next = (Step, Option<DataReport>);
 impl Driver {
     pub(crate) fn new() -> Driver {
         let jobs = [(Work::Recover, Job { number: 0, step: Step::Begin, due: 0 })].into();
-        Driver { jobs, last_job: 0, notices: BTreeMap::new(), state: None }
+        Driver {
+            jobs,
+            last_job: 0,
+            notices: BTreeMap::new(),
+            transfers: BTreeMap::new(),
+            state: None,
+        }
     }
 
     /// Returns the id, the kind and the group of each backup and restore that is being performed.
@@ -125,6 +135,10 @@ impl World {
                     self.release_hold(host, *id);
                     failed(*id, cause)
                 })
+            }
+            Work::Move(id, group) => {
+                let (report, has_ended) = self.drive_transfer(host, state, *id, group);
+                (if has_ended { Step::Done } else { Step::Begin }, report)
             }
             Work::FailInterrupted(id) => failed(*id, "the daemon was restarted"),
             _ if self.host(host).engine.mode != Mode::Up => (Step::Begin, None),

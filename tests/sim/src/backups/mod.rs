@@ -8,6 +8,7 @@ mod driver;
 mod holds;
 pub(crate) mod records;
 
+pub(crate) use checks::name_of;
 pub(crate) use driver::Driver;
 pub(crate) use holds::Note;
 
@@ -20,7 +21,7 @@ use crate::world::World;
 use jaco_model::command::{Command, DataChange, NewPromotion, RestartTarget};
 use jaco_model::entity::{DataPhase, DataWork, NodeStatus, Role};
 use jaco_model::spec::Capture;
-use jaco_model::{Millis, NodeId};
+use jaco_model::{DeploymentName, Millis, NodeId};
 use jaco_state::{DataGroup, State};
 use records::restore;
 use std::collections::BTreeSet;
@@ -104,7 +105,7 @@ impl World {
         }
         let command = match self.phase {
             Phase::Chaos if self.random.chance(120) => self.change_data(&state),
-            Phase::Heal { .. } => self.restore_lost_data(&state),
+            Phase::Heal { .. } => self.restore_lost_data(&state, &DEPLOYMENT.into()),
             _ => None,
         };
         if let Some(command) = command {
@@ -112,7 +113,7 @@ impl World {
         }
     }
 
-    /// Lets each node take the next steps of its backups and restores.
+    /// Lets each node take the next steps of its backups, restores and moves.
     pub(crate) fn drive_all_volumes(&mut self) {
         for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
             self.end_abandoned_pauses(host);
@@ -159,7 +160,7 @@ impl World {
     }
 
     /// Promotes any retired copy, on whichever node.
-    fn promote_any(&mut self, state: &State, groups: &[DataGroup]) -> Option<Command> {
+    pub(crate) fn promote_any(&mut self, state: &State, groups: &[DataGroup]) -> Option<Command> {
         let mut promotions = Vec::new();
         for group in groups {
             promotions.extend(state.retired_sets(group).iter().map(|set| NewPromotion {
@@ -173,9 +174,13 @@ impl World {
     }
 
     /// Restores a group whose node was removed, or is being removed.
-    fn restore_lost_data(&mut self, state: &State) -> Option<Command> {
+    pub(crate) fn restore_lost_data(
+        &mut self,
+        state: &State,
+        deployment: &DeploymentName,
+    ) -> Option<Command> {
         let leaves = |node| state.nodes.get(node).is_none_or(|node| node.leaving.is_some());
-        let groups = state.groups_of(&DEPLOYMENT.into());
+        let groups = state.groups_of(deployment);
         let mut idle = groups.iter().filter(|group| state.open_operation(&group.key).is_none());
         let group = idle.find(|group| group.node.as_ref().is_some_and(leaves))?;
         self.restore_anywhere(state, group)
@@ -187,7 +192,7 @@ impl World {
     }
 }
 
-fn is_usable(state: &State, node: &NodeId) -> bool {
+pub(crate) fn is_usable(state: &State, node: &NodeId) -> bool {
     let node = state.nodes.get(node).filter(|node| node.status == NodeStatus::Ready);
     node.is_some_and(|node| node.schedulable && node.leaving.is_none() && !node.lacks_engine())
 }

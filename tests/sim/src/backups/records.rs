@@ -8,7 +8,7 @@ use jaco_model::spec::{
     BackupSpec, Capture, Mount, MountKind, NodeLossAction, Retention, ServiceMode, ServiceSpec,
     UpdateOrder, VolumeSpec,
 };
-use jaco_model::{Millis, NodeId, WallMs};
+use jaco_model::{DeploymentName, Millis, NodeId, WallMs};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
@@ -43,12 +43,8 @@ pub(super) fn deployment(capture: &Capture, second: u64) -> Command {
             backup: Some(Box::new(backup_spec(second))),
             ..with_volume(name, replicas)
         };
-        let volume = VolumeSpec {
-            name: format!("jaco_{DEPLOYMENT}_{name}"),
-            driver: "local".to_owned(),
-            per_replica: name == RING,
-            ..VolumeSpec::default()
-        };
+        let volume =
+            VolumeSpec { per_replica: name == RING, ..volume_spec(&DEPLOYMENT.into(), name) };
         request.images.insert(name.into(), ImagePin::registry("web:0", "sha256:web:0"));
         request.spec.services.insert(name.into(), spec);
         request.spec.volumes.insert(name.to_owned(), volume);
@@ -60,13 +56,22 @@ pub(super) fn deployment(capture: &Capture, second: u64) -> Command {
 pub(crate) fn with_volume(name: &str, replicas: u32) -> ServiceSpec {
     let mode = ServiceMode::Replicated { replicas };
     let mut spec = ServiceSpec { name: name.into(), mode, ..service(0, 1) };
-    let kind = MountKind::Volume { volume: name.to_owned(), no_copy: false, subpath: None };
-    spec.container.mounts.push(Mount { kind, target: format!("/{name}"), read_only: false });
+    spec.container.mounts.push(volume_mount(name));
     for policy in [&mut spec.update, &mut spec.rollback] {
         (policy.order, policy.max_unavailable) = (UpdateOrder::StopFirst, 1);
     }
     spec.on_node_loss.action = NodeLossAction::Wait;
     spec
+}
+
+pub(crate) fn volume_mount(key: &str) -> Mount {
+    let kind = MountKind::Volume { volume: key.to_owned(), no_copy: false, subpath: None };
+    Mount { kind, target: format!("/{key}"), read_only: false }
+}
+
+pub(crate) fn volume_spec(deployment: &DeploymentName, key: &str) -> VolumeSpec {
+    let name = format!("jaco_{deployment}_{key}");
+    VolumeSpec { name, driver: "local".to_owned(), ..VolumeSpec::default() }
 }
 
 /// Builds a backup that is due at this second of each minute.

@@ -126,6 +126,7 @@ impl World {
         self.with_ledger_of(host, |world| world.check_state(host));
         self.check_records();
         self.check_no_replaced_instance();
+        self.follow_switches();
     }
 
     fn check_state(&mut self, host: HostId) {

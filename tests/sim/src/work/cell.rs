@@ -6,23 +6,24 @@
 //! 2. If the work goes on, let it end. It was awaited if the disruption is complete only then.
 //! 3. If it was interrupted instead, wait for it to start again.
 //!
-//! The invariants are checked all the while.
+//! The disruption of a move hits its old node. The invariants are checked all the while.
 
 mod disruptions;
 
 use super::Workload;
 use super::office::{self, Office, Service};
 use crate::activity::{Activity, Performer};
+use crate::backups::records;
 use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
 use crate::trace::Detail;
 use crate::world::World;
-use jaco_model::command::Command;
-use jaco_model::entity::{DataOperation, DataPhase, Run, RunState};
+use jaco_model::command::{Command, DataChange, NewMove};
+use jaco_model::entity::{DataOperation, DataPhase, MoveOptions, Run, RunState};
 use jaco_model::view::WaitFor;
 use jaco_model::work::{Disruption, Outcome, WorkKind};
-use jaco_state::Goal;
+use jaco_state::{DataGroup, Goal};
 use std::fmt::Write as _;
 
 const SEED: u64 = 1;
@@ -86,6 +87,9 @@ impl World {
         if let Some(command) = office::start(kind, &state, groups.first()) {
             self.command(command)?;
         }
+        if kind == WorkKind::Move {
+            self.start_move(groups.first().ok_or("there is no group")?)?;
+        }
         self.wait_for("the work to start", |world| world.activities_of(kind).next().is_some())?;
         self.pass_time(SETTLE_TIME, |_| false)?;
         let subject = self.activities_of(kind).next().ok_or("the work has ended by itself")?;
@@ -93,12 +97,28 @@ impl World {
         Ok(subject)
     }
 
+    /// Starts a move between the two followers.
+    fn start_move(&mut self, group: &DataGroup) -> Result<(), String> {
+        let source = group.node.as_ref().and_then(|node| self.host_of(node));
+        let source = source.ok_or("the group has no node")?;
+        self.pass_leadership_from(source)?;
+        let leader = self.leader();
+        let other = self.hosts.iter().find(|host| host.id != source && Some(host.id) != leader);
+        let node = other.and_then(|host| host.node.clone()).ok_or("there is no third node")?;
+        let new = NewMove { group: group.key.clone(), node, options: MoveOptions::default() };
+        self.command(records::change(DataChange::Move(new)))
+    }
+
     fn observe(&mut self, subject: &Activity, disruption: Disruption) -> Result<Outcome, String> {
         let is_complete = |world: &World| world.is_complete(disruption, subject.host);
-        let is_repeated =
-            |world: &World| world.activities_of(subject.kind).any(|other| other != *subject);
-        self.disrupt(disruption, subject.host)?;
-        let watch_time = disruptions::watch_time(disruption);
+        let is_repeated = |world: &World| world.is_repeated(subject);
+        let is_refused = disruptions::is_refused(subject.kind, disruption);
+        match self.disrupt(disruption, subject.host) {
+            Ok(()) if is_refused => return Err("the command is not refused".to_owned()),
+            Err(what) if !is_refused => return Err(what),
+            Ok(()) | Err(_) => {}
+        }
+        let watch_time = disruptions::watch_time(subject.kind, disruption);
         self.pass_time(watch_time, |world| !world.goes_on(subject) || is_repeated(world))?;
         let was_left_alone = self.goes_on(subject) && !is_repeated(self);
         let was_complete = is_complete(self);
@@ -106,6 +126,10 @@ impl World {
             self.let_end(subject);
         }
         self.cuts.clear();
+        if is_refused {
+            self.wait_for("the work to end", |world| !world.goes_on(subject))?;
+            self.disrupt(disruption, subject.host)?;
+        }
         self.wait_for("the disruption to be complete", is_complete)?;
         if was_left_alone {
             self.wait_for("the work to succeed", |world| world.has_succeeded(subject))?;
@@ -121,10 +145,17 @@ impl World {
         all.filter(move |activity| activity.kind == kind && activity.service == service)
     }
 
+    fn is_repeated(&self, subject: &Activity) -> bool {
+        let mut others = self.activities_of(subject.kind).filter(|other| other != subject);
+        // A move also has an agent on its new node.
+        others.any(|other| subject.kind != WorkKind::Move || other.performer != subject.performer)
+    }
+
     /// Returns true while the work is performed. An agent that is cut off works in vain once the
-    /// cluster has given its operation up.
+    /// cluster has given its operation up, and a move outlasts its agents.
     fn goes_on(&self, subject: &Activity) -> bool {
-        self.activities().contains(subject)
+        let is_open_move = subject.kind == WorkKind::Move && self.operation_of(subject).is_some();
+        (is_open_move || self.activities().contains(subject))
             && self.operation_of(subject).is_none_or(|operation| !operation.phase.has_ended())
     }
 
@@ -262,6 +293,7 @@ fn repeat_time(kind: WorkKind) -> Micros {
         | WorkKind::OneOffRun
         | WorkKind::ReplicaCommand
         | WorkKind::Session
-        | WorkKind::Restore => 20 * SECOND,
+        | WorkKind::Restore
+        | WorkKind::Move => 20 * SECOND,
     }
 }

@@ -46,7 +46,7 @@ pub(crate) struct Workload {
     office: Office,
     /// `None` while a cell is played.
     operator: Option<Operator>,
-    /// No backup or restore gets through its transfer before this time.
+    /// No backup, restore or move gets through its transfer before this time.
     transfers_end_at: Micros,
     /// The error with which the last command was refused.
     refusal: Option<Fault>,

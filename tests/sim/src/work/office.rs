@@ -7,7 +7,7 @@ use jaco_model::command::{Command, DataChange, NewRun, RunChange};
 use jaco_model::entity::{ImagePin, ScheduleKey};
 use jaco_model::spec::{
     BackupSpec, Concurrency, JobSpec, PlacementPolicy, RestartCondition, RunOptions, Schedule,
-    ServiceMode, ServiceSpec, UpdateOrder, VolumeSpec,
+    ServiceMode, ServiceSpec, UpdateOrder,
 };
 use jaco_model::work::WorkKind;
 use jaco_model::{DeploymentName, Millis, ServiceName};
@@ -26,6 +26,8 @@ pub(super) enum Service {
     Scheduled,
     /// Has a volume with backups. It is global, because a drain refuses other replicas with data.
     Store,
+    /// Has a volume that can move. Only the cells of a move have it.
+    Archive,
 }
 
 /// The contents of the deployment.
@@ -38,6 +40,7 @@ pub(super) struct Office {
 }
 
 impl Service {
+    /// The services of the random scenario.
     pub(super) const ALL: [Service; 5] =
         [Service::Web, Service::Singleton, Service::Job, Service::Scheduled, Service::Store];
 
@@ -52,6 +55,7 @@ impl Service {
             WorkKind::Job => Service::Job,
             WorkKind::ScheduledRun => Service::Scheduled,
             WorkKind::Backup | WorkKind::Restore => Service::Store,
+            WorkKind::Move => Service::Archive,
         }
     }
 
@@ -62,40 +66,42 @@ impl Service {
             Service::Job => "migrate",
             Service::Scheduled => "report",
             Service::Store => "store",
+            Service::Archive => "archive",
         })
     }
 
     /// Returns true if it has replicas that never end by themselves.
     pub(super) fn is_lasting(self) -> bool {
         match self {
-            Service::Web | Service::Singleton | Service::Store => true,
+            Service::Web | Service::Singleton | Service::Store | Service::Archive => true,
             Service::Job | Service::Scheduled => false,
         }
     }
 }
 
 impl Office {
-    /// Builds the apply of a version, in which every service has another image.
+    /// Builds the apply of a version, in which every service has changed.
     pub(super) fn apply(&self, version: u64) -> Command {
         let mut request = apply(&name(), version, version, 0, None);
-        let image = format!("web:{version}");
-        let pin = ImagePin::registry(&image, format!("sha256:{image}"));
         request.images.clear();
         request.spec.services.clear();
         for kind in &self.services {
             let mut spec = self.spec(*kind);
-            spec.container.image.clone_from(&image);
-            request.images.insert(kind.name(), pin.clone());
+            if *kind == Service::Archive {
+                // Another image would fail its move.
+                spec.container.environment.insert("VERSION".to_owned(), version.to_string());
+            } else {
+                spec.container.image = format!("web:{version}");
+            }
+            let image = &spec.container.image;
+            request
+                .images
+                .insert(kind.name(), ImagePin::registry(image, format!("sha256:{image}")));
             request.spec.services.insert(kind.name(), spec);
-        }
-        if self.services.contains(&Service::Store) {
-            let key = Service::Store.name().to_string();
-            let volume = VolumeSpec {
-                name: format!("jaco_{}_{key}", name()),
-                driver: "local".to_owned(),
-                ..VolumeSpec::default()
-            };
-            request.spec.volumes.insert(key, volume);
+            if matches!(kind, Service::Store | Service::Archive) {
+                let key = kind.name().to_string();
+                request.spec.volumes.insert(key.clone(), records::volume_spec(&name(), &key));
+            }
         }
         Command::Apply(Box::new(request))
     }
@@ -134,6 +140,7 @@ impl Office {
                     ..records::backup_spec(0)
                 }));
             }
+            Service::Archive => spec = records::with_volume(kind.name().as_str(), 1),
         }
         spec
     }
@@ -176,7 +183,7 @@ pub(super) fn delete() -> Command {
 }
 
 /// Builds the command that starts work of a kind, a backup or restore that of `group`. Returns `None`
-/// for the kinds that no such command starts.
+/// for the kinds that no such command starts, and for a move, which needs a second node.
 pub(super) fn start(kind: WorkKind, state: &State, group: Option<&DataGroup>) -> Option<Command> {
     let service = Service::of(kind).name();
     let run_schedule = |entry: &str| {
@@ -185,7 +192,11 @@ pub(super) fn start(kind: WorkKind, state: &State, group: Option<&DataGroup>) ->
         RunChange::RunSchedule { schedule }
     };
     let change = match kind {
-        WorkKind::Replica | WorkKind::Singleton | WorkKind::Job | WorkKind::Session => return None,
+        WorkKind::Replica
+        | WorkKind::Singleton
+        | WorkKind::Job
+        | WorkKind::Session
+        | WorkKind::Move => return None,
         WorkKind::ScheduledRun => run_schedule(""),
         WorkKind::ReplicaCommand => run_schedule(CRON_ENTRY),
         WorkKind::OneOffRun => RunChange::Start(NewRun {

@@ -131,6 +131,7 @@ impl World {
         self.run_watchdogs();
         self.check_stateful();
         self.check_one_writer(host, &container);
+        self.check_data_at_start(host, &container);
         self.check_one_shot_start(host, &container);
         self.run_started(host, &container);
         let this = self.host_mut(host);
@@ -235,6 +236,9 @@ impl World {
     }
 
     fn finish(&mut self, host: HostId, effect: &Effect) -> Done {
+        if let Effect::Stop { container, .. } = effect {
+            self.write_at_shutdown(host, container);
+        }
         let now = self.now;
         let engine = &mut self.host_mut(host).engine;
         let mut event = None;

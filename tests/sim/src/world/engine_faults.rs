@@ -75,12 +75,13 @@ impl World {
     }
 
     /// Restarts a host. Its containers are signalled and exit with 0, and its kernel loses the
-    /// firewall and the tunnel.
+    /// firewall, the tunnel, and changes to files that were not synced.
     pub(crate) fn reboot(&mut self, host: HostId) {
         if self.dead_engine == Some(host) || self.host(host).process.is_none() {
             return;
         }
         self.kill(host);
+        self.lose_unsynced_files(host);
         let now = self.now;
         let this = self.host_mut(host);
         this.engine.end_all(0);

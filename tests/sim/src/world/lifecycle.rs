@@ -145,6 +145,7 @@ impl World {
                 | Bug::LostInstancesKept
                 | Bug::DrainedBesideRuns
                 | Bug::StoppedBesideSchedules
+                | Bug::NoLastPass
                 | Bug::NoWatchdog,
             )
             | None => None,

@@ -33,6 +33,7 @@ use crate::check::{Doubts, Ledger, OneShot, Words};
 use crate::client::Clients;
 use crate::event::{Event, HostId, Incarnation, Recovery};
 use crate::host::{Host, Process};
+use crate::moves::Moves;
 use crate::phase::Phase;
 use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Key, Micros, Queue};
@@ -74,6 +75,8 @@ pub(crate) struct World {
     pub(crate) unfit: Option<Unfit>,
     /// Set in the scenario of work, and for a cell of the table of work.
     pub(crate) work: Option<Workload>,
+    /// Set in the scenario of moves.
+    pub(crate) moves: Option<Moves>,
     pub(crate) doubts: Doubts,
     pub(crate) words: Words,
     pub(crate) requests: Requests,
@@ -118,6 +121,7 @@ impl World {
             backups: None,
             unfit: None,
             work: None,
+            moves: None,
             doubts: Doubts::default(),
             words: Words::default(),
             requests: Requests::default(),

@@ -9,7 +9,7 @@ use crate::world::World;
 use jaco_model::command::{Command, NodeAction, Rollback};
 use jaco_model::entity::{Drain, Leaving};
 use jaco_model::view::WaitFor;
-use jaco_model::work::Disruption;
+use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{NodeId, Revision};
 use jaco_raft_core::Input;
 use jaco_wiring::Delivery;
@@ -21,8 +21,10 @@ const ENGINE_DOWN_TIME: Micros = 5 * SECOND;
 const RESCUE_AFTER: Micros = 20 * SECOND;
 
 /// Returns the time for which work must go on to count as left alone.
-pub(super) fn watch_time(disruption: Disruption) -> Micros {
+pub(super) fn watch_time(kind: WorkKind, disruption: Disruption) -> Micros {
     match disruption {
+        // A move waits 10 minutes for a node that is down.
+        Disruption::NodeLoss if kind == WorkKind::Move => 645 * SECOND,
         // The operations of a node that is down get 30 s.
         Disruption::NodeLoss => 45 * SECOND,
         Disruption::Apply
@@ -38,6 +40,11 @@ pub(super) fn watch_time(disruption: Disruption) -> Micros {
         | Disruption::LeaderLoss
         | Disruption::Rescue => 20 * SECOND,
     }
+}
+
+/// Returns true if the command is refused while the work goes on, and must be given again after it.
+pub(super) fn is_refused(kind: WorkKind, disruption: Disruption) -> bool {
+    kind == WorkKind::Move && disruption == Disruption::NodeRemove
 }
 
 impl World {

@@ -1,0 +1,145 @@
+//! Both agents of a move, as in `src/agent`, and the pipe between them.
+//!
+//! Each volume is a disk in memory of its own, so each has its own pair of sender and receiver. A pass
+//! goes on one message at a time, and anything can happen between two of them.
+
+use crate::engine::Engine;
+use crate::random::Random;
+use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::memory::{Disk, Messages};
+use jaco_refresh::{Demand, Passed, Receiver, Sender};
+use jaco_volumes_core::Permission;
+use jaco_wire::agent::PassKind;
+use std::collections::VecDeque;
+
+/// The refresh of one volume.
+#[derive(Debug)]
+pub(super) struct Refresh {
+    /// The volume on the old node.
+    source: String,
+    /// The volume on the new node.
+    copy: String,
+    sender: Sender,
+    receiver: Receiver,
+    /// The messages on their way to the sender.
+    requests: VecDeque<Vec<u8>>,
+    /// The demand that the sender has yet to meet.
+    demand: Option<Demand>,
+    /// The messages on their way to the receiver.
+    answers: VecDeque<Vec<u8>>,
+    /// The time at which the point's pause began, in milliseconds since the Unix epoch.
+    paused_at_ms: u64,
+    /// The amounts of the last pass, or `None` while one goes on.
+    pub(super) passed: Option<Passed>,
+}
+
+/// The old node, as its sending agent meets it.
+#[derive(Debug)]
+pub(super) struct Source<'a> {
+    pub(super) engine: &'a Engine,
+    /// The answer of its state to a `Pause` or a `Resume`.
+    pub(super) pause: Permission,
+    pub(super) now_ms: u64,
+}
+
+impl Refresh {
+    pub(super) fn open(
+        source: String,
+        copy: String,
+        engine: &mut Engine,
+        random: &mut Random,
+    ) -> Result<Refresh, Fault> {
+        let key = [random.next().to_le_bytes()[0]; 32];
+        let receiver = write(engine, &copy, |disk| Receiver::open(disk, key))?;
+        Ok(Refresh {
+            source,
+            copy,
+            sender: Sender::default(),
+            receiver,
+            requests: VecDeque::new(),
+            demand: None,
+            answers: VecDeque::new(),
+            paused_at_ms: 0,
+            passed: None,
+        })
+    }
+
+    pub(super) fn begin(&mut self, kind: PassKind, engine: &mut Engine) -> Result<(), Fault> {
+        let pipe = Messages::default();
+        write(engine, &self.copy, |disk| self.receiver.begin(kind, disk, &pipe))?;
+        self.requests.extend(pipe.take());
+        self.passed = None;
+        Ok(())
+    }
+
+    /// Lets the sender handle its next message, unless it waits for its daemon.
+    pub(super) fn step_sender(&mut self, source: &Source<'_>) -> Result<(), Fault> {
+        if self.demand.is_none()
+            && let Some(request) = self.requests.pop_front()
+        {
+            self.demand = self.sender.receive(&request)?;
+        }
+        let Some(demand) = self.demand else { return Ok(()) };
+        let disk = source.engine.files.get(&self.source).ok_or_else(|| gone(&self.source))?;
+        if demand == Demand::List(PassKind::Point) {
+            self.paused_at_ms = source.now_ms;
+        }
+        if matches!(demand, Demand::List(PassKind::Point) | Demand::Send(PassKind::Point)) {
+            match &source.pause {
+                Permission::Granted => self.check_unused(source.engine)?,
+                Permission::NotYet => return Ok(()),
+                Permission::Refused(fault) => return Err(fault.clone()),
+            }
+        }
+        self.demand = None;
+        match demand {
+            Demand::List(kind) => self.sender.list(kind, disk),
+            Demand::Send(_) => {
+                let pipe = Messages::default();
+                let end = self.sender.send(disk, &pipe)?;
+                self.answers.extend(pipe.take().into_iter().chain([end]));
+                Ok(())
+            }
+        }
+    }
+
+    /// Fails if a container has run on the volume since the pause, as the audit of the runtime does.
+    fn check_unused(&self, engine: &Engine) -> Result<(), Fault> {
+        let mut users = engine.containers().filter(|facts| facts.volumes.contains(&self.source));
+        match users.find(|facts| facts.running || facts.started_at_ms > Some(self.paused_at_ms)) {
+            Some(writer) => {
+                let message = format!("container {} may write to {}", writer.id, self.source);
+                Err(Fault::new(ErrorCode::ForeignWriter, message))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Lets the receiver handle its next message.
+    pub(super) fn step_receiver(&mut self, engine: &mut Engine) -> Result<(), Fault> {
+        let Some(answer) = self.answers.pop_front() else { return Ok(()) };
+        self.passed = write(engine, &self.copy, |disk| self.receiver.receive(&answer, disk))?;
+        if self.passed.is_some() {
+            write(engine, &self.copy, |disk| self.receiver.store_index(disk))?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs a step of the receiver. A disk that stops in the middle of it stands for the agent's death.
+fn write<T>(
+    engine: &mut Engine,
+    copy: &str,
+    step: impl FnOnce(&mut Disk) -> Result<T, Fault>,
+) -> Result<T, Fault> {
+    let disk = engine.files.get_mut(copy).ok_or_else(|| gone(copy))?;
+    step(disk).map_err(|fault| if disk.steps_left == Some(0) { killed() } else { fault })
+}
+
+pub(super) fn killed() -> Fault {
+    Fault::new(ErrorCode::DockerError, "the volume agent was killed")
+}
+
+pub(super) fn gone(volume: &str) -> Fault {
+    Fault::new(ErrorCode::MoveFailed, format!("the volume {volume} is gone"))
+}

@@ -1,0 +1,145 @@
+//! The scenario of moves: containers write to files while an operator moves them between nodes.
+//!
+//! ```text
+//! shop      the deployment
+//! operator  its commands
+//! ambush    faults that are aimed at a phase of a move
+//! writers   the writes of the containers
+//! promises  the acknowledged writes of each copy, and invariants 250 and 254
+//! transfer  both daemons of a move, around `jaco-volumes-core`
+//! agents    both agents of a move, around `jaco-refresh`
+//! ```
+
+mod agents;
+mod ambush;
+mod operator;
+mod promises;
+mod shop;
+mod transfer;
+mod writers;
+
+pub(crate) use transfer::Transfer;
+
+use crate::backups::records;
+use crate::phase::Phase;
+use crate::plan::Plan;
+use crate::queue::SECOND;
+use crate::random::Random;
+use crate::world::World;
+use jaco_model::command::Command;
+use jaco_model::entity::DataPhase;
+use promises::Promises;
+use shop::Shop;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// The seeds that run the scenario.
+pub const MOVE_SEEDS: Range<u64> = 7_000_000_000..8_000_000_000;
+
+/// The state of the scenario.
+#[derive(Debug)]
+pub(crate) struct Moves {
+    shop: Shop,
+    promises: Promises,
+    /// Per mille of the ticks at which a container writes to a volume.
+    write_rate: u64,
+    /// Per mille of the phases of moves at which a fault is aimed.
+    ambush_rate: u64,
+    /// The phases of moves for which that has been decided.
+    passed_phases: BTreeSet<(u64, DataPhase)>,
+    /// The number of moves that had succeeded at the last fault.
+    n_succeeded_in_chaos: usize,
+    pub(crate) tally: MoveTally,
+}
+
+/// The events that show whether a seed has put moves to the test.
+#[derive(Clone, Debug, Default)]
+pub struct MoveTally {
+    /// The ids of the moves that have ended.
+    pub succeeded: BTreeSet<u64>,
+    pub failed: BTreeSet<u64>,
+    /// The writes that containers have acknowledged.
+    pub n_writes: u64,
+    /// The phases in which a fault has hit a node of a move, or the leader.
+    pub faulted_phases: BTreeSet<DataPhase>,
+}
+
+impl Moves {
+    pub(crate) fn new(random: &mut Random) -> Moves {
+        Moves {
+            shop: Shop::draw(random),
+            promises: Promises::default(),
+            // Only a file that rests for a while gets a trusted stamp.
+            write_rate: [40, 200, 700][random.weighted(&[1, 2, 1])],
+            ambush_rate: [0, 150, 400][random.weighted(&[1, 2, 2])],
+            passed_phases: BTreeSet::new(),
+            n_succeeded_in_chaos: 0,
+            tally: MoveTally::default(),
+        }
+    }
+
+    /// Returns the commands that add the backup target and the deployment.
+    pub(crate) fn commands(&self) -> [Command; 2] {
+        [records::target(), self.shop.apply()]
+    }
+
+    fn has_moved_since_chaos(&self) -> bool {
+        self.tally.succeeded.len() > self.n_succeeded_in_chaos
+    }
+}
+
+impl Plan {
+    /// Leaves out the clients, and gives moves the time to get through between faults.
+    pub(crate) fn with_moves(self, random: &mut Random) -> Plan {
+        let founders = [3, 4][random.weighted(&[3, 1])];
+        Plan {
+            chaos: random.between(45, 65) * SECOND,
+            first_fault: random.between(5, 20) * SECOND,
+            fault_every: random.between(4, 14) * SECOND,
+            clients: 0,
+            ..self.with_plain_cluster(founders)
+        }
+    }
+}
+
+impl World {
+    /// Lets the containers, the nodes and the operator take their next steps.
+    pub(crate) fn advance_moves(&mut self) {
+        if self.moves.is_none() {
+            return;
+        }
+        self.let_containers_write();
+        self.end_some_runs();
+        self.drive_all_volumes();
+        self.check_copies_kept();
+        self.count_moves();
+        self.ambush_moves();
+        self.advance_move_operator();
+    }
+
+    fn count_moves(&mut self) {
+        let Some(scenario) = &mut self.moves else { return };
+        let operations = self.ledger.newest.data_operations.values();
+        for operation in operations.filter(|operation| operation.as_move().is_some()) {
+            if operation.phase == DataPhase::Succeeded {
+                scenario.tally.succeeded.insert(operation.id);
+            } else if operation.phase == DataPhase::Failed {
+                scenario.tally.failed.insert(operation.id);
+            }
+        }
+        if self.phase == Phase::Chaos {
+            scenario.n_succeeded_in_chaos = scenario.tally.succeeded.len();
+        }
+    }
+
+    /// Invariant 258: each operation has ended, each group runs, and a move works again.
+    pub(crate) fn check_moves_ended(&self) -> Result<(), String> {
+        let Some(scenario) = &self.moves else { return Ok(()) };
+        self.check_operations_ended()?;
+        self.check_groups_run(&shop::name(), shop::N_GROUPS)?;
+        if !scenario.has_moved_since_chaos() {
+            return Err("no further move has succeeded".to_owned());
+        }
+        Ok(())
+    }
+}

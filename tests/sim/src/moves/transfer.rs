@@ -1,0 +1,329 @@
+//! Both daemons of a move, as in `actors/node/volumes/src/moves`.
+//!
+//! The new node makes attempts until its [`Mover`] ends the move. An attempt has the agents of both
+//! nodes, and ends with either daemon, either engine, or the link between them.
+
+use super::agents::{self, Refresh, Source};
+use crate::bug::Bug;
+use crate::engine::Mode;
+use crate::event::{HostId, Incarnation};
+use crate::queue::{Micros, SECOND};
+use crate::world::World;
+use jaco_kit_core::Mono;
+use jaco_model::command::{DataReport, MoveReport};
+use jaco_model::entity::{CopyKey, DataOperation, GroupKey, Marker, Role};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId};
+use jaco_refresh::Passed;
+use jaco_runtime_core::{copy_plan, volume_location};
+use jaco_state::State;
+use jaco_volumes_core::{MoveStep, Mover, Permission, may_pause, may_send};
+use jaco_wire::agent::{PassKind, PassResult};
+use std::sync::Arc;
+
+/// The time after which a silent connection is given up.
+const SILENCE_MAX: Micros = 6 * SECOND;
+
+/// The most messages that each agent handles in a tick.
+const MESSAGES_MAX: u64 = 4;
+
+/// A move, in the daemon of its new node.
+#[derive(Debug)]
+pub(crate) struct Transfer {
+    pub(crate) group: GroupKey,
+    mover: Mover,
+    attempt: Option<Attempt>,
+    /// The earliest time of the next attempt.
+    retry_at: Micros,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    source: Incarnation,
+    /// The starts of the engines on the old and the new node.
+    engine_starts: [u64; 2],
+    /// The last time at which the old node was reachable.
+    heard_at: Micros,
+    is_killed: bool,
+    refreshes: Vec<Refresh>,
+    /// The pass that goes on, and the time of its beginning.
+    pass: Option<(PassKind, Mono)>,
+}
+
+/// The old node of a move, while it answers.
+struct Peer {
+    host: HostId,
+    node: NodeId,
+    state: Arc<State>,
+}
+
+impl Transfer {
+    fn new(id: u64, group: GroupKey) -> Transfer {
+        Transfer { group, mover: Mover::new(id), attempt: None, retry_at: 0 }
+    }
+
+    /// Returns the old node's host while the agents run.
+    pub(crate) fn sending_host(&self) -> Option<HostId> {
+        Some(self.attempt.as_ref()?.source.host)
+    }
+}
+
+impl Attempt {
+    /// Ends the pass if all volumes have it.
+    fn end_pass(&mut self, now: Mono) -> Option<PassResult> {
+        let all = self.refreshes.iter().map(|refresh| refresh.passed);
+        let all: Vec<Passed> = all.collect::<Option<_>>()?;
+        let (kind, began_at) = self.pass.take()?;
+        Some(PassResult {
+            kind,
+            size: all.iter().map(|passed| passed.size).sum(),
+            read: all.iter().map(|passed| passed.read).sum(),
+            changed: all.iter().map(|passed| passed.changed).sum(),
+            took: Millis(now.0 - began_at.0),
+        })
+    }
+}
+
+impl World {
+    /// Takes the next step of a move to `host`. Returns its report, and true if the work has ended.
+    pub(crate) fn drive_transfer(
+        &mut self,
+        host: HostId,
+        state: &State,
+        id: u64,
+        group: &GroupKey,
+    ) -> (Option<DataReport>, bool) {
+        let now = self.clock(host).mono;
+        let known = self.process_mut(host).and_then(|own| own.volumes.transfers.remove(&id));
+        let mut transfer = known.unwrap_or_else(|| Transfer::new(id, group.clone()));
+        let Some(operation) = state.data_operations.get(&id) else { return (None, true) };
+        if transfer.mover.next(state, now) == MoveStep::End {
+            return (None, true);
+        }
+        let mut report = None;
+        match self.advance_transfer(host, state, operation, &mut transfer) {
+            Ok(step) => report = step.map(|step| DataReport::Move { operation: id, step }),
+            Err(fault) => {
+                if let Err(fault) = self.end_attempt(host, state, &mut transfer, fault) {
+                    return (Some(DataReport::Failed { operation: id, fault }), true);
+                }
+            }
+        }
+        if let Some(process) = self.process_mut(host) {
+            process.volumes.transfers.insert(id, transfer);
+        }
+        (report, false)
+    }
+
+    /// Plans the next attempt, or fails with the error that ends the move.
+    fn end_attempt(
+        &mut self,
+        host: HostId,
+        state: &State,
+        transfer: &mut Transfer,
+        fault: Fault,
+    ) -> Result<(), Fault> {
+        self.trace.note(self.now, &[19, host.number()], || {
+            format!("{host}   volumes: the move of {} is interrupted: {fault}", transfer.group)
+        });
+        transfer.attempt = None;
+        if fault.code == ErrorCode::RunCanceled {
+            // The old node has seen the end first.
+            transfer.retry_at = Micros::MAX;
+            return Ok(());
+        }
+        let delay = transfer.mover.failed(state, fault, self.clock(host).mono)?;
+        transfer.retry_at = self.now + delay.as_micros() as u64;
+        Ok(())
+    }
+
+    fn advance_transfer(
+        &mut self,
+        host: HostId,
+        state: &State,
+        operation: &DataOperation,
+        transfer: &mut Transfer,
+    ) -> Result<Option<MoveReport>, Fault> {
+        if self.now < transfer.retry_at {
+            return Ok(None);
+        }
+        let Some(attempt) = &mut transfer.attempt else {
+            return self.begin_attempt(host, state, operation, transfer);
+        };
+        let peer = self.reach_source(host, operation);
+        self.check_attempt(host, attempt, peer.is_some())?;
+        let now = self.clock(host).mono;
+        if let Some(peer) = &peer {
+            let is_permitted = may_send(&peer.state, &peer.node, &operation.node, operation.id);
+            if let Permission::Refused(fault) = is_permitted {
+                return Err(fault);
+            }
+            self.exchange_messages(host, peer, operation.id, attempt)?;
+        }
+        if let Some(pass) = attempt.end_pass(now) {
+            self.trace.note(self.now, &[20, host.number(), pass.changed], || {
+                format!("{host}   volumes: move {} has {pass:?}", operation.id)
+            });
+            transfer.mover.passed(pass, now);
+        }
+        if attempt.pass.is_some() {
+            return Ok(None);
+        }
+        self.take_move_step(host, attempt, transfer.mover.next(state, now))
+    }
+
+    fn take_move_step(
+        &mut self,
+        host: HostId,
+        attempt: &mut Attempt,
+        step: MoveStep,
+    ) -> Result<Option<MoveReport>, Fault> {
+        match step {
+            MoveStep::Pass(PassKind::Point) if self.plan.bug == Some(Bug::NoLastPass) => {
+                Ok(Some(MoveReport::Finished))
+            }
+            MoveStep::Pass(kind) => {
+                for refresh in &mut attempt.refreshes {
+                    refresh.begin(kind, &mut self.host_mut(host).engine)?;
+                }
+                attempt.pass = Some((kind, self.clock(host).mono));
+                Ok(None)
+            }
+            MoveStep::ReportClose(estimate) => {
+                Ok(Some(MoveReport::Close { estimate, anonymous: Vec::new() }))
+            }
+            MoveStep::ReportFinished => Ok(Some(MoveReport::Finished)),
+            MoveStep::List | MoveStep::Wait(_) | MoveStep::End => Ok(None),
+        }
+    }
+
+    /// Lists the parts, or else creates the copies and starts the agents. Both wait for the engines.
+    fn begin_attempt(
+        &mut self,
+        host: HostId,
+        state: &State,
+        operation: &DataOperation,
+        transfer: &mut Transfer,
+    ) -> Result<Option<MoveReport>, Fault> {
+        let peer = self.reach_source(host, operation).ok_or_else(unreachable_source)?;
+        if [peer.host, host].iter().any(|host| self.host(*host).engine.mode != Mode::Up) {
+            return Ok(None);
+        }
+        transfer.mover.connected(Millis(0));
+        if transfer.mover.next(state, self.clock(host).mono) == MoveStep::List {
+            let parts = state.group(&operation.group).into_iter().flat_map(|group| group.parts);
+            return Ok(Some(MoveReport::Listed { parts: parts.map(|(part, _)| part).collect() }));
+        }
+        match may_send(&peer.state, &peer.node, &operation.node, operation.id) {
+            Permission::Granted => {}
+            Permission::NotYet => return Ok(None),
+            Permission::Refused(fault) => return Err(fault),
+        }
+        let mut refreshes = Vec::new();
+        for key in operation.incoming() {
+            let source = volume_location(&peer.state, &key.name, &peer.node);
+            let source = source.ok_or_else(|| agents::gone(&key.name))?;
+            let copy = self.create_copy(host, state, key)?;
+            let engine = &mut self.hosts[host.0].engine;
+            refreshes.push(Refresh::open(source, copy, engine, &mut self.random)?);
+        }
+        transfer.attempt = Some(Attempt {
+            source: self.host(peer.host).current_incarnation(),
+            engine_starts: [peer.host, host].map(|host| self.host(host).engine.started_at_ms),
+            heard_at: self.now,
+            is_killed: false,
+            refreshes,
+            pass: None,
+        });
+        Ok(None)
+    }
+
+    /// Creates a copy, unless an earlier attempt has left it. Returns the name of its volume.
+    fn create_copy(&mut self, host: HostId, state: &State, key: &CopyKey) -> Result<String, Fault> {
+        let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
+        let plan = plan.ok_or_else(|| agents::gone(&key.name))?;
+        let engine = &mut self.host_mut(host).engine;
+        let marker = Marker { role: Role::Filling, epoch: 0 };
+        if engine.has_volume(&plan.name) && engine.markers.get(&plan.name) != Some(&marker) {
+            let message = format!("{host} has another volume {}", plan.name);
+            return Err(Fault::new(ErrorCode::MoveFailed, message));
+        }
+        engine.ensure_volume(plan.name.clone(), plan.labels);
+        engine.markers.insert(plan.name.clone(), marker);
+        Ok(plan.name)
+    }
+
+    fn reach_source(&self, host: HostId, operation: &DataOperation) -> Option<Peer> {
+        let node = operation.as_move()?.source.clone();
+        let source = self.host(self.host_of(&node)?);
+        let is_cut =
+            [(host, source.id), (source.id, host)].iter().any(|way| self.cuts.contains(way));
+        if is_cut || source.paused_until.is_some() || source.lineage != self.host(host).lineage {
+            return None;
+        }
+        Some(Peer { host: source.id, node, state: source.running()?.published.clone()? })
+    }
+
+    /// Fails if an agent or the connection has ended.
+    fn check_attempt(
+        &self,
+        host: HostId,
+        attempt: &mut Attempt,
+        is_reachable: bool,
+    ) -> Result<(), Fault> {
+        let source = self.host(attempt.source.host);
+        if is_reachable {
+            attempt.heard_at = self.now;
+        }
+        let is_silent = self.now > attempt.heard_at + SILENCE_MAX;
+        if is_silent || source.current_incarnation() != attempt.source {
+            return Err(unreachable_source());
+        }
+        let engines = [&source.engine, &self.host(host).engine];
+        let has_restarted = engines.map(|engine| engine.started_at_ms) != attempt.engine_starts;
+        let is_down = engines.iter().any(|engine| engine.mode == Mode::Down);
+        if attempt.is_killed || has_restarted || is_down {
+            return Err(agents::killed());
+        }
+        Ok(())
+    }
+
+    fn exchange_messages(
+        &mut self,
+        host: HostId,
+        peer: &Peer,
+        id: u64,
+        attempt: &mut Attempt,
+    ) -> Result<(), Fault> {
+        if attempt.pass.is_none() || self.is_transfer_slow() {
+            return Ok(());
+        }
+        let room = if self.host(host).is_disk_full() { 0 } else { u64::MAX };
+        self.host_mut(host).engine.files.values_mut().for_each(|disk| disk.room = room);
+        for refresh in &mut attempt.refreshes {
+            let source = Source {
+                engine: &self.hosts[peer.host.0].engine,
+                pause: may_pause(&peer.state, &peer.node, id),
+                now_ms: self.true_time(),
+            };
+            for _ in 0..self.random.between(0, MESSAGES_MAX) {
+                refresh.step_sender(&source)?;
+            }
+            for _ in 0..self.random.between(0, MESSAGES_MAX) {
+                refresh.step_receiver(&mut self.host_mut(host).engine)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Kills an agent of a move to `host` between two messages, which ends the other one too.
+    pub(super) fn kill_agents(&mut self, host: HostId, id: u64) {
+        let transfer = self.process_mut(host).and_then(|own| own.volumes.transfers.get_mut(&id));
+        if let Some(attempt) = transfer.and_then(|transfer| transfer.attempt.as_mut()) {
+            attempt.is_killed = true;
+        }
+    }
+}
+
+fn unreachable_source() -> Fault {
+    Fault::new(ErrorCode::NodeUnreachable, "the old node does not answer")
+}

@@ -1,0 +1,139 @@
+//! The programs in the containers. Each syncs a change to its files, and then acknowledges it.
+
+use crate::event::HostId;
+use crate::queue::{Micros, SECOND};
+use crate::random::Random;
+use crate::world::World;
+use jaco_model::Fault;
+use jaco_model::work::WorkKind;
+use jaco_refresh::memory::Disk;
+use jaco_refresh::{BLOCK_BYTES, Change, EntryPath};
+use jaco_runtime_core::ContainerFacts;
+
+/// The changes to a file within this time get the same stamp.
+const STAMP_RESOLUTION: Micros = 2 * SECOND;
+
+/// Per mille of the ticks at which a run ends.
+const RUN_END_RATE: u64 = 100;
+
+const TABLE_BLOCKS: u64 = 3;
+
+const WRITES: [(Write, u64); 5] = [
+    (Write::Append, 4),
+    (Write::Overwrite, 6),
+    (Write::Rotate, 1),
+    (Write::Prune, 1),
+    (Write::Truncate, 1),
+];
+
+/// A change as a database makes it.
+#[derive(Clone, Copy, Debug)]
+enum Write {
+    /// Adds a row to the log.
+    Append,
+    /// Replaces a row of the table, which usually keeps its size.
+    Overwrite,
+    /// Renames the log.
+    Rotate,
+    /// Removes the renamed log.
+    Prune,
+    /// Shortens the table.
+    Truncate,
+}
+
+impl World {
+    pub(super) fn let_containers_write(&mut self) {
+        let Some(write_rate) = self.moves.as_ref().map(|scenario| scenario.write_rate) else {
+            return;
+        };
+        for host in (0..self.hosts.len()).map(HostId) {
+            if self.now.is_multiple_of(STAMP_RESOLUTION) {
+                self.host_mut(host).engine.files.values_mut().for_each(Disk::tick);
+            }
+            for container in self.host(host).engine.running() {
+                self.write_as(host, &container, write_rate);
+            }
+        }
+    }
+
+    /// Lets each run of the job exit after a few seconds.
+    pub(super) fn end_some_runs(&mut self) {
+        for activity in self.activities() {
+            if activity.kind == WorkKind::ScheduledRun && self.random.chance(RUN_END_RATE) {
+                self.finish_activity(&activity);
+            }
+        }
+    }
+
+    /// Lets a program flush its buffers before it exits.
+    pub(crate) fn write_at_shutdown(&mut self, host: HostId, container: &str) {
+        if self.moves.is_some() {
+            self.write_as(host, container, 500);
+        }
+    }
+
+    /// Writes to each volume of a container with this chance, in per mille.
+    fn write_as(&mut self, host: HostId, container: &str, rate: u64) {
+        let this = self.host(host);
+        let can_write = |facts: &ContainerFacts| facts.running && !facts.paused;
+        let Some(facts) = this.engine.inspect(container).filter(can_write) else { return };
+        if this.is_disk_full() {
+            return;
+        }
+        for volume in &facts.volumes {
+            if self.random.chance(rate) {
+                self.check_use(host, &facts, volume);
+                self.write_to(host, volume);
+            }
+        }
+    }
+
+    fn write_to(&mut self, host: HostId, volume: &str) {
+        let World { hosts, moves: Some(scenario), random, .. } = self else { return };
+        let Some(disk) = hosts[host.0].engine.files.get_mut(volume) else { return };
+        scenario.tally.n_writes += 1;
+        let number = scenario.tally.n_writes;
+        let (write, _) = WRITES[random.weighted(&WRITES.map(|(_, weight)| weight))];
+        let written = write.perform(disk, &number.to_le_bytes(), random);
+        self.trace.note(self.now, &[18, host.number(), number], || {
+            format!("{host}   acknowledges write {number} to {volume}: {write:?}")
+        });
+        self.require(written.map_err(|fault| format!("{host} cannot write to {volume}: {fault}")));
+        self.acknowledge(host, volume);
+    }
+
+    /// Cuts the power of a host.
+    pub(crate) fn lose_unsynced_files(&mut self, host: HostId) {
+        let World { hosts, moves: Some(_), random, .. } = self else { return };
+        for disk in hosts[host.0].engine.files.values_mut() {
+            disk.crash(random.next());
+        }
+    }
+}
+
+impl Write {
+    fn perform(self, disk: &mut Disk, row: &[u8], random: &mut Random) -> Result<(), Fault> {
+        let length = |path: &EntryPath| disk.read(path).map_or(0, |bytes| bytes.len() as u64);
+        let log = path("log");
+        let table = path("table");
+        match self {
+            Write::Append => {
+                let end = length(&log);
+                disk.write(&log, end, row)
+            }
+            Write::Overwrite => {
+                disk.write(&table, random.below(TABLE_BLOCKS) * BLOCK_BYTES as u64, row)
+            }
+            Write::Rotate => disk.change(&path("log.old"), &Change::RenameFrom(log)),
+            Write::Prune => disk.change(&path("log.old"), &Change::Remove),
+            Write::Truncate => match length(&table) {
+                0 => Ok(()),
+                size => disk.change(&table, &Change::Resize(random.below(size))),
+            },
+        }
+    }
+}
+
+fn path(name: &str) -> EntryPath {
+    EntryPath::new(0, name.as_bytes()).expect("the name is plain")
+}
