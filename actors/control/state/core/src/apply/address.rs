@@ -172,6 +172,15 @@ pub(super) fn commit_blocks(
     }
 }
 
+/// Gives a node idle blocks in these scopes, so that it can create their networks before an instance
+/// needs them. If the pool has none, the placement of that instance reports it.
+pub(super) fn reserve_ahead(tx: &mut Tx<'_>, scopes: &[Scope], node: &NodeId) {
+    if let Ok(blocks) = reserve(tx, scopes, node) {
+        commit_blocks(tx, blocks, scopes, node);
+        mark_idle(tx, scopes, node);
+    }
+}
+
 /// Removes expired quarantine entries.
 fn end_quarantine(tx: &mut Tx<'_>) {
     let over = tx.state.quarantine.values().filter(|held| held.until <= tx.now);

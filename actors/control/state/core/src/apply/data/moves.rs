@@ -14,7 +14,7 @@ use super::{
     advance, audit, begin, copies, fail, failure, find, is_down, move_checks, store, switch,
 };
 use crate::apply::schedule::stale;
-use crate::apply::{Tx, volume};
+use crate::apply::{Tx, address, volume};
 use crate::query::{DataGroup, RestoreLock};
 use crate::{State, host_of};
 use jaco_model::command::{MoveReport, NewMove};
@@ -108,7 +108,16 @@ fn add_copies(
     let added = copies::add_filling(tx, &operation.group, &operation.node, parts, now);
     let work = MoveWork { copies: added.into_iter().map(|(_, key)| key).collect(), ..work.clone() };
     advance(tx, &with_work(operation, work), DataPhase::Filling);
+    reserve_networks(tx, &group, &operation.node);
     Ok(())
+}
+
+/// Lets the new node create the group's networks while the services still run.
+fn reserve_networks(tx: &mut Tx<'_>, group: &DataGroup, node: &NodeId) {
+    let Some(record) = tx.state.current(&group.key.deployment).cloned() else { return };
+    for service in group.services.iter().filter_map(|name| record.spec.services.get(name)) {
+        address::reserve_ahead(tx, &record.spec.scopes_of(service), node);
+    }
 }
 
 fn record_estimate(
@@ -128,6 +137,8 @@ fn record_estimate(
     }
     copies::record_anonymous(tx, operation, anonymous);
     store(tx, measured);
+    // The blocks may have been released during a long filling.
+    reserve_networks(tx, &group, &operation.node);
     Ok(())
 }
 
