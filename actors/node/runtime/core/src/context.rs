@@ -51,7 +51,7 @@ impl Context<'_> {
         plan::networks(
             &self.host.cluster,
             self.state,
-            assignment.instance(),
+            &assignment.instance().node,
             assignment.spec(),
             &assignment.service().container,
             &self.bridge_config,

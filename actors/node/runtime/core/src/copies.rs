@@ -1,4 +1,4 @@
-//! Maps the volumes of a spec to their copies in the engine, once a restore has made some.
+//! Maps the volumes of a spec to their copies in the engine, once a restore or move has made some.
 //!
 //! The state, the reports and the spec hash keep the name of the spec. Only plans have a copy's.
 //!
@@ -7,7 +7,7 @@
 use crate::prune::guarded_options;
 use crate::task::{Assignment, TrackedContainer};
 use crate::{EngineFault, Label, PlannedMount, VolumePlan};
-use jaco_model::entity::{CopyKey, Instance, PartKind, Role, VolumeCopy};
+use jaco_model::entity::{CopyKey, DataOperation, Instance, PartKind, Role, VolumeCopy};
 use jaco_model::spec::{Mount, MountKind, ServiceSpec, VolumeSpec};
 use jaco_model::template;
 use jaco_model::{ErrorCode, Fault, NodeId};
@@ -122,12 +122,15 @@ pub(crate) fn copy_fault(assignment: &Assignment, state: &State) -> Option<Fault
     }
     let mut local = state.volume_copies.values().filter(|copy| copy.key.node == *node);
     let unfinished = local.find(|copy| is_switching(copy) && uses(assignment, copy))?;
-    let message = format!("waiting for the restore of {} to finish", unfinished.key.name);
+    let is_moving =
+        state.open_operation(&unfinished.group).and_then(DataOperation::as_move).is_some();
+    let kind = if is_moving { "move" } else { "restore" };
+    let message = format!("waiting for the {kind} of {} to finish", unfinished.key.name);
     Some(Fault::new(ErrorCode::VolumeWaiting, message))
 }
 
 fn replaced_fault(name: &str) -> Fault {
-    let reason = format!("a restore has replaced this node's copy of volume {name}");
+    let reason = format!("a restore or move has replaced this node's copy of volume {name}");
     let hint = format!(
         "`jaco volume restore` fills a new copy; to start empty, remove the old data with \
          `jaco volume rm {name} --copy 0`"

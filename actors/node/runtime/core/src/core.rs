@@ -3,6 +3,7 @@
 //! Tested by `tests/runtime/golden.rs` (scripts in `tests/testdata`) and `tests/runtime/random.rs`.
 
 use crate::address_allocator::AddressAllocator;
+use crate::arrivals;
 use crate::context::Context;
 use crate::engine_outage::OutageMonitor;
 use crate::garbage_collect::{self, GarbageCollector};
@@ -332,6 +333,7 @@ impl RuntimeCore {
             if is_engine_observed {
                 self.orphans.advance(now.mono, &mut self.ops);
                 self.advance_tasks(now, &state);
+                self.prepare_for_moves(now, &state);
                 self.collect_garbage(&state);
             }
             for id in self.tasks.drop_finished() {
@@ -381,6 +383,14 @@ impl RuntimeCore {
         }
     }
 
+    /// Creates the networks of the services that are moving to this node, before they stop.
+    fn prepare_for_moves(&mut self, now: Now, state: &State) {
+        let groups = arrivals::groups(state, &self.host.node);
+        if !groups.is_empty() {
+            arrivals::create_networks(&groups, &mut self.context(now, state).1);
+        }
+    }
+
     fn collect_garbage(&mut self, state: &State) {
         // The removal of the last orphan requests another collection.
         if !self.may_be_stale && self.garbage.take_request() && self.orphans.is_empty() {
@@ -391,7 +401,7 @@ impl RuntimeCore {
 
     fn report(&mut self, now: Now, state: &State) {
         let node = &self.host.node;
-        self.reporter.track_instances(now, &self.tasks);
+        self.reporter.track_instances(now, &self.tasks, state);
         if self.node.is_engine_observed() {
             let unreported =
                 garbage_collect::unreported_volumes(&self.tasks, state, node, &self.resources);

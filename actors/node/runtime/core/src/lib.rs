@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod address_allocator;
+mod arrivals;
 mod bridge;
 mod context;
 mod copies;
@@ -55,6 +56,6 @@ pub use jaco_state::ownership::{DataMount, SHARE_LABEL, Writer};
 pub use job::exit_code_of_failed_start;
 pub use labels::Label;
 pub use node_status::Condition;
-pub use prune::{is_prune_guard, recorded_volumes};
+pub use prune::{guarded_options, is_prune_guard, recorded_volumes};
 pub use resolv_conf::inherit_search;
 pub use settings::{Host, Settings};

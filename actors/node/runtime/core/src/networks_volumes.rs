@@ -152,6 +152,13 @@ impl Resources {
         })
     }
 
+    /// Creates a network that no container needs yet. After a failure it waits for an observation.
+    pub(crate) fn create_network_ahead(&mut self, plan: &NetworkPlan, ops: &mut Operations) {
+        if !self.networks.contains_key(&plan.name) {
+            self.ensure_network(plan, &BTreeSet::new(), false, ops);
+        }
+    }
+
     /// Returns true if the network is being removed, or is outdated and unused.
     pub(crate) fn will_be_replaced(&self, plan: &NetworkPlan, attached: &BTreeSet<String>) -> bool {
         match self.networks.get(&plan.name) {

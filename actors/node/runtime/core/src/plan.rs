@@ -10,7 +10,7 @@ use jaco_model::spec::{
     ContainerSpec, DeploymentSpec, Mount, MountKind, NetworkAttachment, NetworkMode, PortMode,
     PortSpec, ServiceSpec, VolumeSpec,
 };
-use jaco_model::{ClusterId, DeploymentName};
+use jaco_model::{ClusterId, DeploymentName, NodeId};
 use jaco_model::{level, name};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,12 +89,12 @@ pub(crate) fn container(
     }
 }
 
-/// Plans the networks of an instance. If a scope has no block on this node, the instance was placed
+/// Plans the networks of a container. If a scope has no block on the node, its instance was placed
 /// before the cluster had a pool, and the engine chooses the subnet.
 pub(crate) fn networks(
     cluster: &ClusterId,
     state: &State,
-    instance: &Instance,
+    node: &NodeId,
     spec: &DeploymentSpec,
     container: &ContainerSpec,
     bridge_config: &BridgeConfig,
@@ -109,7 +109,7 @@ pub(crate) fn networks(
             .unwrap_or_default();
         let mut labels = wanted.labels;
         labels.extend(own_labels(cluster, owner, Label::Network, scope.key()));
-        let settled = state.scope(&scope).zip(state.block(&scope, &instance.node));
+        let settled = state.scope(&scope).zip(state.block(&scope, node));
         let bridge =
             settled.map(|(record, block)| bridge_config.bridge(record, block, wanted.internal));
         if let Some(bridge) = &bridge {

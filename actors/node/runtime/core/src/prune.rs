@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const NO_QUOTA: (&str, &str) = ("size", "0");
 
 /// Returns the options of a new volume for which the manifest gives `driver` and `options`.
-pub(crate) fn guarded_options(
+pub fn guarded_options(
     state: &State,
     driver: &str,
     mut options: BTreeMap<String, String>,

@@ -9,6 +9,7 @@ use jaco_kit_core::{Backoff, Mono, Now, OpId};
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::InstanceState;
 use jaco_model::{InstanceId, NodeId, WallMs};
+use jaco_state::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ enum Key {
 struct Entry {
     /// The instance's local state and the time it was entered.
     current: Option<(InstanceState, WallMs)>,
-    /// The instance is a job with a container, whose start and dependants wait for its reports.
+    /// The instance is a job with a container, whose start and dependants wait for its reports, or
+    /// a switch of its data waits for its end.
     is_awaited: bool,
     /// Start of the unreported difference.
     differs_since: Option<Mono>,
@@ -82,12 +84,12 @@ impl Reporter {
     }
 
     /// Compares each task with its status in the replicated state.
-    pub(crate) fn track_instances(&mut self, now: Now, tasks: &Tasks) {
+    pub(crate) fn track_instances(&mut self, now: Now, tasks: &Tasks, state: &State) {
         let mut listed = BTreeMap::new();
         for task in tasks.iter().filter(|task| task.assignment().is_listed()) {
             let id = task.assignment().id();
             let mut entry = self.entries.remove(id).unwrap_or_else(|| Entry::new(self.seed));
-            entry.track(now, task);
+            entry.track(now, task, state);
             listed.insert(id.clone(), entry);
         }
         self.entries = listed;
@@ -178,12 +180,12 @@ impl Entry {
     }
 
     /// Compares the task with its status in the replicated state.
-    fn track(&mut self, now: Now, task: &Task) {
+    fn track(&mut self, now: Now, task: &Task, state: &State) {
         let assignment = task.assignment();
         let local = task.status();
         let stored = Status::of(assignment.instance());
         match self.current {
-            Some((state, _)) if state == local.state => {}
+            Some((current, _)) if current == local.state => {}
             // Keep the stored transition time across a restart of the daemon.
             None if stored.state == local.state => {
                 self.current = Some((local.state, assignment.instance().status.since));
@@ -193,8 +195,11 @@ impl Entry {
                 self.current = Some((local.state, since));
             }
         }
-        self.is_awaited =
+        let is_job_at_work =
             assignment.is_job() && assignment.is_wanted() && task.container().exists();
+        let ends_for_switch = local.state == InstanceState::Stopped
+            && state.restore_locking_slot(&assignment.id().replica).is_some();
+        self.is_awaited = is_job_at_work || ends_for_switch;
         if stored == local {
             if local.state == InstanceState::Pending && task.phase().is_preparing() {
                 self.preparing_since.get_or_insert(now.mono);

@@ -1,8 +1,11 @@
-//! The commands of golden scripts for holds and for copies of volumes.
+//! The commands of golden scripts for holds, moves and copies of volumes.
 
 use crate::fixture::{DEPLOYMENT, NODE};
 use crate::world::World;
-use jaco_model::entity::{CopyKey, GroupKey, Part, PartKind, Role, Slot, VolumeCopy};
+use jaco_model::entity::{
+    CopyKey, DataOperation, DataPhase, DataWork, GroupKey, MoveOptions, MoveWork, Part, PartKind,
+    Role, Slot, VolumeCopy,
+};
 use jaco_model::{NodeId, ReplicaId, WallMs};
 use jaco_runtime_core::{HoldKind, HoldRequest, Input};
 use std::sync::Arc;
@@ -54,5 +57,25 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
     };
     world.engine.volumes.entry(copy.location()).or_default();
     world.state.volume_copies.insert(key, Arc::new(copy));
+    world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
+}
+
+/// Records a move of `db` in a phase. `direction` is `in` or `out` for this node.
+pub(crate) fn record_move(world: &mut World, direction: &str, phase: &str) {
+    let [source, node] = if direction == "in" { ["other", NODE] } else { [NODE, "other"] };
+    let phases = [DataPhase::Filling, DataPhase::Stopping, DataPhase::Succeeded];
+    let operation = DataOperation {
+        id: 1,
+        group: jaco_fixtures::data::group_key(DEPLOYMENT, "db", 0),
+        target: String::new(),
+        work: DataWork::Move(MoveWork::new(source.into(), MoveOptions::default())),
+        node: node.into(),
+        phase: phases.into_iter().find(|known| known.as_str() == phase).expect("a phase"),
+        created_at: WallMs(0),
+        changed_at: WallMs(0),
+        fault: None,
+        target_wait: None,
+    };
+    world.state.data_operations.insert(1, Arc::new(operation));
     world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
 }

@@ -88,10 +88,12 @@ impl<'a> Traffic<'a> {
     /// Returns true if nothing serves until it has stopped: every moment of draining is downtime.
     fn drain_causes_downtime(&self, state: &State) -> bool {
         let mut slot = state.instances_of(&self.assignment.id().replica);
-        // A stop-first successor that is not staged is placed only after this one is gone.
+        // A stop-first successor that is not staged is placed only after this one is gone, and so is
+        // one after a switch of the data.
         let is_followed = slot.any(|next| next.desired == Desired::Run)
             || self.has_anonymous_volumes
-            || self.assignment.is_stop_first();
+            || self.assignment.is_stop_first()
+            || state.restore_locking_slot(&self.assignment.id().replica).is_some();
         is_followed && !self.assignment.has_serving_sibling(state)
     }
 
