@@ -84,7 +84,7 @@ impl Store {
     }
 
     /// Makes the content complete on this node.
-    pub(crate) async fn fetch(&self, id: &ContentId) -> Result<()> {
+    pub async fn fetch(&self, id: &ContentId) -> Result<()> {
         self.fetch_for(id, Duration::MAX).await.map(drop)
     }
 

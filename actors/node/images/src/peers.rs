@@ -10,7 +10,9 @@ use jaco_model::entity::{ImagePin, Instance, StoredImage};
 use jaco_model::view::{EngineImage, Login};
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, NodeId};
 use jaco_peers::rpc::Call;
-use jaco_runtime::{Archive, ArchiveReader, ImageSources, PullFault, PullReason, WantedImage};
+use jaco_runtime::{
+    Archive, ArchiveReader, ImageSources, ImageUser, PullFault, PullReason, WantedImage,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -168,12 +170,15 @@ impl Images {
 }
 
 impl ImageSources for Images {
-    fn logins<'a>(&'a self, instance: &'a InstanceId) -> BoxFuture<'a, Vec<Login>> {
-        Box::pin(async {
-            let Some(instance) = self.state().instances.get(instance).cloned() else {
-                return Vec::new();
+    fn logins<'a>(&'a self, user: &'a ImageUser, pin: &'a ImagePin) -> BoxFuture<'a, Vec<Login>> {
+        Box::pin(async move {
+            let state = self.state();
+            let deployment = match user {
+                ImageUser::Instance(id) => state.instances.get(id).map(|found| &found.deployment),
+                ImageUser::Deployment(name) => Some(name),
             };
-            self.logins_for(&instance.deployment, &instance.image.reference, &[]).await
+            let Some(deployment) = deployment else { return Vec::new() };
+            self.logins_for(deployment, &pin.reference, &[]).await
         })
     }
 

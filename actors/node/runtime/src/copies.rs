@@ -111,8 +111,9 @@ async fn require_not_replaced(name: &str, copy: &str, directory: &str) -> Result
         return Ok(());
     }
     let reason = format!(
-        "a restore that this cluster has no record of has replaced volume {name} by {copy}; to go \
-         on with that data, give the volume `name: {copy}`; `docker volume rm {copy}` gives it up"
+        "a restore or move that this cluster has no record of has replaced volume {name} by \
+         {copy}; to go on with that data, give the volume `name: {copy}`; `docker volume rm \
+         {copy}` gives it up"
     );
     Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true })
 }

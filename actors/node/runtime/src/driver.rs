@@ -7,7 +7,7 @@ use crate::engine::Engine;
 use crate::error::last_512;
 use crate::files::{Content, Files};
 use crate::hold::Holds;
-use crate::image::{ImageSources, PullTable, WantedImage};
+use crate::image::{ImageSources, ImageUser, PullTable, WantedImage};
 use crate::lease_watchdog::Watchdog;
 use crate::logs::{LogQuery, LogStream};
 use crate::meters::{self, Request};
@@ -196,6 +196,19 @@ impl DriverHandle {
         engine.ended_run(container, &self.inner.files, query).await
     }
 
+    /// Gets an image as a replica of the deployment would.
+    pub async fn pull_ahead(
+        &self,
+        deployment: DeploymentName,
+        image: WantedImage,
+    ) -> Result<(), PullFault> {
+        let inner = self.inner.clone();
+        // Others may share the pull, so it outlasts its caller.
+        let pull = async move { inner.pull(&ImageUser::Deployment(deployment), image).await };
+        let pulled = self.runtime.spawn(task::awaited("pull-ahead", pull)).await;
+        pulled.map_err(|error| PullFault::new(PullReason::Network, error.to_string()))?
+    }
+
     /// The pulls in progress.
     pub fn pulls(&self) -> &PullTable {
         &self.inner.pulls
@@ -248,7 +261,7 @@ impl Inner {
             }
             Effect::Pull { op, instance, image, policy, platform } => {
                 let image = WantedImage { pin: image, policy, platform };
-                Input::Pulled { op, result: self.pull(&instance, image).await }
+                Input::Pulled { op, result: self.pull(&ImageUser::Instance(instance), image).await }
             }
             Effect::EnsureNetwork { op, plan } => {
                 let request = async { self.engine("create network")?.ensure_network(&plan).await };
@@ -351,11 +364,11 @@ impl Inner {
         engine.start(container, &self.files, &self.clients, &self.deliver).await
     }
 
-    async fn pull(&self, instance: &InstanceId, image: WantedImage) -> Result<(), PullFault> {
+    async fn pull(&self, user: &ImageUser, image: WantedImage) -> Result<(), PullFault> {
         let engine = self
             .engine("pull")
             .map_err(|fault| PullFault::new(PullReason::Network, fault.reason))?;
-        self.pulls.pull(&engine, instance, image).await
+        self.pulls.pull(&engine, user, image).await
     }
 
     async fn probe(

@@ -68,14 +68,15 @@ pub use driver::{DriverHandle, EngineConfig, Observer, engine_unavailable};
 pub use engine::{ApiVersion, Engine};
 pub use error::Error;
 pub use files::Content;
-pub use hold::Hold;
+pub use hold::{Audit, Breach, Hold};
 pub use host_paths::{PathContent, path_content};
 pub use image::{
-    Archive, ArchiveReader, ImageSources, Lookup, PullProgress, PullTable, ResolvedImage,
-    WantedImage, check_archive, check_layers, pin_of,
+    Archive, ArchiveReader, ImageSources, ImageUser, Lookup, PullProgress, PullTable,
+    ResolvedImage, WantedImage, check_archive, check_layers, pin_of,
 };
 pub use jaco_runtime_core::{
-    EngineFault, HoldKind, PullFault, PullReason, recorded_volumes, volume_location,
+    EngineFault, HoldKind, PullFault, PullReason, Writer, guarded_options, recorded_volumes,
+    volume_location,
 };
 pub use lease_watchdog::Watchdog;
 pub use left_volumes::LeftVolume;

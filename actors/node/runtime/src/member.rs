@@ -13,6 +13,7 @@ pub(crate) struct Member {
     pub(crate) is_shell: bool,
     pub(crate) is_suspended: bool,
     pub(crate) caught: SignalSet,
+    pub(crate) blocked: SignalSet,
     pub(crate) ignored: SignalSet,
     pub(crate) pending: SignalSet,
 }
@@ -34,6 +35,7 @@ impl Member {
             is_shell: processes::shell_arguments(pid).is_some(),
             is_suspended: field("State:")?.starts_with('T'),
             caught: set("SigCgt:")?,
+            blocked: set("SigBlk:")?,
             ignored: set("SigIgn:")?,
             pending: set("ShdPnd:")?,
         })

@@ -1,9 +1,9 @@
-//! Finds out from the engine whether anything could write to the held data.
+//! Finds out from the engine whether anything could write to the data of a hold, or to that of
+//! a move whose services have stopped.
 //!
 //! The engine's events are followed during the hold. At its end they are read again up to the time
 //! of the release, because the last ones may still be on their way.
 
-use super::broken;
 use crate::engine::Engine;
 use crate::error::error_message;
 use bollard::models::EventMessage;
@@ -12,7 +12,7 @@ use futures_util::{Stream, StreamExt as _};
 use jaco_kit::Clock;
 use jaco_model::data::{DataSource, Relation};
 use jaco_model::{ErrorCode, Fault};
-use jaco_runtime_core::{DataMount, EngineFault, HoldKind};
+use jaco_runtime_core::{DataMount, EngineFault, HoldKind, Writer};
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::time::Duration;
@@ -20,14 +20,26 @@ use std::time::Duration;
 const EVENTS: [&str; 6] = ["start", "unpause", "kill", "die", "extract-to-dir", "mount"];
 const READ_WITHIN: Duration = Duration::from_secs(10);
 
-pub(super) struct Audit {
+/// The watch over some data, from its creation on.
+#[derive(Debug)]
+pub struct Audit {
     engine: Engine,
     cluster_id: String,
     held: Held,
     since_ns: u64,
 }
 
+/// The reason why the data may have changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Breach {
+    /// Another container may write to this volume or host path.
+    Writer { container: String, source: String },
+    /// A held container has run, or the engine cannot tell.
+    Other(String),
+}
+
 /// The containers and the data of a hold.
+#[derive(Debug)]
 struct Held {
     kind: HoldKind,
     /// The engine's ids.
@@ -44,29 +56,63 @@ impl Audit {
         kind: HoldKind,
         members: &[String],
         sources: &[String],
-    ) -> Result<Audit, Fault> {
-        let since_ns = Clock::wall_nanos();
-        let sources =
-            engine.real_paths(sources.iter().cloned().collect()).await.map_err(unknown)?;
-        let held = Held { kind, members: members.to_vec(), sources };
-        let audit = Audit { engine: engine.clone(), cluster_id, held, since_ns };
+    ) -> Result<Audit, Breach> {
+        let audit = Audit::new(engine, cluster_id, kind, members, sources).await?;
         audit.check_writers().await?;
         Ok(audit)
     }
 
-    /// Completes when the hold is broken.
-    pub(super) async fn watch(&self) -> Fault {
+    /// Begins to watch data that no container uses. `sources` are engine names of volumes, or host
+    /// paths.
+    ///
+    /// # Errors
+    /// Fails if a running container of any owner may write to one of them.
+    pub async fn begin_unused(
+        engine: &Engine,
+        cluster_id: String,
+        sources: &[String],
+    ) -> Result<Audit, Breach> {
+        Audit::begin(engine, cluster_id, HoldKind::Stop, &[], sources).await
+    }
+
+    /// Fails if [`Audit::begin_unused`] would, once the containers that `will_stop` have stopped.
+    pub async fn forecast(
+        engine: &Engine,
+        cluster_id: String,
+        sources: &[String],
+        will_stop: impl Fn(&Writer) -> bool + Send,
+    ) -> Result<(), Breach> {
+        let audit = Audit::new(engine, cluster_id, HoldKind::Stop, &[], sources).await?;
+        audit.check_writers_except(will_stop).await
+    }
+
+    async fn new(
+        engine: &Engine,
+        cluster_id: String,
+        kind: HoldKind,
+        members: &[String],
+        sources: &[String],
+    ) -> Result<Audit, Breach> {
+        let since_ns = Clock::wall_nanos();
+        let sources =
+            engine.real_paths(sources.iter().cloned().collect()).await.map_err(unknown)?;
+        let held = Held { kind, members: members.to_vec(), sources };
+        Ok(Audit { engine: engine.clone(), cluster_id, held, since_ns })
+    }
+
+    /// Completes when something could have written.
+    pub async fn watch(&self) -> Breach {
         let mut events = pin!(self.events(None));
         while let Some(event) = events.next().await {
-            if let Err(fault) = self.check_event(event).await {
-                return fault;
+            if let Err(breach) = self.check_event(event).await {
+                return breach;
             }
         }
         broken("the Docker Engine has stopped")
     }
 
-    /// Fails if the hold was broken before this time.
-    pub(super) async fn finish(&self, until_ns: u64) -> Result<(), Fault> {
+    /// Fails if something could have written before this time, in nanoseconds of the wall clock.
+    pub async fn finish(&self, until_ns: u64) -> Result<(), Breach> {
         let read = async {
             let mut events = pin!(self.events(Some(until_ns)));
             while let Some(event) = events.next().await {
@@ -79,7 +125,7 @@ impl Audit {
         self.check_writers().await
     }
 
-    async fn check_event(&self, event: Result<EventMessage, Fault>) -> Result<(), Fault> {
+    async fn check_event(&self, event: Result<EventMessage, Breach>) -> Result<(), Breach> {
         let event = event?;
         self.held.judge(&event)?;
         // No event tells that a host path was mounted.
@@ -89,9 +135,19 @@ impl Audit {
         Ok(())
     }
 
-    async fn check_writers(&self) -> Result<(), Fault> {
+    async fn check_writers(&self) -> Result<(), Breach> {
+        self.check_writers_except(|writer| self.held.members.contains(&writer.id)).await
+    }
+
+    async fn check_writers_except(
+        &self,
+        is_exempt: impl Fn(&Writer) -> bool + Send,
+    ) -> Result<(), Breach> {
         let writers = self.engine.writers(&self.cluster_id, None).await.map_err(unknown)?;
-        for writer in writers.iter().filter(|writer| !self.held.members.contains(&writer.id)) {
+        for writer in &writers {
+            if is_exempt(writer) {
+                continue;
+            }
             let source = writer.mounts.iter().find_map(|mount| self.held.source_behind(mount));
             let Some(source) = source else { continue };
             // The list has this cluster's containers in any state.
@@ -103,7 +159,7 @@ impl Audit {
         Ok(())
     }
 
-    fn events(&self, until_ns: Option<u64>) -> impl Stream<Item = Result<EventMessage, Fault>> {
+    fn events(&self, until_ns: Option<u64>) -> impl Stream<Item = Result<EventMessage, Breach>> {
         let time = |ns: u64| format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000);
         let filters =
             HashMap::from([("type", vec!["container", "volume"]), ("event", EVENTS.to_vec())]);
@@ -120,7 +176,7 @@ impl Audit {
 }
 
 impl Held {
-    fn judge(&self, event: &EventMessage) -> Result<(), Fault> {
+    fn judge(&self, event: &EventMessage) -> Result<(), Breach> {
         let Some(actor) = &event.actor else { return Ok(()) };
         let id = actor.id.clone().unwrap_or_default();
         let attribute = |key| actor.attributes.as_ref().and_then(|all| all.get(key));
@@ -160,19 +216,34 @@ impl Held {
     }
 }
 
-fn foreign_writer(container: &str, source: &str) -> Fault {
-    let message = format!(
-        "container {container} may write to {source}, and cannot be paused with the service"
-    );
-    let hint = "stop it or mount the data read-only in it; `capture: live` needs no pause";
-    Fault::new(ErrorCode::ForeignWriter, message).with("by", container).with("hint", hint)
+/// Returns the error of the backup whose hold it has broken.
+impl From<Breach> for Fault {
+    fn from(breach: Breach) -> Fault {
+        let (container, source) = match breach {
+            Breach::Writer { container, source } => (container, source),
+            Breach::Other(reason) => return super::broken(&reason),
+        };
+        let message = format!(
+            "container {container} may write to {source}, and cannot be paused with the service"
+        );
+        let hint = "stop it or mount the data read-only in it; `capture: live` needs no pause";
+        Fault::new(ErrorCode::ForeignWriter, message).with("by", container).with("hint", hint)
+    }
 }
 
-fn events_broke(error: &bollard::errors::Error) -> Fault {
+fn foreign_writer(container: &str, source: &str) -> Breach {
+    Breach::Writer { container: container.to_owned(), source: source.to_owned() }
+}
+
+fn broken(reason: &str) -> Breach {
+    Breach::Other(reason.to_owned())
+}
+
+fn events_broke(error: &bollard::errors::Error) -> Breach {
     broken(&format!("Docker's stream of events broke: {}", error_message(error)))
 }
 
-fn unknown(fault: EngineFault) -> Fault {
+fn unknown(fault: EngineFault) -> Breach {
     broken(&format!("the other containers cannot be listed: {}", fault.reason))
 }
 
@@ -203,7 +274,8 @@ mod tests {
             let attributes = serde_json::json!({"container": "other", "read/write": access});
             let event = serde_json::json!({"Action": action, "Actor": {"ID": id, "Attributes": attributes}});
             let judged = held(kind).judge(&serde_json::from_value(event).unwrap());
-            assert_eq!(judged.err().map(|fault| fault.code), expected, "{kind:?} {action} {id}");
+            let code = judged.err().map(|breach| Fault::from(breach).code);
+            assert_eq!(code, expected, "{kind:?} {action} {id}");
         }
     }
 

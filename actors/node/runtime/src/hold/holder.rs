@@ -63,7 +63,7 @@ impl Holder {
         }
         // The core starts nothing before the release, so the audit finds none of its starts.
         let audited = match held.and(unpaused) {
-            Ok(()) => audit.finish(released_at_ns).await,
+            Ok(()) => audit.finish(released_at_ns).await.map_err(Fault::from),
             Err(fault) => Err(fault),
         };
         self.link.send(HoldRequest::Release);
@@ -135,7 +135,7 @@ impl Holder {
             biased;
             () = sleep_until(deadline) => Err(too_long(self.limit)),
             notice = self.link.next() => Err(interruption(notice)),
-            fault = audit.watch() => Err(fault),
+            breach = audit.watch() => Err(breach.into()),
             _ = is_released => Ok(()),
         }
     }

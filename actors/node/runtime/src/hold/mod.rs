@@ -8,6 +8,7 @@ mod audit;
 mod holder;
 mod note;
 
+pub use audit::{Audit, Breach};
 pub(crate) use note::Notes;
 
 use crate::driver::{DriverHandle, engine_unavailable};

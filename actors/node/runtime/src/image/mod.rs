@@ -12,5 +12,5 @@ mod trim;
 pub use layer_check::{check_archive, check_layers};
 pub use local::{Archive, ArchiveReader};
 pub(crate) use partial_load::ImageFacts;
-pub use pull::{ImageSources, PullProgress, PullTable, WantedImage};
+pub use pull::{ImageSources, ImageUser, PullProgress, PullTable, WantedImage};
 pub use resolve::{Lookup, ResolvedImage, pin_of};

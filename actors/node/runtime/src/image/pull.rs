@@ -11,12 +11,12 @@ use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use jaco_kit::task;
-use jaco_model::InstanceId;
 use jaco_model::entity::ImagePin;
 use jaco_model::image::{canonical_repository, familiar};
 use jaco_model::name::repository;
 use jaco_model::spec::PullPolicy;
 use jaco_model::view::Login;
+use jaco_model::{DeploymentName, InstanceId};
 use jaco_runtime_core::{PullFault, PullReason};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,10 +44,18 @@ impl WantedImage {
     }
 }
 
+/// The one for whom an image is pulled.
+#[derive(Clone, Debug)]
+pub enum ImageUser {
+    Instance(InstanceId),
+    /// A deployment whose services are about to come to this node.
+    Deployment(DeploymentName),
+}
+
 /// The driver's interface to the cluster's credentials and image copies.
 pub trait ImageSources: fmt::Debug + Send + Sync {
-    /// The credentials for the image of an instance, in the order to try them.
-    fn logins<'a>(&'a self, instance: &'a InstanceId) -> BoxFuture<'a, Vec<Login>>;
+    /// The credentials for an image, in the order to try them.
+    fn logins<'a>(&'a self, user: &'a ImageUser, pin: &'a ImagePin) -> BoxFuture<'a, Vec<Login>>;
 
     /// The image and its size: from the content store or, with `ask_peers`, from another engine.
     fn archive<'a>(
@@ -117,7 +125,7 @@ impl PullTable {
     pub(crate) async fn pull(
         &self,
         engine: &Engine,
-        instance: &InstanceId,
+        user: &ImageUser,
         image: WantedImage,
     ) -> Outcome {
         // A digest cannot go stale: a copy is as good as the registry's, also for `always`.
@@ -127,11 +135,13 @@ impl PullTable {
             return Ok(());
         }
         let stopwatch = jaco_kit::Stopwatch::start();
-        let outcome = self.join(engine, instance, image).await;
+        let outcome = self.join(engine, user, image).await;
         if outcome.is_ok() {
             metrics::histogram!("jaco_runtime_pull_seconds").record(stopwatch.elapsed());
         }
-        self.lock().waiting.remove(instance);
+        if let ImageUser::Instance(instance) = user {
+            self.lock().waiting.remove(instance);
+        }
         outcome
     }
 
@@ -150,7 +160,7 @@ impl PullTable {
     fn join(
         &self,
         engine: &Engine,
-        instance: &InstanceId,
+        user: &ImageUser,
         image: WantedImage,
     ) -> Shared<BoxFuture<'static, Outcome>> {
         let key = (image.pin.exact_name(), image.platform.clone());
@@ -161,12 +171,12 @@ impl PullTable {
                 let progress = Progress::default();
                 let pull = Pull { engine: engine.clone(), image, progress: progress.clone() };
                 let table = self.clone();
-                let instance = instance.clone();
+                let user = user.clone();
                 let ended = key.clone();
                 let run = async move {
                     let download = task::attempt(async {
                         match &table.sources {
-                            Some(sources) => pull.try_all(sources.as_ref(), &instance).await,
+                            Some(sources) => pull.try_all(sources.as_ref(), &user).await,
                             None => pull.download(&[]).await,
                         }
                     });
@@ -181,7 +191,9 @@ impl PullTable {
                 started
             }
         };
-        pulls.waiting.insert(instance.clone(), progress);
+        if let ImageUser::Instance(instance) = user {
+            pulls.waiting.insert(instance.clone(), progress);
+        }
         outcome
     }
 
@@ -216,7 +228,7 @@ struct Pull {
 }
 
 impl Pull {
-    async fn try_all(&self, sources: &dyn ImageSources, instance: &InstanceId) -> Outcome {
+    async fn try_all(&self, sources: &dyn ImageSources, user: &ImageUser) -> Outcome {
         // A peer sends the whole image. With an older version here, the registry sends only new
         // layers.
         let name = canonical_repository(&self.image.pin.reference);
@@ -229,7 +241,7 @@ impl Pull {
             Some(outcome) => return outcome,
             None => {}
         }
-        match self.download(&sources.logins(instance).await).await {
+        match self.download(&sources.logins(user, &self.image.pin).await).await {
             Err(fault) if !peers_first => {
                 self.load(sources, true).await.and_then(Result::ok).ok_or(fault)
             }

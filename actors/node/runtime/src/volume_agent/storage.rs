@@ -4,15 +4,15 @@ use super::{AgentPlan, AgentSource, refusal};
 use crate::engine::Engine;
 use crate::error::{fault, is_not_found};
 use crate::host_paths::real_path;
-use bollard::models::{Volume, VolumeCreateRequest};
+use bollard::models::Volume;
 use bollard::query_parameters::ListVolumesOptionsBuilder;
 use jaco_model::entity::ImagePin;
-use jaco_runtime_core::EngineFault;
-use std::collections::{BTreeSet, HashMap};
+use jaco_runtime_core::{EngineFault, VolumePlan};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The engine sets the labels of a mount only on a volume that it creates for that mount.
 pub(super) const INVENTED_LABEL: &str = "jaco.invented";
-/// The label of a work volume. Its value is the data group.
+/// The label of a work volume. Its value is the owner: a data group, or a move.
 const WORK_LABEL: &str = "jaco.work_of";
 
 /// The place of a volume's files.
@@ -63,19 +63,36 @@ impl Engine {
         }))
     }
 
-    /// Creates the volume for the work files of a data group unless it exists. Returns its name.
-    pub async fn ensure_work_volume(&self, group: &str) -> Result<String, EngineFault> {
-        let name = format!("jaco-work-{}", &blake3::hash(group.as_bytes()).to_hex()[..16]);
-        let request = VolumeCreateRequest {
-            name: Some(name.clone()),
-            labels: Some([(WORK_LABEL.to_owned(), group.to_owned())].into()),
-            ..VolumeCreateRequest::default()
-        };
-        let created = self.command_client().create_volume(request).await;
-        created.map(|_| name).map_err(|error| fault("create volume", &error))
+    /// Returns the directory in which the engine creates local volumes.
+    pub async fn volumes_directory(&self) -> Result<String, EngineFault> {
+        let info = self.query_client().info().await.map_err(|error| fault("info", &error))?;
+        Ok(format!("{}/volumes", info.docker_root_dir.unwrap_or_default()))
     }
 
-    /// Removes the work volumes of the data groups that need none.
+    /// Creates the volume for the work files of `owner` unless it exists. Returns its name.
+    pub async fn ensure_work_volume(
+        &self,
+        owner: &str,
+        driver_opts: BTreeMap<String, String>,
+    ) -> Result<String, EngineFault> {
+        let plan = VolumePlan {
+            name: work_volume(owner),
+            external: false,
+            holds_data: false,
+            driver: "local".to_owned(),
+            driver_opts,
+            labels: [(WORK_LABEL.to_owned(), owner.to_owned())].into(),
+        };
+        self.create_volume(&plan).await?;
+        Ok(plan.name)
+    }
+
+    /// Removes the work volume of `owner`, if it exists.
+    pub async fn remove_work_volume(&self, owner: &str) -> Result<(), EngineFault> {
+        self.remove_volume(&work_volume(owner)).await
+    }
+
+    /// Removes the work volumes of the owners that need none.
     pub async fn retain_work_volumes(
         &self,
         is_needed: impl Fn(&str) -> bool,
@@ -85,7 +102,7 @@ impl Engine {
         let listed = self.query_client().list_volumes(Some(options)).await;
         let listed = listed.map_err(|error| fault("list volumes", &error))?;
         for volume in listed.volumes.unwrap_or_default() {
-            let is_unused = volume.labels.get(WORK_LABEL).is_some_and(|group| !is_needed(group));
+            let is_unused = volume.labels.get(WORK_LABEL).is_some_and(|owner| !is_needed(owner));
             if is_unused && volume.name.starts_with("jaco-work-") {
                 self.remove_volume(&volume.name).await?;
             }
@@ -117,4 +134,8 @@ impl Engine {
             found => found.map(Some).map_err(|error| fault("inspect volume", &error)),
         }
     }
+}
+
+fn work_volume(owner: &str) -> String {
+    format!("jaco-work-{}", &blake3::hash(owner.as_bytes()).to_hex()[..16])
 }
