@@ -6,7 +6,7 @@ mod socket;
 
 pub(crate) use connection::Connection;
 pub(crate) use mounts::Mounts;
-pub(crate) use socket::Sockets;
+pub(crate) use socket::{Socket, Sockets};
 
 use crate::volumes::{Volumes, engine_fault};
 use bytes::Bytes;
@@ -16,7 +16,6 @@ use jaco_model::{ErrorCode, Fault, level};
 use jaco_runtime::{AgentContainer, AgentEnd, AgentPlan};
 use jaco_targets::Store;
 use jaco_wire::agent::{Answer, Outcome, Reply, Request, StoreRequest, Task, VERB};
-use socket::Socket;
 use std::io;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -59,34 +58,70 @@ pub(crate) struct Agent {
     failure: ErrorCode,
 }
 
-impl Agent {
+/// An agent that waits for its task. Dropping it ends the agent and removes its container.
+#[derive(Debug)]
+pub(crate) struct IdleAgent {
+    agent: Agent,
+    mounts: Mounts,
+}
+
+impl IdleAgent {
+    /// Starts an agent with the rights for tasks of the kind of `task`.
     pub(crate) async fn start(
         volumes: &Volumes,
-        mut mounts: Mounts,
-        task: Task,
-    ) -> Result<Agent, Fault> {
-        let failure = failure_code(&task);
-        let has_trusted_attributes = needs_trusted_attributes(volumes, &task);
+        mounts: Mounts,
+        task: &Task,
+    ) -> Result<IdleAgent, Fault> {
+        let failure = failure_code(task);
         let engine = volumes.engine().await?;
         let socket = volumes.sockets.listen()?;
-        mounts.socket(socket.path(), SOCKET);
+        let mut all_mounts = mounts.clone();
+        all_mounts.socket(socket.path(), SOCKET);
         let plan = AgentPlan {
             name: socket.name().to_owned(),
             owner: volumes.sockets.owner().to_owned(),
             arguments: vec![VERB.to_owned(), SOCKET.to_owned()],
-            mounts: mounts.into_list(),
-            may_write: may_write(&task),
-            has_trusted_attributes,
+            mounts: all_mounts.into_list(),
+            may_write: may_write(task),
+            has_trusted_attributes: needs_trusted_attributes(volumes, task),
         };
         let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
         let greeted = tokio::select! {
-            greeted = timeout(CONNECT_TIMEOUT, hand_over(&socket, task)) => greeted,
+            greeted = timeout(CONNECT_TIMEOUT, greet(&socket)) => greeted,
             end = container.ended() => return Err(death(failure, Some(end))),
         };
         let Ok(Ok(first)) = greeted else {
             return Err(explain_death(failure, &mut container).await);
         };
-        Ok(Agent { first, socket, container, failure })
+        Ok(IdleAgent { agent: Agent { first, socket, container, failure }, mounts })
+    }
+
+    pub(crate) fn has_mounts(&self, mounts: &Mounts) -> bool {
+        self.mounts == *mounts
+    }
+
+    pub(crate) async fn assign(self, task: Task) -> Result<Agent, Fault> {
+        let mut agent = self.agent;
+        if agent.first.send(&Reply::Ok(Answer::Task(Box::new(task))), &[]).await.is_err() {
+            return Err(explain_death(agent.failure, &mut agent.container).await);
+        }
+        Ok(agent)
+    }
+
+    /// Performs a task that makes no requests, as [`Agent::run_promptly`] does.
+    pub(crate) async fn perform_promptly(self, task: Task) -> Result<Outcome, Fault> {
+        self.assign(task).await?.run_promptly(|_| std::future::pending()).await
+    }
+}
+
+impl Agent {
+    pub(crate) async fn start(
+        volumes: &Volumes,
+        mounts: Mounts,
+        task: Task,
+    ) -> Result<Agent, Fault> {
+        let idle = IdleAgent::start(volumes, mounts, &task).await?;
+        idle.assign(task).await
     }
 
     /// Answers the requests of the task until it ends. `store` has the task's repository.
@@ -114,6 +149,27 @@ impl Agent {
         self,
         work: impl FnOnce(Socket) -> F,
     ) -> Result<Outcome, Fault> {
+        let (result, container) = self.finish(work).await;
+        container.remove().await;
+        result
+    }
+
+    /// Like [`Agent::run_with`], but after a success the container is removed in the background.
+    pub(crate) async fn run_promptly<F: Future<Output = Result<Outcome, Fault>>>(
+        self,
+        work: impl FnOnce(Socket) -> F,
+    ) -> Result<Outcome, Fault> {
+        let (result, container) = self.finish(work).await;
+        if result.is_err() {
+            container.remove().await;
+        }
+        result
+    }
+
+    async fn finish<F: Future<Output = Result<Outcome, Fault>>>(
+        self,
+        work: impl FnOnce(Socket) -> F,
+    ) -> (Result<Outcome, Fault>, AgentContainer) {
         let Agent { mut first, socket, mut container, failure } = self;
         let result = tokio::select! {
             biased;
@@ -129,8 +185,7 @@ impl Agent {
         };
         // The agent exits once this connection closes.
         drop(first);
-        container.remove().await;
-        result
+        (result, container)
     }
 }
 
@@ -139,6 +194,9 @@ fn failure_code(task: &Task) -> ErrorCode {
     match task {
         Task::BackUp(_) => ErrorCode::BackupFailed,
         Task::Serve { .. } => ErrorCode::TargetUnavailable,
+        // A move starts another agent after an error with this code.
+        Task::Send(_) | Task::Receive(_) => ErrorCode::DockerError,
+        Task::Measure(_) | Task::MeasureRoom(_) => ErrorCode::MoveFailed,
         Task::List(_)
         | Task::Check(_)
         | Task::Export { .. }
@@ -150,21 +208,28 @@ fn failure_code(task: &Task) -> ErrorCode {
 }
 
 fn may_write(task: &Task) -> bool {
-    matches!(task, Task::Restore(_) | Task::Overwrite(_) | Task::Change(_) | Task::Serve { .. })
+    matches!(
+        task,
+        Task::Restore(_)
+            | Task::Overwrite(_)
+            | Task::Receive(_)
+            | Task::Change(_)
+            | Task::Serve { .. }
+    )
 }
 
 fn needs_trusted_attributes(volumes: &Volumes, task: &Task) -> bool {
     match task {
         Task::BackUp(_) => volumes.state().feature_level() >= level::TRUSTED_ATTRIBUTES,
-        Task::Restore(_) | Task::Overwrite(_) => true,
+        Task::Restore(_) | Task::Overwrite(_) | Task::Send(_) | Task::Receive(_) => true,
         _ => false,
     }
 }
 
-async fn hand_over(socket: &Socket, task: Task) -> io::Result<Connection> {
+/// Waits for the first connection, and for the request for a task on it.
+async fn greet(socket: &Socket) -> io::Result<Connection> {
     let mut first = socket.accept().await.map_err(io::Error::other)?;
     first.receive::<Request>().await?;
-    first.send(&Reply::Ok(Answer::Task(Box::new(task))), &[]).await?;
     Ok(first)
 }
 
@@ -222,14 +287,7 @@ async fn explain_death(code: ErrorCode, container: &mut AgentContainer) -> Fault
 fn death(code: ErrorCode, end: Option<AgentEnd>) -> Fault {
     let fault = |cause: &str| Fault::new(code, format!("the volume agent {cause}"));
     match end {
-        Some(AgentEnd::OutOfMemory) => fault("ran out of memory").with(
-            "hint",
-            format!(
-                "it may use {} MiB; free memory on the node, or use `backup.exclude` if the data \
-                 has millions of files",
-                AgentPlan::MEMORY_MAX >> 20
-            ),
-        ),
+        Some(AgentEnd::OutOfMemory) => fault("ran out of memory").with("hint", memory_hint(code)),
         Some(AgentEnd::Exited { code: code @ 129.., printed }) if printed.is_empty() => {
             fault(&format!("was killed by signal {}", code - 128))
         }
@@ -239,6 +297,14 @@ fn death(code: ErrorCode, end: Option<AgentEnd>) -> Fault {
         Some(AgentEnd::Removed) => fault("was removed while it ran"),
         None => fault("does not answer, and the Docker Engine reports no cause"),
     }
+}
+
+fn memory_hint(code: ErrorCode) -> String {
+    let hint = format!("it may use {} MiB; free memory on the node", AgentPlan::MEMORY_MAX >> 20);
+    if matches!(code, ErrorCode::BackupFailed | ErrorCode::RestoreFailed) {
+        return format!("{hint}, or use `backup.exclude` if the data has millions of files");
+    }
+    hint
 }
 
 #[cfg(test)]

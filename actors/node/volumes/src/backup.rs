@@ -1,13 +1,14 @@
 //! Performs one backup: the checks, the hooks, and the task of its agent.
 
 mod hooks;
-mod parts;
+mod places;
 mod session;
 
 pub(crate) use hooks::pay_owed_hooks;
-pub(crate) use parts::subpath_of;
 
 use crate::agent::{Agent, Mounts, unexpected};
+use crate::parts::{self, Found};
+use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
 use jaco_model::catalog::shrinkage;
 use jaco_model::command::{DataReport, Maintenance};
@@ -19,7 +20,6 @@ use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
 use jaco_state::{DataGroup, State};
 use jaco_targets::Patience;
 use jaco_wire::agent::{BackUpTask, Outcome, Task};
-use parts::Found;
 use session::{BackupSession, SessionWork};
 use std::sync::OnceLock;
 use tokio::sync::Mutex;
@@ -152,12 +152,12 @@ async fn back_up(
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let parts = if spec.files {
-        parts::find(&engine, &state, group, &operation.node).await?
+        parts::find(&engine, &state, group, &operation.node, Purpose::Backup).await?
     } else {
         Vec::new()
     };
     let mut mounts = Mounts::default();
-    let places = parts::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
+    let places = places::mount(&engine, &state, &group.key, &parts, &mut mounts).await?;
     let shift = id_shift(&engine, &state, &group.key).await?;
     hooks::before(volumes, &group.key, spec).await?;
     // Between its two hooks a service may be locked. The session ends the hurry.

@@ -2,19 +2,21 @@
 //!
 //! A volume has its role in a marker. A host directory has it in its name.
 
+pub(crate) mod filling;
 mod host_directory;
 mod neighbours;
 
 pub(crate) use host_directory::{HostDirectory, look_up};
-pub(crate) use neighbours::{Replaced, check_alone};
+pub(crate) use neighbours::{Replaced, check_alone, check_name_alone};
 
-use crate::agent::{Agent, Mounts};
+use crate::agent::{Agent, IdleAgent, Mounts};
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::command::DataReport;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
+use jaco_model::entity::{CopyKey, Marker, Part, PartKind, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
 use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout};
+use jaco_state::State;
 use jaco_wire::agent::{CopyAction, Outcome, Task};
 use std::collections::BTreeSet;
 
@@ -51,6 +53,45 @@ pub(crate) async fn mark(volumes: &Volumes, name: &str) -> Result<(), Fault> {
         volumes.report(DataReport::Marked { copy: copy.key.clone(), role }).await?;
     }
     Ok(())
+}
+
+/// Starts the agent that [`mark`] will need for a copy, because the services wait for that mark.
+/// Returns `None` for a volume that has no marker.
+pub(crate) async fn start_marker(
+    volumes: &Volumes,
+    engine: &Engine,
+    copy: &VolumeCopy,
+) -> Result<Option<IdleAgent>, Fault> {
+    let mut mounts = Mounts::default();
+    if copy.is_directory() {
+        HostDirectory::find(engine, &copy.key.name).await?.mount(engine, &mut mounts).await?;
+    } else if marks(engine, &[copy], &mut mounts).await?.is_empty() {
+        return Ok(None);
+    }
+    IdleAgent::start(volumes, mounts, &Task::Change(Vec::new())).await.map(Some)
+}
+
+/// Returns the record of a copy that an operation names.
+pub(crate) fn recorded_copy<'a>(state: &'a State, key: &CopyKey) -> Result<&'a VolumeCopy, Fault> {
+    let Some(copy) = state.volume_copies.get(key) else {
+        let message = format!("{} was removed meanwhile", key.name);
+        return Err(Fault::new(ErrorCode::RestoreFailed, message));
+    };
+    Ok(copy)
+}
+
+/// Returns the anonymous volumes on this node that the copies replace.
+pub(crate) async fn replaced_anonymous(
+    engine: &Engine,
+    copies: &[&VolumeCopy],
+) -> Result<Vec<(Part, String)>, Fault> {
+    let mut found = Vec::new();
+    for VolumeCopy { key, part, .. } in copies {
+        if part.kind == PartKind::Anonymous && has_volume(engine, &key.name).await? {
+            found.push((part.clone(), key.name.clone()));
+        }
+    }
+    Ok(found)
 }
 
 /// Returns true if this node has a copy that is not the primary.
@@ -206,13 +247,19 @@ pub(crate) async fn note_as_own(volumes: &Volumes, key: &CopyKey) -> Result<(), 
 }
 
 /// Returns true for a copy whose record does not prove that JACO has made what has its name. A
-/// restore fails if that name is taken, perhaps by current data that an older state lacks.
+/// restore or move fails if that name is taken, perhaps by current data that an older state lacks.
 fn needs_note(copy: &VolumeCopy) -> bool {
     copy.epoch == 0 && copy.key.number > 0
 }
 
 async fn change(volumes: &Volumes, mounts: Mounts, actions: Vec<CopyAction>) -> Result<(), Fault> {
     if actions.is_empty() {
+        return Ok(());
+    }
+    // An agent that has waited may be gone, and the actions can be repeated.
+    if let Some(idle) = volumes.moves.take_marker(&mounts)
+        && idle.perform_promptly(Task::Change(actions.clone())).await.is_ok()
+    {
         return Ok(());
     }
     let agent = Agent::start(volumes, mounts, Task::Change(actions)).await?;

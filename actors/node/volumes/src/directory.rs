@@ -1,14 +1,13 @@
 //! The files of a `dir://` target, which an agent on its node serves.
 //!
 //! Each user has one stream to that node, also if it is the own one. A stream has a connection of its
-//! own and a [`window`], so that it cannot starve the probes. Replies arrive in the order of the
+//! own and its [`pacing`], so that it cannot starve the probes. Replies arrive in the order of the
 //! requests.
 
-mod pacing;
 mod pieces;
 mod server;
-mod window;
 
+use crate::pacing;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};

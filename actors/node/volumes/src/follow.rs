@@ -1,7 +1,8 @@
 //! Follows the state, and starts the work that it has for this node.
 
+use crate::purpose::Purpose;
 use crate::volumes::Volumes;
-use crate::{backup, copies, promote, recover, restore};
+use crate::{backup, copies, moves, promote, recover, restore};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use jaco_model::command::DataReport;
@@ -11,6 +12,7 @@ use jaco_state::State;
 use jaco_targets::Patience;
 use jaco_volumes_core::{Work, is_performed, next_work};
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -22,6 +24,13 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 impl Volumes {
     /// Runs for the life of the daemon. While there is no work, only a new state wakes it.
     pub async fn run(self) {
+        tokio::select! {
+            () = self.follow() => {}
+            never = moves::remove_leftovers(&self) => match never {},
+        }
+    }
+
+    async fn follow(&self) {
         let mut states = self.cluster.states();
         let mut jobs = FuturesUnordered::new();
         let mut running = BTreeSet::from([Work::Recover]);
@@ -53,6 +62,14 @@ impl Volumes {
             Work::Recover => repeat(&work, || recover::run(self)).await,
             Work::Mark(name) => repeat(&work, || copies::mark(self, name)).await,
             Work::Remove(key) => repeat(&work, || copies::remove(self, key)).await,
+            Work::Move(id, _) => {
+                let operation = self.state().data_operations.get(id).cloned();
+                let Some(operation) = operation else { return work };
+                let received = self.worker.run(moves::receive(self.clone(), operation.clone()));
+                if let Err(fault) = received.await {
+                    self.conclude(&operation, Err(fault)).await;
+                }
+            }
             Work::Operate(id, _) | Work::FailInterrupted(id) => {
                 let operation = self.state().data_operations.get(id).cloned();
                 let Some(operation) = operation else { return work };
@@ -82,6 +99,9 @@ impl Volumes {
                     result = promote::confirm(&self, &operation) => result,
                     fault = stop => Err(fault),
                 },
+                DataWork::Move(_) => {
+                    Err(Fault::new(ErrorCode::Internal, "a move was started as other work"))
+                }
             }
         };
         tokio::select! {
@@ -136,12 +156,9 @@ impl Volumes {
     }
 
     fn interrupted(&self, operation: &DataOperation, cause: &str) -> Fault {
-        let (code, kind) = match operation.work {
-            DataWork::Backup(_) => (ErrorCode::BackupFailed, "backup"),
-            DataWork::Restore(_) => (ErrorCode::RestoreFailed, "restore"),
-            DataWork::Promote(_) => (ErrorCode::RestoreFailed, "promotion"),
-        };
-        Fault::new(code, format!("the daemon on {} {cause} during the {kind}", self.host()))
+        let purpose = Purpose::of(&operation.work);
+        let host = self.host();
+        purpose.failure(format!("the daemon on {host} {cause} during the {}", purpose.noun()))
     }
 }
 
@@ -153,7 +170,10 @@ fn is_wanted(operation: &DataOperation) -> bool {
 }
 
 /// Repeats work that cannot be given up until it succeeds. Each attempt reads the state anew.
-async fn repeat<F: Future<Output = Result<(), Fault>>>(work: &Work, attempt: impl Fn() -> F) {
+pub(crate) async fn repeat<F: Future<Output = Result<(), Fault>>>(
+    work: &(impl Debug + Sync),
+    attempt: impl Fn() -> F,
+) {
     let mut delay = Duration::from_secs(1);
     let mut last = None;
     while let Err(fault) = attempt().await {

@@ -1,13 +1,16 @@
-//! Backups and restores of the volumes on a node.
+//! Backups, restores and moves of the volumes on a node.
 //!
 //! ```text
 //! follow                   the start of the work that `jaco-volumes-core` chooses
 //! backup, restore, copies  that work, and `report` for its results
+//! moves                    both sides of a move
+//! parts                    the volumes and directories that a backup or a move reads
 //! recover                  the leftovers of a daemon that was killed
 //! keeper                   the container that protects volumes from a prune
 //! reading, add_target      the requests of the API
 //! agent                    the container that touches the files
 //! target, directory        the files of a backup target
+//! pacing                   the limit of the traffic between nodes
 //! ```
 
 #![forbid(unsafe_code)]
@@ -21,7 +24,10 @@ mod follow;
 mod keeper;
 mod moves;
 mod notes;
+mod pacing;
+mod parts;
 mod promote;
+mod purpose;
 mod reading;
 mod recover;
 mod report;

@@ -1,8 +1,8 @@
 //! Confirms that this node can switch to retired copies. It changes nothing, so that the services
 //! stop only for copies that are still there.
 
-use crate::copies::{self, HostDirectory};
-use crate::restore::{recorded_copy, replaced_anonymous};
+use crate::copies::{self, HostDirectory, recorded_copy, replaced_anonymous};
+use crate::purpose::Purpose;
 use crate::volumes::Volumes;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, VolumeCopy};
@@ -23,7 +23,7 @@ pub(crate) async fn confirm(
         }
         if copy.is_directory() {
             let directory = HostDirectory::find(&engine, &key.name).await?;
-            directory.check_replaceable(&engine, &state, key).await?;
+            directory.check_replaceable(&engine, &state, key, Purpose::Promotion).await?;
         }
         promoted.push(copy);
     }

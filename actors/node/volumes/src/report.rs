@@ -1,7 +1,7 @@
 //! Sends reports until the state has them.
 
 use crate::volumes::Volumes;
-use jaco_model::command::{Command, DataReport};
+use jaco_model::command::{Command, DataReport, MoveReport};
 use jaco_model::entity::{DataOperation, DataPhase, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::State;
@@ -90,6 +90,15 @@ fn is_shown(state: &State, report: &DataReport) -> bool {
             true
         }
         DataReport::Filled { operation, .. } => has_reached(operation, DataPhase::Stopping),
+        DataReport::Move { operation, step } => match step {
+            MoveReport::Listed { .. } => has_reached(operation, DataPhase::Filling),
+            MoveReport::Close { .. } => {
+                let work = state.data_operations.get(operation).and_then(|open| open.as_move());
+                work.is_some_and(|work| work.estimate.is_some())
+                    || has_reached(operation, DataPhase::Stopping)
+            }
+            MoveReport::Finished => has_reached(operation, DataPhase::Switched),
+        },
         DataReport::BackedUp { operation, .. }
         | DataReport::Failed { operation, .. }
         | DataReport::Overwritten { operation } => {

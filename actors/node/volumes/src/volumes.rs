@@ -3,6 +3,7 @@
 use crate::add_target::ProbeTarget;
 use crate::agent::Sockets;
 use crate::directory::ServeDirectory;
+use crate::moves::{self, Moves};
 use crate::notes::Notes;
 use crate::reading::READERS_MAX;
 use crate::worker::Worker;
@@ -31,7 +32,7 @@ pub trait Member: Cluster {
     fn now(&self) -> WallMs;
 }
 
-/// The backups and restores of this node, and its access to the targets. Clones share everything.
+/// The backups, restores and moves of this node, and its access to the targets. Clones share everything.
 #[derive(Clone)]
 pub struct Volumes {
     pub(crate) cluster: Arc<dyn Member>,
@@ -48,6 +49,7 @@ pub struct Volumes {
     pub(crate) own_copies: Notes,
     /// The restores whose parts this node has overwritten.
     pub(crate) overwrites: Notes,
+    pub(crate) moves: Arc<Moves>,
     /// True once the daemon stops. Each operation has a receiver.
     pub(crate) is_closing: watch::Sender<bool>,
 }
@@ -71,17 +73,19 @@ impl Volumes {
             owed_hooks: Notes(directory.join("owed-hooks")),
             own_copies: Notes(directory.join("own-copies")),
             overwrites: Notes(directory.join("overwrites")),
+            moves: Arc::default(),
             directory: directory.into(),
             is_closing: watch::Sender::new(false),
         }
     }
 
-    /// Adds the handlers of the calls about targets.
+    /// Adds the handlers of the calls about targets and moves.
     pub fn register(&self, handlers: &mut Handlers) {
         handlers.call(self.clone(), |volumes, _, call: ProbeTarget| call.serve(volumes));
         handlers.stream(self.clone(), |volumes, _, call: ServeDirectory, input| {
             call.serve(volumes, input)
         });
+        moves::register(self, handlers);
     }
 
     /// Ends the running operations, so that no service stays paused until its deadline.
@@ -144,6 +148,10 @@ pub(crate) async fn id_shift(
         return Ok(IdShift::default());
     }
     engine.remapped_root().await.map_err(engine_fault)
+}
+
+pub(crate) fn cluster_id(state: &State) -> String {
+    state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string()).unwrap_or_default()
 }
 
 pub(crate) fn engine_fault(EngineFault { op, reason, .. }: EngineFault) -> Fault {

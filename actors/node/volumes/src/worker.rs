@@ -1,4 +1,4 @@
-//! The thread on which the data of backups moves, so that it never delays raft or the probes.
+//! The thread on which the data of backups and moves flows, so that it never delays raft or the probes.
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -13,7 +13,7 @@ use tokio::sync::{OnceCell, mpsc, oneshot};
 /// Items of a stream that wait for its reader.
 const QUEUED_ITEMS: usize = 4;
 
-/// An event loop that starts at its first use. A node without backups never has it.
+/// An event loop that starts at its first use. A node without such work never has it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Worker(Arc<OnceCell<Handle>>);
 

@@ -161,7 +161,7 @@ pub struct MarkerFile {
 }
 
 /// A durable change to a copy or its marker.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum CopyAction {
     Mark {
         file: PathBuf,

@@ -5,6 +5,7 @@
 //! mover        the next step of a move on its new node
 //! convergence  the end of the live passes, and the estimate of the downtime
 //! retries      the errors after which a move goes on
+//! room         the room for the parts on the new node
 //! source       the answers of the old node
 //! ```
 
@@ -14,8 +15,10 @@ mod convergence;
 mod mover;
 mod plan;
 mod retries;
+mod room;
 mod source;
 
 pub use mover::{MoveStep, Mover};
 pub use plan::{Work, is_backup, is_performed, next_work};
-pub use source::{Permission, may_pause, may_send};
+pub use room::{Need, room_after};
+pub use source::{Permission, may_list, may_pause, may_send};

@@ -24,6 +24,8 @@ use std::time::Duration;
 
 /// The shortest rest between the passes of a move that waits for other work.
 const REST_MIN: Duration = Duration::from_secs(5);
+/// The time after a pass in which it counts for an estimate. The images may take longer to arrive.
+const FRESH_FOR: Duration = Duration::from_secs(20);
 
 /// The new node's memory of one move.
 #[derive(Clone, Debug)]
@@ -32,8 +34,10 @@ pub struct Mover {
     stop_time: Millis,
     convergence: Convergence,
     retries: Retries,
-    /// The end of the rest after the last live pass.
-    rested_at: Option<Mono>,
+    /// The end of the last live pass.
+    passed_at: Option<Mono>,
+    /// The time from there to the next one, while the move waits for other work.
+    rest: Duration,
     has_point: bool,
 }
 
@@ -43,7 +47,7 @@ pub enum MoveStep {
     /// Ask the old node for the parts, and report them as listed.
     List,
     Pass(PassKind),
-    /// Report the estimate, once the node has the images.
+    /// Wait for the images, and report the estimate if this is still the next step.
     ReportClose(MoveEstimate),
     ReportFinished,
     /// Ask again after a change of the state, or at this time.
@@ -59,7 +63,8 @@ impl Mover {
             stop_time: Millis(0),
             convergence: Convergence::default(),
             retries: Retries::new(operation),
-            rested_at: None,
+            passed_at: None,
+            rest: REST_MIN,
             has_point: false,
         }
     }
@@ -86,14 +91,17 @@ impl Mover {
     }
 
     fn while_filling(&self, work: &MoveWork, now: Mono) -> MoveStep {
-        if work.estimate.is_none() {
-            let estimate = self.convergence.estimate(self.stop_time, work.options.max_downtime);
-            return estimate.map_or(MoveStep::Pass(PassKind::Live), MoveStep::ReportClose);
+        let live_pass = MoveStep::Pass(PassKind::Live);
+        let Some(passed_at) = self.passed_at else { return live_pass };
+        if work.estimate.is_some() {
+            let rested_at = passed_at.plus(self.rest);
+            return if now < rested_at { MoveStep::Wait(Some(rested_at)) } else { live_pass };
         }
-        match self.rested_at {
-            Some(rested_at) if now < rested_at => MoveStep::Wait(Some(rested_at)),
-            _ => MoveStep::Pass(PassKind::Live),
+        if now.since(passed_at) > FRESH_FOR {
+            return live_pass;
         }
+        let estimate = self.convergence.estimate(self.stop_time, work.options.max_downtime);
+        estimate.map_or(live_pass, MoveStep::ReportClose)
     }
 
     /// Records that the old node has answered. The services need at least `stop_time` to stop.
@@ -108,8 +116,9 @@ impl Mover {
         match pass.kind {
             PassKind::Live => {
                 self.convergence.record(pass);
+                self.passed_at = Some(now);
                 // A longer rest would let the changes outgrow the estimate.
-                self.rested_at = Some(now.plus(REST_MIN.max(pass.took.std())));
+                self.rest = REST_MIN.max(pass.took.std());
             }
             PassKind::Point => self.has_point = true,
         }
@@ -120,7 +129,8 @@ impl Mover {
     /// # Errors
     /// Returns the error to report if the move is given up.
     pub fn failed(&mut self, state: &State, fault: Fault, now: Mono) -> Result<Duration, Fault> {
-        // The next attempt may find the copies gone, and create them anew.
+        // The next attempt may find the copies far behind, or gone.
+        self.passed_at = None;
         self.has_point = false;
         match state.data_operations.get(&self.operation) {
             Some(operation) => self.retries.after(fault, operation.phase, now),

@@ -33,7 +33,7 @@ pub fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Wo
     let mut n_operating = running.iter().filter(|work| matches!(work, Work::Operate(..))).count();
     let mut next = BTreeSet::new();
     for copy in state.volume_copies.values() {
-        if copy.key.node == *me && !copy.is_marked {
+        if copy.key.node == *me && !copy.is_marked && !awaits_receiver(state, copy, running) {
             next.extend(work_on_copy(copy, &busy));
         }
     }
@@ -57,6 +57,15 @@ pub fn next_work(state: &State, me: &NodeId, running: &BTreeSet<Work>) -> Vec<Wo
         }
     }
     next.difference(running).cloned().collect()
+}
+
+/// Returns true from the switch of a move until its work has ended. An attempt that has begun just
+/// before the switch could otherwise write to a copy that is marked as the primary.
+fn awaits_receiver(state: &State, copy: &VolumeCopy, running: &BTreeSet<Work>) -> bool {
+    state.open_operation(&copy.group).is_some_and(|operation| {
+        operation.phase == DataPhase::Switched
+            && running.contains(&Work::Move(operation.id, operation.group.clone()))
+    })
 }
 
 /// Returns the work for a copy that is not marked. `busy` has the groups whose operations run.

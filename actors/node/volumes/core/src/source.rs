@@ -15,17 +15,28 @@ pub enum Permission {
     Refused(Fault),
 }
 
+/// Decides whether `me` lists the parts of a move for `caller`.
+pub fn may_list(state: &State, me: &NodeId, caller: &NodeId, id: u64) -> Permission {
+    may_ask_from(DataPhase::Waiting, state, me, caller, id)
+}
+
 /// Decides whether `me` sends the data of a move to `caller`.
 pub fn may_send(state: &State, me: &NodeId, caller: &NodeId, id: u64) -> Permission {
+    may_ask_from(DataPhase::Filling, state, me, caller, id)
+}
+
+fn may_ask_from(
+    first: DataPhase,
+    state: &State,
+    me: &NodeId,
+    caller: &NodeId,
+    id: u64,
+) -> Permission {
     let Some(operation) = state.data_operations.get(&id) else { return Permission::NotYet };
     if !is_source(operation, me) || operation.node != *caller {
         return Permission::Refused(other_nodes(id));
     }
-    match operation.phase {
-        DataPhase::Waiting => Permission::NotYet,
-        phase if phase < DataPhase::Switched => Permission::Granted,
-        _ => Permission::Refused(ended(id)),
-    }
+    until_switch(first, operation)
 }
 
 /// Decides whether the state keeps the group's containers on `me` from running. A point counts only
@@ -37,10 +48,17 @@ pub fn may_pause(state: &State, me: &NodeId, id: u64) -> Permission {
     if !is_source(operation, me) {
         return Permission::Refused(other_nodes(id));
     }
-    match operation.phase {
-        DataPhase::Finishing => Permission::Granted,
-        phase if phase < DataPhase::Finishing => Permission::NotYet,
-        _ => Permission::Refused(ended(id)),
+    until_switch(DataPhase::Finishing, operation)
+}
+
+/// Grants a request from the phase `first` on, until the move switches or fails.
+fn until_switch(first: DataPhase, operation: &DataOperation) -> Permission {
+    if operation.phase < first {
+        Permission::NotYet
+    } else if operation.phase < DataPhase::Switched {
+        Permission::Granted
+    } else {
+        Permission::Refused(ended(operation.id))
     }
 }
 

@@ -19,6 +19,11 @@ impl Connection {
         (Connection(one), Connection(other))
     }
 
+    /// Ends the frames. Nothing has been read beyond the last one.
+    pub(crate) fn into_stream(self) -> UnixStream {
+        self.0
+    }
+
     pub(crate) async fn send(
         &mut self,
         message: &(impl Serialize + Sync),

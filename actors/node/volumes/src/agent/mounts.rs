@@ -4,7 +4,7 @@ use jaco_runtime::{AgentMount, AgentSource};
 use std::path::{Path, PathBuf};
 
 /// The mounts of one agent.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mounts(Vec<AgentMount>);
 
 impl Mounts {

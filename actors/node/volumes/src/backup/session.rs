@@ -1,8 +1,9 @@
 //! Answers the requests of a backup's agent: the pause, the commands, and the progress.
 
-use super::parts::{Found, may_write};
+use super::places::may_write;
 use super::{Results, Stored, hooks};
 use crate::agent::{Session, unexpected};
+use crate::parts::Found;
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use jaco_model::command::{DataReport, Maintenance};

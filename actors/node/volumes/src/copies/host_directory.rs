@@ -1,6 +1,7 @@
 //! The copies of a host directory. They are beside it, and the primary has the plain name.
 
 use crate::agent::Mounts;
+use crate::purpose::Purpose;
 use crate::volumes::engine_fault;
 use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault};
@@ -48,26 +49,46 @@ impl HostDirectory {
         engine: &Engine,
         state: &State,
         new: &CopyKey,
+        purpose: Purpose,
+    ) -> Result<(), Fault> {
+        self.check_renames(engine, state, new, purpose).await?;
+        self.check_number(engine, state, new, purpose).await
+    }
+
+    /// Like [`HostDirectory::check_replaceable`], for a copy that has its directory already.
+    pub(crate) async fn check_renames(
+        &self,
+        engine: &Engine,
+        state: &State,
+        new: &CopyKey,
+        purpose: Purpose,
     ) -> Result<(), Fault> {
         if let Some(point) = self.mount_point().await {
-            return Err(has_mount_point(&self.0, &point));
+            return Err(has_mount_point(&self.0, &point, purpose));
         }
+        check_free(engine, &self.replaced_by(new.number), purpose).await?;
         // The switch gives the directory in use one of these numbers.
         let current =
             state.primary_copy(&new.name, &new.node).map_or(0, |primary| primary.key.number);
-        let mut paths = vec![self.replaced_by(new.number)];
-        for number in [current, new.number, new.number + 1, new.number + 2] {
-            let record = state.volume_copies.get(&CopyKey { number, ..new.clone() });
-            if record.is_none_or(|copy| matches!(copy.role, Role::Primary | Role::Filling)) {
-                paths.push(self.numbered(number));
-            }
-        }
-        for path in paths {
-            if look_up(engine, &path).await? != PathContent::Missing {
-                return Err(name_taken(&path));
-            }
+        for number in [current, new.number + 1, new.number + 2] {
+            self.check_number(engine, state, &CopyKey { number, ..new.clone() }, purpose).await?;
         }
         Ok(())
+    }
+
+    /// Fails if the numbered name of a copy is taken by anything but that copy in retirement.
+    async fn check_number(
+        &self,
+        engine: &Engine,
+        state: &State,
+        key: &CopyKey,
+        purpose: Purpose,
+    ) -> Result<(), Fault> {
+        let record = state.volume_copies.get(key);
+        if record.is_some_and(|copy| matches!(copy.role, Role::Retired | Role::Removing)) {
+            return Ok(());
+        }
+        check_free(engine, &self.numbered(key.number), purpose).await
     }
 
     /// Mounts the nearest existing directory above this one, and returns this one in the container.
@@ -76,11 +97,17 @@ impl HostDirectory {
         engine: &Engine,
         mounts: &mut Mounts,
     ) -> Result<HostDirectory, Fault> {
+        let above = self.nearest_above(engine).await?;
+        let inside = mounts.writable(AgentSource::Path(above.to_owned()));
+        let rest = self.0[above.len()..].trim_start_matches('/');
+        Ok(HostDirectory(inside.join(rest).display().to_string()))
+    }
+
+    /// Returns the nearest existing directory above this one, whose file system has its copies.
+    pub(crate) async fn nearest_above(&self, engine: &Engine) -> Result<&str, Fault> {
         for above in Path::new(&self.0).ancestors().skip(1).filter_map(Path::to_str) {
             if look_up(engine, above).await? != PathContent::Missing {
-                let inside = mounts.writable(AgentSource::Path(above.to_owned()));
-                let rest = self.0[above.len()..].trim_start_matches('/');
-                return Ok(HostDirectory(inside.join(rest).display().to_string()));
+                return Ok(above);
             }
         }
         Err(refusal(format!("{} has no directory above it", self.0)))
@@ -126,16 +153,30 @@ fn mount_within(table: &str, path: &str) -> Option<String> {
     points.find(|point| Path::new(point).starts_with(path))
 }
 
-fn has_mount_point(path: &str, point: &str) -> Fault {
+async fn check_free(engine: &Engine, path: &str, purpose: Purpose) -> Result<(), Fault> {
+    if look_up(engine, path).await? != PathContent::Missing {
+        return Err(name_taken(path, purpose));
+    }
+    Ok(())
+}
+
+fn has_mount_point(path: &str, point: &str, purpose: Purpose) -> Fault {
+    if purpose == Purpose::Move {
+        let message = format!("{path} cannot be renamed, because {point} is a mount point");
+        let hint = "a move keeps each copy of a directory beside it; put the data into a directory \
+                    below the mount point, and bind that one";
+        return Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint);
+    }
     let hint =
         "`jaco volume restore --overwrite` replaces the files in it, and keeps no retired copy";
     refusal(format!("{path} cannot be replaced, because {point} is a mount point"))
         .with("hint", hint)
 }
 
-fn name_taken(path: &str) -> Fault {
-    refusal(format!("the restore needs the name {path}, which is taken"))
-        .with("hint", "it may have newer data than any backup; move it away, and try again")
+fn name_taken(path: &str, purpose: Purpose) -> Fault {
+    let message = format!("the {} needs the name {path}, which is taken", purpose.noun());
+    let hint = "it may have newer data than any backup; move it away, and try again";
+    purpose.failure(message).with("hint", hint)
 }
 
 fn refusal(message: String) -> Fault {

@@ -2,11 +2,12 @@
 //! replaces, and the containers that would go on writing to the retired copy.
 
 use super::look_up;
-use crate::volumes::engine_fault;
+use crate::purpose::Purpose;
+use crate::volumes::{cluster_id, engine_fault};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, GroupKey};
 use jaco_model::{ErrorCode, Fault, NodeId};
-use jaco_runtime::{Engine, PathContent, volume_location};
+use jaco_runtime::{Engine, PathContent, Writer, volume_location};
 use jaco_state::ownership::DataMount;
 use jaco_state::{ForeignPath, PathOwner, State};
 use jaco_targets::Location;
@@ -67,13 +68,32 @@ impl Replaced {
         Ok(Some(Replaced { source, real, foreign }))
     }
 
-    /// Fails if it has data of others that a switch would retire, or an overwrite could not leave.
-    fn check_own(&self, is_overwritten: bool) -> Result<(), Fault> {
-        let is_endangered = |foreign: &&Foreign| !is_overwritten || foreign.inner == Path::new("");
-        match self.foreign.iter().find(is_endangered) {
+    /// Fails if it has data of others that a switch would retire.
+    pub(crate) fn check_own(&self, purpose: Purpose) -> Result<(), Fault> {
+        let Some(Foreign { other, .. }) = self.foreign.first() else { return Ok(()) };
+        if purpose == Purpose::Move {
+            return Err(contains_foreign(&self.source, other));
+        }
+        Err(other.refusal(&self.source))
+    }
+
+    /// Fails if it is itself the data of another owner, which an overwrite could not leave.
+    fn check_overwritable(&self) -> Result<(), Fault> {
+        match self.foreign.iter().find(|foreign| foreign.inner == Path::new("")) {
             Some(foreign) => Err(foreign.other.refusal(&self.source)),
             None => Ok(()),
         }
+    }
+
+    /// Fails if a container that JACO does not manage writes to it. The state has the containers of
+    /// the cluster stopped, or refuses because of them.
+    fn check_writers(&self, writers: &[Writer]) -> Result<(), Fault> {
+        for writer in writers.iter().filter(|writer| writer.instance.is_none()) {
+            if writer.mounts.iter().any(|mount| self.is_written_through(mount)) {
+                return Err(foreign_writer(&writer.name, &self.source));
+            }
+        }
+        Ok(())
     }
 
     /// Returns true for a mount of its own files. A mount of a directory above sees the new ones.
@@ -91,23 +111,35 @@ pub(crate) async fn check_alone(
     state: &State,
     operation: &DataOperation,
 ) -> Result<(), Fault> {
-    let DataOperation { group, node, .. } = operation;
-    let cluster_id = state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string());
-    let writers =
-        engine.writers(&cluster_id.unwrap_or_default(), None).await.map_err(engine_fault)?;
+    let DataOperation { group, node, work, .. } = operation;
+    let writers = engine.writers(&cluster_id(state), None).await.map_err(engine_fault)?;
     for name in operation.replaced_names() {
         let Some(replaced) = Replaced::find(engine, state, group, node, name).await? else {
             continue;
         };
-        replaced.check_own(operation.overwritten().iter().any(|part| part.name == name))?;
-        // The state has the containers of the cluster stopped, or refuses because of them.
-        for writer in writers.iter().filter(|writer| writer.instance.is_none()) {
-            if writer.mounts.iter().any(|mount| replaced.is_written_through(mount)) {
-                return Err(foreign_writer(&writer.name, &replaced.source));
-            }
+        if operation.overwritten().iter().any(|part| part.name == name) {
+            replaced.check_overwritable()?;
+        } else {
+            replaced.check_own(Purpose::of(work))?;
         }
+        replaced.check_writers(&writers)?;
     }
     Ok(())
+}
+
+/// Like [`check_alone`], for one volume or directory that a move would replace on `node`.
+pub(crate) async fn check_name_alone(
+    engine: &Engine,
+    state: &State,
+    group: &GroupKey,
+    node: &NodeId,
+    name: &str,
+) -> Result<(), Fault> {
+    let Some(replaced) = Replaced::find(engine, state, group, node, name).await? else {
+        return Ok(());
+    };
+    replaced.check_own(Purpose::Move)?;
+    replaced.check_writers(&engine.writers(&cluster_id(state), None).await.map_err(engine_fault)?)
 }
 
 /// Replaces the path of a target by the one that its URL means, which may have escapes.
@@ -133,4 +165,15 @@ fn foreign_writer(container: &str, source: &str) -> Fault {
         )
     };
     Fault::new(ErrorCode::ForeignWriter, message).with("by", container).with("hint", hint)
+}
+
+fn contains_foreign(source: &str, other: &ForeignPath) -> Fault {
+    let inner = match &other.owner {
+        PathOwner::Target(name) => format!("the backup target {name}"),
+        PathOwner::Deployment | PathOwner::Former => {
+            format!("{} of another deployment", other.path)
+        }
+    };
+    let message = format!("a move would set {source} aside, and it contains {inner}");
+    Fault::new(ErrorCode::InUse, message).with("hint", "put that elsewhere, and try again")
 }

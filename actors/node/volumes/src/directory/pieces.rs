@@ -2,6 +2,7 @@
 //!
 //! A file can be larger than an item. Each frame begins a new item.
 
+use crate::pacing::PIECE;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_model::{ErrorCode, Fault};
@@ -11,8 +12,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
 
-/// The longest item, which takes 26 ms at 10 Mbit/s. None is empty.
-pub(super) const PIECE: usize = 32 << 10;
 const LENGTHS: usize = 8;
 
 /// Returns the items of one frame.

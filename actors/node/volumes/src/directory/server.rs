@@ -1,7 +1,8 @@
 //! Passes the requests of a stream to an agent that has the directory mounted.
 
-use super::{ServeDirectory, pacing, pieces, unavailable};
+use super::{ServeDirectory, pieces, unavailable};
 use crate::agent::{Agent, Connection, Mounts};
+use crate::pacing;
 use crate::volumes::Volumes;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};

@@ -2,8 +2,9 @@
 
 use crate::volumes::Volumes;
 use jaco_model::entity::{DataOperation, GroupKey, Part};
-use jaco_model::{Fault, NodeId};
-use jaco_peers::rpc::{Call, Method};
+use jaco_model::spec::IdShift;
+use jaco_model::{Fault, Millis, NodeId};
+use jaco_peers::rpc::{Call, Method, Raw, StreamCall};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -77,6 +78,41 @@ impl Call for MeasureParts {
     /// It lists every file.
     const TIMEOUT: Duration = Duration::from_secs(600);
     type Reply = Survey;
+}
+
+/// Asks the old node of the move with this id for the parts, and to check them again.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ListParts {
+    pub(super) list: u64,
+}
+
+impl Call for ListParts {
+    const METHOD: Method = Method::SurveyData;
+    const TIMEOUT: Duration = Duration::from_secs(180);
+    type Reply = Listing;
+}
+
+/// The facts about a group that only its old node has.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Listing {
+    pub(super) parts: Vec<Part>,
+    /// The host's ids of the containers' root.
+    pub(super) id_shift: IdShift,
+    /// The time that the containers are known to need for their stop.
+    pub(super) stop_time: Millis,
+}
+
+/// Has the old node of a move start its agent. The items are pieces of the bytes that the two
+/// agents exchange, and their acknowledgements.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SendData {
+    pub(super) operation: u64,
+}
+
+impl StreamCall for SendData {
+    const METHOD: Method = Method::SendData;
+    type Input = Raw;
+    type Output = Raw;
 }
 
 /// Asks a node whether it could take the parts of a group.

@@ -3,8 +3,8 @@
 
 use super::id_shifts;
 use crate::agent::{Agent, Mounts};
-use crate::backup::subpath_of;
 use crate::copies::{self, HostDirectory, Replaced};
+use crate::parts::subpath_of;
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, GroupKey, Marker, OverwrittenPart, RestoreWork, Role};

@@ -1,4 +1,7 @@
 //! Tests of the decisions of a node about its volumes.
 
+mod mover;
 mod plan;
+mod room;
 mod samples;
+mod source;

@@ -1,17 +1,13 @@
 //! The choice of the next work.
 
-use crate::samples::{copy, group, operation, restore};
-use DataPhase::{Capturing, Failed, Filling, Stopping, Switched, Waiting};
+use crate::samples::{copy, group, movement, operation, restore, state_with};
+use DataPhase::{Capturing, Failed, Filling, Finishing, Stopping, Switched, Waiting};
 use jaco_model::entity::{DataOperation, DataPhase, Role, VolumeCopy};
-use jaco_state::State;
 use jaco_volumes_core::{Work, next_work};
 use std::sync::Arc;
 
 fn plan(operations: &[DataOperation], copies: &[VolumeCopy], running: &[Work]) -> Vec<Work> {
-    let mut state = State::default();
-    state
-        .data_operations
-        .extend(operations.iter().map(|operation| (operation.id, Arc::new(operation.clone()))));
+    let mut state = state_with(operations);
     state
         .volume_copies
         .extend(copies.iter().map(|copy| (copy.key.clone(), Arc::new(copy.clone()))));
@@ -71,4 +67,42 @@ fn a_copy_is_not_removed_under_the_agent_that_fills_it() {
     let all = [unused, expired];
     assert_eq!(plan(&[], &all, &[operate(1, "db")]), removals[..1]);
     assert_eq!(plan(&[], &all, &[]), removals);
+}
+
+#[test]
+fn a_restarted_daemon_resumes_a_move_in_each_phase_before_its_switch() {
+    for phase in [Waiting, Filling, Stopping, Finishing] {
+        let all = [movement(1, "db", phase)];
+        assert_eq!(plan(&all, &[], &[Work::Recover]), []);
+        assert_eq!(plan(&all, &[], &[]), [Work::Move(1, group("db"))], "{phase:?}");
+    }
+    assert_eq!(plan(&[movement(1, "db", Switched)], &[], &[]), []);
+}
+
+#[test]
+fn a_move_waits_for_its_turn_and_neither_takes_nor_needs_a_place() {
+    let moving = Work::Move(3, group("c"));
+    let backups = [operate(1, "a"), operate(2, "b")];
+    let all = [
+        operation(1, "a", Waiting),
+        operation(2, "b", Waiting),
+        movement(3, "c", Filling),
+        movement(4, "d", Waiting),
+    ];
+    assert_eq!(plan(&all, &[], std::slice::from_ref(&moving)), backups);
+    assert_eq!(plan(&all, &[], &backups), [moving]);
+}
+
+#[test]
+fn a_copy_is_neither_marked_nor_removed_under_the_agent_of_a_move() {
+    let moving = [Work::Move(1, group("db"))];
+    for (phase, role, expected) in [
+        (Switched, Role::Primary, Work::Mark("v".to_owned())),
+        (Failed, Role::Removing, Work::Remove(copy("v", 1, Role::Removing).key)),
+    ] {
+        let all = [movement(1, "db", phase)];
+        let copies = [copy("v", 1, role)];
+        assert_eq!(plan(&all, &copies, &moving), []);
+        assert_eq!(plan(&all, &copies, &[]), [expected]);
+    }
 }

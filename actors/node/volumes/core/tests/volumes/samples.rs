@@ -3,8 +3,18 @@
 use jaco_fixtures::data::{directory_copy, group_key};
 use jaco_model::WallMs;
 use jaco_model::entity::{
-    DataOperation, DataPhase, DataWork, GroupKey, RestoreWork, Role, VolumeCopy,
+    DataOperation, DataPhase, DataWork, GroupKey, MoveOptions, MoveWork, RestoreWork, Role,
+    VolumeCopy,
 };
+use jaco_state::State;
+use std::sync::Arc;
+
+pub(crate) fn state_with(operations: &[DataOperation]) -> State {
+    let mut state = State::default();
+    let records = operations.iter().map(|operation| (operation.id, Arc::new(operation.clone())));
+    state.data_operations.extend(records);
+    state
+}
 
 pub(crate) fn group(service: &str) -> GroupKey {
     group_key("shop", service, 0)
@@ -37,6 +47,12 @@ pub(crate) fn restore(id: u64, service: &str, phase: DataPhase) -> DataOperation
         overwritten: Vec::new(),
     };
     DataOperation { work: DataWork::Restore(work), ..operation(id, service, phase) }
+}
+
+/// Returns a move from the node `old`.
+pub(crate) fn movement(id: u64, service: &str, phase: DataPhase) -> DataOperation {
+    let work = MoveWork::new("old".into(), MoveOptions::default());
+    DataOperation { work: DataWork::Move(work), ..operation(id, service, phase) }
 }
 
 /// Returns a copy of the group `db` that is not marked.

@@ -3,7 +3,7 @@
 //! TCP alone fills the queue of the slowest link, where the probes then wait too. The window grows
 //! while pieces are acknowledged almost as soon as the fastest one was, and shrinks otherwise.
 
-use super::pieces::PIECE;
+use super::PIECE;
 use std::collections::VecDeque;
 use std::time::Duration;
 

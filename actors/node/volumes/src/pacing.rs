@@ -1,8 +1,9 @@
-//! Sends the pieces of a stream within a [`Window`], and acknowledges those of the other end.
+//! Sends the pieces of a stream between nodes within a [`Window`], and acknowledges those of the other end.
 //!
 //! An empty item acknowledges the oldest piece, once the reader has taken it.
 
-use super::window::Window;
+mod window;
+
 use futures_util::{StreamExt, stream};
 use jaco_kit::{Stopwatch, task};
 use jaco_model::Fault;
@@ -10,14 +11,17 @@ use jaco_peers::rpc::{Items, Raw};
 use std::collections::VecDeque;
 use std::task::Context;
 use tokio::sync::mpsc;
+use window::Window;
 
+/// The longest item, which takes 26 ms at 10 Mbit/s. No piece is empty.
+pub(crate) const PIECE: usize = 32 << 10;
 /// Items that wait between two tasks.
 const QUEUED_ITEMS: usize = 4;
 
 /// Sends `pieces` to `output`, and returns the pieces of `input`. Dropping those ends both.
-pub(super) fn pace(pieces: Items<Raw>, output: mpsc::Sender<Raw>, input: Items<Raw>) -> Items<Raw> {
+pub(crate) fn pace(pieces: Items<Raw>, output: mpsc::Sender<Raw>, input: Items<Raw>) -> Items<Raw> {
     let (reader, mut received) = mpsc::channel(QUEUED_ITEMS);
-    let exchange = tokio::spawn(task::isolated("directory-pacing", async move {
+    let exchange = tokio::spawn(task::isolated("pacing", async move {
         if let Err(fault) = exchange(pieces, output, input, &reader).await {
             // The reader may be gone.
             let _ = reader.send(Err(fault)).await;
@@ -33,7 +37,7 @@ pub(super) fn pace(pieces: Items<Raw>, output: mpsc::Sender<Raw>, input: Items<R
 }
 
 /// Returns a sender, and the items that it sends.
-pub(super) fn channel() -> (mpsc::Sender<Raw>, Items<Raw>) {
+pub(crate) fn channel() -> (mpsc::Sender<Raw>, Items<Raw>) {
     let (sender, mut items) = mpsc::channel(QUEUED_ITEMS);
     (sender, stream::poll_fn(move |context| items.poll_recv(context)).map(Ok).boxed())
 }
@@ -77,7 +81,6 @@ async fn exchange(
 
 #[cfg(test)]
 mod tests {
-    use super::super::pieces::PIECE;
     use super::*;
     use futures_util::FutureExt;
 

@@ -1,37 +1,36 @@
-//! Finds the volumes and host directories of a group on this node, and mounts them for an agent.
+//! Finds the volumes and host directories of a group on this node.
 
-use crate::agent::Mounts;
 use crate::copies::look_up;
+use crate::purpose::Purpose;
 use crate::volumes::engine_fault;
 use jaco_model::data::DataSource;
 use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Slot};
-use jaco_model::spec::{Mount, MountKind, ServiceSpec};
+use jaco_model::spec::{MountKind, ServiceSpec};
 use jaco_model::template::Task;
-use jaco_model::{ErrorCode, Fault, NodeId, name};
-use jaco_runtime::{AgentSource, Engine, PathContent, VolumeLayout, volume_location};
+use jaco_model::{Fault, NodeId, name};
+use jaco_runtime::{Engine, PathContent, VolumeLayout, volume_location};
 use jaco_state::{DataGroup, State, host_of};
-use jaco_wire::agent::Place;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The directory of the work files, beside a volume's own.
-const WORK: &str = "jaco-work";
-
 /// A part that exists.
-pub(super) struct Found {
-    pub(super) part: Part,
+pub(crate) struct Found {
+    pub(crate) part: Part,
+    /// The name under which its copies are recorded.
+    pub(crate) name: String,
     /// The engine's name of its volume, or its path.
-    pub(super) source: String,
+    pub(crate) source: String,
     /// `None` for a host directory.
-    layout: Option<VolumeLayout>,
+    pub(crate) layout: Option<VolumeLayout>,
 }
 
-/// Returns the parts to back up. Fails if one is missing that should have data.
-pub(super) async fn find(
+/// Returns the parts to back up or to move. Fails if one is missing that should have data.
+pub(crate) async fn find(
     engine: &Engine,
     state: &State,
     group: &DataGroup,
     me: &NodeId,
+    purpose: Purpose,
 ) -> Result<Vec<Found>, Fault> {
     let mut found = Vec::new();
     for (part, source) in &group.parts {
@@ -40,8 +39,10 @@ pub(super) async fn find(
         }
         if let Some(located) = locate(engine, state, me, part, source).await? {
             found.push(located);
-        } else if is_expected(state, group, part) {
-            return Err(nothing_to_back_up(state, me, &source.copy_name(part)));
+        } else if is_expected(state, group, part)
+            || (purpose == Purpose::Move && is_recorded(state, me, &source.copy_name(part)))
+        {
+            return Err(missing_data(state, me, &source.copy_name(part), purpose));
         }
     }
     let revision = state.current(&group.key.deployment);
@@ -52,10 +53,11 @@ pub(super) async fn find(
             }
         }
     }
-    if found.is_empty() {
-        return Err(nothing_to_back_up(state, me, &format!("volume of {}", group.key)));
+    // A move takes a part along that was never created, as an empty one.
+    if found.is_empty() && purpose != Purpose::Move {
+        return Err(missing_data(state, me, &format!("volume of {}", group.key), purpose));
     }
-    require_primaries(engine, &found).await?;
+    require_primaries(engine, &found, purpose).await?;
     Ok(found)
 }
 
@@ -69,61 +71,22 @@ fn is_kept(state: &State, group: &GroupKey, me: &NodeId, part: &Part, source: &D
 
 /// Fails if a marker says that a volume is not the primary. A state from an old cluster backup may
 /// take a retired copy for the current data.
-async fn require_primaries(engine: &Engine, parts: &[Found]) -> Result<(), Fault> {
+async fn require_primaries(
+    engine: &Engine,
+    parts: &[Found],
+    purpose: Purpose,
+) -> Result<(), Fault> {
     let volumes = parts.iter().filter(|found| found.layout.is_some());
     let names = volumes.map(|found| found.source.clone()).collect();
     let checked = engine.require_primaries(names).await;
-    checked.map_err(|fault| Fault::new(ErrorCode::BackupFailed, fault.reason))
+    checked.map_err(|fault| purpose.failure(fault.reason))
 }
 
-fn nothing_to_back_up(state: &State, me: &NodeId, missing: &str) -> Fault {
-    let message =
-        format!("{} has no {missing}, so there is nothing to back up", host_of(state, me));
+fn missing_data(state: &State, me: &NodeId, missing: &str, purpose: Purpose) -> Fault {
+    let verb = if purpose == Purpose::Move { "move" } else { "back up" };
+    let message = format!("{} has no {missing}, so there is nothing to {verb}", host_of(state, me));
     let hint = "see `jaco volume ls`; `jaco volume restore` brings lost data back";
-    Fault::new(ErrorCode::BackupFailed, message).with("hint", hint)
-}
-
-/// Mounts the parts, and a work volume if one of them has no room for work files beside it.
-pub(super) async fn mount(
-    engine: &Engine,
-    state: &State,
-    group: &GroupKey,
-    parts: &[Found],
-    mounts: &mut Mounts,
-) -> Result<Vec<Place>, Fault> {
-    let mut places = Vec::new();
-    for Found { part, source, layout } in parts {
-        let (directory, work) = match layout {
-            // Before Linux 5.18, reflinks work only within one mount.
-            Some(VolumeLayout::Below(above)) => {
-                let above = mounts.writable(AgentSource::Path(above.clone()));
-                (above.join(VolumeLayout::FILES), above.join(WORK))
-            }
-            _ => {
-                let source = match layout {
-                    Some(_) => AgentSource::Volume(source.clone()),
-                    None => AgentSource::Path(source.clone()),
-                };
-                let work = engine.ensure_work_volume(&group.to_string()).await;
-                let work = work.map_err(engine_fault)?;
-                (mounts.readable(source), mounts.writable(AgentSource::Volume(work)))
-            }
-        };
-        let subpath = subpath_of(state, group, part);
-        places.push(Place { part: part.clone(), directory, subpath, work });
-    }
-    Ok(places)
-}
-
-/// Returns false for a service that only reads, and so needs no pause.
-pub(super) fn may_write(service: &ServiceSpec, parts: &[Found]) -> bool {
-    let is_writable = |mount: &Mount| {
-        !mount.read_only && !matches!(mount.kind, MountKind::Tmpfs { .. } | MountKind::Image { .. })
-    };
-    let is_own_anonymous = |Found { part, .. }: &Found| {
-        part.kind == PartKind::Anonymous && part.service == service.name
-    };
-    service.container.mounts.iter().any(is_writable) || parts.iter().any(is_own_anonymous)
+    purpose.failure(message).with("hint", hint)
 }
 
 fn service_of<'a>(state: &'a State, group: &GroupKey, part: &Part) -> Option<&'a ServiceSpec> {
@@ -152,16 +115,17 @@ async fn locate(
     part: &Part,
     source: &DataSource,
 ) -> Result<Option<Found>, Fault> {
-    let found = |source, layout| Found { part: part.clone(), source, layout };
+    let name = source.copy_name(part);
+    let found = |source, layout| Found { part: part.clone(), name: name.clone(), source, layout };
     if let DataSource::Directory(path) = source {
         if look_up(engine, path).await? == PathContent::Missing {
             return Ok(None);
         }
         return Ok(Some(found(path.clone(), None)));
     }
-    let Some(name) = volume_location(state, &source.copy_name(part), me) else { return Ok(None) };
-    let layout = engine.volume_layout(&name).await.map_err(engine_fault)?;
-    Ok(layout.map(|layout| found(name, Some(layout))))
+    let Some(volume) = volume_location(state, &name, me) else { return Ok(None) };
+    let layout = engine.volume_layout(&volume).await.map_err(engine_fault)?;
+    Ok(layout.map(|layout| found(volume, Some(layout))))
 }
 
 /// Returns false for a part that may not have been created yet, such as that of a job that never ran.
@@ -170,6 +134,15 @@ fn is_expected(state: &State, group: &DataGroup, part: &Part) -> bool {
         last_parts(state, group).iter().any(|last| last.directory() == part.directory());
     was_saved
         || state.group_instances(group).into_iter().any(|instance| uses(state, instance, part))
+}
+
+/// Returns true if the state says that this node has had data of that name.
+fn is_recorded(state: &State, me: &NodeId, name: &str) -> bool {
+    let volume = state.volumes.get(&(name.to_owned(), me.clone()));
+    let mut directories = state.nodes.get(me).into_iter().flat_map(|node| &node.directories);
+    volume.is_some_and(|volume| !volume.removing)
+        || state.primary_copy(name, me).is_some()
+        || directories.any(|directory| directory.path == name)
 }
 
 /// Returns true if an instance has a process with the part mounted.
@@ -247,10 +220,11 @@ fn is_declared(service: &ServiceSpec, target: &Path) -> bool {
 mod tests {
     use super::*;
     use crate::samples;
+    use jaco_model::spec::Mount;
 
-    fn service(kind: MountKind, read_only: bool) -> ServiceSpec {
+    fn service(kind: MountKind) -> ServiceSpec {
         let mut service = jaco_fixtures::service("web", &[]);
-        service.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only });
+        service.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false });
         service
     }
 
@@ -264,20 +238,11 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_is_held_only_for_a_volume_of_its_image() {
-        let found = |kind| [Found { part: part(kind), source: String::new(), layout: None }];
-        let [writer, reader] = [false, true].map(|read_only| service(volume(None), read_only));
-        let named = found(PartKind::Volume("data".to_owned()));
-        assert!(may_write(&writer, &named) && !may_write(&reader, &named));
-        assert!(may_write(&reader, &found(PartKind::Anonymous)));
-    }
-
-    #[test]
     fn the_subpath_is_that_of_the_mount_at_the_target() {
         let group = samples::group("web");
         let part = part(PartKind::Volume("data".to_owned()));
         let found =
-            [None, Some("a/b")].map(|inner| subpath(&group, &service(volume(inner), false), &part));
+            [None, Some("a/b")].map(|inner| subpath(&group, &service(volume(inner)), &part));
         assert_eq!(found, [None, Some("a/b".into())]);
     }
 }

@@ -1,0 +1,82 @@
+//! Creates the copies that a restore or a move fills, and mounts them for its agent.
+
+use super::{HostDirectory, has_volume, note_as_own};
+use crate::agent::Mounts;
+use crate::purpose::Purpose;
+use crate::volumes::{Volumes, engine_fault};
+use jaco_model::Fault;
+use jaco_model::entity::{CopyKey, VolumeCopy, numbered_copy};
+use jaco_runtime::{AgentSource, Engine, VolumeLayout};
+use jaco_state::{FREE_COPY_DETAIL, State};
+use std::path::PathBuf;
+
+/// Fails if a volume has the name of a new copy, and tells the next operation which number is free.
+/// An earlier cluster has left that volume, or a switch after the backup that this cluster is from.
+pub(crate) async fn check_names(
+    volumes: &Volumes,
+    engine: &Engine,
+    new: &[&CopyKey],
+    purpose: Purpose,
+) -> Result<(), Fault> {
+    let mut taken = None;
+    let mut free = 0;
+    for key in new {
+        let mut number = key.number;
+        while !key.source().is_directory()
+            && has_volume(engine, &numbered_copy(&key.name, number)).await?
+        {
+            taken.get_or_insert(key);
+            number += 1;
+        }
+        free = free.max(number);
+    }
+    match taken {
+        Some(key) => Err(unrecorded_volume(&volumes.host(), &key.numbered(), free, purpose)),
+        None => Ok(()),
+    }
+}
+
+fn unrecorded_volume(host: &str, name: &str, free_number: u32, purpose: Purpose) -> Fault {
+    let message = format!("{host} has a volume {name} that this cluster has no record of");
+    let hint =
+        format!("repeat the {}, which then fills a copy with another number", purpose.noun());
+    purpose.failure(message).with(FREE_COPY_DETAIL, free_number).with("hint", hint)
+}
+
+/// Creates the volume of a copy, or claims the name of its directory, which the agent creates.
+pub(crate) async fn create(
+    volumes: &Volumes,
+    engine: &Engine,
+    state: &State,
+    copy: &VolumeCopy,
+    purpose: Purpose,
+) -> Result<(), Fault> {
+    if copy.is_directory() {
+        let directory = HostDirectory::find(engine, &copy.key.name).await?;
+        directory.check_replaceable(engine, state, &copy.key, purpose).await?;
+        return note_as_own(volumes, &copy.key).await;
+    }
+    note_as_own(volumes, &copy.key).await?;
+    engine.create_copy(state, copy).await
+}
+
+/// Mounts a copy for writing, and returns the directory of its files in the container.
+pub(crate) async fn mount(
+    engine: &Engine,
+    copy: &VolumeCopy,
+    mounts: &mut Mounts,
+) -> Result<PathBuf, Fault> {
+    if copy.is_directory() {
+        let directory = HostDirectory::find(engine, &copy.key.name).await?;
+        return Ok(directory.mount(engine, mounts).await?.numbered(copy.key.number).into());
+    }
+    let name = copy.location();
+    Ok(match engine.volume_layout(&name).await.map_err(engine_fault)? {
+        Some(VolumeLayout::Below(above)) => {
+            // Only this mount keeps `docker volume prune` from deleting files under the agent.
+            mounts.readable(AgentSource::Volume(name));
+            mounts.writable(AgentSource::Path(above)).join(VolumeLayout::FILES)
+        }
+        _ => mounts.writable(AgentSource::Volume(name)),
+    })
+}

@@ -1,0 +1,114 @@
+//! The copies of a move on its new node. Each step can be repeated, so that a move resumes.
+
+use super::{leftovers, recorded_group, room};
+use crate::agent::{IdleAgent, Mounts};
+use crate::copies::{self, HostDirectory, filling, recorded_copy};
+use crate::purpose::Purpose;
+use crate::volumes::{Volumes, id_shift};
+use futures_util::future::try_join_all;
+use jaco_model::entity::{DataOperation, VolumeCopy};
+use jaco_model::spec::IdShift;
+use jaco_model::{ErrorCode, Fault};
+use jaco_runtime::Engine;
+use jaco_state::State;
+use jaco_wire::agent::{IdShifts, ReceiveTask, ReceivedPlace, Task};
+
+/// The copies of one move, as one state has them.
+pub(super) struct Destination<'a> {
+    volumes: &'a Volumes,
+    engine: Engine,
+    state: &'a State,
+    operation: &'a DataOperation,
+    pub(super) copies: Vec<&'a VolumeCopy>,
+}
+
+impl<'a> Destination<'a> {
+    pub(super) async fn of(
+        volumes: &'a Volumes,
+        state: &'a State,
+        id: u64,
+    ) -> Result<Destination<'a>, Fault> {
+        let operation = state.data_operations.get(&id).ok_or_else(super::ended)?;
+        let mut copies = Vec::new();
+        for key in operation.incoming() {
+            copies.push(recorded_copy(state, key)?);
+        }
+        Ok(Destination { volumes, engine: volumes.engine().await?, state, operation, copies })
+    }
+
+    /// Fails if the switch would harm others on this node, or the services could not start on it.
+    pub(super) async fn check(&self) -> Result<(), Fault> {
+        let Destination { engine, state, operation, .. } = self;
+        let group = recorded_group(state, &operation.group)?;
+        room::check_other_paths(engine, state, &group, &operation.node).await?;
+        for copy in self.copies.iter().filter(|copy| copy.is_directory()) {
+            let directory = HostDirectory::find(engine, &copy.key.name).await?;
+            directory.check_renames(engine, state, &copy.key, Purpose::Move).await?;
+        }
+        copies::check_alone(engine, state, operation).await
+    }
+
+    /// Creates the copies that an earlier attempt has not left.
+    pub(super) async fn create(&self) -> Result<(), Fault> {
+        let Destination { volumes, engine, state, operation, .. } = self;
+        let mut new = Vec::new();
+        for copy in &self.copies {
+            // The mark of a copy removes its note first, so even a state from before the switch
+            // cannot make this node write to the primary.
+            let is_own = volumes.own_copies.has(&copy.key.numbered()).await?;
+            if !is_own || !copies::exists(engine, copy).await? {
+                new.push(*copy);
+            }
+        }
+        if new.is_empty() {
+            return Ok(());
+        }
+        let keys = Vec::from_iter(new.iter().map(|copy| &copy.key));
+        filling::check_names(volumes, engine, &keys, Purpose::Move).await?;
+        // The work files may describe a copy that someone has removed.
+        leftovers::remove_work(engine, operation).await?;
+        for copy in new {
+            filling::create(volumes, engine, state, copy, Purpose::Move).await.map_err(to_retry)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the mounts and the task of the receiving agent. `from` is the old node's shift.
+    pub(super) async fn task(&self, from: IdShift) -> Result<(Mounts, Task), Fault> {
+        let Destination { engine, state, operation, .. } = self;
+        let mut mounts = Mounts::default();
+        let mut places = Vec::new();
+        for copy in &self.copies {
+            let directory = filling::mount(engine, copy, &mut mounts).await?;
+            places.push(ReceivedPlace { part: copy.part.clone(), directory });
+        }
+        let task = ReceiveTask {
+            marks: copies::marks(engine, &self.copies, &mut mounts).await?,
+            places,
+            work: leftovers::mount_work(engine, state, operation, &mut mounts).await?,
+            id_shifts: IdShifts { from, to: id_shift(engine, state, &operation.group).await? },
+        };
+        Ok((mounts, Task::Receive(task)))
+    }
+
+    /// Starts the agents that will mark the copies. The directories above the copies must exist.
+    pub(super) async fn start_markers(&self) -> Result<Vec<IdleAgent>, Fault> {
+        let mut starts = Vec::new();
+        for copy in &self.copies {
+            starts.push(copies::start_marker(self.volumes, &self.engine, copy));
+        }
+        Ok(try_join_all(starts).await?.into_iter().flatten().collect())
+    }
+
+    pub(super) fn engine(&self) -> &Engine {
+        &self.engine
+    }
+}
+
+/// Gives the engine's failure to create a volume the code after which a move tries again.
+fn to_retry(fault: Fault) -> Fault {
+    if fault.code == ErrorCode::RestoreFailed {
+        return Fault { code: ErrorCode::DockerError, ..fault };
+    }
+    fault
+}

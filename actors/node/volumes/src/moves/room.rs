@@ -1,0 +1,98 @@
+//! Finds out whether this node could take the data of a group. It changes nothing.
+
+use super::calls::Survey;
+use super::{recorded_group, survey};
+use crate::agent::Mounts;
+use crate::copies::{HostDirectory, check_name_alone, look_up};
+use crate::purpose::Purpose;
+use crate::volumes::{Volumes, engine_fault};
+use jaco_model::data::{DataSource, data_of};
+use jaco_model::template;
+use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_runtime::{AgentSource, Engine, PathContent};
+use jaco_state::{DataGroup, State};
+use jaco_volumes_core::{Need, room_after};
+use jaco_wire::agent::Task;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Returns the bytes that the fullest file system would have left.
+pub(super) async fn find(volumes: Volumes, survey: Survey) -> Result<u64, Fault> {
+    let me = volumes.member()?;
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
+    let group = recorded_group(&state, &survey.group)?;
+    check_other_paths(&engine, &state, &group, &me).await?;
+    let mut mounts = Mounts::default();
+    let mut paths = Vec::new();
+    let mut directories = Vec::new();
+    for part in &survey.parts {
+        check_name_alone(&engine, &state, &group.key, &me, &part.name).await?;
+        let path = place_of_copy(&engine, &state, &me, &part.name).await?;
+        directories.push(mounts.readable(AgentSource::Path(path.clone())));
+        paths.push(path);
+    }
+    let uses = survey::measured(&volumes, mounts, Task::MeasureRoom(directories)).await?;
+    let mut needs = Vec::new();
+    for ((part, path), used) in survey.parts.iter().zip(paths).zip(uses) {
+        needs.push(Need { path, size: part.size, device: used.device, room: used.room });
+    }
+    room_after(&needs)
+}
+
+/// Returns an existing directory on the file system that would get a copy of this name.
+async fn place_of_copy(
+    engine: &Engine,
+    state: &State,
+    me: &NodeId,
+    name: &str,
+) -> Result<String, Fault> {
+    if !DataSource::parse(name).is_directory() {
+        return engine.volumes_directory().await.map_err(engine_fault);
+    }
+    let directory = HostDirectory::find(engine, name).await?;
+    let copy = survey::next_copy(state, me, name);
+    directory.check_replaceable(engine, state, &copy, Purpose::Move).await?;
+    Ok(directory.nearest_above(engine).await?.to_owned())
+}
+
+/// Fails if this node lacks a host path that the services mount and that does not move. They would
+/// find an empty directory there, or not start.
+pub(super) async fn check_other_paths(
+    engine: &Engine,
+    state: &State,
+    group: &DataGroup,
+    me: &NodeId,
+) -> Result<(), Fault> {
+    for path in other_paths(state, group, me) {
+        if look_up(engine, &path).await? == PathContent::Missing {
+            return Err(missing_path(group, &path));
+        }
+    }
+    Ok(())
+}
+
+fn other_paths(state: &State, group: &DataGroup, me: &NodeId) -> BTreeSet<String> {
+    let mut paths = BTreeSet::new();
+    let Some(revision) = state.current(&group.key.deployment) else { return paths };
+    let spec = &revision.spec;
+    let node = state.nodes.get(me).map(AsRef::as_ref);
+    for service in group.services.iter().filter_map(|name| spec.services.get(name)) {
+        let task =
+            template::Task { node, ..template::Task::of_slot(spec, service, &group.key.slot) };
+        for used in data_of(spec, task).iter().filter(|used| !used.is_part()) {
+            paths.extend(used.source.directory().map(str::to_owned));
+        }
+    }
+    for moved in group.parts.iter().filter_map(|(_, source)| source.directory()) {
+        paths.retain(|path| !Path::new(path).starts_with(moved));
+    }
+    paths
+}
+
+fn missing_path(group: &DataGroup, path: &str) -> Fault {
+    let message = format!("{path} is missing, and {} mounts it", group.key);
+    let hint = "only volumes and the directories that a service writes to move with it; put this \
+                path on the new node first";
+    Fault::new(ErrorCode::BindMountInvalid, message).with("path", path).with("hint", hint)
+}

@@ -1,0 +1,171 @@
+//! Lists and measures the data of a group on its old node, and finds the obstacles to a move that the
+//! state cannot see. It changes no data.
+
+use super::calls::{Listing, MeasuredPart, Survey};
+use super::{prefetch, recorded_group, recorded_operation};
+use crate::agent::{Agent, Mounts, unexpected};
+use crate::copies::{HostDirectory, Replaced};
+use crate::parts::{self, Found};
+use crate::purpose::Purpose;
+use crate::volumes::{Volumes, cluster_id, id_shift};
+use jaco_model::entity::{CopyKey, GroupKey, Role};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId};
+use jaco_runtime::{AgentSource, Audit, Breach, Engine, Writer};
+use jaco_state::{DataGroup, State};
+use jaco_volumes_core::may_list;
+use jaco_wire::agent::{DirectoryUse, Outcome, Task};
+use std::path::PathBuf;
+
+/// Answers the API.
+pub(super) async fn measure(volumes: Volumes, key: GroupKey) -> Result<Survey, Fault> {
+    let found = movable_parts(&volumes, &key).await?;
+    let mut mounts = Mounts::default();
+    let directories = Vec::from_iter(found.iter().map(|found| mount(found, &mut mounts)));
+    let uses = measured(&volumes, mounts, Task::Measure(directories)).await?;
+    let with_size = |(found, used): (Found, DirectoryUse)| MeasuredPart {
+        part: found.part,
+        name: found.name,
+        size: used.size,
+    };
+    Ok(Survey { group: key, parts: found.into_iter().zip(uses).map(with_size).collect() })
+}
+
+/// Runs a task that measures directories.
+pub(super) async fn measured(
+    volumes: &Volumes,
+    mounts: Mounts,
+    task: Task,
+) -> Result<Vec<DirectoryUse>, Fault> {
+    let agent = Agent::start(volumes, mounts, task).await?;
+    // The agent makes no requests.
+    match agent.run_promptly(|_| std::future::pending()).await? {
+        Outcome::Measured(uses) => Ok(uses),
+        other => Err(unexpected(&other)),
+    }
+}
+
+/// Answers the new node of a move.
+pub(super) async fn list(volumes: Volumes, caller: NodeId, id: u64) -> Result<Listing, Fault> {
+    let me = volumes.member()?;
+    volumes.permission(|state| may_list(state, &me, &caller, id)).await?;
+    let operation = recorded_operation(&volumes.state(), id)?;
+    let found = movable_parts(&volumes, &operation.group).await?;
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
+    let group = recorded_group(&state, &operation.group)?;
+    Ok(Listing {
+        parts: found.into_iter().map(|found| found.part).collect(),
+        id_shift: id_shift(&engine, &state, &group.key).await?,
+        stop_time: stop_time(&engine, &state, &group).await,
+    })
+}
+
+/// Mounts a part so that its agent cannot change it.
+pub(super) fn mount(found: &Found, mounts: &mut Mounts) -> PathBuf {
+    mounts.readable(match found.layout {
+        Some(_) => AgentSource::Volume(found.source.clone()),
+        None => AgentSource::Path(found.source.clone()),
+    })
+}
+
+/// Returns the parts of a group, unless something on this node stands in the way of their move.
+async fn movable_parts(volumes: &Volumes, key: &GroupKey) -> Result<Vec<Found>, Fault> {
+    let me = volumes.member()?;
+    let engine = volumes.engine().await?;
+    let state = volumes.state();
+    let group = recorded_group(&state, key)?;
+    prefetch::images_with_volumes(volumes, &state, &group, &me).await?;
+    let parts = parts::find(&engine, &state, &group, &me, Purpose::Move).await?;
+    for found in &parts {
+        if found.layout.is_none() {
+            check_directory(&engine, &state, &me, &found.name).await?;
+        }
+        if let Some(left) = Replaced::find(&engine, &state, key, &me, &found.name).await? {
+            left.check_own(Purpose::Move)?;
+        }
+    }
+    check_writers(&engine, &state, &group, &parts).await?;
+    Ok(parts)
+}
+
+/// Fails for a host path that is a file, or that could not be renamed once it is retired.
+async fn check_directory(
+    engine: &Engine,
+    state: &State,
+    me: &NodeId,
+    path: &str,
+) -> Result<(), Fault> {
+    if tokio::fs::metadata(path).await.is_ok_and(|found| !found.is_dir()) {
+        return Err(single_file(path));
+    }
+    let directory = HostDirectory::find(engine, path).await?;
+    directory.check_renames(engine, state, &next_copy(state, me, path), Purpose::Move).await
+}
+
+/// Returns the copy on `node` with the number that a move fills, or would fill if it began now.
+pub(super) fn next_copy(state: &State, node: &NodeId, name: &str) -> CopyKey {
+    let others = state.copies_named(name).filter(|copy| copy.role != Role::Filling);
+    let number = others.map(|copy| copy.key.number + 1).fold(1, u32::max);
+    CopyKey { name: name.to_owned(), node: node.clone(), number }
+}
+
+/// Fails if a container may write to the parts that the move will not stop.
+async fn check_writers(
+    engine: &Engine,
+    state: &State,
+    group: &DataGroup,
+    parts: &[Found],
+) -> Result<(), Fault> {
+    let members = state.group_instances(group);
+    let will_stop = |writer: &Writer| {
+        // An instance that the state lacks is an orphan, or is too new to be judged.
+        writer.instance.as_ref().is_some_and(|id| {
+            !state.instances.contains_key(id) || members.iter().any(|member| member.id == *id)
+        })
+    };
+    Audit::forecast(engine, cluster_id(state), &sources(parts), will_stop).await.map_err(breached)
+}
+
+/// Returns the engine's names of the volumes, and the paths of the directories.
+pub(super) fn sources(parts: &[Found]) -> Vec<String> {
+    parts.iter().map(|found| found.source.clone()).collect()
+}
+
+/// Returns the longest grace period among the containers that ignore their stop signal. Nothing
+/// tells how long the others take.
+async fn stop_time(engine: &Engine, state: &State, group: &DataGroup) -> Millis {
+    let mut longest = Millis(0);
+    for instance in state.group_instances(group) {
+        let Some(service) = state.spec_of(instance) else { continue };
+        let Some(container) = &instance.status.container_id else { continue };
+        // A hook may end the process, and the signal for a job goes to the children of its shell.
+        let needs_signal =
+            service.container.pre_stop.is_empty() && state.job_of(instance).is_none();
+        if needs_signal && engine.ignores_stop_signal(container).await {
+            longest = longest.max(service.container.stop_grace_period);
+        }
+    }
+    longest
+}
+
+/// Returns the error of a move whose data something else may write.
+pub(super) fn breached(breach: Breach) -> Fault {
+    match breach {
+        Breach::Writer { container, source } => {
+            let message = format!(
+                "container {container} may write to {source}, and its writes would stay behind"
+            );
+            let hint =
+                format!("run `docker stop {container}` first, or mount the data read-only in it");
+            Fault::new(ErrorCode::InUse, message).with("by", container).with("hint", hint)
+        }
+        Breach::Other(reason) => {
+            Fault::new(ErrorCode::DockerError, format!("cannot watch the data: {reason}"))
+        }
+    }
+}
+
+fn single_file(path: &str) -> Fault {
+    Fault::new(ErrorCode::ValidationFailed, format!("{path} is a single file, which cannot move"))
+        .with("hint", "put the file into a directory or a volume, and mount that instead")
+}
