@@ -9,6 +9,7 @@
 
 use crate::command::ApplyDeployment;
 use crate::spec::{BasicAuth, DnsMethod, RouteTimeouts};
+use crate::{ErrorCode, Fault};
 
 /// The highest level that this version supports.
 pub const NEWEST: u32 = 7;
@@ -257,6 +258,23 @@ pub struct Feature {
     pub level: u32,
     /// The subject of a sentence for the user, such as "removing a volume".
     pub name: &'static str,
+}
+
+impl Feature {
+    /// Fails with `version_skew` unless a cluster at `level` has the feature.
+    pub fn check(self, level: u32) -> Result<(), Fault> {
+        let Feature { level: needed, name } = self;
+        if level >= needed {
+            return Ok(());
+        }
+        let message = format!(
+            "{name} needs feature level {needed}, and the cluster has {level}: older members \
+             would not understand it"
+        );
+        let version = first_version(needed);
+        let hint = format!("when all members run {version}: jaco cluster feature raise");
+        Err(Fault::new(ErrorCode::VersionSkew, message).with("hint", hint))
+    }
 }
 
 /// Returns the highest level that a version such as `v0.5.0` supports. Future versions map to

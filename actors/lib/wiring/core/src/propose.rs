@@ -6,7 +6,7 @@ use crate::router::{EffectRouter, deliver};
 use crate::step::{CallId, Delivery, Io, ProposalResult, Step};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::{Command, Envelope};
-use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs};
 use jaco_raft_core::Rejection;
 
 /// The recipient of a proposal's result.
@@ -99,16 +99,9 @@ impl EffectRouter {
 
     fn send_proposal(&mut self, now: Now, origin: Origin, envelope: &Envelope) -> Vec<Step> {
         let level = self.state.feature_level();
-        if let Some(level::Feature { level: needed, name }) = envelope.command.describe().needs
-            && needed > level
+        if let Some(feature) = envelope.command.describe().needs
+            && let Err(fault) = feature.check(level)
         {
-            let version = level::first_version(needed);
-            let message = format!(
-                "{name} needs feature level {needed}, and the cluster has {level}: older members \
-                 would not understand it"
-            );
-            let hint = format!("when all members run {version}: jaco cluster feature raise");
-            let fault = Fault::new(ErrorCode::VersionSkew, message).with("hint", hint);
             return self.reply(origin, 0, Err(fault));
         }
         let data = match encode_at(envelope, self.clock.read(now.mono), level) {
