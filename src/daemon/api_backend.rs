@@ -5,16 +5,18 @@ use crate::config;
 use crate::content::{ClusterHandle, Content};
 use crate::hub::{DigestChannels, StatusChannels, overloaded};
 use crate::network_setup::forwarders;
+use futures_util::future::join_all;
 use jaco_acme::Resolvers;
 use jaco_api::{
-    Admission, Backend, BoxFuture, ByteStream, ChannelDigests, ChannelResult, Cluster, NodeConfig,
-    PeerReachability,
+    Admission, Backend, BoxFuture, ByteStream, ChannelDigests, ChannelResult, Cluster, DataSizes,
+    NodeConfig, PeerReachability,
 };
 use jaco_backup::{Backups, Parts};
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, MeshPath, ProjectFiles, RecoverRequest, RecoveryView, SettingsView, SupervisorName,
-    UploadBackupRequest, UploadedBackupView, VersionView, WhyQuestion, WhyView,
+    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, RecoverRequest,
+    RecoveryView, SettingsView, SupervisorName, UploadBackupRequest, UploadedBackupView,
+    VersionView, WhyQuestion, WhyView,
 };
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{
@@ -27,7 +29,9 @@ use jaco_membership::Host;
 use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{BackupSchedule, BackupTarget, ClusterMeta, GroupKey, Instance};
+use jaco_model::entity::{
+    BackupSchedule, BackupTarget, ClusterMeta, DataOperation, GroupKey, Instance,
+};
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs};
@@ -35,7 +39,7 @@ use jaco_netmesh_core::PathCondition;
 use jaco_peers::NodeFiles;
 use jaco_sessions::Work;
 use jaco_state::State;
-use jaco_volumes::Volumes;
+use jaco_volumes::{MeasuredPart, MoveProgress, Volumes};
 use jaco_why::{Listener, ListenerAnswers};
 use jaco_wiring::HealthStatus;
 use std::path::PathBuf;
@@ -220,6 +224,35 @@ impl Backend for DaemonBackend {
         let target = target.to_owned();
         let backup = backup.to_owned();
         Box::pin(self.volumes.clone().export_backup(target, group.clone(), backup, is_dump))
+    }
+
+    fn measure_data(
+        &self,
+        group: &GroupKey,
+        source: &NodeId,
+        candidates: Vec<NodeId>,
+    ) -> BoxFuture<Result<DataSizes, Fault>> {
+        let volumes = self.volumes.clone();
+        let group = group.clone();
+        let source = source.clone();
+        Box::pin(async move {
+            let survey = volumes.survey_data(&source, &group).await?;
+            let rooms = join_all(candidates.iter().map(|node| volumes.room_after(node, &survey)));
+            let rooms = rooms.await;
+            let describe = |MeasuredPart { name, size, .. }| MovedPartView { name, size };
+            let parts = survey.parts.into_iter().map(describe).collect();
+            Ok(DataSizes { parts, rooms: candidates.into_iter().zip(rooms).collect() })
+        })
+    }
+
+    fn move_progress(&self, operation: &DataOperation) -> BoxFuture<Option<MoveProgressView>> {
+        let volumes = self.volumes.clone();
+        let operation = operation.clone();
+        Box::pin(async move {
+            let MoveProgress { pass, done_bytes, total_bytes, bytes_per_second } =
+                volumes.move_progress(&operation).await?;
+            Some(MoveProgressView { pass, done_bytes, total_bytes, bytes_per_second })
+        })
     }
 
     fn join_token(

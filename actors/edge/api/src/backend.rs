@@ -4,8 +4,8 @@ use futures_util::Stream;
 use jaco_endpoints::ChannelResult;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, MeshPath, ProjectFiles, RecoverRequest, RecoveryView, SettingsView,
-    UploadBackupRequest, UploadedBackupView, WhyQuestion, WhyView,
+    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, RecoverRequest,
+    RecoveryView, SettingsView, UploadBackupRequest, UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
@@ -13,7 +13,7 @@ use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{BackupSchedule, BackupTarget, GroupKey, Instance};
+use jaco_model::entity::{BackupSchedule, BackupTarget, DataOperation, GroupKey, Instance};
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, Fault, NodeId, RequestId, WallMs};
@@ -34,6 +34,14 @@ pub type ByteStream = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Fault>> + Send>>
 
 /// The digests of a node's alert channels by name; empty text if it cannot read a file of one.
 pub type ChannelDigests = BTreeMap<String, String>;
+
+/// The parts of a data group, and the room that other nodes have for them.
+#[derive(Clone, Debug, Default)]
+pub struct DataSizes {
+    pub parts: Vec<MovedPartView>,
+    /// The bytes that each node would have left, or the reason why it cannot take the parts.
+    pub rooms: BTreeMap<NodeId, Result<u64, Fault>>,
+}
 
 /// The cluster membership of this daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,6 +160,18 @@ pub trait Backend: Send + Sync + 'static {
         backup: &str,
         is_dump: bool,
     ) -> BoxFuture<Result<ByteStream, Fault>>;
+
+    /// Measures the data of a group on `source`, and asks `candidates` for their room. Fails with an
+    /// obstacle to a move that only `source` can see.
+    fn measure_data(
+        &self,
+        group: &GroupKey,
+        source: &NodeId,
+        candidates: Vec<NodeId>,
+    ) -> BoxFuture<Result<DataSizes, Fault>>;
+
+    /// Returns `None` unless a move is copying files, and its new node answers within a second.
+    fn move_progress(&self, operation: &DataOperation) -> BoxFuture<Option<MoveProgressView>>;
 
     /// Returns a join token and the command that makes it valid. Its secret depends only on `seed`
     /// and a key that lasts as long as this process.

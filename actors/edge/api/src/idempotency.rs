@@ -10,7 +10,7 @@ use crate::context::Api;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use jaco_model::command::{Command, Envelope, Receipt, Reply};
-use jaco_model::{ErrorCode, Fault, RequestId, level};
+use jaco_model::{ErrorCode, Fault, RequestId, WallMs, level};
 use jaco_state::{RequestRecord, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -60,6 +60,13 @@ impl Cluster {
         let outcome = outcome.await;
         // The first attempt may have reached this node's state only now.
         self.first_outcome(request)?.map_or(outcome, Ok)
+    }
+
+    /// Returns the time at which an earlier attempt of a request was applied.
+    pub(crate) fn applied_at(&self, request: &RequestContext) -> Option<WallMs> {
+        let state = self.states.current();
+        let record = state.requests.get(&request.id).filter(|record| record.is_kept(self.now()))?;
+        Some(record.at)
     }
 
     /// Returns the state as `command` would leave it, so that a response which describes the result

@@ -44,6 +44,7 @@ mod keys;
 mod logs;
 mod metrics;
 
+mod moves;
 mod networks;
 mod nodes;
 mod notify;
@@ -87,7 +88,9 @@ mod why;
 mod work;
 
 pub use admission::Admission;
-pub use backend::{Backend, BoxFuture, ByteStream, ChannelDigests, Membership, PeerReachability};
+pub use backend::{
+    Backend, BoxFuture, ByteStream, ChannelDigests, DataSizes, Membership, PeerReachability,
+};
 pub use caller::Caller;
 pub use cluster_handle::{Cluster, NodeConfig};
 pub use dashboard::serve_dashboard;

@@ -2,21 +2,24 @@
 
 use crate::backend::{Membership, PeerReachability};
 use crate::context::{Api, Handle};
+use crate::moves::drain;
 use crate::request::{RequestContext, random_id};
 use crate::response::{ApiResult, invalid_field, not_found, rfc3339};
 use jaco_api_core::work::remaining_on;
 use jaco_endpoints::view::{
-    CapacityView, DefectView, JoinTokenView, LabelNodeRequest, MeshNodeView, NodeCondition,
-    NodeView, NodesView, PortCheckView, RemoveNodeRequest, RemovedNodeView, Suffrage, WorkView,
+    CapacityView, DefectView, DrainNodeRequest, DrainPlanView, JoinTokenView, LabelNodeRequest,
+    MeshNodeView, NodeCondition, NodeView, NodesView, PortCheckView, RemoveNodeRequest,
+    RemovedNodeView, Suffrage, Warning, WorkView,
 };
 use jaco_endpoints::{
-    CheckPorts, CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, PlanNodeRemoval,
-    RemoveNode, UncordonNode,
+    CheckPorts, CordonNode, DrainNode, IssueJoinToken, LabelNode, ListNodes, PlanDrain,
+    PlanNodeRemoval, RemoveNode, UncordonNode,
 };
 use jaco_model::command::{Command, NodeAction};
-use jaco_model::entity::{Capacity, Defect, Drain, Leaving, Node};
+use jaco_model::entity::{Capacity, Defect, Leaving, Node};
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 use jaco_state::State;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,7 +104,10 @@ impl Handle for RemoveNode {
             let copies = Some(crate::volume_copies::retired_on(&*api.state()?, &node));
             Ok((removal(node, &self.body), copies.filter(|copies| !copies.is_empty())))
         };
-        let (_, copies, work) = api.disrupt(&request.with_body(&self.body), prepare).await?;
+        let (_, copies, work) = match api.disrupt(&request.with_body(&self.body), prepare).await {
+            Ok(removed) => removed,
+            Err(error) => return Err(drain::with_sizes(&api, &self.name, error).await),
+        };
         Ok(removal_view(self.name, copies.unwrap_or_default(), work))
     }
 }
@@ -143,12 +149,50 @@ impl Handle for UncordonNode {
     }
 }
 
+impl Handle for PlanDrain {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<DrainPlanView> {
+        crate::files::collect_writes(&api, None).await;
+        let state = api.state()?;
+        let node = find_node(&state, &self.name)?;
+        let (action, plan) = drain::plan(&api, node, &self.body).await?;
+        let command = Command::ManageNode { node: node.id.clone(), action };
+        if let Err(error) = api.checked_preview(&command) {
+            return Err(drain::with_sizes(&api, &self.name, error).await);
+        }
+        Ok(DrainPlanView { work: api.work_met_by(&[command]).await, ..plan })
+    }
+}
+
 impl Handle for DrainNode {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<NodeView> {
-        let drain = if self.body.force { Drain::Stop } else { Drain::Move };
         crate::files::collect_writes(&api, None).await;
-        manage(&api, &self.name, request, NodeAction::Drain { drain }).await
+        if self.body.with_data {
+            return drain_with_data(&api, &self.name, request, &self.body).await;
+        }
+        match manage(&api, &self.name, request, drain::plain_action(&self.body)?).await {
+            Ok(node) => Ok(node),
+            Err(error) => Err(drain::with_sizes(&api, &self.name, error).await),
+        }
     }
+}
+
+async fn drain_with_data(
+    api: &Api,
+    name: &str,
+    request: RequestContext,
+    body: &DrainNodeRequest,
+) -> ApiResult<NodeView> {
+    let request = request.with_body(body);
+    let planned = async {
+        let state = api.state()?;
+        let (action, plan) = drain::plan(api, find_node(&state, name)?, body).await?;
+        let of_moves = plan.moves.into_iter().flat_map(|planned| planned.warnings);
+        Ok((action, of_moves.chain(plan.warnings).collect()))
+    };
+    let member = propose(api, name, &request, planned).await?;
+    let state = api.state()?;
+    let moves = find_node(&state, name).map(|node| drain::moves_from(api, node, &request));
+    Ok(NodeView { moves: moves.unwrap_or_default(), ..member })
 }
 
 impl Handle for LabelNode {
@@ -166,15 +210,26 @@ async fn manage(
     action: NodeAction,
 ) -> ApiResult<NodeView> {
     let request = request.with_body(&action);
+    propose(api, name, &request, ready(Ok((action, Vec::new())))).await
+}
+
+/// Proposes the action that is `planned`, and responds with the updated node and the plan's warnings.
+async fn propose(
+    api: &Api,
+    name: &str,
+    request: &RequestContext,
+    planned: impl Future<Output = ApiResult<(NodeAction, Vec<Warning>)>>,
+) -> ApiResult<NodeView> {
     let prepare = async {
+        let (action, warnings) = planned.await?;
         let node = find_node(&*api.state()?, name)?.id.clone();
         let command = Command::ManageNode { node, action };
         let after = api.preview(&command)?;
         let member = row(&after, find_node(&after, name)?, &api.backend.peer_reachability());
         // The receipt goes into the log and the state, and this list has a row for each replica.
-        Ok((command, NodeView { remaining: Vec::new(), ..member }))
+        Ok((command, NodeView { remaining: Vec::new(), warnings, ..member }))
     };
-    let (_, member, work) = api.disrupt(&request, prepare).await?;
+    let (_, member, work) = api.disrupt(request, prepare).await?;
     let state = api.state()?;
     let remaining = find_node(&state, name).map(|node| remaining_on(&state, node));
     Ok(NodeView { remaining: remaining.unwrap_or_default(), work, ..member })
@@ -235,6 +290,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         remaining: remaining_on(state, node),
         work: Vec::new(),
         moves: Vec::new(),
+        warnings: Vec::new(),
         wireguard: facts.mesh.as_ref().map(|mesh| MeshNodeView {
             ip: mesh_ip.clone(),
             address: mesh_ip,

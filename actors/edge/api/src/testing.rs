@@ -1,13 +1,13 @@
 //! [`TestDaemon`]: a [`Backend`] over the real state machine and a real content store, without
 //! raft, peers or an engine.
 
-use crate::backend::{Backend, BoxFuture, ByteStream, Membership, PeerReachability};
+use crate::backend::{Backend, BoxFuture, ByteStream, DataSizes, Membership, PeerReachability};
 use crate::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, InitView, JoinRequest, JoinTokenView, JoinView,
-    ProjectFiles, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
-    UploadedBackupView, WhyQuestion, WhyView,
+    MoveProgressView, MovedPartView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView,
+    UploadBackupRequest, UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage};
@@ -18,7 +18,7 @@ use jaco_model::access::Rights;
 use jaco_model::catalog::{Catalog, Notes};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{
-    Backup, BackupSchedule, BackupTarget, GroupKey, ImagePin, Instance, Node,
+    Backup, BackupSchedule, BackupTarget, DataOperation, GroupKey, ImagePin, Instance, Node,
 };
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
@@ -50,8 +50,20 @@ pub(crate) struct TestDaemon {
     /// By the id of the backup.
     pub(crate) backup_notes: Mutex<BTreeMap<String, Notes>>,
     pub(crate) rings: Mutex<BTreeMap<NodeId, UsageRing>>,
+    pub(crate) disks: Mutex<Disks>,
     /// The number of consistent reads.
     pub(crate) reads: AtomicUsize,
+}
+
+/// The answers of the nodes about their files.
+#[derive(Debug, Default)]
+pub(crate) struct Disks {
+    /// The bytes of each group's only part, or the obstacle that its node finds. The default is 0.
+    pub(crate) sizes: BTreeMap<String, Result<u64, Fault>>,
+    /// The free bytes of each node. The default is 0.
+    pub(crate) free: BTreeMap<NodeId, u64>,
+    /// The progress of every move.
+    pub(crate) progress: Option<MoveProgressView>,
 }
 
 impl TestDaemon {
@@ -75,6 +87,7 @@ impl TestDaemon {
             backups: Mutex::default(),
             backup_notes: Mutex::default(),
             rings: Mutex::default(),
+            disks: Mutex::default(),
             reads: AtomicUsize::default(),
         })
     }
@@ -229,6 +242,31 @@ impl Backend for TestDaemon {
         let text = format!("{} of {backup:.4}", if is_dump { "dump" } else { "tar" });
         let parts: ByteStream = Box::pin(futures_util::stream::iter([Ok(text.into_bytes())]));
         Box::pin(ready(Ok(parts)))
+    }
+
+    fn measure_data(
+        &self,
+        group: &GroupKey,
+        _: &NodeId,
+        candidates: Vec<NodeId>,
+    ) -> BoxFuture<Result<DataSizes, Fault>> {
+        let disks = self.disks.lock().unwrap();
+        let size = disks.sizes.get(&group.to_string()).cloned().unwrap_or(Ok(0));
+        let sizes = size.map(|size| {
+            let room = |node: NodeId| {
+                let left = disks.free.get(&node).copied().unwrap_or_default().checked_sub(size);
+                let full =
+                    Fault::new(ErrorCode::NoSpace, format!("{node} has no room for {group}"));
+                (node, left.ok_or(full))
+            };
+            let parts = vec![MovedPartView { name: "data".to_owned(), size }];
+            DataSizes { parts, rooms: candidates.into_iter().map(room).collect() }
+        });
+        Box::pin(ready(sizes))
+    }
+
+    fn move_progress(&self, _: &DataOperation) -> BoxFuture<Option<MoveProgressView>> {
+        Box::pin(ready(self.disks.lock().unwrap().progress))
     }
 
     fn join_token(

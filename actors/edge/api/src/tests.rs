@@ -4,6 +4,7 @@ mod backup_lists;
 mod dashboard;
 mod defects;
 mod deployments;
+mod drains_with_data;
 mod events;
 mod every_endpoint;
 mod failed_rollouts;
@@ -12,6 +13,7 @@ mod history;
 mod jobs;
 mod matrix;
 mod monitoring;
+mod moves;
 mod one_off_output;
 mod overview;
 mod ports;
@@ -123,6 +125,11 @@ impl Server {
     }
 
     async fn send(&self, request: Request) -> Result<ServiceResponse, Fault> {
+        self.send_for_errors(request).await.map_err(|body| body.error)
+    }
+
+    /// Like `send`, with all errors of the response.
+    async fn send_for_errors(&self, request: Request) -> Result<ServiceResponse, ErrorBody> {
         let method = request.route.method.as_str().parse().unwrap();
         let mut http = TestRequest::with_uri(&request.uri()).method(method);
         if let Some(key) = self.key {
@@ -136,9 +143,9 @@ impl Server {
         if status.is_success() {
             return Ok(response);
         }
-        let ErrorBody { error, .. } = test::read_body_json(response).await;
-        assert_eq!(status, error.code.http_status());
-        Err(error)
+        let body: ErrorBody = test::read_body_json(response).await;
+        assert_eq!(status, body.error.code.http_status());
+        Err(body)
     }
 }
 

@@ -8,11 +8,11 @@
 //! | `restore` | the plan and the start of a restore |
 //! | `promote` | the plan and the start of a promotion |
 //! | `switch` | the consequences of both, for their plans |
-//! | `operations` | backups and restores in progress |
+//! | `operations` | backups, restores and moves in progress |
 //!
 //! The rules that an apply follows too are in [`jaco_api_core::backups`].
 
-mod groups;
+pub(crate) mod groups;
 pub(crate) mod operations;
 mod promote;
 mod restore;

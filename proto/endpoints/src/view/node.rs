@@ -1,6 +1,6 @@
 //! Requests and responses for the nodes of the cluster.
 
-use super::{MovePlanView, NodeCondition, OperationView, WorkView};
+use super::{MovePlanView, NodeCondition, OperationView, Warning, WorkView};
 use jaco_model::entity::{self, Capacity, NodeStatus, Platform};
 use jaco_model::open_enum;
 use schemars::JsonSchema;
@@ -42,6 +42,8 @@ pub struct DrainPlanView {
     pub moves: Vec<MovePlanView>,
     /// The work other than replicas that the drain ends or waits for.
     pub work: Vec<WorkView>,
+    /// With `force`, the data that cannot move.
+    pub warnings: Vec<Warning>,
 }
 
 /// Body of `POST /v1/nodes/{name}/labels`.
@@ -152,6 +154,9 @@ pub struct NodeView {
     /// In the response to a drain with `with_data`, the moves from the node, in their order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<OperationView>,
+    /// In the response to a drain with `with_data`, the warnings about its moves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<Warning>,
 }
 
 open_enum! {

@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::moves::{self, Move, parse_max_downtime};
 use crate::operations::{self, OUTAGE_MAX, Observation};
 use crate::output::{eprint_line, notice, show};
-use crate::reconnect::{or_too_old, passing, too_old};
+use crate::reconnect::{or_too_old, passing};
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
 use crate::work::{self, Remaining};
@@ -61,10 +61,9 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
     if verb.dry_run {
         return dry_run(globals, client, &verb.host, body);
     }
-    let NodeView { work, mut moves, .. } = start(client, &verb.host, body)?;
-    for warning in moves.iter().flat_map(|operation| &operation.warnings) {
-        print_warning(globals, warning);
-    }
+    let NodeView { work, mut moves, warnings, .. } =
+        client.call_promptly(DrainNode { name: verb.host.clone(), body })?;
+    warnings.iter().for_each(|warning| print_warning(globals, warning));
     work::announce(globals, &work);
     let deadline = Deadline::new(limit, Instant::now());
     let mut wait = Wait { globals, client, verb, deadline };
@@ -77,7 +76,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Drain) -> Outcome {
     let host = &verb.host;
     let is_down = node.status == NodeState::Down;
     let done = if is_drained(&node) { "Drained" } else { "Draining" };
-    show(globals, &NodeView { work, moves, ..node }, || format!("{done} node {host}\n"));
+    show(globals, &NodeView { work, moves, warnings, ..node }, || format!("{done} node {host}\n"));
     if is_down {
         notice(
             globals,
@@ -100,7 +99,7 @@ fn dry_run(globals: &Globals, client: &Client, host: &str, body: DrainNodeReques
     let plan = client
         .call_promptly(PlanDrain { name: host.to_owned(), body })
         .map_err(|failure| or_too_old(client, "preview a drain", failure))?;
-    for warning in plan.moves.iter().flat_map(|planned| &planned.warnings) {
+    for warning in plan.moves.iter().flat_map(|planned| &planned.warnings).chain(&plan.warnings) {
         print_warning(globals, warning);
     }
     show(globals, &plan, || preview(&plan));
@@ -110,16 +109,6 @@ fn dry_run(globals: &Globals, client: &Client, host: &str, body: DrainNodeReques
 fn preview(plan: &DrainPlanView) -> String {
     let moves = String::from_iter(plan.moves.iter().map(moves::preview));
     format!("{moves}{}Node {} can be drained\n", work::preview(&plan.work), plan.host)
-}
-
-fn start(client: &Client, host: &str, body: DrainNodeRequest) -> Result<NodeView, Failure> {
-    client.call_promptly(DrainNode { name: host.to_owned(), body }).map_err(|failure| {
-        let is_unknown_field = |fault: &Fault| fault.message.contains("unknown field");
-        if failure.fault().is_some_and(is_unknown_field) {
-            return too_old(client, "drain a node with its data");
-        }
-        failure
-    })
 }
 
 /// The wait for a drain that has begun.
@@ -201,7 +190,7 @@ impl Wait<'_> {
                         return Ok(node);
                     }
                     if !node.conditions.contains(&NodeCondition::Draining) {
-                        return Err(cancelled(host).into());
+                        return Err(ended_early(&node).into());
                     }
                     remaining.show(self.globals, &node);
                     if is_late {
@@ -223,14 +212,14 @@ fn interrupted(verb: &Drain) -> Failure {
         "The drain continues. Run the command again to follow it, or end it with: jaco node \
          uncordon {host}"
     ));
+    if verb.with_data {
+        eprint_line("Each move goes on until you cancel it with: jaco move SERVICE --cancel");
+    }
     Failure::Silent(ErrorCode::Canceled.exit_code())
 }
 
 fn way_on(host: &str) -> String {
-    format!(
-        "{host} stays cordoned; correct the cause and drain it again, or run `jaco node uncordon \
-         {host}`"
-    )
+    format!("correct the cause and drain {host} again, or run `jaco node uncordon {host}`")
 }
 
 fn timeout_in_move(host: &str, observation: Observation<'_>) -> Fault {
@@ -246,9 +235,16 @@ fn is_drained(node: &NodeView) -> bool {
     node.conditions.contains(&NodeCondition::Drained)
 }
 
-fn cancelled(host: &str) -> Fault {
-    Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"))
-        .with("operation", "uncordon")
+/// `uncordon` ends a drain, and so does the failure of a move from the node, which leaves it cordoned.
+fn ended_early(node: &NodeView) -> Fault {
+    let host = &node.hostname;
+    if node.schedulable {
+        return Fault::new(ErrorCode::Conflict, format!("the drain of {host} was cancelled"))
+            .with("operation", "uncordon");
+    }
+    let message = format!("the drain of {host} has ended before the node was empty");
+    let fault = Fault::new(ErrorCode::Conflict, message).with("operation", "move");
+    fault.with("hint", "`jaco status` shows the moves that have failed").with("next", way_on(host))
 }
 
 /// Builds the drain timeout error, which lists the remaining work.

@@ -14,7 +14,7 @@ use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{MovePlanView, MoveRequest, OperationView};
 use jaco_endpoints::{CancelMove, PlanMove};
 use jaco_model::entity::MoveOptions;
-use jaco_model::{ByteSize, ErrorCode, Millis};
+use jaco_model::{ByteSize, ErrorCode, Millis, prose};
 
 /// move a service to another node, with its data
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -159,12 +159,12 @@ fn confirm(globals: &Globals, plan: &MovePlanView, request: &MoveRequest) -> Out
 fn question(plan: &MovePlanView, request: &MoveRequest) -> String {
     let MovePlanView { group, services, from, to, size, .. } = plan;
     let limit = request.max_downtime_ms.map_or(MoveOptions::MAX_DOWNTIME, Millis);
-    format!(
-        "Move {group} with {} of data from {from} to {to}? After the copying, this stops {} for up \
-         to {limit}. The old copy stays on {from}.",
-        ByteSize(*size),
-        services.join(", ")
-    )
+    let mut text = format!("Move {group} with {} of data from {from} to {to}?", ByteSize(*size));
+    if !services.is_empty() {
+        let services = prose::list(services);
+        text += &format!(" After the copying, this stops {services} for up to {limit}.");
+    }
+    format!("{text} The old copy stays on {from}.")
 }
 
 fn follow(
@@ -217,7 +217,7 @@ mod tests {
         };
         assert_eq!(
             question(&plan, &MoveRequest::default()),
-            "Move shop/db with 48 MB of data from a to b? After the copying, this stops db, \
+            "Move shop/db with 48 MB of data from a to b? After the copying, this stops db and \
              exporter for up to 1m. The old copy stays on a."
         );
     }

@@ -30,7 +30,7 @@ use jaco_model::{ErrorCode, Fault, name};
 use jaco_state::{DataGroup, State, host_of};
 
 pub use listing::Listing;
-pub use restore::{check_access, image_warning, omissions};
+pub use restore::{check_access, image_warning, in_start_order, omissions};
 pub(crate) use targets::target_warnings;
 pub use targets::{find_target, read_only_warning, same_node_warning};
 

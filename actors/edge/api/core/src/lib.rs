@@ -4,7 +4,8 @@
 //! [`Decision`]: the command, the warnings and the objections. The API performs the decision, or
 //! passes it to [`plan`], which runs the state machine and the scheduler on a copy of the state.
 //! [`rollback`] has the same two functions for a rollback, and [`work`] names the work that any
-//! command meets. [`advice`] says what a cluster lacks for production.
+//! command meets. [`moves`] plans the moves of data between nodes, and [`advice`] says what a cluster
+//! lacks for production.
 //!
 //! Tested by `tests/previews`, and by the scripts in `actors/edge/api/testdata/apply`.
 
@@ -21,6 +22,7 @@ pub mod advice;
 mod compile;
 mod decide;
 mod history;
+pub mod moves;
 mod plan;
 pub mod rollback;
 pub mod work;

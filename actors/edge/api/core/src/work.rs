@@ -59,7 +59,10 @@ impl Impact {
             Command::Delete { deployment, .. } => {
                 (Disruption::Delete, Scope::Services(deployment.clone(), BTreeSet::new()))
             }
-            Command::ManageNode { node, action: NodeAction::Drain { .. } }
+            Command::ManageNode {
+                node,
+                action: NodeAction::Drain { .. } | NodeAction::DrainWithData { .. },
+            }
             | Command::RemoveNode { node, .. } => {
                 (disruption_of(after.nodes.get(node)?)?, Scope::Node(node.clone()))
             }
@@ -82,6 +85,12 @@ impl Impact {
             disruption: Disruption::Delete,
             scope: Scope::Group(Box::new(group.clone())),
         }
+    }
+
+    /// Returns the impact of a move. Like a drain, it waits for the runs that use the data, and ends
+    /// the sessions in the replicas that it stops.
+    pub fn of_move(state: Arc<State>, group: &DataGroup) -> Impact {
+        Impact { disruption: Disruption::Drain, ..Impact::of_switch(state, group) }
     }
 
     /// Returns the nodes that are up and may have sessions which it ends.

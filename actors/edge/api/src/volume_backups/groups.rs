@@ -16,7 +16,7 @@ pub(super) fn requested(
 }
 
 /// Returns the group of a deployed service.
-pub(super) fn find(
+pub(crate) fn find(
     state: &State,
     deployment: &str,
     service: &str,

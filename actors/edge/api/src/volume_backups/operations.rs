@@ -1,13 +1,14 @@
-//! Shows and cancels the backups and restores of data groups.
+//! Shows and cancels the backups, restores and moves of data groups.
 
 use super::source::backup_view;
 use super::{command, groups};
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
+use crate::moves;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found, rfc3339, unexpected_reply};
 use jaco_endpoints::view::{ForgottenView, GroupRequest, OperationKind, OperationView, Warning};
-use jaco_endpoints::{CancelRestore, CancelVolumeBackup, GetOperation};
+use jaco_endpoints::{CancelMove, CancelRestore, CancelVolumeBackup, GetOperation};
 use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork, GroupKey, GroupRecord};
 use jaco_model::spec::Capture;
@@ -28,7 +29,7 @@ impl Handle for GetOperation {
         {
             return Err(fault.into());
         }
-        let mut view = view(&state, operation);
+        let mut view = live_view(&api, &state, operation).await;
         if !request.caller.rights.deploys(&operation.group.deployment) {
             for fault in view.error.iter_mut().chain(&mut view.warnings) {
                 fault.details.remove(OUTPUT_DETAIL);
@@ -50,6 +51,12 @@ impl Handle for CancelRestore {
     }
 }
 
+impl Handle for CancelMove {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<OperationView> {
+        cancel(&api, request, &self.name, &self.body, OperationKind::Move).await
+    }
+}
+
 /// Cancels only an operation of the `wanted` kind: the end of a first restore lets services start
 /// without their data, which the end of a backup must never do.
 async fn cancel(
@@ -63,12 +70,8 @@ async fn cancel(
         let state = api.read(true).await?;
         let group = groups::requested(&state, deployment, body)?.key;
         let operation = state.open_operation(&group).or(state.restore_locking_group(&group));
-        let is_wanted = |operation: &DataOperation| {
-            operation.replaces_data() == (wanted == OperationKind::Restore)
-        };
-        let Some(operation) = operation.filter(|operation| is_wanted(operation)) else {
-            let message = format!("no {wanted} of {group} is in progress");
-            return Err(not_found("operation", &group.to_string(), message).into());
+        let Some(operation) = operation.filter(|open| canceled_as(&open.work) == wanted) else {
+            return Err(none_in_progress(&state, &group, &wanted).into());
         };
         let mut warnings = Vec::new();
         if operation.blocks_start() && !operation.has_incomplete_files() {
@@ -81,8 +84,24 @@ async fn cancel(
     replied(api, &reply, warnings)
 }
 
+/// Returns the kind whose request cancels this work.
+fn canceled_as(work: &DataWork) -> OperationKind {
+    match work {
+        DataWork::Promote(_) => OperationKind::Restore,
+        DataWork::Backup(_) | DataWork::Restore(_) | DataWork::Move(_) => work.into(),
+    }
+}
+
+fn none_in_progress(state: &State, group: &GroupKey, wanted: &OperationKind) -> Fault {
+    let message = format!("no {wanted} of {group} is in progress");
+    let fault = not_found("operation", &group.to_string(), message);
+    let Some(other) = state.open_operation(group) else { return fault };
+    let Some(cancel) = state.cancel_command(other) else { return fault };
+    fault.with("hint", format!("`{cancel}` ends its {}", OperationKind::from(&other.work)))
+}
+
 /// Describes the operation that a command has started or ended.
-pub(super) fn replied(
+pub(crate) fn replied(
     cluster: &Cluster,
     reply: &Reply,
     mut warnings: Vec<Warning>,
@@ -95,12 +114,27 @@ pub(super) fn replied(
     Ok(OperationView { warnings, ..view })
 }
 
+/// Like [`view`], and adds what the caller's state lacks of a move: its progress, and its wait for
+/// the move of another deployment.
+pub(crate) async fn live_view(
+    cluster: &Cluster,
+    state: &State,
+    operation: &DataOperation,
+) -> OperationView {
+    let mut view = view(state, operation);
+    if let Some(moving) = &mut view.moving {
+        moving.waiting_for = moves::view::waiting_for(&cluster.states.unfiltered(), operation);
+        moving.progress = moves::view::progress(cluster, operation).await;
+    }
+    view
+}
+
 pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
     let (backup, warnings) = match &operation.work {
         DataWork::Backup(None) => (None, Vec::new()),
         DataWork::Backup(Some(backup)) => (Some(backup), warnings_after(state, operation, backup)),
         DataWork::Restore(work) => (Some(&work.backup), Vec::new()),
-        DataWork::Promote(_) => (None, Vec::new()),
+        DataWork::Promote(_) | DataWork::Move(_) => (None, Vec::new()),
     };
     let forgotten = record_after(state, operation).into_iter().flat_map(|record| &record.forgotten);
     let forgotten =
@@ -116,6 +150,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         backup: backup.map(backup_view),
         forgotten: forgotten.collect(),
         target_wait: operation.target_wait.clone(),
+        moving: moves::view::details(state, operation),
         error: operation.fault.clone(),
         undo: state.undo_command(operation),
         warnings,
@@ -179,6 +214,6 @@ fn maintenance_warning(fault: Fault) -> Warning {
 }
 
 fn unknown(id: &str) -> Fault {
-    not_found("operation", id, format!("there is no backup or restore with the id {id}"))
+    not_found("operation", id, format!("there is no backup, restore or move with the id {id}"))
         .with("hint", "only the last few that have ended are kept")
 }

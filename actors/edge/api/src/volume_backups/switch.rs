@@ -8,6 +8,7 @@ use crate::caller::Caller;
 use crate::context::Api;
 use crate::request::RequestContext;
 use crate::response::ApiResult;
+use jaco_api_core::backups::in_start_order;
 use jaco_api_core::work::Impact;
 use jaco_endpoints::view::{OperationView, RestartPlanView, Warning};
 use jaco_model::command::Command;
@@ -72,10 +73,7 @@ pub(super) async fn restart_plan(
         view.jobs = names(&repeated);
         started.extend(&repeated);
     }
-    // A service has all the prerequisites of its prerequisites, and so more than each of them.
-    let mut order = Vec::from_iter(started);
-    order.sort_by_key(|service| spec.prerequisites_of(service).len());
-    view.order = order.into_iter().map(ToString::to_string).collect();
+    view.order = in_start_order(spec, started);
     view
 }
 

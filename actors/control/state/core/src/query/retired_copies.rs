@@ -115,8 +115,8 @@ impl State {
         fault.with("name", &group.key).with("hint", hint)
     }
 
-    /// Returns the command that promotes the data which an operation has replaced.
-    pub fn undo_command(&self, operation: &DataOperation) -> Option<String> {
+    /// Returns the copies with the data that an operation has replaced, until a later switch.
+    pub fn replaced_set(&self, operation: &DataOperation) -> Option<RetiredSet<'_>> {
         if operation.phase != DataPhase::Succeeded || !operation.overwritten().is_empty() {
             return None;
         }
@@ -125,7 +125,13 @@ impl State {
         let mut sets = self.retired_sets(&group);
         sets.retain(|set| incoming.role == Role::Primary && set.retired_at == incoming.changed_at);
         // After a move, the new node may have retired some older data of its own.
-        let replaced = sets.iter().max_by_key(|set| *set.node != operation.node)?;
+        sets.into_iter().max_by_key(|set| *set.node != operation.node)
+    }
+
+    /// Returns the command that promotes the data which an operation has replaced.
+    pub fn undo_command(&self, operation: &DataOperation) -> Option<String> {
+        let replaced = self.replaced_set(operation)?;
+        let group = self.group(&operation.group)?;
         let arguments = arguments_for(&group.key);
         let number = replaced.number();
         let mut command = format!("jaco promote {arguments} --copy {number}");

@@ -3,7 +3,8 @@
 use jaco_endpoints::view::Warning;
 use jaco_model::access::Rights;
 use jaco_model::entity::{Backup, Contents, DataWork, GroupKey, Part, PartKind};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::spec::DeploymentSpec;
+use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
@@ -83,4 +84,12 @@ pub fn image_warning(state: &State, group: &GroupKey, backup: &Backup) -> Option
     let message = format!("the backup was made by another image: {difference}");
     let hint = "if this one cannot read those files, apply that image first";
     Some(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint))
+}
+
+/// Returns the names of services, each after those that it depends on.
+pub fn in_start_order(spec: &DeploymentSpec, services: BTreeSet<&ServiceName>) -> Vec<String> {
+    // A service has all the prerequisites of its prerequisites, and so more than each of them.
+    let mut order = Vec::from_iter(services);
+    order.sort_by_key(|service| spec.prerequisites_of(service).len());
+    order.into_iter().map(ToString::to_string).collect()
 }

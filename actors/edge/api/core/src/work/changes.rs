@@ -82,7 +82,11 @@ impl Changes {
                 (is_in_interrupted_replica || self.redefined.contains(&service))
                     && work.instance().is_some_and(|instance| state.is_running_job(instance))
             }
-            WorkKind::ScheduledRun | WorkKind::OneOffRun | WorkKind::Backup | WorkKind::Restore => {
+            WorkKind::ScheduledRun
+            | WorkKind::OneOffRun
+            | WorkKind::Backup
+            | WorkKind::Restore
+            | WorkKind::Move => {
                 work.node.is_some()
                     && (self.revised.contains(work.deployment) || self.services.contains(&service))
             }

@@ -33,6 +33,7 @@ const CHUNKS: &str = r##"{"chunks": ["#"]}"##;
 const LOGIN: &str = r#"{"registry": "example.com", "username": "u", "secret": "hush"}"#;
 const TARGET: &str = r#"{"name": "new", "url": "s3://new", "password": "hush", "prune": true}"#;
 const GROUP: &str = r#"{"service": "web"}"#;
+const MOVE: &str = r#"{"service": "web", "to": "a"}"#;
 
 pub(super) const CASES: &[Case] = &[
     ("GetHealth", Anyone, "", "", ""),
@@ -136,6 +137,9 @@ pub(super) const CASES: &[Case] = &[
     ("PlanPromotion", Deploy, "$", "", r#"{"service": "web", "copy": 0}"#),
     ("Promote", Deploy, "$", "", r#"{"service": "web", "copy": 0}"#),
     ("CancelRestore", Deploy, "$", "", GROUP),
+    ("PlanMove", Deploy, "$", "", MOVE),
+    ("MoveService", Deploy, "$", "", MOVE),
+    ("CancelMove", Deploy, "$", "", GROUP),
     ("GetOperation", Observe, "1", "", ""),
     ("ListBackupTargets", Upload, "", "", ""),
     ("AddChunk", Upload, "", "", "value"),
@@ -169,6 +173,7 @@ pub(super) const CASES: &[Case] = &[
     ("RemoveNode", Admin, "a", "", r#"{"force": true}"#),
     ("CordonNode", Admin, "a", "", ""),
     ("UncordonNode", Admin, "a", "", ""),
+    ("PlanDrain", Admin, "a", "", r#"{"force": true, "with_data": true}"#),
     ("DrainNode", Admin, "a", "", r#"{"force": true}"#),
     ("LabelNode", Admin, "a", "", r#"{"set": {"zone": "x"}}"#),
     ("RemoveVolume", Admin, "jaco_$_old", "", ""),
@@ -188,10 +193,11 @@ pub(super) const CASES: &[Case] = &[
 ];
 
 /// The endpoints that fail on the test's cluster, after the access check. They need an engine, a
-/// CA, another node, lost keys, a backup or restore in progress, a retired copy, or a node without a
-/// cluster.
+/// CA, another node, lost keys, a backup, restore or move in progress, a retired copy, or a node
+/// without a cluster.
 pub(super) const CANNOT_SUCCEED: &[&str] = &[
     "AdoptVolume",
+    "CancelMove",
     "CancelRestore",
     "CancelVolumeBackup",
     "DiscardLog",
