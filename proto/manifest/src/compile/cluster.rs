@@ -4,10 +4,13 @@ use super::PathKind;
 use super::context::{Context, Location};
 use super::deploy::default_restart;
 use super::service::Draft;
+use jaco_model::data::is_broad;
 use jaco_model::entity::Node;
+use jaco_model::name::normalise_path;
 use jaco_model::spec::{BoundPath, DeploymentSpec, MountKind, RestartCondition};
 use jaco_model::{ErrorCode, NodeName, level};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 /// The cluster state that compilation depends on. The default is a new cluster in which no node has
 /// the project directory.
@@ -23,6 +26,9 @@ pub struct ClusterContext<'a> {
     pub current: Option<&'a DeploymentSpec>,
     /// Paths bound in place, from the newest revision that has any.
     pub bound: BTreeMap<&'a String, &'a BoundPath>,
+    /// The last known place of each host path that the deployment has bound or written, by its
+    /// absolute path. It also has those that `bound` lacks. Empty below feature level 7.
+    pub places: BTreeMap<String, BoundPath>,
     /// Absolute paths of the deployment's files that were ever bound in place.
     pub bound_files: BTreeSet<String>,
     /// The host paths that services of other deployments write to on `node`, each with a service
@@ -54,6 +60,7 @@ impl Default for ClusterContext<'_> {
             node: None,
             current: None,
             bound: BTreeMap::new(),
+            places: BTreeMap::new(),
             bound_files: BTreeSet::new(),
             written_by_others: BTreeMap::new(),
             nodes: Vec::new(),
@@ -73,13 +80,52 @@ impl ClusterContext<'_> {
         self.level >= level::COMPOSE
     }
 
-    /// Returns the place of the paths that earlier revisions have bound. It is kept, so that an
-    /// apply from another checkout does not point a database at an empty directory.
+    /// Returns the place of a path that an earlier revision has bound, preferably one that was never
+    /// moved. It is kept, so that an apply from another checkout does not point a database at an
+    /// empty directory.
     pub(super) fn kept_home(&self) -> Option<&BoundPath> {
         if self.rebinds {
             return None;
         }
-        self.bound.values().next().copied()
+        self.bound.values().copied().min_by_key(|at| !at.moved_from.is_empty())
+    }
+
+    /// Returns the place of a new project path that nothing ties to another path: the caller's
+    /// checkout if the project has or had paths there, or else the kept home.
+    pub(super) fn default_place(&self) -> Option<BoundPath> {
+        let directory = self.bind_directory()?;
+        let is_project_node = |node: &&NodeName| {
+            let mut known = self.bound.values();
+            self.directory == Some(directory)
+                && known.any(|at| at.node == **node || at.moved_from.contains(*node))
+        };
+        let kept = self.kept_home().map(|home| &home.node);
+        let node = self.node.as_ref().filter(is_project_node).or(kept).or(self.node.as_ref())?;
+        Some(BoundPath::new(node.clone(), directory))
+    }
+
+    /// Returns the place that a project path has had so far, alone or within a directory above it.
+    /// With `--rebind` that is the caller's node, and only the nodes that the path has left are kept.
+    pub(super) fn known_place(&self, path: &str) -> Option<BoundPath> {
+        let directory = self.bind_directory()?;
+        let absolute = normalise_path(&format!("{directory}/{path}"));
+        let bound = self.bound.get(&path.to_owned()).copied();
+        let above = Path::new(&absolute).ancestors().filter_map(Path::to_str);
+        let mut above = above.filter(|outer| !is_broad(outer));
+        let known = bound
+            .filter(|at| at.directory == directory)
+            .or_else(|| above.find_map(|outer| self.places.get(outer)))?;
+        let node = if self.rebinds { self.node.as_ref()? } else { &known.node };
+        let moved_from = known.moved_from.clone();
+        Some(BoundPath { moved_from, ..BoundPath::new(node.clone(), directory) })
+    }
+
+    /// Returns true if a switch has taken the data of a project path off the caller's node.
+    pub(super) fn is_moved_away(&self, path: &str) -> bool {
+        let Some((place, caller)) = self.known_place(path).zip(self.node.as_ref()) else {
+            return false;
+        };
+        place.node != *caller && place.moved_from.contains(caller)
     }
 
     /// Returns the directory on a node in which project paths are bound.

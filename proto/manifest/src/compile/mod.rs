@@ -33,12 +33,14 @@ mod disabled;
 mod dns_providers;
 mod domain;
 mod extension_keys;
+mod file_names;
 mod healthcheck;
 #[cfg(test)]
 mod interface_test;
 mod job;
 mod mounts;
 mod networks;
+mod path_nodes;
 mod path_uses;
 mod pipeline;
 mod port_checks;

@@ -80,7 +80,7 @@ pub(super) fn compile_documents(
     }
     add_link_aliases(&services, &mut specs);
     check_shared_namespaces(cx, &services, &specs);
-    pins.apply(&input.cluster, &drafts, &mut specs);
+    pins.apply(cx, &input.cluster, &drafts, &mut specs);
     templates::mark_mounts(cx, &input.cluster, &drafts, &volumes, &mut specs);
     dependency_graph::check_cycles(cx, &services);
     let acme = overlay.acme.or(extension.acme).unwrap_or(true);

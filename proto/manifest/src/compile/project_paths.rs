@@ -15,39 +15,16 @@ use super::admission::{ALLOW_LABEL, has_label};
 use super::binds::fail;
 use super::context::{Context, Location, Spanned};
 use super::deployed_mounts::Deployed;
+use super::file_names::{is_data_file, is_file_name};
 use super::mounts::MountDraft;
 use super::path_uses::{PathUse, PathUses};
 use super::project_pins::Pins;
 use super::service::Draft;
 use super::{Input, PathKind, Upload, UploadSource};
-use jaco_model::spec::{BoundPath, FileMount, FileSource, MountKind, VolumeSpec, is_free_bind};
+use jaco_model::spec::{FileMount, FileSource, MountKind, VolumeSpec, is_free_bind};
 use jaco_model::{ContentId, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Suffixes of files in which programs store data.
-const DATA_FILE_SUFFIXES: [&str; 9] =
-    [".aof", ".dat", ".duckdb", ".rdb", ".db", ".log", ".sqlite", ".sqlite3", "acme.json"];
-/// Suffixes that identify a missing path as a file. A dot is not enough, because `./example.com`
-/// and `./conf.d` are directories.
-const FILE_SUFFIXES: [&str; 17] = [
-    ".cfg",
-    ".cnf",
-    ".conf",
-    ".crt",
-    ".env",
-    ".html",
-    ".ini",
-    ".json",
-    ".key",
-    ".pem",
-    ".sh",
-    ".sql",
-    ".toml",
-    ".xml",
-    ".yaml",
-    ".yml",
-    "Caddyfile",
-];
+use std::path::Path;
 
 /// The treatment of one project path.
 #[derive(Clone, Debug)]
@@ -90,7 +67,6 @@ pub(super) fn resolve<'a>(
     devices: &[String],
 ) -> Pins {
     let cluster = &input.cluster;
-    let kept = cluster.kept_home();
     let directory = cluster.bind_directory();
     let files = cluster.current.iter().flat_map(|spec| spec.files());
     let uploaded = files.filter_map(|file| file.source.project_path()).collect();
@@ -110,10 +86,7 @@ pub(super) fn resolve<'a>(
     let written: BTreeSet<String> = written.collect();
     paths.data = written.into_iter().filter(|path| paths.holds_data(path)).collect();
 
-    let node = kept.map(|home| &home.node).or(cluster.node.as_ref());
-    let mut pins = Pins::new(
-        node.zip(directory).map(|(node, directory)| BoundPath::new(node.clone(), directory)),
-    );
+    let mut pins = Pins::default();
     devices.iter().for_each(|path| pins.bind(path, &paths.uses.overlapping(path), cluster));
     let mut treatments = BTreeMap::new();
     for path in mounts().filter_map(|mount| mount.project_path.as_ref()) {
@@ -200,7 +173,7 @@ impl ProjectPaths<'_> {
         // An empty file is assumed to have been created with `touch` for a program to write to.
         !matches!(self.kind(path), PathKind::File(1..))
             || self.input.cluster.bound.contains_key(&path.to_owned())
-            || has_suffix(path, &DATA_FILE_SUFFIXES)
+            || is_data_file(path)
     }
 
     fn treat(&self, path: &str, pins: &mut Pins) -> Treatment {
@@ -215,7 +188,11 @@ impl ProjectPaths<'_> {
             None => path_use.writes,
         };
         let writers: Vec<&PathUse> = uses.iter().copied().filter(is_live).collect();
-        let treatment = if writers.is_empty() && !path.contains("{{") {
+        // The checkout of the old node has nothing to upload in place of a path that was moved.
+        let is_moved_away = self.input.cluster.is_moved_away(path) && self.is_empty(path);
+        let treatment = if is_moved_away {
+            Treatment::InPlace
+        } else if writers.is_empty() && !path.contains("{{") {
             Treatment::Upload
         } else if let Some(treatment) = self.keep_upload(path, &uses, &writers) {
             treatment
@@ -242,12 +219,11 @@ impl ProjectPaths<'_> {
             cluster.bound.contains_key(&path.to_owned())
                 || cluster.bound_files.contains(&self.uses.absolute(path))
         };
-        let is_empty = |path| matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
         let paths = || uses.iter().map(|path_use| path_use.project_path());
         self.directory.is_some()
             && (cluster.directory.is_some()
                 || paths().any(|path| path.is_none_or(is_there))
-                || cluster.adds_binds && paths().flatten().all(is_empty))
+                || cluster.adds_binds && paths().flatten().all(|path| self.is_empty(path)))
     }
 
     /// Returns true if an earlier apply turned the path into a volume.
@@ -346,13 +322,12 @@ impl ProjectPaths<'_> {
         let is_written = self.kind(path) == PathKind::NonEmptyDir
             && are_all_relative
             && writers.iter().any(|writer| writer.real == real);
-        let is_empty = matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir);
         if is_written && !self.input.cluster.has_new_volumes {
             return Treatment::Rejected(format!(
                 "./{path} is writable but is not on a cluster node; add :ro, run the apply on a node, or start with an empty volume by --new-volumes"
             ));
         }
-        if !(is_empty || is_written) || !are_all_relative {
+        if !(self.is_empty(path) || is_written) || !are_all_relative {
             let writer = writers[0];
             let is_own = writer.project_path() == Some(path);
             let other = format!("overlaps a path that {} writes", writer.service);
@@ -382,16 +357,13 @@ impl ProjectPaths<'_> {
         let cluster = &self.input.cluster;
         let kind = self.kind(path);
         let has_file_info = self.input.path_kind.is_some();
-        // A checkout lacks the files that are written on a node, such as `acme.json`.
-        let is_bound_elsewhere = matches!(treatment, Treatment::InPlace)
-            && (cluster.is_remote_client
-                || cluster.directory.is_none() && cluster.bound.contains_key(&path.to_owned()));
+        let is_bound_elsewhere = matches!(treatment, Treatment::InPlace) && self.may_lack(path);
         if has_file_info
             && !is_bound_elsewhere
             && kind == PathKind::Missing
             && !path.contains("{{")
-            && has_suffix(path, &FILE_SUFFIXES)
-            && has_suffix(&draft.mount.target, &FILE_SUFFIXES)
+            && is_file_name(path)
+            && is_file_name(&draft.mount.target)
         {
             let message = format!(
                 "./{path} is missing, and Docker would mount an empty directory; create the file"
@@ -425,6 +397,24 @@ impl ProjectPaths<'_> {
             _ => _ = cluster.require_level(cx, location, "mounting a project file"),
         }
         None
+    }
+
+    /// Returns true if the checkout need not have a file that is bound in place, such as `acme.json`.
+    fn may_lack(&self, path: &str) -> bool {
+        let cluster = &self.input.cluster;
+        // Only the daemon knows if the directory above it was moved to another node.
+        let is_client = cluster.nodes.is_empty();
+        let is_gone = |outer: &String| {
+            outer != path && Path::new(path).starts_with(outer) && self.is_empty(outer)
+        };
+        cluster.is_remote_client
+            || cluster.directory.is_none() && cluster.bound.contains_key(&path.to_owned())
+            || cluster.is_moved_away(path)
+            || is_client && self.data.iter().any(is_gone)
+    }
+
+    fn is_empty(&self, path: &str) -> bool {
+        matches!(self.kind(path), PathKind::Missing | PathKind::EmptyDir)
     }
 
     fn kind(&self, path: &str) -> PathKind {
@@ -463,10 +453,6 @@ fn upload(
     cx.uploads.insert(source.to_string(), upload);
     let target = draft.mount.target.clone();
     FileMount { source, content: ContentId::new(""), target, read_only: draft.mount.read_only }
-}
-
-fn has_suffix(path: &str, suffixes: &[&str]) -> bool {
-    suffixes.iter().any(|suffix| path.ends_with(suffix))
 }
 
 fn to_volume(cx: &mut Context, location: &Location, draft: &mut MountDraft, path: &str) {

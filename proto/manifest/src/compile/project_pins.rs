@@ -1,10 +1,13 @@
 //! Pins the services that share a project path to the node that has it.
 
 use super::ClusterContext;
+use super::binds::fail;
+use super::context::Context;
+use super::path_nodes::PathNodes;
 use super::path_uses::PathUse;
 use super::service::Draft;
 use jaco_model::spec::{
-    BoundPath, Constraint, ConstraintKey, DeploymentSpec, Placement, PlacementPolicy, ServiceSpec,
+    Constraint, ConstraintKey, DeploymentSpec, Placement, PlacementPolicy, ServiceSpec,
 };
 use jaco_model::{NodeName, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,20 +15,15 @@ use std::collections::{BTreeMap, BTreeSet};
 type Specs = BTreeMap<ServiceName, ServiceSpec>;
 
 /// The services that must stay on a node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Pins {
-    /// The node and directory of the paths that are bound in place.
-    location: Option<BoundPath>,
+    /// The paths that each service binds in place.
     bound: BTreeMap<ServiceName, BTreeSet<String>>,
     /// Disjoint groups of services that share the copy of an uploaded file.
     groups: Vec<BTreeSet<ServiceName>>,
 }
 
 impl Pins {
-    pub(super) fn new(location: Option<BoundPath>) -> Pins {
-        Pins { location, bound: BTreeMap::new(), groups: Vec::new() }
-    }
-
     /// Records that a project path is bound in place. `uses` are the mounts that overlap it.
     pub(super) fn bind(&mut self, path: &str, uses: &[&PathUse], cluster: &ClusterContext<'_>) {
         let current = if cluster.rebinds { None } else { cluster.current };
@@ -54,14 +52,27 @@ impl Pins {
     }
 
     /// Adds the constraints, also to the services whose namespaces the pinned ones join.
-    pub(super) fn apply(&self, cluster: &ClusterContext<'_>, drafts: &[Draft], specs: &mut Specs) {
-        if let Some(location) = &self.location {
-            for (name, paths) in &self.bound {
-                let Some(spec) = specs.get_mut(name) else { continue };
-                let paths = paths.iter().map(|path| (path.clone(), location.clone()));
-                spec.placement.bound_paths.extend(paths);
+    pub(super) fn apply(
+        &self,
+        cx: &mut Context,
+        cluster: &ClusterContext<'_>,
+        drafts: &[Draft],
+        specs: &mut Specs,
+    ) {
+        let places = PathNodes::choose(cluster, &self.bound, specs);
+        let mut by_node: BTreeMap<&NodeName, BTreeSet<ServiceName>> = BTreeMap::new();
+        for draft in drafts {
+            let Some(spec) = specs.get_mut(&draft.name) else { continue };
+            if let Some(message) = places.conflict(cluster, spec) {
+                fail(cx, &draft.location, message);
             }
-            pin(&self.bound.keys().cloned().collect(), &location.node, cluster, drafts, specs);
+            for (path, at) in places.of_service(&draft.name) {
+                spec.placement.bound_paths.insert(path.to_owned(), at.clone());
+                by_node.entry(&at.node).or_default().insert(draft.name.clone());
+            }
+        }
+        for (node, services) in by_node {
+            pin(&services, node, cluster, drafts, specs);
         }
         for group in &self.groups {
             if let Some(node) = choose_node(group, cluster, specs) {
@@ -116,12 +127,8 @@ fn pin(
     let pinned: BTreeSet<_> = own
         .flat_map(|draft| draft.joins.iter().map(|join| &join.value.service).chain([&draft.name]))
         .collect();
-    let paths = pinned.iter().filter_map(|name| specs.get(*name)).flat_map(|service| {
-        let files = service.container.files.iter().filter(|file| !file.read_only);
-        let bound = service.placement.bound_paths.keys().map(String::as_str);
-        bound.chain(files.filter_map(|file| file.source.project_path()))
-    });
-    let data: BTreeSet<_> = paths.map(|path| format!("./{path}")).collect();
+    let services = pinned.iter().filter_map(|name| specs.get(*name));
+    let data: BTreeSet<_> = services.flat_map(ServiceSpec::pinning_paths).collect();
     let member = cluster.nodes.iter().find(|member| member.name == *node);
     for ServiceSpec { placement, .. } in
         specs.values_mut().filter(|service| pinned.contains(&service.name))

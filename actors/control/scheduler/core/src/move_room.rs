@@ -74,7 +74,9 @@ fn check(
 fn rejection_by_spec(state: &State, group: &DataGroup, node: &Node) -> Option<Reason> {
     let arriving = Vec::from_iter(group.parts.iter().map(|(_, source)| source));
     let obstacles = state.switch_obstacles(group, &arriving, node);
-    obstacles.into_iter().find_map(reason_for).or_else(|| {
+    let tie = state.reason_to_stay(group, &arriving);
+    let reason = |obstacle| reason_for(obstacle, tie.as_deref());
+    obstacles.into_iter().find_map(reason).or_else(|| {
         let services = state.following_services(group).into_iter();
         let mut demands =
             services.filter_map(|service| demand_of(state, &group.key.deployment, service));
@@ -82,8 +84,9 @@ fn rejection_by_spec(state: &State, group: &DataGroup, node: &Node) -> Option<Re
     })
 }
 
-/// Returns `None` for an obstacle that a filter of the node finds.
-fn reason_for(obstacle: Obstacle) -> Option<Reason> {
+/// Returns `None` for an obstacle that a filter of the node finds. `tie` is the reason why the
+/// group's pins cannot follow.
+fn reason_for(obstacle: Obstacle, tie: Option<&str>) -> Option<Reason> {
     match obstacle {
         Obstacle::Placement(service, Some(constraint)) => {
             Some(Reason::with(CONSTRAINT, format!("{service} wants {constraint}")))
@@ -93,7 +96,7 @@ fn reason_for(obstacle: Obstacle) -> Option<Reason> {
         }
         Obstacle::OtherData(service) => Some(Reason::with(
             "volume_elsewhere",
-            format!("{service} needs other files of its node"),
+            tie.map_or_else(|| format!("{service} needs other files of its node"), str::to_owned),
         )),
         Obstacle::Platform(wanted) => Some(Reason::with("platform", format!("wants {wanted}"))),
         Obstacle::NotReady(_)

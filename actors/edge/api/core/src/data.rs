@@ -6,6 +6,7 @@
 //! | `earlier_copies` | takes over the copies that a restore in another cluster has left |
 //! | `existing_data` | keeps each service off the nodes that lack its data |
 //! | `project_paths` | finds project paths whose data is gone or elsewhere |
+//! | `moved_paths` | refuses to lead a service back to a path that was moved away |
 //! | `left_data` | finds data that a service leaves behind under another name |
 //! | `data_owner` | finds the other containers that write to the data |
 //! | `lost_data` | gives up the data of removed nodes |
@@ -16,6 +17,7 @@ mod earlier_copies;
 mod existing_data;
 mod left_data;
 mod lost_data;
+mod moved_paths;
 mod project_paths;
 
 use crate::decision::Findings;
@@ -103,6 +105,7 @@ pub(crate) fn inspect(
     let state = &*facts.state;
     let project = &*request.project;
     let home = facts.home.as_ref();
+    moved_paths::check(state, spec, project)?;
     let change = DataChange::of(state, spec, project);
 
     let mut wanted = data_owner::request(state, spec);

@@ -4,7 +4,7 @@ use jaco_endpoints::view::{PathKind, ProjectFiles, Warning};
 use jaco_manifest::ClusterContext;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ServiceSpec};
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision, level};
 use jaco_state::State;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +60,7 @@ pub(crate) fn site<'a>(
         directory: home.map(|_| project.directory.as_str()),
         node: home.map(|home| home.node.name.clone()),
         bound: bindings(state, name).next().unwrap_or_default(),
+        places: places(state, name),
         bound_files: earlier.chain(recorded).collect(),
         written_by_others: home
             .map(|home| written_by_others(state, name, &home.node))
@@ -85,6 +86,27 @@ pub(crate) fn bindings<'a>(
     let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
     let revisions = state.revisions.range(all).rev();
     revisions.map(|(_, record)| record.spec.bound_paths()).filter(|paths| !paths.is_empty())
+}
+
+/// Returns the last known place of each host path that the deployment has on a member, by its
+/// absolute path. The nodes' records stand in for revisions that are no longer kept.
+pub(crate) fn places(state: &State, name: &DeploymentName) -> BTreeMap<String, BoundPath> {
+    let mut places = BTreeMap::new();
+    if state.feature_level() < level::MOVES || state.current(name).is_none() {
+        return places;
+    }
+    for (path, at) in bindings(state, name).flatten() {
+        if state.nodes.values().any(|node| node.name == at.node) {
+            places.entry(at.absolute(path)).or_insert_with(|| at.clone());
+        }
+    }
+    for node in state.nodes.values() {
+        for written in node.directories.iter().filter(|written| written.deployment == *name) {
+            let place = || BoundPath::new(node.name.clone(), "/");
+            places.entry(written.path.clone()).or_insert_with(place);
+        }
+    }
+    places
 }
 
 fn written_by_others<'a>(
@@ -174,6 +196,8 @@ fn binding_warning(
     let is_bind_mount = service.container.mounts.iter().any(|mount| mount.bind_source().is_some());
     let message = if site.node.is_none() {
         format!("{name} keeps {paths} of {node}:{directory}, not those here")
+    } else if !is_here && bound.values().any(|at| !at.moved_from.is_empty()) {
+        format!("{name} keeps {paths} of {node}:{directory}, where it was moved, not those here")
     } else if !is_here {
         format!(
             "{name} keeps {paths} of {node}:{directory}, not those here; --rebind switches, \

@@ -14,8 +14,15 @@
 //! | `token [admin] [privileged]`, `socket` | the caller; a token has the scope `deploy` by default |
 //! | `adopt PATH FROM TO`, `rm PATH FROM`, `rollback`, `delete`, `scale SERVICE N`, `restart`, `set KEY VALUE`, `config create\|rotate [DEPLOYMENT/]NAME` | the caller sends a command |
 //! | `automatic-rollback` | the scheduler restores the previous revision |
+//! | `rollback N` | the caller restores that revision |
+//! | `prepare`, `commit-prepared` | decides an apply, and commits it later |
+//! | `move SERVICE NODE`, `restore SERVICE NODE`, `promote SERVICE NUMBER` | starts a switch, which `settle` completes |
+//! | `forget-copies` | removes the retired copies |
+//! | `lacks NODE PATH` | takes a directory from a host |
 //! | `settle` | schedules, and lists the replicas |
 //! | `spec` | lists the mounts and constraints of the current revision |
+
+mod switches;
 
 use super::act::check_unchanged;
 use super::gather::{self, Goal};
@@ -33,7 +40,7 @@ use jaco_model::access::{Rights, TokenScope};
 use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, Rollback};
 use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus, ObjectKey, Token};
 use jaco_model::spec::{MountKind, ObjectKind};
-use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
+use jaco_model::{ContentId, ErrorCode, Fault, Revision, WallMs};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::ownership::{DataMount, Writer};
 use std::sync::Arc;
@@ -42,12 +49,18 @@ pub(super) struct World {
     pub(super) daemon: Arc<TestDaemon>,
     caller: Caller,
     documents: DocumentsRequest,
+    prepared: Option<Command>,
 }
 
 impl World {
     pub(super) fn new(nodes: &[&str]) -> World {
         let documents = DocumentsRequest { name: "shop".to_owned(), ..DocumentsRequest::default() };
-        World { daemon: TestDaemon::member_of(nodes), caller: Caller::local(), documents }
+        World {
+            daemon: TestDaemon::member_of(nodes),
+            caller: Caller::local(),
+            documents,
+            prepared: None,
+        }
     }
 
     pub(super) async fn run(&mut self, line: &str) -> Vec<String> {
@@ -73,11 +86,22 @@ impl World {
             ["name", name] => self.documents.name = name.to_owned(),
             ["apply", ..] => return self.apply(&words[1..]).await,
             ["plan"] => return self.plan().await,
-            ["commit"] => return self.commit_manifest().await,
+            ["commit"] => return self.send(self.decide().await).await,
+            ["prepare"] => self.prepared = Some(self.decide().await),
+            ["commit-prepared"] => return self.send(self.prepared.clone().unwrap()).await,
+            ["move" | "restore" | "promote", service, to] => {
+                return self.start_switch(words[0], service, to);
+            }
+            ["forget-copies"] => return self.remove_retired_copies(),
+            ["lacks", node, path] => {
+                let mut hosts = self.daemon.hosts.lock().unwrap();
+                hosts.entry(node.into()).or_default().paths.remove(path);
+            }
             ["token", ..] => self.use_token(&words[1..]),
             ["socket"] => self.caller = Caller::local(),
             ["automatic-rollback"] => {
-                return self.commit(self.rollback(Some(Fault::new(ErrorCode::Internal, "failed"))));
+                let cause = Fault::new(ErrorCode::Internal, "failed");
+                return self.commit(self.rollback(None, Some(cause)));
             }
             ["settle"] => return self.settle(),
             ["spec"] => return self.spec(),
@@ -96,7 +120,8 @@ impl World {
                 Command::RemoveVolume { name: name.to_owned(), node: Some(from.into()) }
             }
             ["delete"] => Command::Delete { deployment, volumes: false },
-            ["rollback"] => self.rollback(None),
+            ["rollback"] => self.rollback(None, None),
+            ["rollback", number] => self.rollback(Some(Revision(number.parse().unwrap())), None),
             ["scale", service, count] => Command::Scale {
                 deployment,
                 services: [(service.into(), count.parse().unwrap())].into(),
@@ -114,10 +139,10 @@ impl World {
         }
     }
 
-    fn rollback(&self, cause: Option<Fault>) -> Command {
+    fn rollback(&self, to: Option<Revision>, cause: Option<Fault>) -> Command {
         Command::Rollback(Rollback {
             deployment: self.documents.name.as_str().into(),
-            to: None,
+            to,
             cause,
             discard_writes: false,
             expected_revision: None,
@@ -151,14 +176,14 @@ impl World {
         Vec::from_iter(result.err().map(|fault| format!("refused: {fault}")))
     }
 
-    async fn commit_manifest(&self) -> Vec<String> {
+    async fn decide(&self) -> Command {
         let mut documents = self.documents.clone();
         documents.project.get_or_insert_default();
         let cluster = self.daemon.cluster();
         let options = Options::default();
         let decided = gather::decide(&cluster, &self.caller, documents, options, Goal::Act).await;
         let (_, decision) = decided.unwrap();
-        self.send(Command::Apply(Box::new(decision.command))).await
+        Command::Apply(Box::new(decision.command))
     }
 
     fn commit(&self, command: Command) -> Vec<String> {
@@ -225,6 +250,7 @@ impl World {
         for (path, kind) in paths.iter().filter_map(|word| word.split_once('=')) {
             let kind = match kind {
                 "dir" => PathKind::NonEmptyDir,
+                "empty" => PathKind::EmptyDir,
                 "file" => PathKind::File(1),
                 _ => PathKind::Missing,
             };
@@ -240,6 +266,7 @@ impl World {
             match *flag {
                 "--adopt-volumes" => project.volumes = Some(VolumeChoice::Adopt),
                 "--new-volumes" => project.volumes = Some(VolumeChoice::New),
+                "--rebind-new" => project.volumes = Some(VolumeChoice::RebindNew),
                 "--rebind" => project.volumes = Some(VolumeChoice::Rebind),
                 "--yes" => {
                     wanted.share_data = true;
@@ -283,6 +310,7 @@ impl World {
                 inputs.push(Input::Proposed { op, result: self.daemon.commit(command).map(drop) });
             }
             self.converge(WallMs(now.wall.0));
+            self.advance_switches();
             inputs.push(Input::StateChanged { state: self.daemon.state(), dirty: Dirty::All });
             assert!(scheduler.step_all(now, std::mem::take(&mut inputs)).is_empty());
         }
@@ -305,7 +333,7 @@ impl World {
             let mut report = fixtures::instance_report(instance.id.clone(), next, at);
             report.started_at = Some(at);
             report.container_id = Some("c".into());
-            if instance.status.state != next {
+            if instance.status.state != next && !self.is_down(&instance.node) {
                 let node = instance.node.clone();
                 let instances = vec![report];
                 self.daemon.commit(Command::Report { node, instances, volumes: vec![] }).unwrap();

@@ -26,6 +26,7 @@ mod destinations;
 pub(super) mod groups;
 mod mounted_volumes;
 mod move_checks;
+mod moved_paths;
 pub(super) mod moves;
 mod promotions;
 mod reports;

@@ -5,10 +5,11 @@
 //! a spec hash, so no container is replaced.
 
 use super::Tx;
+use crate::query::pins::is_generated;
 use crate::{State, host_of};
 use jaco_model::data::shares_data;
 use jaco_model::entity::{Node, NodeStatus, RevisionRecord};
-use jaco_model::spec::{Constraint, ConstraintKey, DeploymentSpec, Mount, ServiceSpec};
+use jaco_model::spec::{Constraint, DeploymentSpec, Mount, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, NodeId, NodeName};
 use std::sync::Arc;
 
@@ -71,7 +72,7 @@ fn choose_node<'a>(state: &'a State, record: &RevisionRecord, from: &str) -> Opt
     })
 }
 
-/// Returns the spec of a revision with its project on `to`. A project has one node for all paths.
+/// Returns the spec of a revision with all the paths that its project has on `from` on `to`.
 fn moved(record: &RevisionRecord, from: &str, to: &NodeName) -> DeploymentSpec {
     let mut spec = DeploymentSpec::clone(&record.spec);
     for ServiceSpec { placement, .. } in spec.services.values_mut() {
@@ -108,21 +109,12 @@ fn lift_exclusions(
     }
 }
 
-/// Returns true if an apply has added the constraint. Below feature level 6 it leaves no mark, but a
-/// user's constraint is in the documents.
-fn is_generated(record: &RevisionRecord, constraint: &Constraint) -> bool {
-    let documents = [&record.documents.compose, &record.documents.jaco];
-    !constraint.data.is_empty()
-        || constraint.key == ConstraintKey::Hostname
-            && !documents.iter().any(|text| text.to_ascii_lowercase().contains("node.hostname"))
-}
-
 fn pinned_to<'a>(record: &RevisionRecord, service: &'a ServiceSpec) -> Option<&'a String> {
     let mut constraints = service.placement.constraints.iter();
     constraints.find(|pin| pin.equal && is_generated(record, pin)).map(|pin| &pin.value)
 }
 
-fn member<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Node>> {
+pub(super) fn member<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Node>> {
     state.nodes.values().find(|node| node.name.as_str() == name)
 }
 

@@ -3,7 +3,7 @@
 use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, conflicts, data, jobs, restart, shared_networks, stop, volume};
+use super::{Tx, conflicts, data, data_placement, jobs, restart, shared_networks, stop, volume};
 use crate::{Candidate, being_deleted};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{AuditType, Deployment, ImagePin, RevisionRecord, RevisionStatus};
@@ -44,6 +44,7 @@ fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
         return Ok(Reply::Revised { revision, previous, changed: false, restored: None });
     }
     volume::adopt(tx, &request.spec);
+    data_placement::follow_rebind(tx, &request.spec);
     let revision = create_revision(
         tx,
         RevisionContent {
@@ -81,6 +82,7 @@ fn validate(tx: &Tx<'_>, request: &ApplyDeployment) -> Result<Option<Arc<Deploym
         return Err(being_deleted(name));
     }
     expect_revision(name, deployment.as_deref(), request.expected_revision)?;
+    data_placement::check_not_outdated(tx.state, &request.spec)?;
     for (key, service) in &request.spec.services {
         if *key != service.name {
             let message = format!("service \"{key}\" calls itself \"{}\"", service.name);
@@ -182,9 +184,13 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     conflicts::check(tx.state, &target.spec)?;
     shared_networks::check(tx.state, &target.spec)?;
     // Nothing blocks the recovery from a failed rollout. The files that it wrote stay recorded.
-    if rollback.cause.is_none() {
+    let spec = if rollback.cause.is_none() {
+        data_placement::check_rollback(tx.state, &target)?;
         super::written_file::replace(tx, &target.spec, rollback.discard_writes)?;
-    }
+        target.spec.clone()
+    } else {
+        data_placement::keep_with_data(tx.state, &target)
+    };
     // Only an automatic rollback has a cause.
     let replaced = match rollback.cause {
         Some(_) => RevisionStatus::RolledBack,
@@ -193,7 +199,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     let revision = create_revision(
         tx,
         RevisionContent {
-            spec: target.spec.clone(),
+            spec,
             documents: target.documents.clone(),
             images: target.images.clone(),
             origin: None,

@@ -18,6 +18,7 @@ mod cluster;
 mod conflicts;
 mod data;
 mod data_constraints;
+mod data_placement;
 mod deploy;
 mod directories;
 mod domains;

@@ -33,6 +33,7 @@ mod lost_guards;
 mod missing_volume;
 mod moves;
 mod one_off;
+pub(crate) mod pins;
 mod preference;
 mod quorum;
 mod reach;

@@ -4,6 +4,7 @@
 //! also heeds the others when it selects the node of a restore.
 
 use super::DataGroup;
+use super::pins::pins_of;
 use crate::State;
 use jaco_model::ServiceName;
 use jaco_model::data::DataSource;
@@ -49,9 +50,7 @@ impl State {
             obstacles.push(Obstacle::OtherHost);
         }
         let services = self.following_services(group);
-        for service in &services {
-            obstacles.extend(self.placement_obstacle(service, arriving, node));
-        }
+        obstacles.extend(self.placement_obstacles(group, arriving, node));
         obstacles.extend(self.barring_defect(node).map(Obstacle::Defect));
         for condition in Node::NETWORK_CONDITIONS.into_iter().chain(Node::ENGINE_CONDITIONS) {
             // The group may stay on a full disk, and the agent checks that the backup fits there.
@@ -78,14 +77,41 @@ impl State {
         services
     }
 
+    /// Judges the services of the group, and those that their pins take along.
+    fn placement_obstacles(
+        &self,
+        group: &DataGroup,
+        arriving: &[&DataSource],
+        node: &Node,
+    ) -> Vec<Obstacle> {
+        let mut services = self.following_services(group);
+        let mut following_pins = Vec::new();
+        if let Some(pinned) = self.pinned_services(group)
+            && self.reason_to_stay(group, arriving).is_none()
+        {
+            for service in pinned.services {
+                let pins = pins_of(pinned.record, service);
+                following_pins.extend(pins.filter(|pin| pin.value == pinned.host));
+                if !group.services.contains(&service.name) {
+                    services.push(service);
+                }
+            }
+        }
+        let obstacle = |service| self.placement_obstacle(service, &following_pins, arriving, node);
+        services.into_iter().filter_map(obstacle).collect()
+    }
+
     fn placement_obstacle(
         &self,
         service: &ServiceSpec,
+        following_pins: &[&Constraint],
         arriving: &[&DataSource],
         node: &Node,
     ) -> Option<Obstacle> {
         let mut placement = service.placement.clone();
-        placement.constraints.retain(|constraint| !self.is_lifted(constraint, arriving));
+        placement.constraints.retain(|constraint| {
+            !following_pins.contains(&constraint) && !self.is_lifted(constraint, arriving)
+        });
         if placement.admits(node) {
             return None;
         }

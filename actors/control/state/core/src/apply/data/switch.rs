@@ -4,7 +4,7 @@
 //! returns removes their containers as orphans. So no instance of an older data epoch is ever in
 //! the state.
 
-use super::{advance, audit, copies, fail, groups, mounted_volumes, restores};
+use super::{advance, audit, copies, fail, groups, mounted_volumes, moved_paths, restores};
 use crate::apply::report::end_instance;
 use crate::apply::restart::{request_replacement, resume};
 use crate::apply::schedule::stale;
@@ -50,6 +50,7 @@ pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'
     move_volumes(tx, group, &operation.replaced_names(), node);
     mounted_volumes::follow(tx, before, group, &operation.replaced_names(), node);
     move_slots(tx, before, group, node);
+    moved_paths::follow(tx, before, group, &operation.replaced_names(), node);
     let mut switched = operation.clone();
     // An overwrite leaves no data to go back to, so its failure must lock the services.
     if let DataWork::Restore(restore) = &mut switched.work
@@ -291,7 +292,9 @@ fn move_slots(tx: &mut Tx<'_>, before: &State, group: &DataGroup, node: &NodeId)
         for directory in before.directories_on(node, name, service, &slot, last) {
             directories::give_up(tx, &directory.path, old);
             directories::move_to(tx, &directory, node);
-            data_constraints::release(tx, &directory.path, old, Some(node));
+            if !moved_paths::settles_alone(before, old, node) {
+                data_constraints::release(tx, &directory.path, old, Some(node));
+            }
         }
         if let Some(replica) = tx.state.replicas.get(&replica_in(name, &service.name, &slot)) {
             let replica = Replica { restored_on: Some(node.clone()), ..Replica::clone(replica) };

@@ -71,8 +71,10 @@ impl Switch<'_> {
                 Obstacle::Placement(service, constraint) if self.work == Work::Move => {
                     return Err(self.excluded(&service, constraint.as_ref()));
                 }
-                Obstacle::Placement(service, _) | Obstacle::OtherData(service) => {
-                    format!("the placement of {service} excludes it")
+                Obstacle::Placement(service, _) => excluded_by(&service),
+                Obstacle::OtherData(service) => {
+                    let reason = self.state.reason_to_stay(self.group, &arriving);
+                    reason.unwrap_or_else(|| excluded_by(&service))
                 }
                 Obstacle::Defect(defect) => return Err(self.unfit(defect)),
                 // Only the API heeds these, when it selects the node.
@@ -286,4 +288,8 @@ impl Switch<'_> {
         let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume").with("name", name);
         fault.with("host", host).with("hint", hint)
     }
+}
+
+fn excluded_by(service: &ServiceName) -> String {
+    format!("the placement of {service} excludes it")
 }
