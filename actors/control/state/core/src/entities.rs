@@ -4,6 +4,8 @@
 //! A new type needs a field in [`State`], a row here and an [`Entity`] implementation. A released
 //! row never changes, and rows keep their order, which is that of the sections of a snapshot.
 
+mod data;
+
 use crate::record::{AuditLine, Counter, RequestRecord};
 use crate::state_hash::{DigestSum, forget_text};
 use crate::store::{Entity, Stored, Table, Visit, index_insert, index_remove};
@@ -12,9 +14,9 @@ use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
-    ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation, DataWork,
-    Deployment, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node,
-    Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
+    ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation, Deployment,
+    EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object,
+    ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
     ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, StoredImage, Token, Tombstone, Volume,
     VolumeCopy,
 };
@@ -211,51 +213,6 @@ impl Entity for Incident {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.since);
         self.end.iter_mut().for_each(|(at, _)| visit(at));
-    }
-}
-
-impl Entity for BackupTarget {
-    fn visit_times(&mut self, visit: Visit<'_>) {
-        visit(&mut self.created_at);
-    }
-}
-
-impl Entity for GroupRecord {
-    /// Unlike a job, a backup may run twice for one time, so its schedule follows the clock too.
-    fn visit_times(&mut self, visit: Visit<'_>) {
-        visit(&mut self.since);
-        visit(&mut self.done_until);
-        self.last_backup.iter_mut().for_each(|backup| visit(&mut backup.time));
-        self.failures.iter_mut().for_each(|failures| visit(&mut failures.at));
-        self.maintained_at.iter_mut().for_each(visit);
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |record| {
-            let failure = record.failures.iter_mut().map(|failures| &mut failures.fault);
-            failure.chain(&mut record.maintenance_fault).for_each(forget_text);
-        })
-    }
-}
-
-impl Entity for DataOperation {
-    fn visit_times(&mut self, visit: Visit<'_>) {
-        visit(&mut self.created_at);
-        visit(&mut self.changed_at);
-        if let DataWork::Move(work) = &mut self.work {
-            work.close_at.iter_mut().chain(&mut work.stopped_at).for_each(visit);
-        }
-    }
-    fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, |operation| {
-            operation.fault.iter_mut().for_each(forget_text)
-        })
-    }
-}
-
-impl Entity for VolumeCopy {
-    fn visit_times(&mut self, visit: Visit<'_>) {
-        visit(&mut self.data_as_of);
-        visit(&mut self.changed_at);
     }
 }
 

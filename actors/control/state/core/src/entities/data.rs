@@ -1,0 +1,50 @@
+//! The timestamps and digests of backup targets, data groups, their operations and their copies.
+
+use crate::state_hash::{DigestSum, forget_text};
+use crate::store::{Entity, Visit};
+use jaco_model::entity::{BackupTarget, DataOperation, DataWork, GroupRecord, VolumeCopy};
+
+impl Entity for BackupTarget {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+    }
+}
+
+impl Entity for GroupRecord {
+    /// Unlike a job, a backup may run twice for one time, so its schedule follows the clock too.
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.since);
+        visit(&mut self.done_until);
+        self.last_backup.iter_mut().for_each(|backup| visit(&mut backup.time));
+        self.failures.iter_mut().for_each(|failures| visit(&mut failures.at));
+        self.maintained_at.iter_mut().for_each(visit);
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |record| {
+            let failure = record.failures.iter_mut().map(|failures| &mut failures.fault);
+            failure.chain(&mut record.maintenance_fault).for_each(forget_text);
+        })
+    }
+}
+
+impl Entity for DataOperation {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.created_at);
+        visit(&mut self.changed_at);
+        if let DataWork::Move(work) = &mut self.work {
+            work.close_at.iter_mut().chain(&mut work.stopped_at).for_each(visit);
+        }
+    }
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |operation| {
+            operation.fault.iter_mut().for_each(forget_text)
+        })
+    }
+}
+
+impl Entity for VolumeCopy {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.data_as_of);
+        visit(&mut self.changed_at);
+    }
+}
