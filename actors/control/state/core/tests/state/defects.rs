@@ -1,10 +1,10 @@
 //! The effects of a node's defects on its status, its traffic and the removal of other nodes.
 
 use crate::feature_level::raise_level;
-use crate::fixture::{Harness, START, node};
-use jaco_model::command::{Command, JoinNode};
-use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
-use jaco_model::{ErrorCode, NodeId, WallMs, level};
+use crate::fixture::Harness;
+use jaco_model::command::Command;
+use jaco_model::entity::{Defect, Leaving, NodeStatus};
+use jaco_model::{ErrorCode, NodeId, level};
 use jaco_state::Preference;
 use std::collections::BTreeSet;
 
@@ -12,21 +12,8 @@ use std::collections::BTreeSet;
 fn three_voters() -> Harness {
     let mut harness = Harness::initialised();
     raise_level(&mut harness, level::DEFECTS);
-    let facts = harness.state.nodes["n1"].facts.clone();
-    for (name, raft_id) in [("b", 12), ("c", 13)] {
-        let secret_hash = format!("{raft_id:064x}");
-        let expires_at = WallMs(harness.clock + 60_000 + START);
-        harness
-            .run(Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at })
-            .expect("the command is accepted");
-        let node = Node { raft_id, facts: facts.clone(), ..node(name, name) };
-        let join = JoinNode { key_digest: secret_hash.clone(), secret_hash, node };
-        harness.run(Command::JoinNode(Box::new(join))).expect("the command is accepted");
-        let facts = Box::new(facts.clone());
-        harness
-            .run(Command::ReportNode { node: name.into(), status: NodeStatus::Ready, facts })
-            .expect("the command is accepted");
-    }
+    harness.add_node("b", 12);
+    harness.add_node("c", 13);
     let voters: Vec<u64> = harness.state.nodes.values().map(|node| node.raft_id).collect();
     let index = harness.state.applied_index + 1;
     jaco_state::apply_members(&mut harness.state, index, &voters);

@@ -1,8 +1,8 @@
 //! Builders for specs, commands and envelopes, and the test harness.
 
 use jaco_fixtures as fixtures;
-use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, Reply};
-use jaco_model::entity::{InstanceState, Ipam, Node};
+use jaco_model::command::{ApplyDeployment, Command, Envelope, InitCluster, JoinNode, Reply};
+use jaco_model::entity::{InstanceState, Ipam, Node, NodeStatus};
 use jaco_model::spec::{NetworkSpec, ServiceMode, ServiceSpec};
 use jaco_model::{Fault, InstanceId, Millis, NodeId, WallMs};
 use jaco_state::{Applied, State};
@@ -71,6 +71,21 @@ impl Harness {
         let mut harness = Harness::default();
         harness.run(init(10)).expect("init succeeds on an empty state");
         harness
+    }
+
+    /// Lets a node with the facts of `n1` join and become ready. Its name is also its id.
+    pub(crate) fn add_node(&mut self, name: &str, raft_id: u64) {
+        let facts = self.state.nodes["n1"].facts.clone();
+        let secret_hash = format!("{raft_id:064x}");
+        let expires_at = WallMs(self.clock + 60_000 + START);
+        let token = Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at };
+        let node = Node { raft_id, facts: facts.clone(), ..node(name, name) };
+        let join = JoinNode { key_digest: secret_hash.clone(), secret_hash, node };
+        let facts = Box::new(facts);
+        let report = Command::ReportNode { node: name.into(), status: NodeStatus::Ready, facts };
+        for command in [token, Command::JoinNode(Box::new(join)), report] {
+            self.run(command).expect("the command is accepted");
+        }
     }
 
     pub(crate) fn run(&mut self, command: Command) -> Result<Reply, Fault> {

@@ -20,6 +20,7 @@ mod incidents;
 mod limits;
 mod members;
 mod mounts;
+mod moves;
 mod ownership;
 mod pool_growth;
 mod properties;
