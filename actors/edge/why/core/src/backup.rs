@@ -2,6 +2,7 @@
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
+use crate::data_move;
 use crate::endpoint::is_down;
 use crate::replica::in_progress;
 use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupRecord};
@@ -135,8 +136,15 @@ fn unmaintained(record: &GroupRecord, back_up: &str) -> Option<BrokenLink> {
     Some(BrokenLink::new(ProblemKind::BackupMaintenanceFailed.as_str(), detail, fix))
 }
 
-/// Explains a restore that keeps services stopped. The link is never intact.
-pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
+/// Explains the restore, promotion or move that keeps services stopped. The link is never intact.
+pub(crate) fn lock_link(cx: Context<'_>, operation: &DataOperation) -> Link {
+    match operation.as_move() {
+        Some(work) => data_move::link(cx, operation, work),
+        None => restore_link(cx, operation),
+    }
+}
+
+fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
     let key = &restore.group;
     let target = &restore.target;
     let host = cx.host(&restore.node);
@@ -172,8 +180,8 @@ pub(crate) fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
     Err(BrokenLink { fix: link.fix + &cancel, ..link })
 }
 
-/// Returns the advice for the error of a backup or restore. Its own hint takes precedence.
-fn remedy(fault: &Fault) -> &str {
+/// Returns the advice for the error of a backup, restore or move. Its own hint takes precedence.
+pub(crate) fn remedy(fault: &Fault) -> &str {
     fault.detail("hint").unwrap_or(match fault.code {
         ErrorCode::TargetUnavailable => {
             "check that the node reaches the target, and may write to it"

@@ -109,7 +109,7 @@ fn service_link(cx: Context<'_>, name: &DeploymentName, service: &ServiceCount) 
     let replicas: Vec<Assessment<'_>> = slots.map(|replica| assess(cx.state, replica)).collect();
     let locks = cx.state.restore_locks(name);
     if let Some(lock) = locks.iter().find(|lock| lock.group.services.contains(&service.name)) {
-        return backup::restore_link(cx, lock.operation);
+        return backup::lock_link(cx, lock.operation);
     }
     if let Some(failure) =
         replicas.iter().find_map(|assessed| job::failure(cx, assessed.replica, &assessed.verdict))

@@ -11,6 +11,7 @@ const PAUSED_OUTPUT: &str = "the container is paused";
 /// Returns the suggested fix for an error, as far as its details narrow it down.
 pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
     let mentions = |word: &str| fault.details.values().any(|why| why.contains(word));
+    let is_excluded = mentions("constraint: ") || mentions("not_in_hosts");
     match fault.code {
         _ if mentions("volume_unclear") => {
             "choose the node with `placement: hosts`, or remove a copy with `jaco volume rm`"
@@ -31,16 +32,19 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
         ErrorCode::Unschedulable if Defect::ALL.iter().any(|defect| mentions(defect.as_str())) => {
             "a node has a defect and gets no new replicas; `jaco doctor` shows the cause and the remedy".to_owned()
         }
-        ErrorCode::Unschedulable if mentions("volume_elsewhere") && mentions("constraint: ") => {
-            "the service stays with its data: that node has to meet its constraints and have room"
+        ErrorCode::Unschedulable if mentions("volume_elsewhere") && is_excluded => {
+            "the service stays with its data, so its placement has to allow that node; to run it \
+             elsewhere, allow both nodes, apply, and run `jaco move`"
                 .to_owned()
         }
         ErrorCode::Unschedulable if mentions("volume_elsewhere") => {
-            "the service stays with its data: lower reservations or make room on that node"
+            "the service stays with its data: lower reservations, make room on that node, or take \
+             the data to another one with `jaco move`"
                 .to_owned()
         }
         ErrorCode::Unschedulable if mentions("node.hostname") => format!(
-            "{MAKE_ROOM}; if the constraint is not in your files, it keeps the service with its data"
+            "{MAKE_ROOM}; if the constraint is not in your files, it keeps the service with its \
+             data, which `jaco move` takes to another node"
         ),
         code => fix_for(code, replica),
     }
@@ -104,6 +108,19 @@ pub(crate) fn fix_for(code: ErrorCode, replica: &ReplicaId) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replica_that_does_not_fit_beside_its_data_is_told_to_move() {
+        let fix = |reason: &str| {
+            let fault = Fault::new(ErrorCode::Unschedulable, "0 of 2 nodes fit");
+            let fault = fault.with("n1", reason).with("n2", "volume_elsewhere: data is on n1");
+            fix_of(&fault, &ReplicaId::new("shop-db-0"))
+        };
+        for reason in ["constraint: node.hostname == n2", "not_in_hosts"] {
+            assert!(fix(reason).ends_with("allow both nodes, apply, and run `jaco move`"));
+        }
+        assert!(fix("insufficient_memory").ends_with("to another one with `jaco move`"));
+    }
 
     #[test]
     fn a_paused_container_needs_no_run_of_its_health_check() {

@@ -26,6 +26,7 @@ mod fixes;
 mod address;
 mod backup;
 mod cert;
+mod data_move;
 mod deployment;
 mod ingress;
 mod job;
@@ -41,6 +42,7 @@ mod surroundings;
 mod ports;
 mod problems;
 
+pub use data_move::shown_moves;
 pub use facts::{
     BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, DnsQuery, Facts, FactsRequest,
     FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,
@@ -136,6 +138,7 @@ impl Diagnosis {
             view = chain.end("");
         }
         view = self.with_port_links(view, &observed.listeners);
+        view = data_move::with_links(cx, &self.subject, view);
         if let Subject::Deployment(name) = &self.subject {
             rollout::lead_with_failure(&self.state, name, &mut view);
         }

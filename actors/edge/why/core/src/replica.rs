@@ -1,8 +1,9 @@
 //! `jaco why <replica>`: explains the state of a replica, from its manifest to its DNS record.
 //!
-//! manifest → restore → scheduling → node → engine → dependencies → isolation → pull → start →
-//! health → earlier exits → addresses → firewall → bridge → DNS → troubles of the node → update →
-//! schedules. The replica's [`Verdict`] decides whether its current stage is in progress or broken.
+//! manifest → restore or move → scheduling → node → engine → dependencies → isolation → pull →
+//! start → health → earlier exits → addresses → firewall → bridge → DNS → troubles of the node →
+//! update → schedules. The replica's [`Verdict`] decides whether its current stage is in progress
+//! or broken.
 
 use crate::chain::{BrokenLink, Chain, Link, broken, list};
 use crate::checks::Context;
@@ -12,7 +13,7 @@ use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, Flow};
 use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
-use crate::{backup, job, surroundings};
+use crate::{backup, data_move, job, surroundings};
 use jaco_model::entity::{Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
@@ -45,9 +46,14 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let Some(replica) = cx.state.replicas.get(&slot.replica) else { return chain.end("") };
     let instance = slot.instance(cx.state);
     manifest(cx, &mut chain, replica, instance);
-    if let Some(restore) = cx.state.restore_locking_slot(&replica.id) {
-        let link = backup::restore_link(cx, restore);
-        chain.add_since("restore", "state", Some(restore.changed_at), link);
+    if let Some(operation) = cx.state.restore_locking_slot(&replica.id) {
+        let step = if operation.as_move().is_some() { data_move::STEP } else { "restore" };
+        chain.add_since(
+            step,
+            "state",
+            Some(operation.changed_at),
+            backup::lock_link(cx, operation),
+        );
         return chain.end("");
     }
     let assessed = assess(cx.state, replica);

@@ -24,7 +24,7 @@ impl Search<'_> {
         let name = &deployment.name;
         let locks = cx.state.restore_locks(name);
         for lock in locks.iter().filter(|lock| lock.operation.fault.is_some()) {
-            let link = backup::restore_link(cx, lock.operation);
+            let link = backup::lock_link(cx, lock.operation);
             self.add_for_group(ProblemKind::RestoreFailed, &lock.group.key, link);
             // These would only repeat its sentence.
             for service in &lock.group.services {

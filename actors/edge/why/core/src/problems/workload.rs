@@ -1,10 +1,11 @@
 //! The problems of a deployment: its rollout, services, jobs and schedules.
 
 use super::{Search, conclude, sentence};
+use crate::checks::Context;
 use crate::crash_loop::{exits, is_crash_looping};
 use crate::rollout::{self, Failure};
 use crate::subject::Slot;
-use crate::{job, replica};
+use crate::{data_move, job, replica};
 use jaco_model::entity::{Deployment, Instance, InstanceState, Run, RunState, ScheduleKey};
 use jaco_model::exit::is_for_memory;
 use jaco_model::spec::{DeploymentSpec, Schedule, ServiceSpec};
@@ -126,6 +127,8 @@ impl Search<'_> {
         let serving = serving.count();
         let held_up = replicas.iter().find(|assessed| assessed.verdict.obstacle().is_some());
         let held_up = held_up.or_else(|| replicas.iter().find(|assessed| is_looping(assessed)));
+        let held_up = held_up
+            .or_else(|| replicas.iter().find(|assessed| waits_for_overdue_move(cx, assessed)));
         let (kind, culprit) = if cx.state.job(name, &service.name).is_some() {
             let has_failed = |assessed: &&Assessment<'_>| match &assessed.verdict {
                 Verdict::Failed(cause) => cause.code != ErrorCode::RunCanceled,
@@ -210,6 +213,16 @@ fn is_recovering(state: &State, assessed: &Assessment<'_>) -> bool {
         !instance.status.history.iter().any(|step| step.ts > exit && step.to.is_ready())
     });
     is_restarting || state.instances_of(&assessed.replica.id).any(|instance| is_lost(instance))
+}
+
+/// Returns true if a move has kept a replica stopped for longer than its user allows. A shorter stop
+/// is no problem.
+fn waits_for_overdue_move(cx: Context<'_>, assessed: &Assessment<'_>) -> bool {
+    if assessed.verdict.is_available() {
+        return false;
+    }
+    let lock = cx.state.restore_locking_slot(&assessed.replica.id);
+    lock.is_some_and(|operation| data_move::is_overdue(cx, operation))
 }
 
 /// Returns true for a command whose result the engine has lost. Nothing shows that it has failed.

@@ -1,14 +1,14 @@
-//! Golden-file commands for the backups and restores of the deployment `vault`.
+//! Golden-file commands for the backups, restores and moves of the deployment `vault`.
 
 use crate::world::World;
 use jaco_fixtures as fixtures;
 use jaco_model::command::{
-    ApplyDeployment, Command, DataChange, DataReport, DataStep, Maintenance, NewRestore, Step,
-    VolumeReport,
+    ApplyDeployment, Command, DataChange, DataReport, DataStep, Maintenance, MoveReport, NewMove,
+    NewRestore, Step, VolumeReport,
 };
 use jaco_model::entity::{
-    Backup, BackupTarget, Contents, DataPhase, GroupKey, InstanceState, NodeStatus, Part, PartKind,
-    Slot, Tombstone,
+    Backup, BackupTarget, Contents, DataPhase, GroupKey, InstanceState, MoveEstimate, MoveOptions,
+    NodeStatus, Part, PartKind, Slot, Tombstone,
 };
 use jaco_model::spec::{BackupSpec, Mount, MountKind, Retention, VolumeSpec};
 use jaco_model::{ContentId, ErrorCode, Fault, InstanceId, Millis};
@@ -33,6 +33,10 @@ impl World {
                 self.place("vault-db-0", "n2");
                 self.report("vault-db-0", InstanceState::Running, None);
             }
+            ["retire"] => {
+                let instance = "vault-db-0.g1".parse().unwrap();
+                self.send(fixtures::schedule(vec![Step::Retire { instance }]));
+            }
             ["volume"] => self.report_volume(),
             ["stranded"] => self.strand(),
             ["removed"] => self.remove_node(),
@@ -40,6 +44,12 @@ impl World {
             ["restore"] => self.change_data(DataChange::Restore(self.restore())),
             ["cancel"] => self.change_data(DataChange::Cancel { group: group() }),
             ["acknowledge"] => self.change_data(DataChange::Acknowledge { group: group() }),
+            ["move", node] => {
+                let options = MoveOptions::default();
+                let new = NewMove { group: group(), node: node.into(), options };
+                self.change_data(DataChange::Move(new));
+            }
+            ["moving", ref step @ ..] => self.advance_move(step),
             _ => self.advance(words),
         }
     }
@@ -92,17 +102,12 @@ impl World {
     /// Advances the open operation.
     fn advance(&mut self, words: &[&str]) {
         let operation = self.state.open_operation(&group()).unwrap().id;
-        let fault = |code: &str| {
-            let code = ErrorCode::ALL.iter().find(|known| known.as_str() == code);
-            Fault::new(*code.unwrap(), "as its node says")
-        };
         let report = match *words {
             ["fails", code] => DataReport::Failed { operation, fault: fault(code) },
             ["filling"] => DataReport::Phase { operation, phase: DataPhase::Filling },
             ["filled"] => DataReport::Filled { operation, anonymous: Vec::new() },
             ["switch"] => {
-                let change = DataStep::Switch { operation };
-                return self.send(fixtures::schedule(vec![Step::Data { change }]));
+                return self.take_step(DataStep::Switch { operation });
             }
             ["stores", size, ref rest @ ..] => {
                 let mut maintenance = Maintenance { is_checked: true, ..Maintenance::default() };
@@ -117,6 +122,32 @@ impl World {
             _ => panic!("unknown command: data {words:?}"),
         };
         self.send(Command::ReportData { node: "n2".into(), report: Box::new(report) });
+    }
+
+    /// Advances the open move, as its new node or the scheduler does.
+    fn advance_move(&mut self, words: &[&str]) {
+        let open = self.state.open_operation(&group()).unwrap();
+        let operation = open.id;
+        let node = open.node.clone();
+        let step = |step| DataReport::Move { operation, step };
+        let report = match *words {
+            ["listed"] => step(MoveReport::Listed { parts: Vec::new() }),
+            ["close", seconds] => {
+                let downtime = Millis::secs(seconds.parse().unwrap());
+                let estimate = MoveEstimate { size: 1_300_000_000, downtime };
+                step(MoveReport::Close { estimate, anonymous: Vec::new() })
+            }
+            ["stop"] => return self.take_step(DataStep::Stop { operation }),
+            ["finish"] => return self.take_step(DataStep::Finish { operation }),
+            ["finished"] => step(MoveReport::Finished),
+            ["fails", code] => DataReport::Failed { operation, fault: fault(code) },
+            _ => panic!("unknown command: data moving {words:?}"),
+        };
+        self.send(Command::ReportData { node, report: Box::new(report) });
+    }
+
+    fn take_step(&mut self, change: DataStep) {
+        self.send(fixtures::schedule(vec![Step::Data { change }]));
     }
 
     fn change_data(&mut self, change: DataChange) {
@@ -148,6 +179,11 @@ impl World {
             contents: Contents { parts, ..Contents::default() },
         }
     }
+}
+
+fn fault(code: &str) -> Fault {
+    let code = ErrorCode::ALL.iter().find(|known| known.as_str() == code);
+    Fault::new(*code.unwrap(), "as its node says")
 }
 
 fn group() -> GroupKey {
