@@ -267,6 +267,9 @@ fn replica_changes(plan: &PlanView) -> String {
         for (node, reason) in &replica.nodes {
             text.push_str(&format!("    {node}: {reason}\n"));
         }
+        if let Some(hint) = &replica.hint {
+            text.push_str(&format!("    {hint}\n"));
+        }
     }
     text.push_str(&format!(
         "Plan: {} to create, {} to recreate, {} to move, {} to remove, {} unchanged{lost}{}\n",

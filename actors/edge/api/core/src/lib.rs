@@ -22,6 +22,7 @@ pub mod advice;
 mod compile;
 mod decide;
 mod history;
+mod move_hints;
 pub mod moves;
 mod plan;
 pub mod rollback;

@@ -1,7 +1,7 @@
 //! [`plan`]: shows a decision, by running the state machine and the scheduler on a copy of the state.
 
 use crate::decision::Decision;
-use crate::{backups, files};
+use crate::{backups, files, move_hints};
 use jaco_endpoints::view::{ChangeView, PlanView, PreviewView, ReplicaAction};
 use jaco_model::command::{Command, RestartTarget};
 use jaco_model::spec::DeploymentSpec;
@@ -53,6 +53,7 @@ pub(crate) fn simulate(
     plan.routes = jaco_state::route_changes(current, spec);
     plan.uploads = files::changed_uploads(current, spec);
     plan.without_backup = backups::services_without_backup(spec);
+    move_hints::add(state, spec, &scenario.without_nodes, &mut plan);
     Ok(plan)
 }
 

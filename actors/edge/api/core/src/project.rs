@@ -207,8 +207,8 @@ fn binding_warning(
         return None;
     } else if service.placement.has_hostname(node, true) {
         format!(
-            "{name} stays on {node}, where {paths} can be written; with :ro the files are copied \
-             to other nodes and it can move"
+            "{name} stays on {node}, where {paths} can be written, until you run `jaco move`; with \
+             :ro the files are copied and any node can run it"
         )
     } else {
         format!(

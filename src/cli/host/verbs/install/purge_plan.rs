@@ -196,6 +196,12 @@ impl PurgePlan {
                  adopt` for a copy, or `jaco volume rm` to start empty.",
                 volumes.collect::<Vec<_>>().join(", ")
             ));
+            if matches!(self.kind, Kind::Leave { .. }) {
+                lines.push(format!(
+                    "To take the data to the other nodes, first run `jaco node drain {host} \
+                     --with-data`."
+                ));
+            }
         }
         lines
     }
@@ -247,6 +253,7 @@ mod tests {
         let plan = PurgePlan { host: "a".to_owned(), kind, volumes: vec![volume] };
         let kept = plan.consequences(false).join(" ");
         assert!(kept.contains("wait until this host joins again, or you run"), "{kept}");
+        assert!(kept.ends_with("first run `jaco node drain a --with-data`."), "{kept}");
         let deleted = plan.consequences(true).join(" ");
         assert!(deleted.contains("wait until you run `jaco volume restore`"), "{deleted}");
     }

@@ -229,8 +229,9 @@ fn scattered_data(
     };
     let places = locations.iter().map(place).collect::<Vec<_>>().join(", ");
     let message = format!("no node has all the data of {}: {places}", service.name);
-    let hint = "mount them in separate services; or copy the data to one node, remove the other \
-                volume with `jaco volume rm`, and place the service there with `placement: hosts`";
+    let hint = "mount them in separate services; or first bring the data to one node, with `jaco \
+                move` for a service that has it now; or copy it there, remove the other volume with \
+                `jaco volume rm`, and place the service there with `placement: hosts`";
     Fault::new(ErrorCode::ValidationFailed, message)
         .with("reason", "conflict")
         .with("service", &service.name)
