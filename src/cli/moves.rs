@@ -2,6 +2,7 @@
 //! for its switch and for the services on the new node.
 
 mod display;
+pub(crate) mod status;
 
 use crate::client::Client;
 use crate::operations::{self, Observation};

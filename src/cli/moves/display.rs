@@ -133,7 +133,7 @@ fn estimate(OperationView { group, node, moving, .. }: &OperationView) -> Option
     Some(format!("{group}: {size} to {node}, about {downtime} of downtime"))
 }
 
-fn activity(OperationView { node, phase, moving, .. }: &OperationView) -> String {
+pub(super) fn activity(OperationView { node, phase, moving, .. }: &OperationView) -> String {
     if let Some(cause) = moving.as_ref().and_then(|moving| moving.waiting_for.as_ref()) {
         return format!("waiting for {cause}");
     }
@@ -155,7 +155,7 @@ fn bar(progress: MoveProgressView) -> String {
 }
 
 /// Formats a pass, such as `585 MB of 1.3 GB, 112 MB/s, 7s left`. Files may grow during a pass.
-fn amounts(progress: MoveProgressView) -> String {
+pub(super) fn amounts(progress: MoveProgressView) -> String {
     let MoveProgressView { pass, done_bytes, total_bytes, bytes_per_second } = progress;
     let total_bytes = total_bytes.max(done_bytes);
     let mut parts = vec![format!("{} of {}", ByteSize(done_bytes), ByteSize(total_bytes))];

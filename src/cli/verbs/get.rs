@@ -143,6 +143,12 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
             if volume.lost {
                 return Some("node removed".to_owned());
             }
+            if let Some(node) = &volume.moving_to {
+                return Some(format!("moving to {node}"));
+            }
+            if let Some(node) = &volume.moving_from {
+                return Some(format!("moving from {node}"));
+            }
             if volume.adopted {
                 return Some("adopted".to_owned());
             }

@@ -6,7 +6,7 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::states::States;
-use crate::status::deployment_row;
+use crate::status::{add_progress_of_moves, deployment_row};
 use crate::stream::{POLL_EVERY, Watched, line};
 use crate::target::Target;
 use crate::{nodes, replicas};
@@ -118,6 +118,10 @@ impl Watch {
             if let Ok(changed) = timeout(POLL_EVERY, self.states.changed()).await {
                 return changed;
             }
+            // The progress of a move is not in the state.
+            if self.states.current().unswitched_moves().next().is_some() {
+                break;
+            }
         }
         Some(())
     }
@@ -159,16 +163,16 @@ async fn overview(api: &Api, state: Arc<State>) -> OverviewView {
         let replicas = nodes::replica_count(&state, node);
         nodes.insert(at, OverviewNode { name, status, is_leader, replicas, conditions });
     }
+    let mut deployments =
+        Vec::from_iter(state.deployments.values().map(|stored| deployment(&state, stored, &ports)));
+    let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
+    add_progress_of_moves(api, &state, rows).await;
     OverviewView {
         cluster: state.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),
         node: host,
         warnings: Vec::from_iter(stale),
         problems,
-        deployments: state
-            .deployments
-            .values()
-            .map(|stored| deployment(&state, stored, &ports))
-            .collect(),
+        deployments,
         nodes,
     }
 }

@@ -8,9 +8,11 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use crate::stream::{POLL_EVERY, Watched};
 use crate::target::{Target, find_deployment};
+use crate::volume_backups::operations;
 use crate::{certificates, ingress_routes, nodes, replicas, schedules};
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use jaco_endpoints::view::{AddressRow, DeploymentRow, RolloutView, StatusView};
+use jaco_endpoints::view::{AddressRow, DeploymentRow, OperationView, RolloutView, StatusView};
 use jaco_endpoints::{GetStatus, ListAddresses, RunsQuery};
 use jaco_model::entity::{Deployment, RolloutState};
 use jaco_state::State;
@@ -28,7 +30,9 @@ impl Handle for GetStatus {
         let target = query.target.as_deref().map(|text| Target::parse(&state, text)).transpose()?;
         if !query.watch {
             let ports = check_ports(&api, &state, target.as_ref(), query.consistent).await;
-            let view = status_view(state, target.as_ref(), query.all, (&api, &caller), &ports);
+            let mut view =
+                status_view(state.clone(), target.as_ref(), query.all, (&api, &caller), &ports);
+            add_progress_of_moves(&api, &state, view.deployments.iter_mut()).await;
             return Ok(Watched::Once(view));
         }
         let states = api.states.clone();
@@ -41,7 +45,9 @@ impl Handle for GetStatus {
                 loop {
                     let state = states.take_current();
                     let ports = check_ports(&api, &state, target.as_ref(), false).await;
-                    let view = status_view(state, target.as_ref(), all, (&api, &caller), &ports);
+                    let mut view =
+                        status_view(state.clone(), target.as_ref(), all, (&api, &caller), &ports);
+                    add_progress_of_moves(&api, &state, view.deployments.iter_mut()).await;
                     if last.as_ref() != Some(&view) {
                         return Some((view.clone(), (states, Some(view))));
                     }
@@ -156,10 +162,30 @@ pub(crate) fn deployment_row(
         rollout: rollout_view(state, deployment),
         stopped: state.stopped_services(&deployment.name),
         overrides: state.overrides(&deployment.name),
-        moves: Vec::new(),
+        moves: move_views(state, deployment),
     };
     crate::ports::mark_row(&mut row, &deployment.name, ports);
     row
+}
+
+fn move_views(state: &State, deployment: &Deployment) -> Vec<OperationView> {
+    let moves = jaco_why::shown_moves(state);
+    let own = moves.filter(|operation| operation.group.deployment == deployment.name);
+    own.map(|operation| operations::view(state, operation)).collect()
+}
+
+/// Adds the progress to the moves in rows that were built from `state`.
+pub(crate) async fn add_progress_of_moves<'a>(
+    api: &Api,
+    state: &State,
+    rows: impl Iterator<Item = &'a mut DeploymentRow>,
+) {
+    let renewals = rows.flat_map(|row| &mut row.moves).map(|shown| async move {
+        if let Some(operation) = state.data_operations.get(&shown.id) {
+            *shown = operations::live_view(api, state, operation).await;
+        }
+    });
+    join_all(renewals).await;
 }
 
 /// Sums up the unfinished rollouts of a deployment's services.

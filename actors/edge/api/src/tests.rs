@@ -13,6 +13,7 @@ mod history;
 mod jobs;
 mod matrix;
 mod monitoring;
+mod move_views;
 mod moves;
 mod one_off_output;
 mod overview;

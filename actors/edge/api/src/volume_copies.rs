@@ -1,4 +1,4 @@
-//! The copies that restores make of volumes, as `volume ls`, `volume rm` and `node remove` show them.
+//! The copies that restores and moves make of volumes, as `volume ls`, `volume rm` and `node remove` show them.
 
 use crate::volume_backups::command;
 use crate::volumes::{PATH_DRIVER, select};
@@ -18,8 +18,9 @@ pub(crate) fn listed(
     let backed_up = last_backups(state);
     let mut rows = Vec::new();
     for (node, view) in volumes {
+        let moving_to = moving_to(state, &view.name, &node);
         let last_backup = backed_up.get(&(view.name.clone(), node)).map(WallMs::to_string);
-        rows.push(VolumeView { last_backup, ..view });
+        rows.push(VolumeView { last_backup, moving_to, ..view });
     }
     for copy in state.volume_copies.values() {
         let is_listed = copy.role == Role::Primary && has_volume_record(state, &copy.key);
@@ -30,6 +31,19 @@ pub(crate) fn listed(
         }
     }
     rows
+}
+
+/// Returns the new node of a move that is copying the data of this name on `node`.
+fn moving_to(state: &State, name: &str, node: &NodeId) -> Option<String> {
+    let mut moves = state.unswitched_moves().filter(|(_, work)| work.source == *node);
+    let (operation, _) = moves.find(|(_, work)| work.copies.iter().any(|key| key.name == name))?;
+    Some(host_of(state, &operation.node))
+}
+
+/// Returns the old node of the move that fills a copy.
+fn moving_from(state: &State, copy: &CopyKey) -> Option<String> {
+    let (_, work) = state.unswitched_moves().find(|(_, work)| work.copies.contains(copy))?;
+    Some(host_of(state, &work.source))
 }
 
 fn has_volume_record(state: &State, key: &CopyKey) -> bool {
@@ -60,12 +74,12 @@ fn last_backups(state: &State) -> BTreeMap<(String, NodeId), WallMs> {
 
 fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
     let record = state.data_groups.get(&copy.group);
-    let last_backup = if copy.role == Role::Primary {
-        record.and_then(|record| record.last_backup.as_ref())
-    } else {
-        None
-    };
+    let is_primary = copy.role == Role::Primary;
+    let last_backup =
+        if is_primary { record.and_then(|record| record.last_backup.as_ref()) } else { None };
     let view = VolumeView {
+        moving_to: if is_primary { moving_to(state, &copy.key.name, &copy.key.node) } else { None },
+        moving_from: moving_from(state, &copy.key),
         name: copy.key.name.clone(),
         deployment: copy.group.deployment.to_string(),
         host: host_of(state, &copy.key.node),

@@ -17,12 +17,21 @@ fn warning(row: &DeploymentRow) -> Option<String> {
     );
     let name = &row.name;
     let state = row.status.as_str();
-    needs_attention.then(|| format!("warning: {name} is {state}; see `jaco why {name}`"))
+    if needs_attention {
+        let open = row.moves.iter().find(|operation| !operation.ended);
+        let cause = open.map(|open| format!(", while {} moves to {}", open.group, open.node));
+        let cause = cause.unwrap_or_default();
+        return Some(format!("warning: {name} is {state}{cause}; see `jaco why {name}`"));
+    }
+    let group = &row.moves.iter().find(|operation| operation.error.is_some())?.group;
+    Some(format!("warning: the move of {group} has failed; see `jaco why {name}`"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::OperationView;
+    use jaco_model::{ErrorCode, Fault};
 
     fn warning_for(status: DeploymentState) -> Option<String> {
         warning(&DeploymentRow { name: "notes".to_owned(), status, ..DeploymentRow::default() })
@@ -35,5 +44,26 @@ mod tests {
         assert!(warning_for(DeploymentState::Paused).is_some());
         assert_eq!(warning_for(DeploymentState::Active), None);
         assert_eq!(warning_for(DeploymentState::Stopped), None);
+    }
+
+    #[test]
+    fn a_move_is_named_if_it_has_failed_or_may_explain_the_state() {
+        let warning_with = |status, operation: &OperationView| {
+            let moves = vec![operation.clone()];
+            warning(&DeploymentRow { name: "shop".into(), status, moves, ..Default::default() })
+        };
+        let open =
+            OperationView { group: "shop/db".into(), node: "b".into(), ..Default::default() };
+        assert_eq!(warning_with(DeploymentState::Active, &open), None);
+        assert_eq!(
+            warning_with(DeploymentState::Pending, &open).unwrap(),
+            "warning: shop is pending, while shop/db moves to b; see `jaco why shop`"
+        );
+        let error = Some(Fault::new(ErrorCode::NoSpace, "b is full"));
+        let failed = OperationView { ended: true, error, ..open };
+        assert_eq!(
+            warning_with(DeploymentState::Active, &failed).unwrap(),
+            "warning: the move of shop/db has failed; see `jaco why shop`"
+        );
     }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub(super) const GB: u64 = 1_000_000_000;
 
-const SHOP: &str = "
+pub(super) const SHOP: &str = "
 services:
   db: {image: db, volumes: ['data:/data']}
   web: {image: web}
@@ -38,7 +38,7 @@ async fn shop_of(compose: &str) -> Server {
     server
 }
 
-async fn shop() -> Server {
+pub(super) async fn shop() -> Server {
     shop_of(SHOP).await
 }
 
@@ -82,7 +82,7 @@ pub(super) fn decide(server: &Server, steps: Vec<Step>) {
     server.daemon.commit(fixtures::schedule(steps)).expect("passes are never rejected");
 }
 
-fn of_db(to: Option<&str>) -> MoveRequest {
+pub(super) fn of_db(to: Option<&str>) -> MoveRequest {
     MoveRequest { service: "db".into(), to: to.map(str::to_owned), ..MoveRequest::default() }
 }
 
@@ -90,7 +90,7 @@ fn plan(body: MoveRequest) -> PlanMove {
     PlanMove { name: "shop".into(), body }
 }
 
-fn begin(body: MoveRequest) -> MoveService {
+pub(super) fn begin(body: MoveRequest) -> MoveService {
     MoveService { name: "shop".into(), body }
 }
 
@@ -112,13 +112,13 @@ async fn refusal(server: &Server, body: MoveRequest) -> Fault {
 }
 
 /// Lets a move of `db` to `c` begin to copy.
-fn list_parts(server: &Server, operation: u64) {
+pub(super) fn list_parts(server: &Server, operation: u64) {
     let step = MoveReport::Listed { parts: Vec::new() };
     report(server, "c", DataReport::Move { operation, step });
 }
 
 /// Takes a move of `db` to `c` from its copying to its end.
-fn finish(server: &Server, operation: u64) {
+pub(super) fn finish(server: &Server, operation: u64) {
     let estimate = MoveEstimate { size: 2 * GB, downtime: Millis::secs(6) };
     let step = MoveReport::Close { estimate, anonymous: Vec::new() };
     report(server, "c", DataReport::Move { operation, step });
