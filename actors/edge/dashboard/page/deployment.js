@@ -8,6 +8,7 @@ import { rollout, services } from "./blocks.js";
 import { h } from "./dom.js";
 import { count, shell } from "./format.js";
 import { read } from "./live.js";
+import { moves } from "./moves.js";
 import {
   badge,
   commands,
@@ -33,9 +34,11 @@ export function deploymentView(overview, name) {
   const { status } = deployment;
   const own = overview.problems.filter((it) => it.deployment === name);
   const backedUp = deployment.data?.find((it) => it.target && !it.name.includes("@"))?.name;
+  const withData = deployment.data?.find((group) => !group.name.includes("@"))?.name;
   const serviceList = section("Services", [
     own.length === 0 && status.message && h("p.outdated", {}, prose(status.message)),
     rollout(status),
+    moves(status.moves),
     services(deployment, deployment.services, "detailed"),
   ]);
   const addressList = addresses(name, overview);
@@ -52,6 +55,8 @@ export function deploymentView(overview, name) {
       "Set a number of replicas": shell`jaco scale ${name}/${filter("service") || "SERVICE"}=N`,
       "Replace its containers": shell`jaco restart ${name}`,
       "List its backups": backedUp && shell`jaco volume backups ${backedUp}`,
+      "Move a service with its data":
+        withData && overview.nodes.length > 1 && shell`jaco move ${withData} --to NODE`,
     }),
   ];
 }

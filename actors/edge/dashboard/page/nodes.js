@@ -6,6 +6,7 @@ import { to } from "./address.js";
 import { h } from "./dom.js";
 import { bytes, count, shell } from "./format.js";
 import { read } from "./live.js";
+import { moves } from "./moves.js";
 import {
   ago,
   badge,
@@ -85,16 +86,28 @@ export function nodeView(overview, name) {
   return [
     top,
     problems(overview.problems.filter((it) => !it.deployment && it.subject === name)),
+    movesOf(overview, name),
     nodeCharts(readUsage({ of: "nodes", node: name })),
     h("div.board", {}, diagnosis({ node: name }, overview), section("Details", details)),
     serviceCharts("Use by service", { node: name }),
     replicaTable({ node: name }, overview),
     commands({
       "Move its replicas away": shell`jaco node drain ${name}`,
+      "Move them with their data": shell`jaco node drain ${name} --with-data`,
       "Place nothing new on it": node.schedulable && shell`jaco node cordon ${name}`,
       "Use it again": !node.schedulable && shell`jaco node uncordon ${name}`,
     }),
   ];
+}
+
+/**
+ * @param {OverviewView} overview
+ * @param {string} name
+ */
+function movesOf({ deployments }, name) {
+  const all = deployments.flatMap(({ status }) => status.moves ?? []);
+  const own = all.filter(({ node, move }) => node === name || move?.from === name);
+  return own.length > 0 && section("Moves", moves(own));
 }
 
 /** @param {NodeView} node */

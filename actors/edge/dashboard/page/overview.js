@@ -8,6 +8,7 @@ import { followCluster } from "./cluster.js";
 import { h } from "./dom.js";
 import { latestEvents } from "./events.js";
 import { count } from "./format.js";
+import { moves } from "./moves.js";
 import {
   badge,
   commands,
@@ -80,7 +81,10 @@ function judge({ problems, warnings, deployments, nodes }) {
   if (warnings.length > 0 || followCluster().fault) return ["warn", "The current state is unknown"];
   const tones = [...deployments.map((it) => it.status), ...nodes].map((it) => toneOf(it.status));
   if (tones.includes("warn") || tones.includes("bad")) return ["warn", "Not everything is ready"];
-  if (tones.includes("busy") || tones.includes("waiting")) return ["busy", "Changes are under way"];
+  const isMoving = deployments.some(({ status }) => status.moves?.some((move) => !move.ended));
+  if (isMoving || tones.includes("busy") || tones.includes("waiting")) {
+    return ["busy", "Changes are under way"];
+  }
   return ["done", "All is well"];
 }
 
@@ -121,7 +125,7 @@ function row(deployment, problems) {
       h("p", {}, badge(status.state ?? status.status), note(`rev ${status.applied_revision}`)),
       hasFailed && h("p", {}, badge("rollout_failed", "bad")),
     ),
-    h("div", {}, services(deployment, shown, "brief"), rollout(status)),
+    h("div", {}, services(deployment, shown, "brief"), rollout(status), moves(status.moves)),
   );
 }
 

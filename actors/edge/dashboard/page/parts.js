@@ -12,11 +12,11 @@ import { keep, redraw } from "./live.js";
 /** The states of all kinds of subjects by tone. Each tone has a colour and a shape. */
 const STATES = Object.entries({
   ok: "running active ready issued renewed",
-  busy: "pulling starting updating draining stopping deleting renewing joining staging in_progress",
+  busy: "pulling starting updating draining stopping deleting renewing joining staging in_progress moving",
   waiting: "pending waiting",
-  warn: "degraded paused rolled_back unknown missed cordoned",
+  warn: "degraded paused rolled_back unknown missed cordoned move_failed",
   bad: "failed lost down expired",
-  done: "completed succeeded applied",
+  done: "completed succeeded applied moved",
 });
 
 /** @param {string} state */

@@ -34,6 +34,7 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         apply(c, "hostile", &stacks::hostile(), &["--detach"])?;
         browser.call("showsMarkupAsText", json!([MARKUP]))?;
         browser.call("showsBackup", json!(["shop/db", "not backed up"]))?;
+        fail_a_move(c, browser)?;
         browser.call("linksAddresses", json!([]))?;
         browser.call("drawsTheLastHour", json!([]))?;
         browser.call("everyViewIsAccessible", json!([]))?;
@@ -97,6 +98,13 @@ fn follow_logs(c: &Cluster, browser: &mut Browser) -> Result<()> {
 fn print_in(c: &Cluster, node: usize, container: &str, text: &str) -> Result<()> {
     let pid = c.node(node).engine().inspect(container)?["State"]["Pid"].take();
     Ok(fs::write(format!("/proc/{pid}/fd/1"), format!("{text}\n"))?)
+}
+
+/// No move is as quick as this one is asked to be. It stays on the page for the audit of the views.
+fn fail_a_move(c: &Cluster, browser: &mut Browser) -> Result<()> {
+    c.node(0).ok(&["move", "auth/db", "--max-downtime", "1s", "--detach", "--yes"])?;
+    browser.call("showsFailedMove", json!(["auth/db", "the limit is 1s"]))?;
+    browser.call("drawsTheProgressOfAMove", json!([])).map(drop)
 }
 
 fn use_a_token(c: &Cluster, browser: &mut Browser) -> Result<()> {

@@ -47,9 +47,10 @@ pub(crate) fn neighbours() -> [(&'static str, Value); 4] {
     let agent = probe(json!({ "image": "vector:0.44", "deploy": { "mode": "global" } }));
     let api = served("api/gateway:5.1.2", 4, "api.example.com");
     let auth = served("keycloak:26.1", 2, "login.example.com");
+    let accounts = probe(json!({ "image": "postgres:17", "volumes": ["/data"] }));
     [
         ("api", json!({ "gateway": api, "cache": replicas("valkey:8.0", 1) })),
-        ("auth", json!({ "server": auth, "db": replicas("postgres:17", 1) })),
+        ("auth", json!({ "server": auth, "db": accounts })),
         ("blog", json!({ "web": served("ghost:5.109", 2, "blog.example.com") })),
         ("logging", json!({ "agent": agent })),
     ]

@@ -239,6 +239,42 @@ export async function showsBackup(group, text) {
   await tab.shows(`tr[data-key="${group}"]`, text);
 }
 
+/**
+ * @param {string} group
+ * @param {string} cause A part of the error.
+ */
+export async function showsFailedMove(group, cause) {
+  const selector = `[data-move="${group}"]`;
+  await tab.show("#/", "overview");
+  await tab.shows(selector, cause);
+  const text = await tab.page.locator(selector).innerText();
+  const [, from, to] = /^Could not move \S+ from (\S+) to (\S+)/.exec(text) ?? assert.fail(text);
+  for (const [fragment, view] of [
+    [`#/nodes/${from}`, "node"],
+    [`#/nodes/${to}`, "node"],
+    [`#/deployments/${group.split("/")[0]}`, "deployment"],
+  ]) {
+    await tab.show(fragment, view);
+    await tab.shows(selector, cause);
+  }
+  await tab.keepScreenshot("failed-move");
+}
+
+/** A lab's data is copied too quickly to be seen, so the page draws a made-up move. */
+export async function drawsTheProgressOfAMove() {
+  const mib = 2 ** 20;
+  const progress = { pass: 2, done_bytes: 100 * mib, total_bytes: 400 * mib, bytes_per_second: 10 * mib };
+  const move = { from: "node-1", progress };
+  const operation = { id: 1, group: "shop/db", node: "node-3", phase: "filling", move };
+  const drawn = await tab.page.evaluate(async (operation) => {
+    const [{ patch }, { moves }] = await Promise.all(["/dom.js", "/moves.js"].map((path) => import(path)));
+    const parent = document.createElement("div");
+    patch(parent, moves([operation]));
+    return [parent.querySelector("progress")?.position, parent.querySelector(".note")?.textContent];
+  }, operation);
+  assert.deepEqual(drawn, [0.25, "pass 2 · 100 MiB of 400 MiB · 10 MiB/s · 30 s left"]);
+}
+
 export async function everyViewIsAccessible() {
   await audit(VIEWS.slice(0, 2), OTHER_SCREENS);
   await audit(VIEWS, SCREENS);
