@@ -9,6 +9,7 @@ mod target;
 mod writers;
 
 use crate::daemon::{PASSWORD, Response, TestDaemon, repository};
+use crate::writer::settle;
 use jaco_lab::Program;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::Maintenance;
@@ -18,7 +19,6 @@ use jaco_model::{Fault, Millis, WallMs};
 use jaco_wire::agent::{BackUpTask, Outcome, Place, Repository, Request, Task};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use tempfile::TempDir;
 
 const NOW: WallMs = WallMs(1_800_000_000_000);
@@ -175,10 +175,4 @@ fn noise(seed: u8, length: usize) -> Vec<u8> {
     let mut bytes = vec![0; length];
     blake3::Hasher::new().update(&[seed]).finalize_xof().fill(&mut bytes);
     bytes
-}
-
-/// Waits until the stamps of all files can be trusted.
-#[expect(clippy::disallowed_methods, reason = "a ctime cannot be set")]
-fn settle() {
-    std::thread::sleep(Duration::from_millis(2050));
 }

@@ -9,5 +9,7 @@ mod entry;
 mod export;
 mod forged;
 mod overwrite;
+mod refresh;
 mod restore;
 mod trees;
+mod writer;

@@ -20,6 +20,8 @@ mod receiver;
 mod record;
 mod sender;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod work;
 
 pub use blocks::BLOCK_BYTES;

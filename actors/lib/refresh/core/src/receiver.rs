@@ -98,10 +98,11 @@ impl Receiver {
         message: &[u8],
         destination: &mut dyn Destination,
     ) -> Result<Option<Passed>, Fault> {
-        for record in Decoder(&unpack(message)?) {
+        for (position, record) in Decoder(&unpack(message)?).enumerate() {
             match record? {
                 Record::Failed(fault) => return Err(fault),
-                Record::End { size, digest } => {
+                // The last message is not journalled, so it must have no change.
+                Record::End { size, digest } if position == 0 => {
                     return self.end(size, digest, destination).map(Some);
                 }
                 record => self.take(record, destination)?,

@@ -1,4 +1,4 @@
-"""Programs that write to a directory during backups, and the check of their files."""
+"""Programs that write to a directory while an agent reads it, and the check of their files."""
 
 import mmap
 import os

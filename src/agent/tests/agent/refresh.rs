@@ -1,0 +1,73 @@
+//! Refreshes of real trees, and the measuring of directories.
+
+mod agents;
+mod failures;
+mod trees;
+mod writers;
+
+use crate::trees::{describe, part};
+use agents::Agents;
+use jaco_wire::agent::{IdShifts, Place, ReceiveTask, ReceivedPlace, SendTask, Task};
+use std::fs;
+use std::path::PathBuf;
+use tempfile::TempDir;
+
+const KEYS: [&str; 2] = ["data", "empty"];
+
+/// The volumes of an old node, and the place of their copies.
+struct Nodes {
+    /// Not in `/tmp`, which may be a file system without trusted stamps.
+    root: TempDir,
+    id_shifts: IdShifts,
+}
+
+impl Nodes {
+    fn new() -> Nodes {
+        let root = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+        let nodes = Nodes { root, id_shifts: IdShifts::default() };
+        for key in KEYS {
+            fs::create_dir_all(nodes.path("old").join(key)).expect("the directory is new");
+        }
+        nodes
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    /// Returns a path in the volume `data` of the old node.
+    fn source(&self, name: &str) -> PathBuf {
+        self.path("old/data").join(name)
+    }
+
+    fn copy(&self, name: &str) -> PathBuf {
+        self.path("new/data").join(name)
+    }
+
+    fn start(&self) -> Agents {
+        let sent = KEYS.map(|key| Place {
+            part: part(key),
+            directory: self.path("old").join(key),
+            subpath: PathBuf::new(),
+            work: self.path("old/work"),
+        });
+        let received = KEYS
+            .map(|key| ReceivedPlace { part: part(key), directory: self.path("new").join(key) });
+        let receiving = ReceiveTask {
+            marks: Vec::new(),
+            // The order of the places does not matter.
+            places: received.into_iter().rev().collect(),
+            work: self.path("new/work"),
+            id_shifts: self.id_shifts,
+        };
+        Agents::start(Task::Send(SendTask { places: sent.into() }), Task::Receive(receiving))
+    }
+
+    #[track_caller]
+    fn assert_equal(&self) {
+        for key in KEYS {
+            let described = |node| describe(&self.path(node).join(key)).expect("it is readable");
+            assert_eq!(described("new"), described("old"));
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The two agents of a refresh as processes, with the test as their daemons.
+
+use crate::daemon::{TestDaemon, receive, send};
+use jaco_model::{ErrorCode, Fault};
+use jaco_wire::agent::{Answer, PassKind, PassResult, Reply, Request, Task};
+use rustix::process::{Pid, Signal, kill_process};
+use std::io::{Read, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::process::{Child, Command, ExitCode, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+
+/// The variable that makes [`AGENT_TEST`] an agent of the daemon at this socket.
+const SOCKET: &str = "AGENT_SOCKET";
+const AGENT_TEST: &str = "refresh::agents::an_agent_fails_without_a_daemon";
+
+/// A loaded machine must not fail a test.
+const PATIENCE: Duration = Duration::from_secs(100);
+
+/// The other tests run this one in a new process, with a socket at which they listen. They ignore
+/// its verdict.
+#[test]
+fn an_agent_fails_without_a_daemon() {
+    let daemon = TestDaemon::new();
+    let socket = std::env::var_os(SOCKET).map_or_else(|| daemon.path("absent"), Into::into);
+    drop(daemon);
+    assert_eq!(jaco_agent::run(&socket), ExitCode::FAILURE);
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Side {
+    Sender,
+    Receiver,
+}
+
+/// A moment of a pass at which a test can act.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Moment {
+    Pause,
+    Resume,
+    /// The pipe has passed the bytes of [`Agents::stall_after`], and waits for the test.
+    Stall,
+}
+
+enum Event {
+    Request(Side, Request, UnixStream),
+    Gone(Side),
+    Stalled(mpsc::Sender<()>),
+}
+
+/// The bytes from the sender to the receiver.
+#[derive(Default)]
+struct Traffic {
+    sent: AtomicU64,
+    /// 0 for never.
+    stall_after: AtomicU64,
+}
+
+pub(super) struct Agents {
+    sender: Process,
+    receiver: Process,
+    events: mpsc::Receiver<Event>,
+    traffic: Arc<Traffic>,
+}
+
+struct Process {
+    child: Child,
+    first: UnixStream,
+    pipe: UnixStream,
+    /// It has the socket.
+    _daemon: TestDaemon,
+}
+
+impl Agents {
+    pub(super) fn start(sending: Task, receiving: Task) -> Agents {
+        let (report, events) = mpsc::channel();
+        let sender = Process::start(Side::Sender, sending, &report);
+        let receiver = Process::start(Side::Receiver, receiving, &report);
+        let traffic = Arc::<Traffic>::default();
+        relay(&receiver.pipe, &sender.pipe, Arc::default(), report.clone());
+        relay(&sender.pipe, &receiver.pipe, Arc::clone(&traffic), report);
+        Agents { sender, receiver, events, traffic }
+    }
+
+    pub(super) fn pass(&self, kind: PassKind) -> Result<PassResult, Fault> {
+        self.pass_with(kind, |_| Ok(()))
+    }
+
+    /// Performs a pass, or returns the receiver's fault. A fault of the hook answers the request.
+    pub(super) fn pass_with(
+        &self,
+        kind: PassKind,
+        mut hook: impl FnMut(Moment) -> Result<(), Fault>,
+    ) -> Result<PassResult, Fault> {
+        loop {
+            let (side, request, stream) = match self.next_event() {
+                Event::Request(side, request, stream) => (side, request, stream),
+                Event::Gone(Side::Receiver) => return Err(Fault::new(ErrorCode::Internal, "gone")),
+                Event::Gone(Side::Sender) => continue,
+                Event::Stalled(_goes_on_when_dropped) => {
+                    hook(Moment::Stall)?;
+                    continue;
+                }
+            };
+            let reply: Reply = match &request {
+                Request::NextPass => Ok(Answer::Pass(kind)),
+                Request::Pause => hook(Moment::Pause).map(|()| Answer::Done),
+                Request::Resume => hook(Moment::Resume).map(|()| Answer::Done),
+                _ => Ok(Answer::Done),
+            };
+            send(&stream, &reply, &[]);
+            match request {
+                Request::Passed(result) => return Ok(result),
+                Request::Finish(result) if side == Side::Receiver => {
+                    return Err(result.expect_err("it has a pass to make"));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Ends the receiver's task, and checks that both agents succeed.
+    pub(super) fn finish(self) {
+        let mut running = 2;
+        while running > 0 {
+            match self.next_event() {
+                Event::Request(_, request, stream) => {
+                    assert!(
+                        !matches!(&request, Request::Finish(result) if result.is_err()),
+                        "{request:?}"
+                    );
+                    send(&stream, &Reply::Ok(Answer::Done), &[]);
+                }
+                Event::Gone(_) => running -= 1,
+                Event::Stalled(_) => {}
+            }
+        }
+    }
+
+    /// Waits until both agents have ended, and answers only their last requests.
+    pub(super) fn await_end(self) {
+        let mut running = 2;
+        while running > 0 {
+            match self.next_event() {
+                Event::Request(_, Request::Finish(_), stream) => {
+                    send(&stream, &Reply::Ok(Answer::Done), &[]);
+                }
+                Event::Gone(_) => running -= 1,
+                Event::Request(..) | Event::Stalled(_) => {}
+            }
+        }
+    }
+
+    pub(super) fn sent(&self) -> u64 {
+        self.traffic.sent.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn stall_after(&self, bytes: u64) {
+        self.traffic.stall_after.store(self.sent() + bytes, Ordering::SeqCst);
+    }
+
+    pub(super) fn kill(&self, side: Side) {
+        kill_process(Pid::from_child(&self.process(side).child), Signal::KILL).expect("it exists");
+    }
+
+    /// Closes the first connection of an agent, as the end of its daemon does.
+    pub(super) fn abandon(&self, side: Side) {
+        self.process(side).first.shutdown(Shutdown::Write).expect("it is open");
+    }
+
+    /// Returns the most memory that an agent has used.
+    pub(super) fn peak_bytes(&self, side: Side) -> u64 {
+        let status = format!("/proc/{}/status", self.process(side).child.id());
+        let status = std::fs::read_to_string(status).expect("the agent runs");
+        let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        peak.and_then(|word| word.parse::<u64>().ok()).expect("a number of KiB") << 10
+    }
+
+    fn process(&self, side: Side) -> &Process {
+        match side {
+            Side::Sender => &self.sender,
+            Side::Receiver => &self.receiver,
+        }
+    }
+
+    fn next_event(&self) -> Event {
+        self.events.recv_timeout(PATIENCE).expect("the agents do not hang")
+    }
+}
+
+impl Process {
+    fn start(side: Side, task: Task, report: &mpsc::Sender<Event>) -> Process {
+        let daemon = TestDaemon::new();
+        let (socket, listener) = daemon.listen();
+        let mut command = Command::new(std::env::current_exe().expect("the test has a path"));
+        command.args(["--exact", AGENT_TEST]).env(SOCKET, socket).stdout(Stdio::null());
+        let child = command.spawn().expect("the test starts again");
+        let (first, _) = listener.accept().expect("the agent connects");
+        assert!(matches!(receive(&first), Some((Request::Task, _))));
+        send(&first, &Reply::Ok(Answer::Task(Box::new(task))), &[]);
+        let (pipe, _) = listener.accept().expect("the agent connects");
+        assert!(matches!(receive(&pipe), Some((Request::Pipe, _))));
+        let watched = duplicate(&first);
+        let report_end = report.clone();
+        thread::spawn(move || {
+            forward(side, &watched, &report_end);
+            let _ = report_end.send(Event::Gone(side));
+        });
+        let report = report.clone();
+        // The agent makes one call at a time, so it needs one more connection at most.
+        thread::spawn(move || {
+            let (calls, _) = listener.accept().expect("the socket is open");
+            forward(side, &calls, &report);
+        });
+        Process { child, first, pipe, _daemon: daemon }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn forward(side: Side, stream: &UnixStream, report: &mpsc::Sender<Event>) {
+    while let Some((request, _)) = receive(stream) {
+        let _ = report.send(Event::Request(side, request, duplicate(stream)));
+    }
+}
+
+/// Passes on the bytes of one direction, and closes both ends after the last.
+fn relay(from: &UnixStream, to: &UnixStream, traffic: Arc<Traffic>, report: mpsc::Sender<Event>) {
+    let mut from = duplicate(from);
+    let mut to = duplicate(to);
+    thread::spawn(move || {
+        let mut buffer = vec![0; 64 << 10];
+        while let Ok(length @ 1..) = from.read(&mut buffer) {
+            let before = traffic.sent.fetch_add(length as u64, Ordering::SeqCst);
+            let passing = before + 1..=before + length as u64;
+            if passing.contains(&traffic.stall_after.load(Ordering::SeqCst)) {
+                let (gate, opened) = mpsc::channel();
+                let _ = report.send(Event::Stalled(gate));
+                let _ = opened.recv();
+            }
+            if to.write_all(&buffer[..length]).is_err() {
+                break;
+            }
+        }
+        let _ = from.shutdown(Shutdown::Both);
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+fn duplicate(stream: &UnixStream) -> UnixStream {
+    stream.try_clone().expect("a free descriptor")
+}
