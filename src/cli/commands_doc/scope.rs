@@ -4,6 +4,7 @@ use super::notes::{self, Notes};
 use crate::access::Command;
 use jaco_endpoints::{Access, Endpoint, Visit, visit_all};
 use jaco_model::access::TokenScope;
+use jaco_model::prose;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -52,11 +53,11 @@ impl Rules {
             .into_iter()
             .filter(|scope| rules.iter().all(|(access, _)| access.admits(scope)));
         let names: Vec<String> = admitted.map(|scope| format!("`{scope}`")).collect();
-        let listed = match names.as_slice() {
-            [] => panic!("no token may call {calls:?}, so the command must act on this host"),
-            [only] => only.clone(),
-            [others @ .., last] => format!("{} or {last}", others.join(", ")),
-        };
+        assert!(
+            !names.is_empty(),
+            "no token may call {calls:?}, so the command must act on this host"
+        );
+        let listed = prose::alternatives(names);
         if is_on("Object") {
             format!("`admin`; with `--deployment`, {listed}")
         } else if is_on("Token") {

@@ -63,12 +63,3 @@ fn with_target_step(advice: Advice, state: &State) -> Advice {
     advice
         .step("Add a place for backups outside the cluster, on an SFTP server or in S3", [command])
 }
-
-/// Joins names as in a sentence: `a, b and c`.
-fn listed(names: &[String]) -> String {
-    match names {
-        [] => String::new(),
-        [only] => only.clone(),
-        [others @ .., last] => format!("{} and {last}", others.join(", ")),
-    }
-}

@@ -155,16 +155,6 @@ fn verdict(broken: &BrokenLink, source: &str) -> &'static str {
     }
 }
 
-/// Formats a list as `a`, `a and b`, or `a, b and c`.
-pub(crate) fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
-    match (items.pop(), items.is_empty()) {
-        (None, _) => String::new(),
-        (Some(last), true) => last,
-        (Some(last), false) => format!("{} and {last}", items.join(", ")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -180,12 +170,5 @@ mod tests {
         assert_eq!(view.hint.as_deref(), Some("mend it"));
         let codes: Vec<_> = view.chain.iter().map(|step| step.code.as_deref()).collect();
         assert_eq!(codes, [None, Some("x"), Some("y")]);
-    }
-
-    #[test]
-    fn lists_read_like_sentences() {
-        assert_eq!(list::<&str>([]), "");
-        assert_eq!(list(["a"]), "a");
-        assert_eq!(list(["a", "b", "c"]), "a, b and c");
     }
 }

@@ -1,10 +1,11 @@
 //! Checks that several explanations share: node status, firewall, mesh and bridges.
 
-use crate::chain::{BrokenLink, Chain, Link, broken, list};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::endpoint::{hostname, is_down};
 use crate::facts::{Facts, FirewallFacts, Flow, Observations, TableFacts};
 use crate::node::{defect_link, log_defect};
 use jaco_model::entity::{Block, Defect, Scope};
+use jaco_model::prose::list;
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_state::State;
 use std::collections::BTreeSet;

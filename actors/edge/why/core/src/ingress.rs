@@ -1,11 +1,12 @@
 //! Checks shared by route and certificate explanations: public DNS and the ingress listeners.
 
-use crate::chain::{Chain, Link, broken, list};
+use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::is_down;
 use crate::facts::{FactsRequest, IngressFacts, Resolved};
 use jaco_model::NodeId;
 use jaco_model::entity::Node;
+use jaco_model::prose::list;
 use jaco_model::spec::TlsMode;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,7 +3,7 @@
 //! client → its networks → target of the name → common network → replicas → the client's node → its
 //! responder → the answer.
 
-use crate::chain::{BrokenLink, Chain, Link, broken, list};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::{Endpoint, hostname, is_down};
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, UpstreamResolver};
@@ -14,6 +14,7 @@ use crate::replica::stopped;
 use crate::subject::Slot;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Replica, Scope};
+use jaco_model::prose::list;
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_state::{Preference, State, shown_instance, stopped_fault};

@@ -1,13 +1,14 @@
 //! `jaco why node`: checks a node's reachability, defects, disk, memory, engine, ingress, firewall,
 //! mesh, DNS responder and backups.
 
-use crate::chain::{Chain, Link, broken, list};
+use crate::chain::{Chain, Link, broken};
 use crate::checks::{Context, check_responder, daemon_log_fix};
 use crate::endpoint::is_down;
 use crate::facts::{Facts, FactsRequest};
 use crate::ingress::listener_link;
 use crate::surroundings::memory_link;
 use jaco_model::entity::{BackupSchedule, Defect, Node};
+use jaco_model::prose::list;
 use jaco_model::timetable::Timetable;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, Millis, NodeId};

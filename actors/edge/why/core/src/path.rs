@@ -5,13 +5,14 @@
 //! chain ends with the check that the firewalls drop the traffic.
 
 use crate::address;
-use crate::chain::{BrokenLink, Chain, Link, broken, list};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::{Endpoint, endpoint_at};
 use crate::facts::{FactsRequest, Flow};
 use crate::fixes::fix_for;
 use crate::subject::{Destination, Port, Slot};
 use jaco_model::entity::{Defect, Scope};
+use jaco_model::prose::list;
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, NodeId};

@@ -9,12 +9,13 @@ mod workload;
 pub use ending::{ended_at, ending};
 pub use workload::{Cause, cause_of};
 
-use crate::chain::{Chain, Link, list};
+use crate::chain::{Chain, Link};
 use crate::checks::Context;
 use crate::facts::Observations;
 use crate::{cert, node};
 use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
+use jaco_model::prose::list;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::{Problem, ProblemKind, SubjectKind, WhyView};
 use jaco_model::{DeploymentName, Fault, NodeId, WallMs};

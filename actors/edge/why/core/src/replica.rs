@@ -5,7 +5,7 @@
 //! update → schedules. The replica's [`Verdict`] decides whether its current stage is in progress
 //! or broken.
 
-use crate::chain::{BrokenLink, Chain, Link, broken, list};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::crash_loop::{is_crash_looping, last_exit};
 use crate::endpoint::Endpoint;
@@ -15,6 +15,7 @@ use crate::path::engine_link;
 use crate::subject::Slot;
 use crate::{backup, data_move, job, surroundings};
 use jaco_model::entity::{Defect, Desired, Instance, InstanceState, Replica};
+use jaco_model::prose::list;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
 use jaco_state::{RESTORE_COMMAND_DETAIL, State, Verdict, assess, assess_instance};

@@ -3,13 +3,14 @@
 //! dns → listener of each node → route → replicas → upstreams of each node → certificate.
 
 use crate::cert;
-use crate::chain::{BrokenLink, Chain, Link, broken, list};
+use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::fixes::fix_for;
 use crate::ingress::{dns_link, listener_links};
 use crate::replica::stopped;
 use crate::subject::domains;
 use jaco_model::entity::{Defect, Replica};
+use jaco_model::prose::list;
 use jaco_model::spec::{DeploymentSpec, ForwardAuth, RouteSpec};
 use jaco_model::suggest::closest;
 use jaco_model::view::{SubjectKind, WhyView};

@@ -3,12 +3,13 @@
 //! None of them is proven to be the cause, so each is named beside the replica's own error, and
 //! does not replace it.
 
-use crate::chain::{Chain, Link, broken, list};
+use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::is_down;
 use crate::node::{defect_link, disk_link, faulty_conditions, step_of};
 use jaco_model::NodeId;
 use jaco_model::entity::Node;
+use jaco_model::prose::list;
 
 /// Adds the troubles of the node to a chain that has found a failure there.
 pub(crate) fn add(cx: Context<'_>, chain: &mut Chain, id: &NodeId) {

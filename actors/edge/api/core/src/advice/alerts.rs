@@ -1,9 +1,10 @@
 //! Judges whether an alert is sent, whichever node is the leader.
 
-use super::{Channels, listed};
+use super::Channels;
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Alerts;
 use jaco_model::NodeId;
+use jaco_model::prose::list;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,7 @@ pub(super) fn advise(state: &State, answers: &BTreeMap<NodeId, Channels>) -> Vec
         advice.push(no_answer(&silent));
     }
     if advice.is_empty() {
-        let names = listed(&Vec::from_iter(names));
+        let names = list(names);
         advice
             .push(Advice::fine(Alerts, format!("Every node is set up to send alerts to {names}.")));
     }
@@ -76,7 +77,7 @@ fn no_answer(hosts: &[String]) -> Advice {
     let message = format!(
         "The alert channels of {} are unknown, because a node that is down or too old cannot list \
          them.",
-        listed(hosts)
+        list(hosts)
     );
     Advice::not_checked(Alerts, message)
 }
@@ -88,7 +89,7 @@ fn hosts_where(
 ) -> Option<String> {
     let matching = by_host.iter().filter(|(_, channels)| matches(channels));
     let hosts = Vec::from_iter(matching.map(|(host, _)| host.clone()));
-    if hosts.is_empty() { None } else { Some(listed(&hosts)) }
+    if hosts.is_empty() { None } else { Some(list(&hosts)) }
 }
 
 fn with_reload_steps(advice: Advice) -> Advice {

@@ -1,9 +1,10 @@
 //! Judges whether the data on the nodes' disks has backups that succeed.
 
-use super::{NEW_TARGET, listed, with_target_step, writable_target};
+use super::{NEW_TARGET, with_target_step, writable_target};
 use crate::backups::{is_scratch_space, same_node_warning};
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::DataBackups;
+use jaco_model::prose::list;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ServiceName, WallMs};
 use jaco_state::{DataGroup, State};
@@ -96,7 +97,7 @@ fn unconfigured(state: &State, groups: &[&Group<'_>]) -> Option<Advice> {
     // Each replica with data of its own is a group.
     names.dedup();
     let message =
-        format!("The data of {} has no backup, and is lost if its node is.", listed(&names));
+        format!("The data of {} has no backup, and is lost if its node is.", list(&names));
     let target = writable_target(state).unwrap_or(NEW_TARGET);
     let lines = [
         "services:".to_owned(),
@@ -148,7 +149,7 @@ fn written_files(state: &State) -> Option<Advice> {
     }
     let message = format!(
         "Containers have written to {}, and no backup includes the changes to a project's files.",
-        listed(&Vec::from_iter(names))
+        list(names)
     );
     let instruction = "Save the changes, and let the service keep such files in a volume";
     let command = "jaco cp DEPLOYMENT/SERVICE:PATH .";
@@ -163,7 +164,7 @@ fn with_backup_step(advice: Advice, state: &State, groups: &[&Group<'_>]) -> Adv
 /// Lists the names of some groups, if there are any.
 fn keys(groups: &[&Group<'_>]) -> Option<String> {
     let keys = Vec::from_iter(groups.iter().map(|group| group.data.key.to_string()));
-    if keys.is_empty() { None } else { Some(listed(&keys)) }
+    if keys.is_empty() { None } else { Some(list(&keys)) }
 }
 
 impl Group<'_> {
@@ -181,6 +182,6 @@ impl Group<'_> {
         let others = self.data.services.iter().filter(|name| *name != owner);
         let others = Vec::from_iter(others.map(ToString::to_string));
         let name = format!("{}/{owner}", self.spec.name);
-        if others.is_empty() { name } else { format!("{name} (shared with {})", listed(&others)) }
+        if others.is_empty() { name } else { format!("{name} (shared with {})", list(&others)) }
     }
 }

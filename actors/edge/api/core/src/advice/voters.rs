@@ -1,9 +1,9 @@
 //! Judges whether the cluster keeps its majority when one more node fails.
 
-use super::listed;
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Voters;
 use jaco_model::NodeId;
+use jaco_model::prose::list;
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -63,7 +63,7 @@ fn too_few_voters(voters: usize, nodes: usize) -> Advice {
 fn no_voter_to_spare(voters: usize, failing: &[String]) -> Advice {
     let message = format!(
         "The cluster has {voters} voters, but without {} it cannot afford to lose another one.",
-        listed(failing)
+        list(failing)
     );
     let commands = failing.iter().map(|name| format!("jaco why node {name}"));
     Advice::to_do(Voters, message).step("Find out what is wrong, and repair it", commands)

@@ -1,9 +1,9 @@
 //! The messages and hints about ports that are not open.
 
 use super::{Claim, Finding, Purpose};
-use crate::chain::list;
 use crate::listener::{BindFailure, Listener, ListenerStatus};
 use jaco_model::entity::Node;
+use jaco_model::prose::list;
 use jaco_model::spec::{PortSpec, Protocol};
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
