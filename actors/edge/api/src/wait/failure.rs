@@ -7,6 +7,8 @@ use jaco_model::exit::is_for_memory;
 use jaco_model::{ErrorCode, Fault, Millis, Revision};
 use jaco_state::{ServiceCount, State, deployment_status};
 
+const APPLY_AGAIN: &str = "correct the cause and apply again";
+
 /// Builds the error for the revision `failed`, which the current one has undone.
 pub(super) fn rolled_back(state: &State, deployment: &Deployment, failed: Revision) -> Fault {
     let name = &deployment.name;
@@ -14,15 +16,14 @@ pub(super) fn rolled_back(state: &State, deployment: &Deployment, failed: Revisi
     let kept = state.revision(name, failed).and_then(|record| record.failure.clone());
     let cause = kept.or_else(|| rollouts.find_map(|rollout| rollout.reason.clone()));
     let service = cause.as_ref().and_then(|cause| cause.detail("service")).unwrap_or(name.as_str());
-    let reason = cause.as_ref().map(|cause| format!(": {}", cause.message)).unwrap_or_default();
-    let mut message = format!("{service} failed in revision {failed}{reason}");
+    let mut message = headline(service, failed, cause.as_ref());
     for warning in jaco_api_core::rollback::earlier_version_warnings(state, name) {
         message += &format!("; {}", warning.message);
     }
     let fault = Fault::new(ErrorCode::RolledBack, message)
         .with("failed_revision", failed)
         .with("revision", deployment.revision)
-        .with("next", "correct the cause and apply again");
+        .with("next", APPLY_AGAIN);
     match cause {
         Some(cause) => with_cause(fault, &cause),
         None => fault,
@@ -46,18 +47,22 @@ fn with_cause(fault: Fault, cause: &Fault) -> Fault {
 /// Builds the error for a rollout that has failed and waits for a user.
 pub(super) fn paused(deployment: &Deployment, rollout: &Rollout) -> Fault {
     let Rollout { service, to, reason, .. } = rollout;
-    let cause = reason.as_ref().map(|cause| format!(": {}", cause.message)).unwrap_or_default();
-    let message = format!("{service} failed in revision {to}{cause}");
+    let message = headline(service.as_str(), *to, reason.as_ref());
     let mut fault = Fault::new(ErrorCode::RolloutFailed, message).with("service", service);
     if let Some(reason) = reason {
         fault.details.extend(reason.details.clone());
         fault = fault.with("code", reason.code);
     }
-    let mut next = "correct the cause and apply again".to_owned();
+    let mut next = APPLY_AGAIN.to_owned();
     if deployment.previous.is_some() && !rollout.is_rollback {
         next += &format!(", or go back with `jaco rollback {}`", deployment.name);
     }
     fault.with("next", next)
+}
+
+fn headline(service: &str, revision: Revision, cause: Option<&Fault>) -> String {
+    let reason = cause.map(|cause| format!(": {}", cause.message)).unwrap_or_default();
+    format!("{service} failed in revision {revision}{reason}")
 }
 
 /// Builds the error for a wait that has passed its `limit`.
