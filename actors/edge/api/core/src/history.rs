@@ -42,23 +42,34 @@ pub fn describe_changes(before: &RevisionRecord, after: &RevisionRecord) -> Vec<
 
 /// Names the changed settings outside the container, as a compose file does.
 fn changed_settings(old: &ServiceSpec, new: &ServiceSpec) -> Vec<&'static str> {
+    // The container and its probe are in the spec hash, and `changed_container_fields` names them.
+    #[rustfmt::skip]
+    let ServiceSpec {
+        name: _, container, probe, mode, placement, ports, update, rollback, restart,
+        start_limit, drain_timeout, depends_on, labels, on_node_loss, singleton, partition_grace,
+        rebalance, job, schedules, capture, backup,
+    } = new;
+    // The default of `start_limit` follows from the checks.
+    let has_same_checks = old.container.healthcheck == container.healthcheck && old.probe == *probe;
     let settings = [
-        ("replicas", old.mode != new.mode),
-        ("placement", old.placement != new.placement),
-        ("ports", old.ports != new.ports),
-        ("update_config", old.update != new.update),
-        ("rollback_config", old.update == new.update && old.rollback != new.rollback),
-        ("restart", old.restart != new.restart),
-        ("depends_on", old.depends_on != new.depends_on),
-        ("deploy.labels", old.labels != new.labels),
-        ("on_node_loss", old.on_node_loss != new.on_node_loss),
-        ("singleton", old.singleton != new.singleton),
-        ("partition", old.partition_grace != new.partition_grace),
-        ("rebalance", old.rebalance != new.rebalance),
-        ("job", old.job != new.job),
-        ("schedule", old.schedules != new.schedules),
-        ("capture", old.capture != new.capture),
-        ("backup", old.backup != new.backup),
+        ("replicas", old.mode != *mode),
+        ("placement", old.placement != *placement),
+        ("ports", old.ports != *ports),
+        ("update_config", old.update != *update),
+        ("rollback_config", old.update == *update && old.rollback != *rollback),
+        ("restart", old.restart != *restart),
+        ("start_limit", has_same_checks && old.start_limit != *start_limit),
+        ("drain_timeout", old.drain_timeout != *drain_timeout),
+        ("depends_on", old.depends_on != *depends_on),
+        ("deploy.labels", old.labels != *labels),
+        ("on_node_loss", old.on_node_loss != *on_node_loss),
+        ("singleton", old.singleton != *singleton),
+        ("partition", old.partition_grace != *partition_grace),
+        ("rebalance", old.rebalance != *rebalance),
+        ("job", old.job != *job),
+        ("schedule", old.schedules != *schedules),
+        ("capture", old.capture != *capture),
+        ("backup", old.backup != *backup),
     ];
     settings.into_iter().filter(|(_, has_changed)| *has_changed).map(|(name, _)| name).collect()
 }

@@ -18,3 +18,12 @@ async fn the_history_names_the_changed_fields_without_their_values() {
     assert_eq!(changes, ["change new (env.PASSWORD)", second, ""]);
     assert_eq!(history[1].summary, "add new; change web; change settings of db; remove old");
 }
+
+#[actix_web::test]
+async fn the_history_names_the_time_limits_of_a_service() {
+    let server = shop("services: {web: {image: app}}").await;
+    let limited = "services: {web: {image: app, x-jaco: {start_limit: 5m, drain_timeout: 1m}}}";
+    apply(&server, limited).await;
+    let history = server.call(GetHistory { name: "shop".into() }).await.unwrap();
+    assert_eq!(history[0].changes, ["change web (start_limit, drain_timeout)"]);
+}
