@@ -350,7 +350,7 @@ impl Backend for DaemonBackend {
     }
 
     fn usage(&self, node: &NodeId, request: MeasureUsage) -> BoxFuture<Result<Usages, Fault>> {
-        Box::pin(self.channels.rpc.call(node, request))
+        Box::pin(self.channels.rpc.call_unnamed(node, request))
     }
 
     fn recall_usage(
@@ -358,7 +358,7 @@ impl Backend for DaemonBackend {
         node: &NodeId,
         request: ExcerptRequest,
     ) -> BoxFuture<Result<Excerpt, Fault>> {
-        Box::pin(self.channels.rpc.call(node, RecallUsage(request)))
+        Box::pin(self.channels.rpc.call_unnamed(node, RecallUsage(request)))
     }
 
     fn test_channels(&self, only: Option<&str>) -> BoxFuture<Vec<ChannelResult>> {

@@ -74,7 +74,7 @@ fn unreachable_node() -> Fault {
 fn missing(host: &str, fault: &Fault) -> Fault {
     let reason = match fault.code {
         ErrorCode::VersionSkew => "its daemon is too old to keep any; upgrade it",
-        _ => fault.message.trim_start_matches(&format!("{host}: ")),
+        _ => fault.message.as_str(),
     };
     Fault::new(fault.code, format!("no figures from {host}: {reason}")).with("host", host)
 }

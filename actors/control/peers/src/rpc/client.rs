@@ -8,9 +8,9 @@ use futures_util::{FutureExt, StreamExt, stream};
 use jaco_model::{Fault, NodeId};
 
 use crate::rpc::call::{Call, Empty, Items, StreamCall};
-use crate::rpc::faults::{decode, decode_items, encode};
+use crate::rpc::faults::{decode, decode_items, decode_unnamed, encode};
 use crate::rpc::handlers::Handlers;
-use crate::transport::{CallError, Transport};
+use crate::transport::{CallError, CallResult, Transport};
 
 /// Calls any node of the cluster from any thread. Clones share their routes.
 #[derive(Clone)]
@@ -65,13 +65,31 @@ impl Rpc {
         request: C,
     ) -> impl Future<Output = Result<C::Reply, Fault>> + Send + use<C> {
         let host = (self.host_of)(node);
+        let reply = self.send_call(node, request);
+        async move { decode(&host, reply.await) }
+    }
+
+    /// Like [`Self::call`], for a caller that puts the host's name into its own errors.
+    pub fn call_unnamed<C: Call>(
+        &self,
+        node: &NodeId,
+        request: C,
+    ) -> impl Future<Output = Result<C::Reply, Fault>> + Send + use<C> {
+        let reply = self.send_call(node, request);
+        async move { decode_unnamed(reply.await) }
+    }
+
+    fn send_call<C: Call>(
+        &self,
+        node: &NodeId,
+        request: C,
+    ) -> impl Future<Output = CallResult> + Send + use<C> {
         let payload = request.encode();
-        let reply = match self.route(node) {
+        match self.route(node) {
             Some(Route::Own(handlers)) => handlers.serve_call(node.clone(), C::METHOD, payload),
             Some(Route::Peer(transport)) => transport.call(node, C::METHOD, payload, C::TIMEOUT),
             None => ready(Err(CallError::Unreachable)).boxed(),
-        };
-        async move { decode(&host, reply.await) }
+        }
     }
 
     /// Opens a stream on which only the handler sends.

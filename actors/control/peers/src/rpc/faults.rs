@@ -19,7 +19,21 @@ pub(super) fn encode<T: Payload>(result: Result<T, Fault>) -> CallResult {
 
 /// Decodes a reply or an item from `host`.
 pub(super) fn decode<T: Payload>(host: &str, result: CallResult) -> Result<T, Fault> {
-    let fault = |code, reason| Fault::new(code, format!("{host}: {reason}")).with("host", host);
+    decode_with(result, |code, reason| {
+        Fault::new(code, format!("{host}: {reason}")).with("host", host)
+    })
+}
+
+/// Like [`decode`], for a caller that names the host itself.
+pub(super) fn decode_unnamed<T: Payload>(result: CallResult) -> Result<T, Fault> {
+    decode_with(result, Fault::new)
+}
+
+/// `fault` builds each error that is not the handler's own.
+fn decode_with<T: Payload>(
+    result: CallResult,
+    fault: impl Fn(ErrorCode, String) -> Fault,
+) -> Result<T, Fault> {
     let error = match result.map(T::decode) {
         Ok(Ok(value)) => return Ok(value),
         Ok(Err(error)) => {
@@ -48,6 +62,14 @@ pub(super) fn decode_items<T: Payload>(host: String, items: ByteStream) -> Items
 mod tests {
     use super::*;
     use crate::rpc::ForwardReply;
+
+    #[test]
+    fn the_host_is_named_unless_the_caller_does_that() {
+        let named = decode::<ForwardReply>("a", Err(CallError::Timeout)).unwrap_err();
+        let unnamed = decode_unnamed::<ForwardReply>(Err(CallError::Timeout)).unwrap_err();
+        assert_eq!(unnamed.message, CallError::Timeout.to_string());
+        assert_eq!(named.message, format!("a: {}", unnamed.message));
+    }
 
     #[test]
     fn a_busy_peer_is_not_reported_as_unreachable() {
