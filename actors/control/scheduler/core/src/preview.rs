@@ -24,6 +24,8 @@ use std::sync::Arc;
 /// Upper bound that ends a dry run that does not converge.
 const PASSES_MAX: usize = 20_000;
 
+const LOST_WITH_NODE: &str = "lost with its node";
+
 /// Parameters of a preview.
 #[derive(Clone, Debug)]
 pub struct Preview {
@@ -346,7 +348,7 @@ impl DryRun {
             reasons: if replaced || is_blocked || is_evicted {
                 self.reasons(before, &change)
             } else if is_lost {
-                vec!["lost with its node".to_owned()]
+                vec![LOST_WITH_NODE.to_owned()]
             } else {
                 Vec::new()
             },
@@ -384,8 +386,26 @@ impl DryRun {
     fn reasons(&self, before: &State, change: &ReplicaChange) -> Vec<String> {
         let Some(old_instance) = &change.old_instance else { return Vec::new() };
         let Some(record) = self.state.current(&self.name) else { return Vec::new() };
+        if !self.is_outdated(change)
+            && let Some(reason) = self.reason_to_relocate(old_instance)
+        {
+            return vec![reason.to_owned()];
+        }
         let ran = before.revision(&self.name, old_instance.revision).map(|record| &**record);
         spec_diff::replacement_reasons(ran, record, &old_instance.service, old_instance.revision)
+    }
+
+    /// Returns the reason why an instance cannot stay on its node, whatever its container is.
+    fn reason_to_relocate(&self, instance: &Instance) -> Option<&'static str> {
+        if is_down(&self.state, &instance.node) {
+            return Some(LOST_WITH_NODE);
+        }
+        let node = self.state.nodes.get(&instance.node)?;
+        let (_, service) = self.state.current_specs_of(instance)?;
+        if !service.placement.admits(node) {
+            return Some("placement");
+        }
+        node.drain.is_some().then_some("drain")
     }
 
     fn new_volumes(&self, before: &State) -> Vec<String> {
