@@ -71,11 +71,11 @@ impl Tracker {
         for incident in open {
             let found = problems.iter().position(|problem| incident.is_open_for(problem));
             let problem = found.map(|at| problems.remove(at));
+            let key = key(&incident.problem);
             let ending = match problem {
                 Some(_) => None,
-                None => jaco_why::ending(state, &incident.problem),
+                None => self.ending(state, incident, earlier.get(&key)),
             };
-            let key = key(&incident.problem);
             let mut timer = Timer::next(earlier.remove(&key), ending.is_none(), now.mono);
             let delays = Delays::of(key.0);
             let delay = delays.end / speed * 2_u32.pow(*timer.flaps.get_or_insert(0));
@@ -108,6 +108,18 @@ impl Tracker {
         }
         changes.truncate(BATCH);
         changes
+    }
+
+    /// Returns the sentence that ends an incident whose problem is not present, if it is over. A failed
+    /// rollout stays over while a later revision is rolled out, unless that one fails too.
+    fn ending(&self, state: &State, incident: &Incident, timer: Option<&Timer>) -> Option<String> {
+        let ending = jaco_why::ending(state, &incident.problem);
+        let was_over = timer.is_some_and(|timer| !timer.is_present);
+        if ending.is_none() && was_over && incident.problem.kind == ProblemKind::RolloutFailed {
+            let (_, summary) = self.courses.get(&incident.id)?.interruption.as_ref()?;
+            return Some(summary.clone());
+        }
+        ending
     }
 
     /// Ends an incident whose problem has been gone for `delay`.

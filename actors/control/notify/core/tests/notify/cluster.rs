@@ -2,9 +2,10 @@
 
 use jaco_fixtures::{self as fixtures, START};
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_model::command::Command;
+use jaco_model::command::{Command, Rollback};
 use jaco_model::entity::{InstanceState, Node, NodeStatus};
 use jaco_model::exit::{Exit, MemoryKill, MemoryLimit};
+use jaco_model::spec::ServiceMode;
 use jaco_model::{ErrorCode, Fault, level};
 use jaco_notify_core::{Alert, Effect, Input, Leader, NotifyCore};
 use jaco_state::State;
@@ -85,6 +86,8 @@ impl Cluster {
             ["up", ref names @ ..] => self.set_status(names, NodeStatus::Ready),
             ["down", ref names @ ..] => self.set_status(names, NodeStatus::Down),
             ["deploy"] => self.deploy(),
+            ["apply", replicas] => self.apply_web(replicas.parse().unwrap()),
+            ["rollout", "fails"] => self.roll_back(),
             ["web", state] => self.report_web(state),
             ["remove", name] => _ = self.state.nodes.remove(name),
             ["level", level] => self.meta().feature_level = level.parse().unwrap(),
@@ -103,6 +106,23 @@ impl Cluster {
             fixtures::place("shop-web-0", 1, "n0", 1),
         ];
         self.apply(fixtures::schedule(steps));
+    }
+
+    /// Applies `shop` again. With more than one replica it does not converge.
+    fn apply_web(&mut self, replicas: u32) {
+        let mut web = fixtures::service("web", &[]);
+        web.mode = ServiceMode::Replicated { replicas };
+        self.apply(fixtures::apply(fixtures::deployment("shop", &[web])));
+    }
+
+    fn roll_back(&mut self) {
+        self.apply(Command::Rollback(Rollback {
+            deployment: "shop".into(),
+            to: None,
+            cause: Some(Fault::new(ErrorCode::StartTimeout, "not ready")),
+            discard_writes: false,
+            expected_revision: None,
+        }));
     }
 
     /// Reports that it `serves`, `exits`, or is killed for lack of `memory`.
