@@ -73,6 +73,12 @@ pub fn agents(host: &Host) -> Vec<ContainerProcess> {
     host.container_processes("volume-agent")
 }
 
+/// Returns true for an agent that sends or receives. The others measure data or mark copies.
+#[must_use]
+pub fn runs_passes(agent: &ContainerProcess) -> bool {
+    agent.mounts("/jaco-work-")
+}
+
 /// Returns the process of the host's only ledger server.
 pub fn server(host: &Host) -> Result<ContainerProcess> {
     let server = host.container_processes(ledger::FILES).pop();

@@ -33,6 +33,13 @@ impl ContainerProcess {
         Path::new(&format!("/proc/{}/root", self.0.pid)).join(inside.trim_start_matches('/'))
     }
 
+    /// Returns true if its container has mounted a path that contains this text.
+    #[must_use]
+    pub fn mounts(&self, text: &str) -> bool {
+        let mounts = fs::read_to_string(format!("/proc/{}/mountinfo", self.0.pid));
+        mounts.is_ok_and(|mounts| mounts.contains(text))
+    }
+
     /// Freezes the process with SIGSTOP.
     pub fn pause(&self) {
         process::signal(&self.0, Signal::STOP);

@@ -23,7 +23,7 @@ impl Host {
     /// routes, firewall rules, `/dev/shm` and the engine's runtime state. The caller's own children
     /// are spared, so it must stop the daemon first.
     pub fn power_off(&self) -> Result<()> {
-        let containers = self.container_processes();
+        let containers = self.init_processes();
         let mine = std::process::id();
         until("the host's processes to die", KILL_TIMEOUT, || {
             let namespace = Namespace::mounted_on(&self.layout.net_namespace());
@@ -47,7 +47,7 @@ impl Host {
     }
 
     /// Returns the init processes of running containers, or nothing if the engine is down.
-    fn container_processes(&self) -> Vec<Process> {
+    fn init_processes(&self) -> Vec<Process> {
         let engine = self.engine();
         let ids = engine.containers().unwrap_or_default();
         let ids = ids.iter().filter_map(|one| one["Id"].as_str().map(str::to_owned));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::{Bank, Storage};
-use jaco_it::moves::{TIMEOUT, agents, with_one_server};
+use jaco_it::moves::{TIMEOUT, agents, runs_passes, with_one_server};
 use jaco_it::{Cluster, pause, with_cluster};
 use jaco_lab::ledger::Database;
 use jaco_lab::{Host, until_every};
@@ -175,11 +175,12 @@ fn inject(c: &mut Cluster, trial: &Trial, fault: Fault) -> Result<()> {
     }
 }
 
-/// Kills the host's agent. One that a frozen engine has held back is caught as it starts.
+/// Kills the agent that does the work of the phase on this host. One with a short task is caught as
+/// it starts.
 fn kill_agent(c: &Cluster, trial: &Trial, host: &Host) -> Result<()> {
     host.resume_engine()?;
     let agent = until_every("an agent", TIMEOUT, Duration::from_millis(1), || {
-        Ok(agents(host).into_iter().find(|agent| !trial.former_agents.contains(agent)))
+        Ok(agents(host).into_iter().find(|agent| runs_passes(agent) == trial.phase.has_passes()))
     })?;
     agent.pause();
     trial.is_held(c)?;

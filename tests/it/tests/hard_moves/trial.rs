@@ -6,7 +6,7 @@
 //! | `filling` | ballast on a slow link |
 //! | `stopping` | a frozen main process of PostgreSQL, whose session goes on committing |
 //! | `finishing` | ballast that is written during `stopping`, on a slow link |
-//! | `switched` | a frozen engine on the new node, which must mark the copies |
+//! | `switched` | the frozen agent that must mark the copy on the new node |
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::Bank;
@@ -27,6 +27,11 @@ pub(crate) enum Phase {
 }
 
 impl Phase {
+    /// Returns true while the agents that run the passes exist.
+    pub(crate) fn has_passes(self) -> bool {
+        (Phase::Filling..=Phase::Finishing).contains(&self)
+    }
+
     fn name(self) -> &'static str {
         match self {
             Phase::Waiting => "waiting",
@@ -51,8 +56,6 @@ pub(crate) struct Roles {
 pub(crate) struct Trial {
     pub(crate) roles: Roles,
     pub(crate) phase: Phase,
-    /// The agents of the last pass, once the move is beyond it.
-    pub(crate) former_agents: Vec<ContainerProcess>,
     id: u64,
     server: ContainerProcess,
     ballast: Option<Ballast>,
@@ -81,8 +84,7 @@ impl Trial {
             json!({ "service": "db", "to": new.name(), "max_downtime_ms": max_downtime_s * 1000 });
         let begun = c.node(roles.third).api().post("/v1/deployments/bank/moves", &request)?;
         let id = begun["id"].as_u64().context("no id")?;
-        let mut trial =
-            Trial { roles, phase, former_agents: Vec::new(), id, server, ballast, earlier_commits };
+        let mut trial = Trial { roles, phase, id, server, ballast, earlier_commits };
         match phase {
             Phase::Waiting => old.pause_engine()?,
             Phase::Filling => Ballast::await_transfer(new)?,
@@ -106,8 +108,8 @@ impl Trial {
         if self.phase == Phase::Finishing {
             return Ok(());
         }
-        self.former_agents = [moves::agents(old), moves::agents(new)].concat();
-        new.pause_engine()?;
+        let marker = moves::agents(new).into_iter().find(|agent| !moves::runs_passes(agent));
+        marker.context("no agent waits to mark the copy")?.pause();
         new.restore_bandwidth()?;
         await_phase(self.observer(c), self.id, Phase::Switched.name())
     }
@@ -125,8 +127,9 @@ impl Trial {
             self.server.resume();
         }
         c.node(self.roles.old).host().resume_engine()?;
-        c.node(self.roles.new).host().resume_engine()?;
-        c.node(self.roles.new).host().restore_bandwidth()
+        let new = c.node(self.roles.new).host();
+        moves::agents(new).iter().for_each(ContainerProcess::resume);
+        new.restore_bandwidth()
     }
 
     /// Waits for the end of the move, and returns it.
