@@ -85,11 +85,10 @@ impl Refresh {
             self.paused_at_ms = source.now_ms;
         }
         if matches!(demand, Demand::List(PassKind::Point) | Demand::Send(PassKind::Point)) {
-            match &source.pause {
-                Permission::Granted => self.check_unused(source.engine)?,
-                Permission::NotYet => return Ok(()),
-                Permission::Refused(fault) => return Err(fault.clone()),
+            if !is_granted(source.pause.clone())? {
+                return Ok(());
             }
+            self.check_unused(source.engine)?;
         }
         self.demand = None;
         match demand {
@@ -134,6 +133,15 @@ fn write<T>(
 ) -> Result<T, Fault> {
     let disk = engine.files.get_mut(copy).ok_or_else(|| gone(copy))?;
     step(disk).map_err(|fault| if disk.steps_left == Some(0) { killed() } else { fault })
+}
+
+/// Returns false while the request must wait, and fails with a refusal.
+pub(super) fn is_granted(permission: Permission) -> Result<bool, Fault> {
+    match permission {
+        Permission::Granted => Ok(true),
+        Permission::NotYet => Ok(false),
+        Permission::Refused(fault) => Err(fault),
+    }
 }
 
 pub(super) fn killed() -> Fault {

@@ -3,7 +3,7 @@
 //! The new node makes attempts until its [`Mover`] ends the move. An attempt has the agents of both
 //! nodes, and ends with either daemon, either engine, or the link between them.
 
-use super::agents::{self, Refresh, Source};
+use super::agents::{self, Refresh, Source, is_granted};
 use crate::bug::Bug;
 use crate::engine::Mode;
 use crate::event::{HostId, Incarnation};
@@ -16,7 +16,7 @@ use jaco_model::{ErrorCode, Fault, Millis, NodeId};
 use jaco_refresh::Passed;
 use jaco_runtime_core::{copy_plan, volume_location};
 use jaco_state::State;
-use jaco_volumes_core::{MoveStep, Mover, Permission, may_pause, may_send};
+use jaco_volumes_core::{MoveStep, Mover, may_list, may_pause, may_send};
 use jaco_wire::agent::{PassKind, PassResult};
 use std::sync::Arc;
 
@@ -152,11 +152,9 @@ impl World {
         let peer = self.reach_source(host, operation);
         self.check_attempt(host, attempt, peer.is_some())?;
         let now = self.clock(host).mono;
-        if let Some(peer) = &peer {
-            let is_permitted = may_send(&peer.state, &peer.node, &operation.node, operation.id);
-            if let Permission::Refused(fault) = is_permitted {
-                return Err(fault);
-            }
+        if let Some(peer) = &peer
+            && is_granted(may_send(&peer.state, &peer.node, &operation.node, operation.id))?
+        {
             self.exchange_messages(host, peer, operation.id, attempt)?;
         }
         if let Some(pass) = attempt.end_pass(now) {
@@ -208,15 +206,16 @@ impl World {
         if [peer.host, host].iter().any(|host| self.host(*host).engine.mode != Mode::Up) {
             return Ok(None);
         }
+        if !is_granted(may_list(&peer.state, &peer.node, &operation.node, operation.id))? {
+            return Ok(None);
+        }
         transfer.mover.connected(Millis(0));
         if transfer.mover.next(state, self.clock(host).mono) == MoveStep::List {
             let parts = state.group(&operation.group).into_iter().flat_map(|group| group.parts);
             return Ok(Some(MoveReport::Listed { parts: parts.map(|(part, _)| part).collect() }));
         }
-        match may_send(&peer.state, &peer.node, &operation.node, operation.id) {
-            Permission::Granted => {}
-            Permission::NotYet => return Ok(None),
-            Permission::Refused(fault) => return Err(fault),
+        if !is_granted(may_send(&peer.state, &peer.node, &operation.node, operation.id))? {
+            return Ok(None);
         }
         let mut refreshes = Vec::new();
         for key in operation.incoming() {
