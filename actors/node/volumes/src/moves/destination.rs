@@ -6,7 +6,7 @@ use crate::copies::{self, HostDirectory, filling, recorded_copy};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
 use futures_util::future::try_join_all;
-use jaco_model::entity::{DataOperation, VolumeCopy};
+use jaco_model::entity::{DataOperation, DataPhase, VolumeCopy};
 use jaco_model::spec::IdShift;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::Engine;
@@ -53,15 +53,16 @@ impl<'a> Destination<'a> {
         let Destination { volumes, engine, state, operation, .. } = self;
         let mut new = Vec::new();
         for copy in &self.copies {
-            // The mark of a copy removes its note first, so even a state from before the switch
-            // cannot make this node write to the primary.
             let is_own = volumes.own_copies.has(&copy.key.numbered()).await?;
             if !is_own || !copies::exists(engine, copy).await? {
                 new.push(*copy);
             }
         }
-        if new.is_empty() {
-            return Ok(());
+        let Some(first) = new.first() else { return Ok(()) };
+        // The state may be from just before the switch. The mark of a copy removes its note first, so
+        // this node then neither writes to the primary, nor makes a copy that would take its place.
+        if operation.phase >= DataPhase::Stopping {
+            return Err(gone(first));
         }
         let keys = Vec::from_iter(new.iter().map(|copy| &copy.key));
         filling::check_names(volumes, engine, &keys, Purpose::Move).await?;
@@ -103,6 +104,11 @@ impl<'a> Destination<'a> {
     pub(super) fn engine(&self) -> &Engine {
         &self.engine
     }
+}
+
+fn gone(copy: &VolumeCopy) -> Fault {
+    let message = format!("{} was removed while the move filled it", copy.location());
+    Fault::new(ErrorCode::MoveFailed, message).with("hint", "start the move again")
 }
 
 /// Gives the engine's failure to create a volume the code after which a move tries again.
