@@ -190,7 +190,7 @@ impl World {
             return;
         }
         let Some(facts) = self.host(host).engine.inspect(container) else { return };
-        for volume in &facts.volumes {
+        for volume in facts.volumes.iter() {
             self.check_use(host, &facts, volume);
         }
     }

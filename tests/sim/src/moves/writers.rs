@@ -80,7 +80,7 @@ impl World {
         if this.is_disk_full() {
             return;
         }
-        for volume in &facts.volumes {
+        for volume in facts.volumes.iter() {
             if self.random.chance(rate) {
                 self.check_use(host, &facts, volume);
                 self.write_to(host, volume);
