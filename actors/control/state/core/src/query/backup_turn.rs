@@ -19,10 +19,10 @@ impl State {
     /// Returns true if the node of a waiting backup may begin it.
     pub fn may_begin_backup(&self, backup: &DataOperation) -> bool {
         self.group(&backup.group).is_none_or(|group| {
-            !self.is_group_rolling_out(&group)
-                && !self.is_starting_after_move(&group, backup)
-                && self.backup_turn_since(&group, backup).is_some()
-                && !(needs_hold(&group) && self.is_other_replica_returning(&group))
+            let must_wait = self.is_group_rolling_out(&group)
+                || self.is_starting_after_move(&group, backup)
+                || (needs_hold(&group) && self.is_other_replica_returning(&group));
+            !must_wait && self.backup_turn_since(&group, backup).is_some()
         })
     }
 
