@@ -5,6 +5,7 @@ use crate::point::{Stat, open_directory};
 use crate::present::{Found, visit_below};
 use crate::room;
 use jaco_model::{ErrorCode, Fault};
+use jaco_refresh::{FILES_MAX, check_limits};
 use jaco_wire::agent::{DirectoryUse, Outcome};
 use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::Errno;
@@ -13,23 +14,28 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// Fails if the directories exceed the limits of a refresh, so that such a move never begins.
 pub(crate) fn sizes(directories: &[PathBuf]) -> Result<Outcome, Fault> {
-    measure_each(directories, size_of_directory)
+    let uses = measure_each(directories, size_of_directory)?;
+    // A listing also has each root.
+    let files = uses.iter().map(|usage| usage.files + 1).sum();
+    check_limits(files, uses.iter().map(|usage| usage.size).sum())?;
+    Ok(Outcome::Measured(uses))
 }
 
 pub(crate) fn rooms(directories: &[PathBuf]) -> Result<Outcome, Fault> {
-    measure_each(directories, room_of_directory)
+    measure_each(directories, room_of_directory).map(Outcome::Measured)
 }
 
 fn measure_each(
     directories: &[PathBuf],
     measure: fn(&Path) -> io::Result<DirectoryUse>,
-) -> Result<Outcome, Fault> {
+) -> Result<Vec<DirectoryUse>, Fault> {
     let mut uses = Vec::new();
     for directory in directories {
         uses.push(measure(directory).map_err(|error| unmeasurable(directory, &error))?);
     }
-    Ok(Outcome::Measured(uses))
+    Ok(uses)
 }
 
 fn size_of_directory(directory: &Path) -> io::Result<DirectoryUse> {
@@ -46,7 +52,12 @@ fn size_of_directory(directory: &Path) -> io::Result<DirectoryUse> {
         }
         Ok(())
     };
-    visit_below(&root, Path::new(""), &mut |_| false, &mut count)?;
+    let mut names = 0;
+    let mut is_beyond_limit = |_: &Path| {
+        names += 1;
+        names > FILES_MAX
+    };
+    visit_below(&root, Path::new(""), &mut is_beyond_limit, &mut count)?;
     Ok(usage)
 }
 
