@@ -27,7 +27,7 @@ use crate::queue::SECOND;
 use crate::random::Random;
 use crate::world::World;
 use jaco_model::command::Command;
-use jaco_model::entity::DataPhase;
+use jaco_model::entity::{DataOperation, DataPhase};
 use promises::Promises;
 use shop::Shop;
 use std::collections::BTreeSet;
@@ -121,10 +121,16 @@ impl World {
         let Some(scenario) = &mut self.moves else { return };
         let operations = self.ledger.newest.data_operations.values();
         for operation in operations.filter(|operation| operation.as_move().is_some()) {
-            if operation.phase == DataPhase::Succeeded {
-                scenario.tally.succeeded.insert(operation.id);
-            } else if operation.phase == DataPhase::Failed {
-                scenario.tally.failed.insert(operation.id);
+            let ended = match operation.phase {
+                DataPhase::Succeeded => &mut scenario.tally.succeeded,
+                DataPhase::Failed => &mut scenario.tally.failed,
+                _ => continue,
+            };
+            if ended.insert(operation.id) {
+                let DataOperation { id, group, phase, fault, .. } = &**operation;
+                self.trace.note(self.now, &[21, *id], || {
+                    format!("move {id} of {group} has {}: {fault:?}", phase.as_str())
+                });
             }
         }
         if self.phase == Phase::Chaos {
