@@ -144,6 +144,7 @@ mod tests {
             caught: SignalSet::default(),
             ignored: SignalSet::default(),
             pending: SignalSet::default(),
+            blocked: SignalSet::default(),
         }
     }
 
