@@ -14,7 +14,7 @@ use crate::fixes::{fix_for, fix_of};
 use crate::path::engine_link;
 use crate::subject::Slot;
 use crate::{backup, data_move, job, surroundings};
-use jaco_model::entity::{Defect, Desired, Instance, InstanceState, Replica};
+use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::prose::list;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
@@ -48,13 +48,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     let instance = slot.instance(cx.state);
     manifest(cx, &mut chain, replica, instance);
     if let Some(operation) = cx.state.restore_locking_slot(&replica.id) {
-        let step = if operation.as_move().is_some() { data_move::STEP } else { "restore" };
-        chain.add_since(
-            step,
-            "state",
-            Some(operation.changed_at),
-            backup::lock_link(cx, operation),
-        );
+        lock_step(cx, &mut chain, operation);
         return chain.end("");
     }
     let assessed = assess(cx.state, replica);
@@ -119,6 +113,13 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
         job::schedule_links(cx, &mut chain, &replica.deployment, service);
     }
     chain.end(format!("{id} is {} on {host}", shown.as_str()))
+}
+
+/// Adds the restore, promotion or move that keeps the replica stopped.
+fn lock_step(cx: Context<'_>, chain: &mut Chain, operation: &DataOperation) {
+    let step = if operation.as_move().is_some() { data_move::STEP } else { "restore" };
+    let link = backup::lock_link(cx, operation);
+    chain.add_since(step, "state", Some(operation.changed_at), link);
 }
 
 /// Returns true if an instance is held up by its own pull, start or health, and not by a wait.
