@@ -38,9 +38,37 @@ impl FirstProcess {
         let Some((member, signal)) = Member::read(self.pid).zip(self.stop_signal) else {
             return false;
         };
-        let is_awaited = member.caught.contains(signal) || member.blocked.contains(signal);
-        // An init such as `tini` waits in `sigwait(3)`, during which the signal shows in no mask.
-        let may_be_init = !member.is_shell && !children_of(self.pid).is_empty();
-        member.is_first && !is_awaited && !may_be_init
+        is_dropped(signal, member, !children_of(self.pid).is_empty())
+    }
+}
+
+fn is_dropped(signal: Signal, receiver: Member, has_children: bool) -> bool {
+    let is_awaited = receiver.caught.contains(signal) || receiver.blocked.contains(signal);
+    // An init such as `tini` waits in `sigwait(3)`, during which the signal shows in no mask.
+    let may_be_init = !receiver.is_shell && has_children;
+    receiver.is_first && !is_awaited && !may_be_init
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::member::SignalSet;
+
+    #[test]
+    fn only_a_first_process_that_cannot_be_waiting_for_its_signal_ignores_it() {
+        let none = SignalSet::default();
+        let term = SignalSet::of(Signal::TERM);
+        let own = Member::read(rustix::process::getpid()).unwrap();
+        let plain = Member { is_first: true, is_shell: false, caught: none, blocked: none, ..own };
+        for (name, member, has_children, expected) in [
+            ("sleep", plain, false, true),
+            ("a shell", Member { is_shell: true, ..plain }, true, true),
+            ("a shell with a trap", Member { is_shell: true, caught: term, ..plain }, true, false),
+            ("a thread in sigwait", Member { blocked: term, ..plain }, false, false),
+            ("tini", plain, true, false),
+            ("in the host's namespace", Member { is_first: false, ..plain }, false, false),
+        ] {
+            assert_eq!(is_dropped(Signal::TERM, member, has_children), expected, "{name}");
+        }
     }
 }

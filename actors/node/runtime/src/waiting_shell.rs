@@ -142,6 +142,7 @@ mod tests {
             is_shell: false,
             is_suspended: false,
             caught: SignalSet::default(),
+            blocked: SignalSet::default(),
             ignored: SignalSet::default(),
             pending: SignalSet::default(),
             blocked: SignalSet::default(),
