@@ -33,7 +33,7 @@ fn bad_input_is_refused(c: &Cluster) -> Result<()> {
     let new = c.node(1).name();
     node.ok(&["move", GROUP, "--to", node.name()])?;
     refused(node, &["move", GROUP, "--to", "node-9"], "not_found")?;
-    refused(node, &["move", "bank/vault", "--to", new], "not_found")?;
+    refused(node, &["move", "bank/vault", "--to", new], "unknown_service")?;
     node.ok(&["node", "cordon", new])?;
     refused(node, &["move", GROUP, "--to", new], "unschedulable")?;
     node.ok(&["node", "uncordon", new]).map(drop)
