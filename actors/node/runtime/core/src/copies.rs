@@ -31,6 +31,28 @@ pub fn copy_at<'a>(state: &'a State, location: &str, node: &NodeId) -> Option<&'
     copies.find(|copy: &&VolumeCopy| copy.key.node == *node && copy.location() == location)
 }
 
+/// Returns the replaced originals that the node has removed since the state `before`. That removal
+/// is not this core's, and a new volume may get the same name at once.
+pub(crate) fn removed_originals<'a>(
+    before: &'a State,
+    state: &State,
+    node: &NodeId,
+) -> Vec<&'a String> {
+    let is_replaced_original = |copy: &VolumeCopy| {
+        copy.key.node == *node
+            && copy.key.number == 0
+            && matches!(copy.role, Role::Retired | Role::Removing)
+    };
+    // The removal of a whole volume drops that record first, and leaves the original to this core.
+    let is_removed = |key: &CopyKey| {
+        !state.volume_copies.contains_key(key)
+            && state.removals_on(node).all(|volume| volume.name != key.name)
+    };
+    let copies = before.volume_copies.values();
+    let removed = copies.filter(|copy| is_replaced_original(copy) && is_removed(&copy.key));
+    removed.map(|copy| &copy.key.name).collect()
+}
+
 /// Plans the volume of a copy as the current revision would create the original. Returns `None` for
 /// a host directory, and if that revision lacks the volume.
 pub fn copy_plan(state: &State, copy: &VolumeCopy) -> Option<VolumePlan> {

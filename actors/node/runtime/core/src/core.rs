@@ -5,6 +5,7 @@
 use crate::address_allocator::AddressAllocator;
 use crate::arrivals;
 use crate::context::Context;
+use crate::copies::removed_originals;
 use crate::engine_outage::OutageMonitor;
 use crate::garbage_collect::{self, GarbageCollector};
 use crate::hold::{Holds, Surroundings};
@@ -161,6 +162,9 @@ impl RuntimeCore {
         if self.state.is_none() {
             // The quarantine does not survive a restart, so rebuild it from the last reports.
             self.addresses.quarantine(now.mono, reported_addresses(&state, node));
+        }
+        if let Some(before) = &self.state {
+            self.resources.invalidate(removed_originals(before, &state, node).into_iter());
         }
         self.tasks.assign(&state, node, &self.settings, self.node.is_engine_observed());
         self.garbage.state_changed(self.state.as_deref(), &state, node);

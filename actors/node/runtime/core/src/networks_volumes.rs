@@ -103,7 +103,7 @@ impl Resources {
         }
     }
 
-    /// Forgets that these resources exist, so that they are ensured again after a failed create.
+    /// Forgets that these resources exist, so that they are ensured again.
     pub(crate) fn invalidate<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
         for name in names {
             if matches!(self.networks.get(name), Some(ResourceState::Present(_))) {

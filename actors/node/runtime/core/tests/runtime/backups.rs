@@ -60,6 +60,15 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
     world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
 }
 
+/// Removes a copy from the engine and from the state, as its node's work on volumes does.
+pub(crate) fn remove_copy(world: &mut World, name: &str, number: &str) {
+    let number = number.parse().expect("a number");
+    let key = CopyKey { name: name.to_owned(), node: NodeId::from(NODE), number };
+    let copy = world.state.volume_copies.remove(&key).expect("a copy");
+    world.engine.volumes.remove(&copy.location());
+    world.deliver(Input::StateChanged(Arc::new(world.state.clone())));
+}
+
 /// Records a move of `db` in a phase. `direction` is `in` or `out` for this node.
 pub(crate) fn record_move(world: &mut World, direction: &str, phase: &str) {
     let [source, node] = if direction == "in" { ["other", NODE] } else { [NODE, "other"] };

@@ -52,6 +52,7 @@ impl Script {
                 .deliver(Input::Client { instance: instance(id), is_waiting: *word == "waits" }),
             ("hold", words) => backups::hold(world, words),
             ("copy", words) => backups::copy(world, words),
+            ("remove-copy", [name, number]) => backups::remove_copy(world, name, number),
             ("move", [direction, phase]) => backups::record_move(world, direction, phase),
             ("cut", [id]) => world.deliver(Input::InputCut(instance(id))),
             ("cancel", [id]) => {
