@@ -5,6 +5,7 @@
 
 use super::shop;
 use crate::backups::{is_usable, records};
+use crate::data_moves::BACKUP;
 use crate::phase::Phase;
 use crate::requests::{Owner, RequestKind};
 use crate::world::World;
@@ -92,6 +93,8 @@ impl World {
                 let group = groups.into_iter().find(|group| group.backup.is_some())?.key;
                 records::change(DataChange::BackUp { group })
             }
+            // Such a run would be the user's own, and no work that the stop has left.
+            Action::RunJob if state.is_stopped(&deployment, &BACKUP.into()) => return None,
             Action::RunJob => shop::run_job(),
             Action::Restart => {
                 let replica = self.random.pick(&Vec::from_iter(state.replicas.keys()))?.clone();

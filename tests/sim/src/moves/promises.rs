@@ -74,7 +74,7 @@ impl Promise {
     }
 
     fn check(&self, place: &Place, disk: Option<&Disk>) -> Result<(), String> {
-        let found = disk.map(Disk::contents).unwrap_or_default();
+        let found = disk.ok_or_else(|| format!("{place} does not exist"))?.contents();
         let mut paths = self.contents.keys().chain(found.keys());
         match paths.find(|path| self.contents.get(*path) != found.get(*path)) {
             Some(path) => Err(format!("{path:?} in {place} is not as it was acknowledged")),
