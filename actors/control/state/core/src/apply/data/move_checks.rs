@@ -27,6 +27,7 @@ impl State {
         check_idle(self, &group.key)?;
         promotions::check_not_locked(self, &group.key)?;
         let source = source_of(self, group)?;
+        check_source_stays(self, group, source)?;
         check_written_files(self, group, options)?;
         Ok(source)
     }
@@ -81,6 +82,21 @@ fn source_of<'a>(state: &State, group: &'a DataGroup) -> Result<&'a NodeId, Faul
     let hint = format!("`jaco why {}/{}` shows what it waits for", key.deployment, key.service);
     let fault = Fault::new(code, format!("{key} cannot move: {reason}"));
     Err(fault.with("kind", "data").with("name", key).with("hint", hint))
+}
+
+/// Rejects a move from a node that is being removed. Nothing starts there any more, so a move that
+/// failed would leave the services stopped, and let the removal take their data.
+fn check_source_stays(state: &State, group: &DataGroup, source: &NodeId) -> Result<(), Fault> {
+    if state.nodes.get(source).is_some_and(|node| node.leaving.is_none()) {
+        return Ok(());
+    }
+    let key = &group.key;
+    let host = host_of(state, source);
+    let message = format!("{key} cannot move: its data is on {host}, which is being removed");
+    let backup = state.command_for_group("backup", key);
+    let restore = state.command_for_group("restore", key);
+    let hint = format!("`{backup}` and then `{restore} --node HOST` bring the data elsewhere");
+    Err(Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint))
 }
 
 fn source_lost(state: &State, group: &DataGroup, node: &NodeId) -> Fault {
