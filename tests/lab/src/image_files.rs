@@ -42,19 +42,25 @@ impl ImageFiles {
 
     /// Returns Python, with Alembic and a PostgreSQL driver in `/site`.
     pub fn python() -> Result<ImageFiles> {
-        let mut image = ImageFiles::default();
+        let mut image = ImageFiles::plain_python()?;
         // Python's modules for hashes and TLS load its libraries.
         image.add_program("openssl", "openssl")?;
+        image.add(Path::new("site"), &alembic_packages()?)?;
+        // The packages' extensions are optional.
+        image.0.retain(|path, _| !(path.starts_with("site/") && path.ends_with(".so")));
+        Ok(image)
+    }
+
+    /// Returns Python with its standard library.
+    pub fn plain_python() -> Result<ImageFiles> {
+        let mut image = ImageFiles::default();
         let python = image.add_program("python3", "python3")?;
         let query = "import sysconfig; print(sysconfig.get_path('stdlib'))";
         let library = output(python.command().args(["-c", query]))?;
         let library = Path::new(library.trim());
         image.add(library.strip_prefix("/")?, library)?;
-        image.add(Path::new("site"), &alembic_packages()?)?;
-        // The files for compilers are large, and the packages' extensions are optional.
-        image.0.retain(|path, _| {
-            !(path.contains("/config-") || path.starts_with("site/") && path.ends_with(".so"))
-        });
+        // The files for compilers are large.
+        image.0.retain(|path, _| !path.contains("/config-"));
         Ok(image)
     }
 

@@ -68,7 +68,7 @@ impl Database {
 
     /// Imports the image on every host.
     pub fn import(self, lab: &Lab) -> Result<()> {
-        let mut files = ImageFiles::python()?;
+        let mut files = ImageFiles::plain_python()?;
         files.add_program("coreutils", "sleep")?;
         files.add(Path::new("bin/sh"), Path::new("/bin/dash"))?;
         let mut path = "PATH=/usr/sbin:/usr/bin:/bin".to_owned();

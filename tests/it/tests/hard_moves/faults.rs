@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::bank::{Bank, Storage};
+use jaco_it::bank::{Bank, GROUP, Storage};
 use jaco_it::moves::{TIMEOUT, agents, runs_passes, with_one_server};
 use jaco_it::{Cluster, pause, with_cluster};
 use jaco_lab::ledger::Database;
@@ -54,11 +54,11 @@ impl Fault {
     }
 }
 
-/// The new node has no agent yet.
+/// No agent runs in this phase.
 #[test]
 fn a_move_survives_faults_while_waiting() -> Result<()> {
-    use Fault::{CutLink, Leader, NewDaemon, OldAgent, OldDaemon};
-    survives(Phase::Waiting, &[OldDaemon, NewDaemon, OldAgent, Leader, CutLink])
+    use Fault::{CutLink, Leader, NewDaemon, OldDaemon};
+    survives(Phase::Waiting, &[OldDaemon, NewDaemon, Leader, CutLink])
 }
 
 #[test]
@@ -103,6 +103,8 @@ fn with_bank(test: impl FnOnce(&mut Cluster, &Bank) -> Result<()>) -> Result<()>
     with_cluster("move-faults", 3, 3, |c| {
         with_one_server(c, |c| {
             let bank = Bank::open(c, Database::Postgres, Storage::Volume, 5)?;
+            // Each node imports the image of its agents, which can outlast a request of the test.
+            c.node(0).ok(&["move", GROUP, "--dry-run"])?;
             test(c, &bank)
         })
     })
@@ -178,7 +180,6 @@ fn inject(c: &mut Cluster, trial: &Trial, fault: Fault) -> Result<()> {
 /// Kills the agent that does the work of the phase on this host. One with a short task is caught as
 /// it starts.
 fn kill_agent(c: &Cluster, trial: &Trial, host: &Host) -> Result<()> {
-    host.resume_engine()?;
     let agent = until_every("an agent", TIMEOUT, Duration::from_millis(1), || {
         Ok(agents(host).into_iter().find(|agent| runs_passes(agent) == trial.phase.has_passes()))
     })?;

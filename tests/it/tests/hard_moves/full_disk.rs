@@ -25,6 +25,8 @@ fn a_full_disk_leaves_the_service_on_its_old_node() -> Result<()> {
         c.healthy(&[0, 1, 2])?;
         with_one_server(c, |c| {
             let bank = Bank::open(c, Database::Postgres, Storage::Volume, 5)?;
+            // Each node imports the image of its agents, which can outlast a request of the test.
+            c.node(0).ok(&["move", GROUP, "--dry-run"])?;
             for phase in [Phase::Filling, Phase::Finishing] {
                 fails_the_move(c, &bank, &disk, phase).with_context(|| format!("in {phase:?}"))?;
             }

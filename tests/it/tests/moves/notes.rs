@@ -16,12 +16,12 @@ const IMAGE: &str = "notes:dev";
 const VOLUMES: [&str; 2] = ["anonymous", "declared"];
 const OWNER: u32 = 1234;
 
-/// The deployment `notes`. Its services begin on the last node.
+/// The deployment `notes`. Its services begin on the first node.
 pub(crate) struct Notes(Stack);
 
 impl Notes {
     pub(crate) fn deploy(c: &Cluster) -> Result<Notes> {
-        let node = c.node(2);
+        let node = c.node(0);
         let config = json!({ "Entrypoint": ["/probe"], "Volumes": { "/declared": {} } });
         let files = [("probe".to_owned(), fs::read(c.probe())?)];
         c.lab().import_image_everywhere(&files, &config, IMAGE)?;
