@@ -145,7 +145,6 @@ mod tests {
             blocked: SignalSet::default(),
             ignored: SignalSet::default(),
             pending: SignalSet::default(),
-            blocked: SignalSet::default(),
         }
     }
 
