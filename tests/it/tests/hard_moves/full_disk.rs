@@ -59,8 +59,11 @@ fn refuses_the_move(c: &Cluster, disk: &SmallDisk, room: u64) -> Result<()> {
     disk.fill_but(room)?;
     let run = c.node(0).json(&["--yes", "move", GROUP, "--to", c.node(ROLES.new).name()])?;
     let error = run.exits(1)?.error()?;
-    ensure!(error["code"] == "no_space", "{error:#}");
+    // A node reports a full disk after some seconds, and then passes no filter of the placement.
+    let is_reported = error["details"]["reason"] == "disk_pressure";
+    ensure!(error["code"] == "no_space" || is_reported, "{error:#}");
     disk.free()?;
+    c.healthy(&[0, 1, 2])?;
     ensure!(c.start_times("bank")? == before, "a container has stopped");
     println!("| before    | {room} bytes free: {}", error["message"]);
     nothing_is_left(c)
