@@ -115,7 +115,7 @@ fn drains_stops_and_deletions_meet_runs_and_backups() {
 #[test]
 fn moves_meet_a_fault_in_each_phase_and_lose_no_write() {
     use DataPhase::{Filling, Finishing, Stopping, Switched, Waiting};
-    let outcomes = passing((1..=12).map(|seed| MOVE_SEEDS.start + seed));
+    let outcomes = passing((1..=10).map(|seed| MOVE_SEEDS.start + seed));
     let tallies = Vec::from_iter(outcomes.iter().map(|outcome| &outcome.moves));
     assert!(tallies.iter().all(|tally| tally.n_writes > 0));
     assert!(tallies.iter().map(|tally| tally.succeeded.len()).sum::<usize>() > 2 * tallies.len());

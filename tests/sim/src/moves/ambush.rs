@@ -22,6 +22,9 @@ const BLOWS: [(Blow, u64); 12] = [
     (Blow::Host(Fault::Remove), 1),
 ];
 
+/// Per mille of the ticks at which all partitions end.
+const HEALING_RATE: u64 = 30;
+
 /// The most writes of an agent that still succeed. A point has about as many.
 const TORN_AFTER_MAX: u64 = 12;
 
@@ -46,16 +49,24 @@ impl World {
         if self.phase != Phase::Chaos || self.rescue.is_some() {
             return;
         }
+        // A partition that lasts until the next one would leave little time for moves.
+        if self.random.chance(HEALING_RATE) {
+            self.cuts.clear();
+            self.cut_off_outage();
+        }
         let state = self.ledger.newest.clone();
         for operation in state.open_operations().filter(|open| open.as_move().is_some()) {
             let Some(scenario) = &mut self.moves else { return };
             let phase = (operation.id, operation.phase);
             // The work of these phases takes several ticks, and a fault may hit any of them.
             let is_long = matches!(operation.phase, DataPhase::Filling | DataPhase::Finishing);
-            if is_long && self.random.chance(700) {
+            if is_long && self.random.chance(550) {
                 continue;
             }
-            if scenario.passed_phases.insert(phase) && self.random.chance(scenario.ambush_rate) {
+            // Fewer moves reach the phases in which the services are down.
+            let is_early = operation.phase < DataPhase::Stopping;
+            let rate = if is_early { scenario.ambush_rate / 4 } else { scenario.ambush_rate };
+            if scenario.passed_phases.insert(phase) && self.random.chance(rate) {
                 self.strike(operation);
             }
         }

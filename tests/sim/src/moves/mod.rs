@@ -43,7 +43,7 @@ pub(crate) struct Moves {
     promises: Promises,
     /// Per mille of the ticks at which a container writes to a volume.
     write_rate: u64,
-    /// Per mille of the phases of moves at which a fault is aimed.
+    /// Per mille of the late phases of moves at which a fault is aimed.
     ambush_rate: u64,
     /// The phases of moves for which that has been decided.
     passed_phases: BTreeSet<(u64, DataPhase)>,
@@ -71,7 +71,7 @@ impl Moves {
             promises: Promises::default(),
             // Only a file that rests for a while gets a trusted stamp.
             write_rate: [40, 200, 700][random.weighted(&[1, 2, 1])],
-            ambush_rate: [0, 150, 400][random.weighted(&[1, 2, 2])],
+            ambush_rate: [0, 200, 450][random.weighted(&[1, 4, 4])],
             passed_phases: BTreeSet::new(),
             n_succeeded_in_chaos: 0,
             tally: MoveTally::default(),

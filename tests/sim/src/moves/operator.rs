@@ -16,10 +16,10 @@ use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
 /// Per mille of the ticks at which the operator acts.
-const ACTION_RATE: u64 = 150;
+const ACTION_RATE: u64 = 220;
 
 const ACTIONS: [(Action, u64); 12] = [
-    (Action::Move, 28),
+    (Action::Move, 60),
     (Action::Cancel, 3),
     (Action::DrainWithData, 4),
     (Action::Resume, 10),
@@ -137,7 +137,7 @@ impl World {
     fn apply_shop(&mut self) -> Option<Command> {
         let shop = &mut self.moves.as_mut()?.shop;
         shop.version += 1;
-        shop.image += u64::from(self.random.chance(400));
+        shop.image += u64::from(self.random.chance(250));
         Some(shop.apply())
     }
 
