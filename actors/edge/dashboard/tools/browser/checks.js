@@ -263,11 +263,18 @@ export async function showsFailedMove(group, cause) {
 /** A lab's data is copied too quickly to be seen, so the page draws a made-up move. */
 export async function drawsTheProgressOfAMove() {
   const mib = 2 ** 20;
-  const progress = { pass: 2, done_bytes: 100 * mib, total_bytes: 400 * mib, bytes_per_second: 10 * mib };
+  const progress = {
+    pass: 2,
+    done_bytes: 100 * mib,
+    total_bytes: 400 * mib,
+    bytes_per_second: 10 * mib,
+  };
   const move = { from: "node-1", progress };
   const operation = { id: 1, group: "shop/db", node: "node-3", phase: "filling", move };
   const drawn = await tab.page.evaluate(async (operation) => {
-    const [{ patch }, { moves }] = await Promise.all(["/dom.js", "/moves.js"].map((path) => import(path)));
+    const [{ patch }, { moves }] = await Promise.all(
+      ["/dom.js", "/moves.js"].map((path) => import(path)),
+    );
     const parent = document.createElement("div");
     patch(parent, moves([operation]));
     return [parent.querySelector("progress")?.position, parent.querySelector(".note")?.textContent];
