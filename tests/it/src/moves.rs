@@ -20,6 +20,9 @@ use crate::pause::pause;
 /// Timeout for a phase to begin, and for a small move to end.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The name that a test gives a volume of its own, which the cluster does not list.
+pub const EXTERNAL_VOLUME: &str = "books";
+
 /// Timeout for the nodes to remove what an ended move no longer needs.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -182,7 +185,7 @@ fn stray_volume_files(host: &Host, recorded: &BTreeSet<&str>) -> Result<Vec<Stri
     let mut stray = Vec::new();
     for volume in list(&volumes["Volumes"])? {
         let name = volume["Name"].as_str().context("no name")?;
-        if !recorded.contains(name) {
+        if !recorded.contains(name) && name != EXTERNAL_VOLUME {
             stray.push(format!("the volume {name}"));
         }
         let files = names_in(&host.data_dir().join("docker/volumes").join(name));

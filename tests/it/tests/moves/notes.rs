@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::moves::{nothing_is_left, pinned};
+use jaco_it::moves::{EXTERNAL_VOLUME, nothing_is_left, pinned};
 use jaco_it::{Cluster, Node, Stack, probe};
 use serde_json::json;
 
@@ -25,12 +25,13 @@ impl Notes {
         let config = json!({ "Entrypoint": ["/probe"], "Volumes": { "/declared": {} } });
         let files = [("probe".to_owned(), fs::read(c.probe())?)];
         c.lab().import_image_everywhere(&files, &config, IMAGE)?;
-        node.host().run_docker(&["volume", "create", "books"])?;
+        node.host().run_docker(&["volume", "create", EXTERNAL_VOLUME])?;
         let services = json!({
             "app": probe(json!({ "image": IMAGE, "volumes": ["/anonymous"] })),
-            "shelf": probe(json!({ "volumes": ["books:/books"] })),
+            "shelf": probe(json!({ "volumes": [format!("{EXTERNAL_VOLUME}:/books")] })),
         });
-        let compose = json!({ "services": services, "volumes": { "books": { "external": true } } });
+        let volumes = json!({ EXTERNAL_VOLUME: { "external": true } });
+        let compose = json!({ "services": services, "volumes": volumes });
         let compose = pinned(compose, "shelf", node);
         let notes = Notes(Stack::new("notes", pinned(compose.clone(), "app", node))?);
         node.ok(&["apply", &notes.0.path()])?;
@@ -50,7 +51,7 @@ impl Notes {
         let new = c.node(1);
         let error =
             refused(new, &["move", "notes/shelf", "--to", new.name()], "validation_failed")?;
-        ensure!(error.to_string().contains("books"), "{error:#}");
+        ensure!(error.to_string().contains(EXTERNAL_VOLUME), "{error:#}");
         new.ok(&["--yes", "move", "notes/app", "--to", new.name()])?;
         self.are_on(c, 1)?;
         new.ok(&["restart", "notes/app"])?;
