@@ -143,14 +143,15 @@ fn make_leader(c: &mut Cluster, node: usize) -> Result<()> {
     elect(c, |leader| leader == node).map(drop)
 }
 
-/// Restarts the daemon of each leader until one fits, and returns that one.
+/// Kills each leader until one fits, and returns that one. A leader that stops in order would always
+/// choose the same successor.
 fn elect(c: &mut Cluster, fits: impl Fn(usize) -> bool) -> Result<usize> {
     until_every("a leader that fits", TIMEOUT, Duration::ZERO, || {
         let leader = c.healthy(&NODES)?;
         if fits(leader) {
             return Ok(Some(leader));
         }
-        c.node_mut(leader).daemon().stop()?;
+        c.node_mut(leader).daemon().kill()?;
         c.leader(&others(leader))?;
         c.node_mut(leader).daemon().start_again()?;
         Ok(None)
