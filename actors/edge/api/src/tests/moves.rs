@@ -354,7 +354,8 @@ async fn only_its_own_request_cancels_a_move() {
 #[actix_web::test]
 async fn a_move_names_the_work_that_it_meets_and_is_named_by_other_requests() {
     let server = shop().await;
-    let run = server.call(runs::start(runs::of("db"))).await.unwrap().run;
+    let dump = RunRequest { command: vec!["dump".into()], ..runs::of("db") };
+    let run = server.call(runs::start(dump)).await.unwrap().run;
     runs::place(&server, &run);
     let instance = "shop-db-0.g1".parse().unwrap();
     let session = OpenSession { instance, kind: SessionKind::Exec };
