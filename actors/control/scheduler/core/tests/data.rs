@@ -216,6 +216,25 @@ fn check_stopped(state: &State, id: u64) {
     }
 }
 
+/// Brings all nodes back, and lets every operation end.
+fn heal(world: &mut World) {
+    let finish_work = |world: &mut World| {
+        world.converge();
+        while data::work(world, false) {
+            world.converge();
+        }
+    };
+    for node in 0..3 {
+        perform(world, &Action::Down(node, false));
+    }
+    finish_work(world);
+    // The jobs of these nodes never end, so a move waits for them up to its limit.
+    if world.state.unswitched_moves().next().is_some() {
+        world.advance(Duration::from_secs(601));
+        finish_work(world);
+    }
+}
+
 /// Checks a cluster that has come to rest.
 fn check_settled(state: &State) {
     assert_eq!(state.open_operations().next(), None);
@@ -259,13 +278,7 @@ proptest! {
         for action in &history {
             perform(&mut world, action);
         }
-        for node in 0..3 {
-            perform(&mut world, &Action::Down(node, false));
-        }
-        world.converge();
-        while data::work(&mut world, false) {
-            world.converge();
-        }
+        heal(&mut world);
         check_settled(&world.state);
     }
 
@@ -284,13 +297,7 @@ proptest! {
         for action in &history {
             perform(&mut world, action);
         }
-        for node in 0..3 {
-            perform(&mut world, &Action::Down(node, false));
-        }
-        world.converge();
-        while data::work(&mut world, false) {
-            world.converge();
-        }
+        heal(&mut world);
         check_settled(&world.state);
         let mut moved = world.state.data_operations.values().filter(|own| own.as_move().is_some());
         let has_succeeded = moved.next().unwrap().phase == DataPhase::Succeeded;
