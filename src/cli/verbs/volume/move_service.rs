@@ -23,7 +23,7 @@ pub(crate) struct MoveService {
     /// a service such as db or shop/db; services that share its data are included
     #[argh(positional, arg_name = "SERVICE")]
     service: String,
-    /// the new node (default: the one with the most free disk space among those that fit)
+    /// the new node; without it, the one with the most free disk space among those that fit
     #[argh(option, arg_name = "NODE")]
     to: Option<String>,
     /// if each replica has its own data, the number of the replica
