@@ -120,6 +120,12 @@ impl ClusterContext<'_> {
         Some(BoundPath { moved_from, ..BoundPath::new(node.clone(), directory) })
     }
 
+    /// Returns true if the caller is on a node, and another node has the project path.
+    pub(super) fn is_on_other_node(&self, path: &str) -> bool {
+        let nodes = self.known_place(path).zip(self.node.as_ref());
+        nodes.is_some_and(|(place, caller)| place.node != *caller)
+    }
+
     /// Returns true if a switch has taken the data of a project path off the caller's node.
     pub(super) fn is_moved_away(&self, path: &str) -> bool {
         let Some((place, caller)) = self.known_place(path).zip(self.node.as_ref()) else {

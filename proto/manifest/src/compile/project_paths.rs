@@ -409,7 +409,7 @@ impl ProjectPaths<'_> {
         };
         cluster.is_remote_client
             || cluster.directory.is_none() && cluster.bound.contains_key(&path.to_owned())
-            || cluster.is_moved_away(path)
+            || cluster.is_on_other_node(path)
             || is_client && self.data.iter().any(is_gone)
     }
 

@@ -43,7 +43,8 @@ pub(super) fn resolve(
             continue;
         };
         // Only the daemon has the node's name, and the state that excuses a missing path.
-        if is_missing && cluster.node.is_some() && cluster.directory == Some(directory) {
+        let is_checkout = cluster.node.is_some() && cluster.directory == Some(directory);
+        if is_missing && is_checkout && !cluster.is_on_other_node(&path) {
             let message = format!("the device ./{path} is missing; create the directory");
             fail(cx, location, message);
         }
