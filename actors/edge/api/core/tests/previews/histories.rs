@@ -30,6 +30,7 @@ fn a_plan_lists_exactly_what_the_change_then_does() {
         }
         seen.extend(history.seen);
     }
+    seen.extend(History::there_and_back().seen);
     for verb in ["apply", "rollback"] {
         for case in ["create", "recreate", "move", "remove", "keep", "refused"] {
             assert!(seen.contains(&format!("{verb} {case}")), "no history has {verb} {case}");
@@ -51,6 +52,21 @@ impl History {
     fn new(seed: u64) -> History {
         let spec = fixtures::deployment("shop", &[fixtures::service("web", &[])]);
         History { seed, random: seed, world: World::new(), spec, seen: BTreeSet::new() }
+    }
+
+    /// Returns a history whose rollback relocates a replica. Chance seldom gives one, because a
+    /// rollback is refused while it would exclude the node of `db`.
+    fn there_and_back() -> History {
+        let mut history = History::new(0);
+        for node in &NODES[..2] {
+            for service in history.spec.services.values_mut() {
+                service.placement.policy = PlacementPolicy::Hosts;
+                service.placement.hosts = vec![(*node).into()];
+            }
+            history.apply_with(Options::default());
+        }
+        history.roll_back_to(None);
+        history
     }
 
     fn below(&mut self, limit: u64) -> u64 {
@@ -77,6 +93,10 @@ impl History {
         if self.world.state.current(&shop()).is_some() && self.below(8) == 0 {
             options.expected_revision = Some(Revision(self.below(3)));
         }
+        self.apply_with(options);
+    }
+
+    fn apply_with(&mut self, options: Options) {
         let decision = self.world.decide(&self.spec, options);
         let preview = plan(&self.world.state, &decision, &Scenario::default());
         let planned = preview.map(|preview| Outcome::planned(&preview.plan));
@@ -85,6 +105,10 @@ impl History {
 
     fn roll_back(&mut self) {
         let to = if self.below(3) == 0 { Some(self.below(6)) } else { None };
+        self.roll_back_to(to);
+    }
+
+    fn roll_back_to(&mut self, to: Option<u64>) {
         let decision = self.world.decide_rollback(&RollbackRequest { to, ..Default::default() });
         let preview = rollback::plan(&Requester::local(), &decision, &self.world.facts());
         let named = preview.as_ref().ok().map(|(restored, _)| restored.number);
