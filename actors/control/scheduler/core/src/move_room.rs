@@ -21,12 +21,15 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ReplicaId};
 use jaco_state::{DataGroup, Obstacle, State};
 use std::collections::BTreeSet;
 
+const ALLOW_BOTH_NODES: &str = "allow both nodes in the service's placement, apply, and then move";
+
 /// Checks that a node passes every placement filter for all services of a group. The open moves count
 /// as if they had arrived, and so do the `planned` ones of other groups.
 ///
 /// # Errors
 ///
-/// Returns `unschedulable`, with the first filter that rejects the node in the detail `reason`.
+/// Returns `unschedulable`, with the first filter that rejects the node in the detail `reason`, or
+/// if the services could not start again on their old node.
 pub fn check_move(
     state: &State,
     group: &DataGroup,
@@ -67,7 +70,31 @@ fn check(
         .or_else(|| rejection_by_spec(state, group, node))
         .or_else(|| rejection_by_room(state, cluster, group, node))
         .or_else(|| filter::check_fitness(state, node));
-    rejection.map_or(Ok(()), |reason| Err(unschedulable(group, node, &reason)))
+    if let Some(reason) = rejection {
+        return Err(unschedulable(group, node, &reason));
+    }
+    check_way_back(state, group)
+}
+
+/// Rejects the move of a replica that runs where its placement no longer allows it. It could not
+/// start there again if the move failed after its stop.
+fn check_way_back(state: &State, group: &DataGroup) -> Result<(), Fault> {
+    let Some(source) = group.node.as_ref().and_then(|id| state.nodes.get(id)) else {
+        return Ok(());
+    };
+    for (service, id) in state.restarting_slots(group) {
+        let is_running = state.instances_of(&id).any(|instance| instance.desired == Desired::Run);
+        if is_running && !service.placement.admits(source) {
+            let message = format!(
+                "{} cannot move: the placement of {} excludes {}, where it must start again if \
+                 the move fails",
+                group.key, service.name, source.name
+            );
+            let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", &source.name);
+            return Err(fault.with("reason", CONSTRAINT).with("hint", ALLOW_BOTH_NODES));
+        }
+    }
+    Ok(())
 }
 
 /// Runs filters 3 to 6, without the constraints that the switch lifts.
@@ -165,9 +192,7 @@ fn unschedulable(group: &DataGroup, node: &Node, reason: &Reason) -> Fault {
     let host = &node.name;
     let message = format!("{} cannot move to {host}: {}", group.key, reason.text());
     let hint = match reason.code {
-        CONSTRAINT | NOT_IN_HOSTS => {
-            "allow both nodes in the service's placement, apply, and then move".to_owned()
-        }
+        CONSTRAINT | NOT_IN_HOSTS => ALLOW_BOTH_NODES.to_owned(),
         _ => format!("choose another node with --to, or see `jaco why node {host}`"),
     };
     let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", host);
