@@ -23,7 +23,9 @@ use crate::facts::{Facts, Undecided};
 use crate::images::{self, Pins};
 use crate::privilege::Admission;
 use crate::request::Request;
-use crate::{backups, compile, data, disabled, dns_provider, files, kept_files, project, proxies};
+use crate::{
+    backups, compile, data, disabled, dns_provider, files, kept_files, move_hints, project, proxies,
+};
 use jaco_model::command::ApplyDeployment;
 use jaco_model::spec::{DeploymentSpec, FailureAction};
 use jaco_model::{DeploymentName, Fault, level};
@@ -60,6 +62,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     findings.warn(compile::client_address_warnings(state, &spec));
     findings.warn(jaco_state::budget_warnings(state, &spec, facts.now));
     findings.warn(backups::target_warnings(state, &spec));
+    findings.warn(move_hints::excluded_data_warnings(state, &spec));
     findings.warn(backups::forecast::of_revision(facts, &spec)?);
     let waiting = writers.report(options.share_data, &mut findings);
     findings.stop_if_opposed(options)?;

@@ -1,8 +1,8 @@
 //! A move in the status, the overview, the list of volumes and a plan.
 
-use super::Server;
 use super::moves::{GB, SHOP, begin, finish, list_parts, lower_level, of_db, shop};
 use super::volume_backups::report;
+use super::{Server, runs};
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_model::command::DataReport;
@@ -26,6 +26,14 @@ fn set_progress(server: &Server, done_bytes: u64) {
 
 fn done_bytes(moves: &[OperationView]) -> Option<u64> {
     Some(moves.first()?.moving.as_ref()?.progress?.done_bytes)
+}
+
+fn only_on_b() -> String {
+    SHOP.replacen(
+        "volumes",
+        "deploy: {placement: {constraints: ['node.hostname == b']}}, volumes",
+        1,
+    )
 }
 
 /// Returns the hint for the one replica that the plan cannot place.
@@ -101,12 +109,24 @@ async fn a_plan_names_the_move_for_a_replica_that_its_data_holds_back() {
         hint_in_plan(&server, SHOP, &["a"]).await.unwrap(),
         "`jaco move shop/db --to NODE` moves it with its data, as long as a is up"
     );
-    let elsewhere = "deploy: {placement: {constraints: ['node.hostname == b']}}, volumes";
-    let elsewhere = SHOP.replacen("volumes", elsewhere, 1);
+    // A new placement alone replaces no container.
+    let updated = only_on_b().replace("image: db", "image: 'db:2'");
     assert_eq!(
-        hint_in_plan(&server, &elsewhere, &[]).await.unwrap(),
+        hint_in_plan(&server, &updated, &[]).await.unwrap(),
         "an apply moves no data: allow both nodes, apply, and run `jaco move shop/db --to NODE`"
     );
     lower_level(&server);
     assert_eq!(hint_in_plan(&server, SHOP, &["a"]).await, None);
+}
+
+#[actix_web::test]
+async fn the_apply_that_excludes_the_node_of_a_volume_warns_once() {
+    let server = shop().await;
+    let warnings = runs::apply(&server, &only_on_b()).await.warnings;
+    assert_eq!(
+        Vec::from_iter(warnings.iter().map(|warning| warning.message.as_str())),
+        ["the placement of db excludes a, which has its data; an apply moves no data: allow both \
+          nodes, apply, and run `jaco move shop/db --to NODE`"]
+    );
+    assert_eq!(runs::apply(&server, &only_on_b()).await.warnings, []);
 }
