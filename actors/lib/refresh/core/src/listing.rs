@@ -4,7 +4,7 @@ use crate::{EntryPath, Files, Kind, Metadata};
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
 
-/// The most entries of all parts. Each takes about 600 bytes of memory on either side.
+/// The most entries of all parts. Each takes about 700 bytes of memory on either side.
 pub const FILES_MAX: u64 = 1_000_000;
 
 /// The most bytes of all files, without holes. Each GiB takes 2 MiB of memory on either side.

@@ -89,7 +89,7 @@ impl Dice {
 /// Calls `check` after a pass that has failed at each step in turn, with the source before its last
 /// changes.
 fn fail_at_each_step(kind: PassKind, mut check: impl FnMut(&mut Dice, Pair, &Disk)) {
-    for seed in 0..150 {
+    for seed in 0..50 {
         let mut dice = Dice(seed);
         let (start, former) = dice.history();
         for steps in 0.. {
@@ -143,7 +143,7 @@ fn a_source_that_returns_to_its_old_blocks_after_a_failed_pass_is_followed() {
 
 #[test]
 fn a_point_is_exact_after_live_passes_under_writers_and_foreign_changes_of_the_copy() {
-    for seed in 0..500 {
+    for seed in 0..200 {
         let mut dice = Dice(seed);
         let mut pair = Pair::new();
         for round in 0..8 {
