@@ -18,15 +18,16 @@ const SWITCH_TIME: Millis = Millis::secs(3);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Convergence {
     last: Option<PassResult>,
-    /// The passes that were not a quarter shorter than the one before.
+    /// The last pass was not a quarter shorter than the one before.
+    has_stalled: bool,
     n_stalls: u32,
 }
 
 impl Convergence {
     pub(crate) fn record(&mut self, pass: PassResult) {
-        if self.last.is_some_and(|last| pass.took.0 >= last.took.0 - last.took.0 / 4) {
-            self.n_stalls += 1;
-        }
+        self.has_stalled =
+            self.last.is_some_and(|last| pass.took.0 >= last.took.0 - last.took.0 / 4);
+        self.n_stalls += u32::from(self.has_stalled);
         self.last = Some(pass);
     }
 
@@ -38,7 +39,7 @@ impl Convergence {
         let last_pass = last.took.0 + last.took.0 / 2;
         let downtime = Millis(stop_time.0 + last_pass + SWITCH_TIME.0);
         let is_settled = if downtime <= limit {
-            last.took <= SHORT_PASS || self.n_stalls > 0
+            last.took <= SHORT_PASS || self.has_stalled
         } else {
             self.n_stalls >= STALLS_MAX
         };
