@@ -107,6 +107,11 @@ impl Mover {
     /// Records that the old node has answered. The services need at least `stop_time` to stop.
     pub fn connected(&mut self, stop_time: Millis) {
         self.stop_time = stop_time;
+    }
+
+    /// Records that data has arrived. An answer alone ends no outage, because a link may carry only
+    /// small packets.
+    pub fn progressed(&mut self) {
         self.retries.end_outage();
     }
 

@@ -2,7 +2,7 @@
 //!
 //! | error | examples | result |
 //! |---|---|---|
-//! | an outage | a cut link, a daemon that restarts | tried again for 10 minutes |
+//! | an outage | a cut link, a daemon that restarts | tried again until no data has arrived for 10 minutes |
 //! | a mishap | a killed agent, an error of the engine or a registry | tried 6 times without a pass between |
 //! | any other | a full disk, a foreign writer, a taken name | fails the move |
 //!

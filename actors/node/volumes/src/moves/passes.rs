@@ -157,6 +157,9 @@ impl Session for Passes<'_> {
             Request::Progress(progress) => {
                 self.found_places();
                 self.show(progress);
+                if progress.done > 0 {
+                    self.receiver.mover().progressed();
+                }
                 Answer::Done
             }
             Request::Passed(pass) => {

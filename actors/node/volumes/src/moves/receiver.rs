@@ -162,7 +162,7 @@ impl Receiver<'_> {
         state.data_operations.get(&self.operation.id).map(|operation| operation.phase)
     }
 
-    fn mover(&self) -> MutexGuard<'_, Mover> {
+    pub(super) fn mover(&self) -> MutexGuard<'_, Mover> {
         self.mover.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

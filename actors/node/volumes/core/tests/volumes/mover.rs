@@ -41,6 +41,7 @@ impl Script {
             ["unreported"] => self.work().estimate = None,
             ["restart"] => self.mover = Mover::new(1),
             ["connected", stop_time] => self.mover.connected(seconds(stop_time).into()),
+            ["progressed"] => self.mover.progressed(),
             ["wait", time] => self.now = self.now.plus(seconds(time)),
             ["live", time] => self.pass(PassKind::Live, seconds(time)),
             ["point", time] => self.pass(PassKind::Point, seconds(time)),
