@@ -312,10 +312,7 @@ impl DryRun {
         let is_blocked = !replaced && !change.removed && self.is_outdated(&change);
         let is_lost = change.to.is_none()
             && !change.removed
-            && change
-                .old_instance
-                .as_ref()
-                .is_some_and(|old| is_down(&self.state, &old.node) && !is_down(before, &old.node));
+            && change.old_instance.as_ref().is_some_and(|old| self.loses_node(before, old));
         // The old instance stops, and the new one has no place.
         let is_evicted = change.retired_first && change.to.is_none() && !change.removed && !is_lost;
         let action = match (&change.old_instance, &change.to) {
@@ -354,6 +351,13 @@ impl DryRun {
             },
             expected_downtime_seconds: if has_outage { None } else { Some(0.0) },
         }
+    }
+
+    /// Returns true if an instance needs a node that the plan assumes to be down. A finished job
+    /// needs its node no longer.
+    fn loses_node(&self, before: &State, instance: &Instance) -> bool {
+        let node = &instance.node;
+        is_down(&self.state, node) && !is_down(before, node) && !before.is_finished(instance)
     }
 
     fn serves_on_a_live_node(&self, service: &(DeploymentName, ServiceName)) -> bool {
