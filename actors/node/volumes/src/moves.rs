@@ -13,6 +13,7 @@
 mod calls;
 mod destination;
 mod leftovers;
+mod mounted_directories;
 mod passes;
 mod pipe;
 mod prefetch;

@@ -1,6 +1,7 @@
 //! The old node's side of one stream: it runs the sending agent, and vouches that nothing has written
 //! while the agent made a point. The agent has the data only read-only.
 
+use super::mounted_directories::MountedDirectories;
 use super::pipe::{self, Pipe};
 use super::{leftovers, recorded_group, recorded_operation, survey};
 use crate::agent::{Agent, Mounts, Session, unexpected};
@@ -36,8 +37,9 @@ pub(super) async fn send(
     // The next stream waits until this receiver is dropped, which is after the agent has gone.
     let mut turn = volumes.moves.become_sender(id).await;
     let pipe = Pipe::over(output, input);
-    let (agent, sources) = start_agent(volumes, &me, id).await?;
-    let session = &Guard { volumes, me: &me, id, sources, audit: watch::Sender::new(None) };
+    let (agent, sources, mounted) = start_agent(volumes, &me, id).await?;
+    let audit = watch::Sender::new(None);
+    let session = &Guard { volumes, me: &me, id, sources, mounted, audit };
     let has_ended = volumes.until(|state| decide(state) != Permission::Granted);
     let is_replaced = turn.changed();
     let serve = |socket| async move {
@@ -51,16 +53,17 @@ pub(super) async fn send(
     agent.run_with(serve).await.map(drop)
 }
 
-/// Returns the agent, and the sources that it has mounted.
+/// Returns the agent, the sources that it has mounted, and their directories.
 async fn start_agent(
     volumes: &Volumes,
     me: &NodeId,
     id: u64,
-) -> Result<(Agent, Vec<String>), Fault> {
+) -> Result<(Agent, Vec<String>, MountedDirectories), Fault> {
     let engine = volumes.engine().await?;
     let state = volumes.state();
     let operation = recorded_operation(&state, id)?;
     let found = moved_parts(&engine, &state, &operation, me).await?;
+    let mounted = MountedDirectories::of(&found).await;
     let mut mounts = Mounts::default();
     let work = leftovers::mount_work(&engine, &state, &operation, &mut mounts).await?;
     let mut places = Vec::new();
@@ -75,7 +78,7 @@ async fn start_agent(
         places.push(Place { part, directory, subpath, work: work.clone() });
     }
     let agent = Agent::start(volumes, mounts, Task::Send(SendTask { places })).await?;
-    Ok((agent, survey::sources(&found)))
+    Ok((agent, survey::sources(&found), mounted))
 }
 
 /// Returns the parts that exist. Fails unless they are those of the operation's copies, because the
@@ -105,6 +108,7 @@ struct Guard<'a> {
     me: &'a NodeId,
     id: u64,
     sources: Vec<String>,
+    mounted: MountedDirectories,
     /// It is set from a `Pause` to its `Resume`.
     audit: watch::Sender<Option<Arc<Audit>>>,
 }
@@ -122,6 +126,7 @@ impl Guard<'_> {
         if survey::sources(&found?) != self.sources {
             return Err(part_created(&operation));
         }
+        self.mounted.check().await?;
         self.audit.send_replace(Some(Arc::new(audit.map_err(survey::breached)?)));
         Ok(())
     }
@@ -130,6 +135,7 @@ impl Guard<'_> {
         let audit = self.audit.borrow().clone().ok_or_else(|| unexpected(&Request::Resume))?;
         audit.finish(Clock::wall_nanos()).await.map_err(survey::breached)?;
         self.audit.send_replace(None);
+        self.mounted.check().await?;
         self.volumes.permission(|state| may_pause(state, self.me, self.id)).await
     }
 
