@@ -8,7 +8,7 @@ use crate::copies::{HostDirectory, Replaced};
 use crate::parts::{self, Found};
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, cluster_id, id_shift};
-use jaco_model::entity::{CopyKey, GroupKey, Role};
+use jaco_model::entity::{CopyKey, GroupKey, Role, VolumeCopy};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId};
 use jaco_runtime::{AgentSource, Audit, Breach, Engine, Writer};
 use jaco_state::{DataGroup, State};
@@ -104,9 +104,17 @@ async fn check_directory(
 
 /// Returns the copy on `node` with the number that a move fills, or would fill if it began now.
 pub(super) fn next_copy(state: &State, node: &NodeId, name: &str) -> CopyKey {
-    let others = state.copies_named(name).filter(|copy| copy.role != Role::Filling);
-    let number = others.map(|copy| copy.key.number + 1).fold(1, u32::max);
+    let number = filled_number(state.copies_named(name));
     CopyKey { name: name.to_owned(), node: node.clone(), number }
+}
+
+/// All copies of a move have one number, which may be far above the earlier ones of this name. The
+/// switch retires a directory under the number after it.
+fn filled_number<'a>(copies: impl Iterator<Item = &'a VolumeCopy>) -> u32 {
+    let least = |copy: &VolumeCopy| {
+        if copy.role == Role::Filling { copy.key.number } else { copy.key.number + 1 }
+    };
+    copies.map(least).fold(1, u32::max)
 }
 
 /// Fails if a container may write to the parts that the move will not stop.
@@ -168,4 +176,21 @@ pub(super) fn breached(breach: Breach) -> Fault {
 fn single_file(path: &str) -> Fault {
     Fault::new(ErrorCode::ValidationFailed, format!("{path} is a single file, which cannot move"))
         .with("hint", "put the file into a directory or a volume, and mount that instead")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn copy(number: u32, role: Role) -> VolumeCopy {
+        jaco_fixtures::data::directory_copy(&"me".into(), "/srv/data", number, role)
+    }
+
+    #[test]
+    fn the_number_is_that_of_the_filling_copy_once_there_is_one() {
+        let copies = [copy(1, Role::Primary), copy(6, Role::Filling)];
+        assert_eq!(filled_number(copies.iter().take(0)), 1);
+        assert_eq!(filled_number(copies.iter().take(1)), 2);
+        assert_eq!(filled_number(copies.iter()), 6);
+    }
 }
