@@ -88,7 +88,7 @@ fn a_link_that_stays_cut_returns_the_service_to_its_old_node() -> Result<()> {
         // The client must still reach the old node.
         let roles = Roles { old: 0, new: 1, third: 2 };
         make_leader(c, roles.third)?;
-        let trial = Trial::hold(c, bank, roles, Phase::Finishing, 15)?;
+        let trial = Trial::hold(c, bank, roles, Phase::Finishing, 25)?;
         inject(c, &trial, Fault::CutLink)?;
         trial.release(c)?;
         let ended = trial.await_end(c)?;
