@@ -28,6 +28,10 @@ pub(super) struct Promises {
     removable: BTreeSet<Place>,
     /// The nodes whose disks the operator has given up.
     given_up: BTreeSet<NodeId>,
+    /// The copies that the present deployment has run on, or switched to.
+    used: BTreeSet<Place>,
+    /// The used copies at the beginning of each node's removal. It may take any others along.
+    used_at_removal: BTreeMap<NodeId, BTreeSet<Place>>,
 }
 
 /// A volume in the engine of a node.
@@ -103,6 +107,7 @@ impl Promises {
             old.standing = if has_stopped { Standing::Retired } else { Standing::Abandoned };
             inherited = is_move.then(|| old.contents.clone());
         }
+        self.used.insert(Place::of(key));
         let new = self.copies.entry(Place::of(key));
         let new = new.or_insert_with(|| Promise::empty(Standing::Primary));
         new.standing = Standing::Primary;
@@ -115,6 +120,9 @@ impl Promises {
     /// the primary. Any other instance is left over from a deleted deployment.
     fn admit(&mut self, place: &Place, is_current: bool) -> Result<&Promise, String> {
         let primary = self.primary_mut(name_of(&place.volume)).map(|(place, _)| place.clone());
+        if is_current {
+            self.used.insert(place.clone());
+        }
         let promise = self.copies.entry(place.clone());
         let promise = promise.or_insert_with(|| Promise::empty(Standing::Discarded));
         match (promise.standing, primary) {
@@ -128,6 +136,29 @@ impl Promises {
         Ok(promise)
     }
 
+    /// Follows the deletion of the deployment, and the removals of nodes.
+    fn follow_removals(&mut self, state: &State) {
+        let deployment = state.deployments.get(&shop::name());
+        if deployment.is_none_or(|deployment| deployment.deleting.is_some()) {
+            self.used.clear();
+        }
+        if is_deleted_with_volumes(state) {
+            for promise in self.copies.values_mut() {
+                promise.standing = Standing::Discarded;
+            }
+        }
+        for node in state.nodes.values().filter(|node| node.leaving.is_some()) {
+            self.used_at_removal.entry(node.id.clone()).or_insert_with(|| self.used.clone());
+        }
+    }
+
+    /// Returns true unless a copy is a primary whose node should not have been removed.
+    fn may_leave_with_node(&self, place: &Place, promise: &Promise) -> bool {
+        promise.standing != Standing::Primary
+            || self.given_up.contains(&place.node)
+            || self.used_at_removal.get(&place.node).is_some_and(|used| !used.contains(place))
+    }
+
     /// Returns the copies that must still have their files.
     fn kept(&self) -> impl Iterator<Item = (&Place, &Promise)> {
         self.copies.iter().filter(|(place, promise)| match promise.standing {
@@ -139,7 +170,7 @@ impl Promises {
 }
 
 impl World {
-    /// Follows the switches and the deletion that the newest state shows.
+    /// Follows the switches and the removals that the newest state shows.
     pub(crate) fn follow_switches(&mut self) {
         let Some(scenario) = &mut self.moves else { return };
         let promises = &mut scenario.promises;
@@ -157,11 +188,7 @@ impl World {
                 }
             }
         }
-        if is_deleted_with_volumes(state) {
-            for promise in promises.copies.values_mut() {
-                promise.standing = Standing::Discarded;
-            }
-        }
+        promises.follow_removals(state);
         let check = moved.iter().try_for_each(|place| self.check_durable(place));
         self.require(check.map_err(|what| format!("invariant 250: at the switch, {what}")));
     }
@@ -235,10 +262,8 @@ impl World {
         let Some(mut scenario) = self.moves.take() else { return };
         let promises = &mut scenario.promises;
         let lost = promises.kept().find(|(place, promise)| {
-            // The removal of a node takes its retired copies along.
-            let is_excused = self.host_of(&place.node).is_none()
-                && (promise.standing != Standing::Primary
-                    || promises.given_up.contains(&place.node));
+            let is_excused =
+                self.host_of(&place.node).is_none() && promises.may_leave_with_node(place, promise);
             self.disk_at(place).is_none() && !is_excused
         });
         let lost = lost.map(|(place, promise)| (place.clone(), promise.standing));
