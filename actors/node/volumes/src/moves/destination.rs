@@ -48,6 +48,16 @@ impl<'a> Destination<'a> {
         copies::check_alone(engine, state, operation).await
     }
 
+    /// Fails if a copy is no longer where the services will look for it.
+    pub(super) async fn check_present(&self) -> Result<(), Fault> {
+        for copy in &self.copies {
+            if !copies::exists(&self.engine, copy).await? {
+                return Err(gone(copy));
+            }
+        }
+        Ok(())
+    }
+
     /// Creates the copies that an earlier attempt has not left.
     pub(super) async fn create(&self) -> Result<(), Fault> {
         let Destination { volumes, engine, state, operation, .. } = self;

@@ -101,7 +101,7 @@ impl<'a> Passes<'a> {
             match self.receiver.next_step() {
                 MoveStep::Pass(kind) => return Ok(kind),
                 MoveStep::ReportClose(_) => self.report_close().await?,
-                MoveStep::ReportFinished => self.receiver.report(MoveReport::Finished).await?,
+                MoveStep::ReportFinished => self.report_finished().await?,
                 MoveStep::Wait(until) => {
                     let now = self.receiver.clock.mono();
                     let rest = until.map_or(Duration::MAX, |until| until.since(now));
@@ -126,6 +126,14 @@ impl<'a> Passes<'a> {
         let MoveStep::ReportClose(estimate) = self.receiver.next_step() else { return Ok(()) };
         let anonymous = replaced_anonymous(destination.engine(), &destination.copies).await?;
         self.receiver.report(MoveReport::Close { estimate, anonymous }).await
+    }
+
+    /// Asks for the switch. The agent's mounts would outlast a copy that has lost its path.
+    async fn report_finished(&self) -> Result<(), Fault> {
+        let Receiver { volumes, operation, .. } = self.receiver;
+        let state = volumes.state();
+        Destination::of(volumes, &state, operation.id).await?.check_present().await?;
+        self.receiver.report(MoveReport::Finished).await
     }
 
     fn show(&self, progress: PassProgress) {
@@ -169,7 +177,7 @@ impl Session for Passes<'_> {
                 self.is_idle.store(true, Relaxed);
                 // The agent stores its index before it asks again, which the switch need not await.
                 if self.receiver.next_step() == MoveStep::ReportFinished {
-                    self.receiver.report(MoveReport::Finished).await?;
+                    self.report_finished().await?;
                 }
                 Answer::Done
             }
