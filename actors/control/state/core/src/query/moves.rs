@@ -197,17 +197,22 @@ impl State {
     }
 
     /// Returns true if a slot may run on a node although that is cordoned or drained: during its move
-    /// away from there, and for its first start after a move that has failed.
+    /// away from there, and for its first start after a move that has failed. A forced drain starts none.
     pub fn is_kept_on(&self, id: &ReplicaId, node: &NodeId) -> bool {
         let Some(member) = self.nodes.get(node) else { return false };
         if member.leaving.is_some() {
             return false;
         }
         match member.drain {
-            Some(Drain::Stop) => false,
+            Some(Drain::Stop) => self.source_of_move(id) == Some(node) && self.runs_on(id, node),
             Some(Drain::Move) => self.source_of_move(id) == Some(node),
             None => self.source_of_move(id) == Some(node) || self.is_returning(id, node),
         }
+    }
+
+    fn runs_on(&self, id: &ReplicaId, node: &NodeId) -> bool {
+        self.instances_of(id)
+            .any(|instance| instance.node == *node && instance.desired == Desired::Run)
     }
 
     fn is_returning(&self, id: &ReplicaId, node: &NodeId) -> bool {
