@@ -26,7 +26,7 @@ use jaco_model::entity::{
 use jaco_model::event::Event;
 use jaco_model::name::replica_in;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
+use jaco_model::{ErrorCode, Fault, Millis, NodeId, ServiceName};
 use std::collections::BTreeMap;
 
 /// A move that has passed the checks of its start.
@@ -144,10 +144,9 @@ fn record_estimate(
 
 fn downtime_too_long(work: &MoveWork, estimate: MoveEstimate) -> Fault {
     let limit = work.options.max_downtime;
-    let message = format!(
-        "the services would be stopped for about {}, and the limit is {limit}",
-        estimate.downtime
-    );
+    let expected = Millis::secs(estimate.downtime.0.div_ceil(1000));
+    let message =
+        format!("the services would be stopped for about {expected}, and the limit is {limit}");
     let hint = "allow more with --max-downtime, or move at a time with fewer writes";
     Fault::new(ErrorCode::DowntimeTooLong, message).with("limit", limit).with("hint", hint)
 }
