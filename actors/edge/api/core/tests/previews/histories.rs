@@ -62,6 +62,8 @@ impl History {
             for service in history.spec.services.values_mut() {
                 service.placement.policy = PlacementPolicy::Hosts;
                 service.placement.hosts = vec![(*node).into()];
+                // A replica follows its placement only when it is replaced.
+                service.container.image = format!("web:{node}");
             }
             history.apply_with(Options::default());
         }
