@@ -6,7 +6,7 @@ use crate::volumes::engine_fault;
 use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{AgentSource, Engine, PathContent, path_content};
-use jaco_state::State;
+use jaco_state::{State, host_of};
 use jaco_wire::agent::CopyAction;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -66,10 +66,13 @@ impl HostDirectory {
         if let Some(point) = self.mount_point().await {
             return Err(has_mount_point(&self.0, &point, purpose));
         }
-        check_free(engine, &self.replaced_by(new.number), purpose).await?;
+        let primary = state.primary_copy(&new.name, &new.node);
+        if needs_spare_name(primary, &look_up(engine, &self.0).await?) {
+            let host = host_of(state, &new.node);
+            check_free(engine, &self.replaced_by(new.number), &host, purpose).await?;
+        }
         // The switch gives the directory in use one of these numbers.
-        let current =
-            state.primary_copy(&new.name, &new.node).map_or(0, |primary| primary.key.number);
+        let current = primary.map_or(0, |primary| primary.key.number);
         for number in [current, new.number + 1, new.number + 2] {
             self.check_number(engine, state, &CopyKey { number, ..new.clone() }, purpose).await?;
         }
@@ -88,7 +91,7 @@ impl HostDirectory {
         if record.is_some_and(|copy| matches!(copy.role, Role::Retired | Role::Removing)) {
             return Ok(());
         }
-        check_free(engine, &self.numbered(key.number), purpose).await
+        check_free(engine, &self.numbered(key.number), &host_of(state, &key.node), purpose).await
     }
 
     /// Mounts the nearest existing directory above this one, and returns this one in the container.
@@ -153,9 +156,19 @@ fn mount_within(table: &str, path: &str) -> Option<String> {
     points.find(|point| Path::new(point).starts_with(path))
 }
 
-async fn check_free(engine: &Engine, path: &str, purpose: Purpose) -> Result<(), Fault> {
+/// Returns true if a switch may set aside a directory that has no record, and so no number.
+fn needs_spare_name(primary: Option<&VolumeCopy>, content: &PathContent) -> bool {
+    primary.is_none() && *content != PathContent::Missing
+}
+
+async fn check_free(
+    engine: &Engine,
+    path: &str,
+    host: &str,
+    purpose: Purpose,
+) -> Result<(), Fault> {
     if look_up(engine, path).await? != PathContent::Missing {
-        return Err(name_taken(path, purpose));
+        return Err(name_taken(path, host, purpose));
     }
     Ok(())
 }
@@ -173,8 +186,8 @@ fn has_mount_point(path: &str, point: &str, purpose: Purpose) -> Fault {
         .with("hint", hint)
 }
 
-fn name_taken(path: &str, purpose: Purpose) -> Fault {
-    let message = format!("the {} needs the name {path}, which is taken", purpose.noun());
+fn name_taken(path: &str, host: &str, purpose: Purpose) -> Fault {
+    let message = format!("the {} needs the name {path} on {host}, which is taken", purpose.noun());
     let hint = "it may have newer data than any backup; move it away, and try again";
     purpose.failure(message).with("hint", hint)
 }
@@ -217,6 +230,14 @@ mod tests {
     #[test]
     fn a_directory_without_a_record_is_kept() {
         assert_eq!(renames(Some(3), &[], &[3]), "d>d.replaced-by-c3 d.c3>d");
+    }
+
+    #[test]
+    fn only_a_directory_without_a_record_needs_the_spare_name() {
+        assert!(needs_spare_name(None, &PathContent::Present));
+        assert!(needs_spare_name(None, &PathContent::EmptyDirectory));
+        assert!(!needs_spare_name(None, &PathContent::Missing));
+        assert!(!needs_spare_name(Some(&copy("/d", 1, Role::Primary)), &PathContent::Present));
     }
 
     #[test]
