@@ -108,6 +108,7 @@ impl Directories {
                 mtime_seconds: stat.mtime.div_euclid(SECOND_NANOS) as i64,
                 mtime_nanos: stat.mtime.rem_euclid(SECOND_NANOS) as u32,
                 xattrs: entry.xattrs.into(),
+                is_allocated: stat.is_file() && stat.size > 0 && stat.data_bytes() == stat.size,
             },
         }
     }

@@ -108,6 +108,10 @@ impl Slot<'_> {
     ) -> Result<(), Fault> {
         let entry = locate(self.parent, self.name).map_err(|error| failed("open", error.into()))?;
         let stat = Stat::of(&entry).map_err(|error| failed("examine", error.into()))?;
+        // This comes first, because it changes the times and clears the setuid bit.
+        if metadata.is_allocated && stat.is_file() && stat.data_bytes() < stat.size {
+            allocate(&entry, stat.size).map_err(|error| failed("reserve room for", error))?;
+        }
         self.remove_other_xattrs(&entry, metadata)
             .map_err(|error| failed("remove an attribute of", error.into()))?;
         let mut shifted = metadata.xattrs.to_vec();
@@ -147,6 +151,15 @@ pub(super) fn write(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let _ = fs::fadvise(file, end - WRITE_BACK_BYTES, length, Advice::DontNeed);
     }
     Ok(())
+}
+
+/// Reserves room for the holes of a located file, if its file system can do that.
+fn allocate(entry: &File, size: u64) -> io::Result<()> {
+    let file = File::options().write(true).open(path_of(entry))?;
+    match fs::fallocate(&file, FallocateFlags::KEEP_SIZE, 0, size) {
+        Err(Errno::NOTSUP) => Ok(()),
+        allocated => Ok(allocated?),
+    }
 }
 
 /// Makes a range a hole, or writes zeros on a file system without holes.

@@ -28,6 +28,8 @@ pub struct Metadata {
     pub mtime_seconds: i64,
     pub mtime_nanos: u32,
     pub xattrs: Box<[Xattr]>,
+    /// True for a file that has a size and no holes. Its zeros have room reserved in the copy too.
+    pub is_allocated: bool,
 }
 
 /// One change to a copy.
@@ -52,6 +54,6 @@ pub enum Change<'a> {
         offset: u64,
         length: u64,
     },
-    /// Sets all metadata, and removes any other attributes.
+    /// Sets all metadata, removes any other attributes, and fills the holes of an allocated file.
     Describe(Metadata),
 }

@@ -105,10 +105,18 @@ fn forecast(index: &Index, listing: &Listing) -> Record<'static> {
         if is_due(listed, entry) {
             total += listed.data_bytes;
             let needed = listed.data_bytes.next_multiple_of(ALLOCATION_BYTES);
-            growth[listed.path.part()] += needed.saturating_sub(entry.blocks.data_bytes());
+            growth[listed.path.part()] += needed.saturating_sub(held_bytes(entry));
         }
     }
     Record::Planned { total, growth }
+}
+
+/// Returns the room that the copy of a file is known to have already.
+fn held_bytes(entry: &Entry) -> u64 {
+    if entry.metadata.as_ref().is_some_and(|metadata| metadata.is_allocated) {
+        return entry.blocks.size().next_multiple_of(ALLOCATION_BYTES);
+    }
+    entry.blocks.data_bytes()
 }
 
 /// Sends the metadata and the origins that have changed. `origins` are those before the reading.

@@ -7,7 +7,7 @@ use crate::trees::{Mount, SPARSE_BYTES, create_varied, noise};
 use crate::writer::settle;
 use jaco_model::spec::IdShift;
 use jaco_wire::agent::{IdShifts, Outcome, PassKind, Task};
-use rustix::fs::{XattrFlags, removexattr, setxattr};
+use rustix::fs::{FallocateFlags, XattrFlags, fallocate, removexattr, setxattr};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, chown, symlink};
@@ -26,7 +26,8 @@ fn rearrange(root: &Path) -> io::Result<()> {
     let open = |name| File::options().write(true).open(root.join(name));
     fs::rename(root.join("large"), root.join("closed/large"))?;
     removexattr(root.join("closed/large"), "user.a=b")?;
-    open("closed/large")?.write_all_at(&[0; 64 << 10], 1 << 20)?;
+    let punch = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    fallocate(open("closed/large")?, punch, 1 << 20, 64 << 10)?;
     open("program")?.set_len(10)?;
     open("sparse")?.set_len(SPARSE_BYTES * 2)?;
     fs::remove_file(root.join("shared/same"))?;
@@ -142,6 +143,25 @@ fn a_terabyte_of_holes_takes_neither_memory_nor_traffic() {
     assert!(agents.sent() < 100_000, "{}", agents.sent());
     for side in [Side::Sender, Side::Receiver] {
         assert!(agents.peak_bytes(side) < 100 << 20);
+    }
+}
+
+#[test]
+fn the_zeros_of_a_file_without_holes_keep_their_room() {
+    for kind in [PassKind::Live, PassKind::Point] {
+        let nodes = Nodes::new();
+        fs::create_dir_all(nodes.source("")).unwrap();
+        fs::write(nodes.source("reserved"), vec![0_u8; 1 << 20]).unwrap();
+        fs::write(nodes.source("cleared"), noise(0, 1 << 20)).unwrap();
+        let agents = nodes.start();
+        agents.pass(kind).unwrap();
+        fs::write(nodes.source("cleared"), vec![0_u8; 1 << 20]).unwrap();
+        agents.pass(kind).unwrap();
+        nodes.assert_equal();
+        for name in ["reserved", "cleared"] {
+            assert!(nodes.copy(name).metadata().unwrap().blocks() * 512 >= 1 << 20, "{name}");
+        }
+        agents.finish();
     }
 }
 

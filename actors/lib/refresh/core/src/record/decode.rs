@@ -92,6 +92,7 @@ impl<'a> Decoder<'a> {
             mtime_seconds: self.number()?.cast_signed(),
             mtime_nanos: self.small_number()?,
             xattrs: self.sequence(xattr)?.into(),
+            is_allocated: self.number()? != 0,
         })
     }
 

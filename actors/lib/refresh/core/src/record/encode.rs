@@ -71,14 +71,15 @@ impl Encoder {
     }
 
     fn metadata(&mut self, metadata: &Metadata) -> &mut Encoder {
-        let Metadata { mode, uid, gid, mtime_seconds, mtime_nanos, xattrs } = metadata;
+        let Metadata { mode, uid, gid, mtime_seconds, mtime_nanos, xattrs, is_allocated } =
+            metadata;
         self.number((*mode).into()).number((*uid).into()).number((*gid).into());
         self.number(mtime_seconds.cast_unsigned()).number((*mtime_nanos).into());
         self.number(xattrs.len() as u64);
         for (name, value) in xattrs {
             self.slice(name.as_bytes()).slice(value);
         }
-        self
+        self.number(u64::from(*is_allocated))
     }
 
     fn path(&mut self, path: &EntryPath) -> &mut Encoder {
