@@ -46,6 +46,15 @@ fn moving_from(state: &State, copy: &CopyKey) -> Option<String> {
     Some(host_of(state, &work.source))
 }
 
+/// Returns the instances that mount a copy as an anonymous volume.
+fn anonymous_users(state: &State, key: &CopyKey) -> Vec<String> {
+    let users = state.instances_on(&key.node).filter(|instance| {
+        let mounted = state.restored_anonymous(&instance.id.replica, &key.node);
+        mounted.iter().any(|copy| copy.key == *key)
+    });
+    users.map(|instance| instance.id.to_string()).collect()
+}
+
 fn has_volume_record(state: &State, key: &CopyKey) -> bool {
     state.volumes.contains_key(&(key.name.clone(), key.node.clone()))
 }
@@ -80,6 +89,7 @@ fn view(state: &State, copy: &VolumeCopy) -> VolumeView {
     let view = VolumeView {
         moving_to: if is_primary { moving_to(state, &copy.key.name, &copy.key.node) } else { None },
         moving_from: moving_from(state, &copy.key),
+        in_use_by: anonymous_users(state, &copy.key),
         name: copy.key.name.clone(),
         deployment: copy.group.deployment.to_string(),
         host: host_of(state, &copy.key.node),

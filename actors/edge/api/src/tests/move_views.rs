@@ -6,7 +6,10 @@ use super::{Server, runs};
 use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_model::command::DataReport;
+use jaco_model::data::DataSource;
+use jaco_model::entity::{PartKind, Role};
 use jaco_model::{ErrorCode, Fault};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -129,4 +132,22 @@ async fn the_apply_that_excludes_the_node_of_a_volume_warns_once() {
           nodes, apply, and run `jaco move shop/db --to NODE`"]
     );
     assert_eq!(runs::apply(&server, &only_on_b()).await.warnings, []);
+}
+
+#[actix_web::test]
+async fn an_anonymous_volume_is_in_use_by_the_replica_that_mounts_it() {
+    let server = shop().await;
+    let replica = DataSource::Anonymous("shop-db-0".into());
+    for (number, role) in [(0, Role::Retired), (1, Role::Primary)] {
+        let mut copy = jaco_fixtures::data::directory_copy(&"a".into(), "", number, role);
+        copy.part.kind = PartKind::Anonymous;
+        copy.key.name = replica.copy_name(&copy.part);
+        server.daemon.change(|state| {
+            state.volume_copies.insert(copy.key.clone(), Arc::new(copy));
+        });
+    }
+    let volumes = server.call(ListVolumes {}).await.unwrap();
+    let copies = volumes.iter().filter(|volume| volume.name.starts_with("jaco_shop-db-0_"));
+    let users = Vec::from_iter(copies.map(|volume| volume.in_use_by.join(" ")));
+    assert_eq!(users, ["", "shop-db-0.g1"]);
 }
