@@ -1,6 +1,7 @@
 //! The links about moves of services with their data, and the choice of the moves that users see.
 //!
-//! A move breaks a link only while it keeps services stopped, lacks a node, or has just failed.
+//! A move breaks a link only while it keeps services stopped or lacks a node. One that has failed
+//! is a fact of the past, which breaks nothing.
 //!
 //! Tested by `tests/testdata/moves.txt`.
 
@@ -43,8 +44,8 @@ fn has_just_failed(state: &State, operation: &DataOperation) -> bool {
     age <= FAILURE_SHOWN_FOR.0 && operation.fault.as_ref().is_some_and(is_failure)
 }
 
-/// Appends the moves that concern `subject` to its explanation. They come last, so that an earlier
-/// failure of a move does not hide a present one of a service.
+/// Appends the moves that concern `subject` to its explanation. They come last, so that they do not
+/// hide a failure of a service.
 pub(crate) fn with_links(cx: Context<'_>, subject: &Subject, view: WhyView) -> WhyView {
     let summary = view.summary.clone();
     let mut chain = Chain::of(view);
@@ -52,11 +53,34 @@ pub(crate) fn with_links(cx: Context<'_>, subject: &Subject, view: WhyView) -> W
         if let Some(work) = operation.as_move()
             && needs_link(cx.state, subject, operation)
         {
-            let link = link(cx, operation, work);
+            let link = match &operation.fault {
+                Some(fault) => Ok(past_failure(cx, operation, work, fault)),
+                None => link(cx, operation, work),
+            };
             chain.add_since(STEP, "state", Some(operation.changed_at), link);
         }
     }
     chain.end(summary)
+}
+
+/// Describes a move that has failed, with its age and the way to try again.
+fn past_failure(
+    cx: Context<'_>,
+    operation: &DataOperation,
+    work: &MoveWork,
+    fault: &Fault,
+) -> String {
+    let minutes = cx.observed.now.0.saturating_sub(operation.changed_at.0) / 60_000;
+    let age = if minutes == 0 { "less than a minute".to_owned() } else { format!("{minutes}m") };
+    format!(
+        "the move of {} from {} to {} failed {age} ago with {}: {}; {}",
+        operation.group,
+        cx.host(&work.source),
+        cx.host(&operation.node),
+        fault.code,
+        fault.message,
+        way_after_failure(cx, operation, fault)
+    )
 }
 
 /// A replica or service that a move keeps stopped has its link already.
