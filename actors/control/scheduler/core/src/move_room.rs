@@ -10,7 +10,7 @@
 
 use crate::allocations::{Allocations, Claims};
 use crate::capacity::{ClusterCapacity, NodeIndex};
-use crate::filter::{self, CONSTRAINT, NOT_IN_HOSTS, Reason};
+use crate::filter::{self, CONSTRAINT, CORDONED, DRAINING, NOT_IN_HOSTS, Reason};
 use crate::node_status::SilentNodes;
 use crate::requirements::{ReplicaDemand, Resources};
 use crate::snapshot::Snapshot;
@@ -190,9 +190,17 @@ fn check_max_per_node(
 
 fn unschedulable(group: &DataGroup, node: &Node, reason: &Reason) -> Fault {
     let host = &node.name;
-    let message = format!("{} cannot move to {host}: {}", group.key, reason.text());
+    let cause = match reason.code {
+        CORDONED => "it is cordoned".to_owned(),
+        DRAINING => "a drain has closed it to new replicas".to_owned(),
+        _ => reason.text(),
+    };
+    let message = format!("{} cannot move to {host}: {cause}", group.key);
     let hint = match reason.code {
         CONSTRAINT | NOT_IN_HOSTS => ALLOW_BOTH_NODES.to_owned(),
+        CORDONED | DRAINING => {
+            format!("run `jaco node uncordon {host}`, or choose another node with --to")
+        }
         _ => format!("choose another node with --to, or see `jaco why node {host}`"),
     };
     let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", host);
