@@ -52,6 +52,7 @@ fn details(view: &WorkView) -> String {
         Some(host) if view.lost => {
             format!(" on {host}, which does not report and may still run it")
         }
+        Some(host) if view.kind == WorkKind::Move => format!(" to {host}"),
         Some(host) => format!(" on {host}"),
         None => ", which has not started".to_owned(),
     };
@@ -160,6 +161,8 @@ mod tests {
             line(&WorkView { lost: true, ..ended.clone() }),
             "Ends: backup of shop/db on a, which does not report and may still run it"
         );
+        let moving = WorkView { kind: WorkKind::Move, ..ended.clone() };
+        assert!(line(&moving).ends_with("shop/db to a"));
         assert_eq!(preview(&[ended]), "Would end: backup of shop/db on a\n");
     }
 
