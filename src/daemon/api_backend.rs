@@ -238,10 +238,17 @@ impl Backend for DaemonBackend {
         Box::pin(async move {
             let survey = volumes.survey_data(&source, &group).await?;
             let rooms = join_all(candidates.iter().map(|node| volumes.room_after(node, &survey)));
-            let rooms = rooms.await;
+            let answers = rooms.await;
             let describe = |MeasuredPart { name, size, .. }| MovedPartView { name, size };
             let parts = survey.parts.into_iter().map(describe).collect();
-            Ok(DataSizes { parts, rooms: candidates.into_iter().zip(rooms).collect() })
+            let mut sizes = DataSizes { parts, ..DataSizes::default() };
+            for (node, answer) in candidates.into_iter().zip(answers) {
+                if let Ok(room) = &answer {
+                    sizes.in_the_way.insert(node.clone(), room.in_the_way.clone());
+                }
+                sizes.rooms.insert(node, answer.map(|room| room.left));
+            }
+            Ok(sizes)
         })
     }
 

@@ -140,9 +140,9 @@ impl Wanted {
 async fn measure(api: &Api, request: Request<'_>, group: DataGroup) -> Result<Measurement, Fault> {
     let (source, candidates) = request.candidates(&group)?;
     let sizes = api.backend.measure_data(&group.key, &source, candidates).await;
-    let DataSizes { parts, rooms } =
+    let DataSizes { parts, rooms, in_the_way } =
         sizes.map_err(|fault| moves::naming_group(&group.key, fault))?;
-    Ok(Measurement { group, source, parts, rooms })
+    Ok(Measurement { group, source, parts, rooms, in_the_way })
 }
 
 fn plan_in_progress(state: &State, group: &DataGroup, open: &DataOperation) -> MovePlanView {

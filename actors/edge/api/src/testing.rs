@@ -62,6 +62,8 @@ pub(crate) struct Disks {
     pub(crate) sizes: BTreeMap<String, Result<u64, Fault>>,
     /// The free bytes of each node. The default is 0.
     pub(crate) free: BTreeMap<NodeId, u64>,
+    /// The paths on each node that a move to it would rename.
+    pub(crate) in_the_way: BTreeMap<NodeId, Vec<String>>,
     /// The progress of every move.
     pub(crate) progress: Option<MoveProgressView>,
 }
@@ -260,7 +262,8 @@ impl Backend for TestDaemon {
                 (node, left.ok_or(full))
             };
             let parts = vec![MovedPartView { name: "data".to_owned(), size }];
-            DataSizes { parts, rooms: candidates.into_iter().map(room).collect() }
+            let rooms = candidates.into_iter().map(room).collect();
+            DataSizes { parts, rooms, in_the_way: disks.in_the_way.clone() }
         });
         Box::pin(ready(sizes))
     }

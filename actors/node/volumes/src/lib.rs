@@ -38,5 +38,5 @@ mod target;
 mod volumes;
 mod worker;
 
-pub use moves::{MeasuredPart, MoveProgress, Survey};
+pub use moves::{MeasuredPart, MoveProgress, Room, Survey};
 pub use volumes::{Member, Volumes};

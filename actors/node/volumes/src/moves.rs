@@ -22,7 +22,7 @@ mod room;
 mod sender;
 mod survey;
 
-pub use calls::{MeasuredPart, MoveProgress, Survey};
+pub use calls::{MeasuredPart, MoveProgress, Room, Survey};
 pub(crate) use leftovers::{is_open_owner, remove_leftovers};
 pub(crate) use receiver::receive;
 

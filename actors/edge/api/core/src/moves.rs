@@ -102,6 +102,18 @@ pub fn naming_group(group: &GroupKey, fault: Fault) -> Fault {
     Fault { message: format!("{group} cannot move: {}", fault.message), ..fault }
 }
 
+/// Says so in the obstacle of a drain if the compose file names none of the group's data.
+pub fn naming_anonymous_data(group: &DataGroup, fault: Fault) -> Fault {
+    if !group.parts.is_empty() {
+        return fault;
+    }
+    let message = format!(
+        "{}; the only data of {} is an anonymous volume, which its image may declare",
+        fault.message, group.key
+    );
+    Fault { message, ..fault }
+}
+
 /// Returns the long-running services that a move stops and starts, in the order of their start.
 pub fn restarted_services(state: &State, group: &DataGroup) -> Vec<String> {
     let Some(record) = state.current(&group.key.deployment) else { return Vec::new() };
@@ -124,10 +136,15 @@ pub fn outline(state: &State, group: &DataGroup, from: &NodeId, to: &NodeId) -> 
 /// Describes a move that is about to start. The caller adds the work that it meets.
 pub fn describe(state: &State, measured: &Measurement, new: &NewMove) -> MovePlanView {
     let Measurement { group, source, parts, .. } = measured;
+    let mut all_warnings = warnings::of_move(state, group, source, &new.node);
+    let host = host_of(state, &new.node);
+    for path in measured.in_the_way.get(&new.node).into_iter().flatten() {
+        all_warnings.push(warnings::path_in_the_way(group, &host, path));
+    }
     MovePlanView {
         parts: parts.clone(),
         size: measured.size(),
-        warnings: warnings::of_move(state, group, source, &new.node),
+        warnings: all_warnings,
         ..outline(state, group, source, &new.node)
     }
 }

@@ -50,7 +50,9 @@ pub(crate) async fn plan(
                 view.moves.push(moves::describe(&state, measured, &new));
                 new_moves.push(new);
             }
-            Err(obstacle) => obstacles.push(obstacle),
+            Err(obstacle) => {
+                obstacles.push(moves::naming_anonymous_data(&measured.group, obstacle))
+            }
         }
     }
     if !obstacles.is_empty() && !body.force {
@@ -79,7 +81,7 @@ async fn measure_all(
     request: Request<'_>,
     groups: Vec<DataGroup>,
 ) -> (Vec<Measurement>, Vec<Fault>) {
-    let calls = stream::iter(groups).map(|group| measure(api, request, group));
+    let calls = stream::iter(groups).map(|group| measure_one(api, request, group));
     let results: Vec<_> = calls.buffered(MEASURED_AT_ONCE).collect().await;
     let mut measured = Vec::new();
     let mut obstacles = Vec::new();
@@ -90,6 +92,15 @@ async fn measure_all(
         }
     }
     (measured, obstacles)
+}
+
+async fn measure_one(
+    api: &Api,
+    request: Request<'_>,
+    group: DataGroup,
+) -> Result<Measurement, Fault> {
+    let measured = measure(api, request, group.clone()).await;
+    measured.map_err(|obstacle| moves::naming_anonymous_data(&group, obstacle))
 }
 
 /// Returns all obstacles as one error, whose last says what they mean for the drain.
@@ -148,12 +159,13 @@ pub(crate) async fn with_sizes(api: &Api, host: &str, mut error: ApiError) -> Ap
 }
 
 async fn size_line(api: &Api, node: &Node, group: DataGroup, deadline: Instant) -> String {
+    let kind = if group.parts.is_empty() { " in an anonymous volume" } else { "" };
     if node.status != NodeStatus::Down && Instant::now() < deadline {
         let measuring = api.backend.measure_data(&group.key, &node.id, Vec::new());
         if let Ok(Ok(sizes)) = timeout_at(deadline, measuring).await {
             let size = sizes.parts.iter().fold(0, |sum, part| part.size.saturating_add(sum));
-            return format!("{} ({})", group.key, ByteSize(size));
+            return format!("{} ({}{kind})", group.key, ByteSize(size));
         }
     }
-    format!("{} (size unknown)", group.key)
+    format!("{} (size unknown{kind})", group.key)
 }

@@ -180,6 +180,18 @@ async fn a_port_that_only_the_own_node_publishes_gets_a_warning() {
 }
 
 #[actix_web::test]
+async fn a_directory_in_the_way_on_the_chosen_node_gets_a_warning() {
+    let server = shop().await;
+    server.daemon.disks.lock().unwrap().in_the_way.insert("c".into(), vec!["/srv/db".to_owned()]);
+    assert_eq!(server.call(plan(of_db(Some("b")))).await.unwrap().warnings, []);
+    let warnings = server.call(plan(of_db(None))).await.unwrap().warnings;
+    let start =
+        "c already has /srv/db, and the move of shop/db renames it to /srv/db.replaced-by-c";
+    assert!(warnings[0].message.starts_with(start), "{warnings:?}");
+    assert_eq!(server.call(begin(of_db(None))).await.unwrap().warnings, warnings);
+}
+
+#[actix_web::test]
 async fn a_move_to_the_own_node_succeeds_and_changes_nothing() {
     let server = shop().await;
     let before = server.daemon.state();
@@ -240,6 +252,8 @@ async fn bad_names_and_limits_say_what_to_do() {
     assert_eq!(replica.to_string(), "not_found: there is no replica shop-db-7");
     assert_eq!(replica.detail("hint"), None);
     assert_eq!(refusal(&server, of_db(Some("z"))).await.detail("kind"), Some("node"));
+    let mistyped = refusal(&server, MoveRequest { service: "dbb".into(), ..of_db(None) }).await;
+    assert_eq!(mistyped.detail("suggestion"), Some("db"));
     for limit in [0, u64::MAX] {
         let body = MoveRequest { max_downtime_ms: Some(limit), ..of_db(None) };
         assert_eq!(refusal(&server, body).await.detail("field"), Some("max_downtime_ms"));

@@ -33,6 +33,15 @@ impl Survey {
     }
 }
 
+/// The answer of a node that could take the parts of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Room {
+    /// The bytes that would be left on the fullest file system that takes a part.
+    pub left: u64,
+    /// The paths that have files of their own there, and that the switch would rename.
+    pub in_the_way: Vec<String>,
+}
+
 /// The progress of the pass that runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
@@ -52,11 +61,11 @@ impl Volumes {
         self.cluster.rpc().call(node, MeasureParts { measure: group.clone() }).await
     }
 
-    /// Returns the bytes that `node` would have left on the fullest file system that takes a part.
+    /// Returns the room that `node` has for the parts.
     ///
     /// # Errors
     /// Fails with `no_space` if the parts do not fit, and with each other obstacle on that node.
-    pub async fn room_after(&self, node: &NodeId, survey: &Survey) -> Result<u64, Fault> {
+    pub async fn room_after(&self, node: &NodeId, survey: &Survey) -> Result<Room, Fault> {
         self.cluster.rpc().call(node, FindRoom { room_for: survey.clone() }).await
     }
 
@@ -124,7 +133,7 @@ pub(super) struct FindRoom {
 impl Call for FindRoom {
     const METHOD: Method = Method::SurveyData;
     const TIMEOUT: Duration = Duration::from_secs(180);
-    type Reply = u64;
+    type Reply = Room;
 }
 
 /// Asks the new node of a move for its progress.

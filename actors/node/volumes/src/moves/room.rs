@@ -1,6 +1,6 @@
 //! Finds out whether this node could take the data of a group. It changes nothing.
 
-use super::calls::Survey;
+use super::calls::{Room, Survey};
 use super::{recorded_group, survey};
 use crate::agent::Mounts;
 use crate::copies::{HostDirectory, check_name_alone, look_up};
@@ -16,8 +16,8 @@ use jaco_wire::agent::Task;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Returns the bytes that the fullest file system would have left.
-pub(super) async fn find(volumes: Volumes, survey: Survey) -> Result<u64, Fault> {
+/// Returns the bytes that the fullest file system would have left, and the paths in the way.
+pub(super) async fn find(volumes: Volumes, survey: Survey) -> Result<Room, Fault> {
     let me = volumes.member()?;
     let engine = volumes.engine().await?;
     let state = volumes.state();
@@ -26,18 +26,36 @@ pub(super) async fn find(volumes: Volumes, survey: Survey) -> Result<u64, Fault>
     let mut mounts = Mounts::default();
     let mut paths = Vec::new();
     let mut directories = Vec::new();
+    let mut in_the_way = Vec::new();
     for part in &survey.parts {
         check_name_alone(&engine, &state, &group.key, &me, &part.name).await?;
         let path = place_of_copy(&engine, &state, &me, &part.name).await?;
         directories.push(mounts.readable(AgentSource::Path(path.clone())));
         paths.push(path);
+        in_the_way.extend(path_in_the_way(&engine, &state, &me, &part.name).await?);
     }
     let uses = survey::measured(&volumes, mounts, Task::MeasureRoom(directories)).await?;
     let mut needs = Vec::new();
     for ((part, path), used) in survey.parts.iter().zip(paths).zip(uses) {
         needs.push(Need { path, size: part.size, device: used.device, room: used.room });
     }
-    room_after(&needs)
+    Ok(Room { left: room_after(&needs)?, in_the_way })
+}
+
+/// Returns the real path of a host directory, if this node has files there that are no recorded copy.
+async fn path_in_the_way(
+    engine: &Engine,
+    state: &State,
+    me: &NodeId,
+    name: &str,
+) -> Result<Option<String>, Fault> {
+    let copy = survey::next_copy(state, me, name);
+    if !DataSource::parse(name).is_directory() || state.primary_copy(&copy.name, me).is_some() {
+        return Ok(None);
+    }
+    let path = HostDirectory::find(engine, name).await?.path().display().to_string();
+    let has_files = look_up(engine, &path).await? == PathContent::Present;
+    Ok(has_files.then_some(path))
 }
 
 /// Returns an existing directory on the file system that would get a copy of this name.

@@ -20,6 +20,8 @@ pub struct Measurement {
     pub parts: Vec<MovedPartView>,
     /// The bytes that each candidate would have left, or the reason why it cannot take the parts.
     pub rooms: BTreeMap<NodeId, Result<u64, Fault>>,
+    /// The paths on each node that a move to it would rename.
+    pub in_the_way: BTreeMap<NodeId, Vec<String>>,
 }
 
 impl Measurement {

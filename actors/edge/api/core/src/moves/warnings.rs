@@ -24,6 +24,16 @@ pub(super) fn of_move(
     warnings
 }
 
+pub(super) fn path_in_the_way(group: &DataGroup, host: &str, path: &str) -> Warning {
+    let message = format!(
+        "{host} already has {path}, and the move of {} renames it to {path}.replaced-by-cN, where \
+         N is the number of the new copy",
+        group.key
+    );
+    let hint = "the renamed files stay until you remove them by hand";
+    Fault::new(ErrorCode::AlreadyExists, message).with("path", path).with("hint", hint)
+}
+
 fn other_architecture(group: &DataGroup, old: &Node, new: &Node) -> Option<Warning> {
     let old_arch = &old.facts.platform.arch;
     let new_arch = &new.facts.platform.arch;
