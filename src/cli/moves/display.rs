@@ -69,9 +69,10 @@ impl Report {
             return Report { status: OUTAGE_LINE.to_owned(), ..Report::default() };
         };
         let moving = operation.moving.as_ref();
+        let ways_on = ways_without_new_node(operation).unwrap_or_default();
         Report {
             estimate: estimate(operation),
-            status: format!("  {}: {}", operation.group, activity(operation)),
+            status: format!("  {}: {}{ways_on}", operation.group, activity(operation)),
             progress: moving.and_then(|moving| moving.progress),
         }
     }
@@ -131,6 +132,24 @@ fn estimate(OperationView { group, node, moving, .. }: &OperationView) -> Option
     let size = ByteSize(moving.size?);
     let downtime = format_estimate(moving.expected_downtime_ms?);
     Some(format!("{group}: {size} to {node}, about {downtime} of downtime"))
+}
+
+/// Returns the lines of advice for a move that has switched to a node which is down. A promotion is
+/// refused while the move is open, and only the node's return or its removal ends the move.
+fn ways_without_new_node(operation: &OperationView) -> Option<String> {
+    let OperationView { group, node, phase, moving, .. } = operation;
+    let moving = moving.as_ref()?;
+    if *phase != OperationPhase::Switched || moving.waiting_for.is_none() {
+        return None;
+    }
+    let arguments = group.replace('@', " --replica ");
+    let lines = [
+        format!("The data has switched to {node}. The move ends when that node is back."),
+        format!("If it will not return, go back to the retired copy on {}:", moving.from),
+        format!("  jaco node remove --force {node}"),
+        format!("  jaco promote {arguments} --copy N  # `jaco volume ls` shows N"),
+    ];
+    Some(format!("\n  {}", lines.join("\n  ")))
 }
 
 pub(super) fn activity(OperationView { node, phase, moving, .. }: &OperationView) -> String {
@@ -213,6 +232,20 @@ mod tests {
             report(OperationPhase::Filling, waiting).on_terminal(),
             "shop/db: 1.3 GB to node-3, about 6s of downtime\n  \
              shop/db: waiting for the rollout of db\n"
+        );
+    }
+
+    #[test]
+    fn a_new_node_that_is_down_after_the_switch_is_named_with_the_way_back() {
+        let waiting_for = Some("node-3, which is down".to_owned());
+        let moving = MoveView { from: "node-2".into(), waiting_for, ..MoveView::default() };
+        assert_eq!(
+            report(OperationPhase::Switched, moving).status,
+            "  shop/db: waiting for node-3, which is down
+  The data has switched to node-3. The move ends when that node is back.
+  If it will not return, go back to the retired copy on node-2:
+    jaco node remove --force node-3
+    jaco promote shop/db --copy N  # `jaco volume ls` shows N"
         );
     }
 

@@ -28,6 +28,11 @@ pub(crate) fn details(state: &State, operation: &DataOperation) -> Option<MoveVi
 }
 
 pub(crate) fn waiting_for(state: &State, operation: &DataOperation) -> Option<String> {
+    if operation.phase == DataPhase::Switched {
+        // Only the new node can complete the switch.
+        let node = state.nodes.get(&operation.node)?;
+        return node.down_since().is_some().then(|| format!("{}, which is down", node.name));
+    }
     state.move_wait(operation).map(|wait| wait.to_string())
 }
 
