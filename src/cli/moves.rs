@@ -94,12 +94,20 @@ impl Move {
     /// Returns the error of a move that has failed.
     pub(crate) fn fault(&self) -> Option<Fault> {
         let fault = operations::fault(&self.operation)?;
+        let OperationView { group, node, .. } = &self.operation;
+        let from = self.old_node();
         // Only the removal of the new node fails a move after its switch.
-        if fault.code == ErrorCode::NodeLost {
-            return Some(fault);
-        }
-        let group = &self.operation.group;
-        Some(fault.with("now", format!("{group} has not left {}", self.old_node())))
+        let may_have_switched = fault.code == ErrorCode::NodeLost
+            && fault.message.contains(&format!(": {node} was removed"));
+        let place = if may_have_switched {
+            format!(
+                "the data of {group} is on {from}; if `jaco volume ls` shows it as retired, \
+                 `jaco promote` returns to it"
+            )
+        } else {
+            format!("{group} has not left {from}")
+        };
+        Some(fault.with("now", place))
     }
 
     /// Waits up to `limit` for each service to serve on the new node. An error names the way back.
@@ -222,6 +230,23 @@ mod tests {
         assert_eq!(failed.fault(), None);
         failed.operation.error = Some(Fault::new(ErrorCode::NoSpace, "the disk of b is full"));
         assert_eq!(failed.fault().unwrap().detail("now"), Some("shop/db has not left a"));
+    }
+
+    #[test]
+    fn a_move_that_has_lost_a_node_says_where_the_data_is() {
+        let place = |message: &str| {
+            let mut failed = ended();
+            failed.operation.error = Some(Fault::new(ErrorCode::NodeLost, message));
+            failed.fault().unwrap().detail("now").unwrap().to_owned()
+        };
+        for message in ["a is down", "b is down", "a was removed"] {
+            assert_eq!(place(message), "shop/db has not left a", "{message}");
+        }
+        assert_eq!(
+            place("b was removed"),
+            "the data of shop/db is on a; if `jaco volume ls` shows it as retired, \
+             `jaco promote` returns to it"
+        );
     }
 
     #[test]
