@@ -158,9 +158,18 @@ impl Client {
         &self,
         call: E,
     ) -> Result<Reply<E>, Failure> {
+        self.block_on(self.request_promptly(call))
+    }
+
+    /// Like [`Client::call_promptly`], for use inside [`Client::block_on`].
+    pub(crate) async fn request_promptly<E>(&self, call: E) -> Result<Reply<E>, Failure>
+    where
+        E: Endpoint<Reply: Whole>,
+    {
         let mut encoded = Call::new(call.encode(), false)?;
         encoded.is_prompt = true;
-        E::Reply::decode(&self.block_on(self.send(&encoded, RETRIES))?.body).map_err(undecodable)
+        let response = self.send(&encoded, RETRIES).await?;
+        E::Reply::decode(&response.body).map_err(undecodable)
     }
 
     /// Like [`Client::call`], but without retries, for callers that poll.

@@ -13,7 +13,7 @@ use crate::time::{format_estimate, parse_duration_flag};
 use crate::{Failure, Globals, Outcome};
 use display::Display;
 use jaco_endpoints::view::{MovePlanView, OperationView};
-use jaco_model::{ByteSize, ErrorCode, Fault, Millis};
+use jaco_model::{ByteSize, ErrorCode, Fault, Millis, prose};
 use std::cell::RefCell;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -40,7 +40,19 @@ pub(crate) fn preview(plan: &MovePlanView) -> String {
         return already_there(group, to);
     }
     let parts = plan.parts.iter().map(|part| format!("  {}: {}\n", part.name, ByteSize(part.size)));
-    format!("{group}: {} to {to}\n{}", ByteSize(plan.size), String::from_iter(parts))
+    let size = ByteSize(plan.size);
+    let mut text = format!("{group}: {size} from {from} to {to}\n{}", String::from_iter(parts));
+    if let Some(others) = other_services(group, &plan.services) {
+        text += &format!("  The services that share its data move too: {others}\n");
+    }
+    text
+}
+
+/// Lists the services that the name of their group, such as `shop/db@1`, does not show.
+fn other_services(group: &str, services: &[String]) -> Option<String> {
+    let named = group.split(['/', '@']).nth(1)?;
+    let others = Vec::from_iter(services.iter().filter(|service| service.as_str() != named));
+    if others.is_empty() { None } else { Some(prose::list(others)) }
 }
 
 /// Returns the result of a move to the node that has the data.
@@ -160,6 +172,10 @@ impl Move {
         let from = self.old_node();
         let downtime = self.downtime.map(describe_downtime).unwrap_or_default();
         let mut text = format!("Moved {group} from {from} to {node}{downtime}\n");
+        let services = moving.as_ref().map_or(&[][..], |moving| &moving.services);
+        if let Some(others) = other_services(group, services) {
+            text += &format!("The services that share its data have moved too: {others}\n");
+        }
         let copies = moving.as_ref().map_or(&[][..], |moving| &moving.old_copies);
         if self.has_started_services {
             let locations = copies.iter().map(|copy| &copy.location);
@@ -259,8 +275,31 @@ mod tests {
             size: 1_300_000_000,
             ..MovePlanView::default()
         };
-        assert_eq!(preview(&plan), "shop/db: 1.3 GB to b\n  data: 1.3 GB\n");
+        assert_eq!(preview(&plan), "shop/db: 1.3 GB from a to b\n  data: 1.3 GB\n");
         assert_eq!(preview(&MovePlanView { to: "a".into(), ..plan }), "shop/db is already on a\n");
+    }
+
+    #[test]
+    fn the_preview_and_the_result_name_the_other_services_that_move() {
+        let services = vec!["db".to_owned(), "exporter".to_owned()];
+        let plan = MovePlanView {
+            group: "shop/db@1".into(),
+            services: services.clone(),
+            from: "a".into(),
+            to: "b".into(),
+            ..MovePlanView::default()
+        };
+        assert_eq!(
+            preview(&plan),
+            "shop/db@1: 0 B from a to b\n  The services that share its data move too: exporter\n"
+        );
+        let mut moved = ended();
+        moved.operation.moving.as_mut().unwrap().services = services;
+        assert_eq!(
+            moved.result(),
+            "Moved shop/db from a to b\nThe services that share its data have moved too: exporter\n"
+        );
+        assert_eq!(other_services("shop/db", &["db".to_owned()]), None);
     }
 
     #[test]

@@ -177,8 +177,13 @@ fn bar(progress: MoveProgressView) -> String {
 pub(super) fn amounts(progress: MoveProgressView) -> String {
     let MoveProgressView { pass, done_bytes, total_bytes, bytes_per_second } = progress;
     let total_bytes = total_bytes.max(done_bytes);
-    let mut parts = vec![format!("{} of {}", ByteSize(done_bytes), ByteSize(total_bytes))];
-    if bytes_per_second > 0 {
+    let amount = if total_bytes > 0 {
+        format!("{} of {}", ByteSize(done_bytes), ByteSize(total_bytes))
+    } else {
+        "nothing to send so far".to_owned()
+    };
+    let mut parts = vec![amount];
+    if total_bytes > 0 && bytes_per_second > 0 {
         let seconds_left = (total_bytes - done_bytes).div_ceil(bytes_per_second);
         parts.push(format!("{}/s", ByteSize(bytes_per_second)));
         parts.push(format!("{} left", format_estimate(seconds_left.saturating_mul(1_000))));
@@ -252,7 +257,10 @@ mod tests {
     #[test]
     fn no_amount_breaks_the_bar() {
         let empty = MoveProgressView::default();
-        assert_eq!((bar(empty).len(), amounts(empty).as_str()), (BAR_WIDTH + 2, "0 B of 0 B"));
+        assert_eq!(bar(empty).len(), BAR_WIDTH + 2);
+        assert_eq!(amounts(empty), "nothing to send so far");
+        let unchanged = MoveProgressView { pass: 3, bytes_per_second: 1, ..empty };
+        assert_eq!(amounts(unchanged), "nothing to send so far, pass 3");
         let grown = MoveProgressView { pass: 2, done_bytes: 2_000_000_000, ..HALF };
         assert_eq!(bar(grown), "[====================]");
         assert_eq!(amounts(grown), "2.0 GB of 2.0 GB, 112 MB/s, 1s left, pass 2");

@@ -113,6 +113,9 @@ fn start_and_follow(
     }
     if verb.detach {
         show(globals, &operation, || operations::headline(&operation) + "\n");
+        if globals.output == Format::Table {
+            notice(globals, &ways_on(group, &operation.node));
+        }
         return Ok(());
     }
     notice(globals, &operations::headline(&operation));
@@ -135,7 +138,11 @@ fn start(
         printed = plan.warnings;
     }
     let name = group.deployment.clone();
-    let operation = client.call_promptly(jaco_endpoints::MoveService { name, body })?;
+    let starting = client.request_promptly(jaco_endpoints::MoveService { name, body });
+    let Some(operation) = client.until_interrupted(starting).transpose()? else {
+        eprint_line(&ways_after_unanswered_start(group));
+        return Err(Failure::Silent(ErrorCode::Canceled.exit_code()));
+    };
     let new = operation.warnings.iter().filter(|warning| !printed.contains(warning));
     new.for_each(|warning| print_warning(globals, warning));
     if let Some(moving) = &operation.moving
@@ -191,14 +198,25 @@ fn follow(
     started
 }
 
-/// The command that follows names the node, so that it starts no other move once this one has ended.
 fn ways_after_interrupt(group: &Group, node: &str) -> String {
+    format!("The move continues.\n{}", ways_on(group, node))
+}
+
+/// The daemon may have accepted a request whose response the command has not waited for.
+fn ways_after_unanswered_start(group: &Group) -> String {
+    let command = move_command(group);
+    format!("The move may have begun.\nTo see it: jaco status\nTo cancel it: {command} --cancel")
+}
+
+/// The command that follows names the node, so that it starts no other move once this one has ended.
+fn ways_on(group: &Group, node: &str) -> String {
+    let command = move_command(group);
+    format!("To follow it: {command} --to {node}\nTo cancel it: {command} --cancel")
+}
+
+fn move_command(group: &Group) -> String {
     let replica = group.replica.as_ref().map(|replica| format!(" --replica {replica}"));
-    let command =
-        format!("jaco move {}/{}{}", group.deployment, group.service, replica.unwrap_or_default());
-    format!(
-        "The move continues.\nTo follow it: {command} --to {node}\nTo cancel it: {command} --cancel"
-    )
+    format!("jaco move {}/{}{}", group.deployment, group.service, replica.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -219,6 +237,16 @@ mod tests {
             question(&plan, &MoveRequest::default()),
             "Move shop/db with 48 MB of data from a to b? After the copying, this stops db and \
              exporter for up to 1m. The old copy stays on a."
+        );
+    }
+
+    #[test]
+    fn an_interrupted_start_says_that_the_move_may_have_begun() {
+        let group = Group { deployment: "shop".into(), service: "db".into(), replica: None };
+        assert_eq!(
+            ways_after_unanswered_start(&group),
+            "The move may have begun.\nTo see it: jaco status\n\
+             To cancel it: jaco move shop/db --cancel"
         );
     }
 
