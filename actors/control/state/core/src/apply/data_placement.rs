@@ -9,7 +9,7 @@ use crate::State;
 use crate::location::{Location, Seeker};
 use crate::query::pins::pins_of;
 use jaco_model::data::{DataSource, Declaration, data_of, parts_of};
-use jaco_model::entity::{Node, Replica, RevisionRecord, Slot};
+use jaco_model::entity::{Node, NodeStatus, Replica, RevisionRecord, Slot};
 use jaco_model::name::replica_in;
 use jaco_model::spec::{Constraint, DeploymentSpec, Placement, ServiceMode, ServiceSpec};
 use jaco_model::template::Task;
@@ -61,6 +61,28 @@ pub(super) fn follow_rebind(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
                 tx.state
                     .put(Replica { restored_on: Some(node.id.clone()), ..Replica::clone(replica) });
             }
+        }
+        replace_misplaced(tx, spec, service);
+    }
+}
+
+/// Replaces the replicas that run on a node which the service's placement excludes. They would
+/// otherwise stay there until their next rollout. A job does not run again for this.
+pub(super) fn replace_misplaced(tx: &mut Tx<'_>, spec: &DeploymentSpec, service: &ServiceSpec) {
+    if spec.job(service).is_some() {
+        return;
+    }
+    let state = tx.state.clone();
+    let key = (spec.name.clone(), service.name.clone());
+    for replica in state.replicas_of(&key) {
+        let is_misplaced = state.instances_of(&replica.id).any(|instance| {
+            let node = state.nodes.get(&instance.node);
+            node.is_some_and(|node| {
+                node.status != NodeStatus::Down && !service.placement.admits(node)
+            })
+        });
+        if is_misplaced {
+            super::restart::request_replacement(tx, replica);
         }
     }
 }

@@ -7,7 +7,7 @@
 //! Tested by `testdata/apply/moved_paths.txt` of the API.
 
 use crate::State;
-use crate::apply::Tx;
+use crate::apply::{Tx, data_placement};
 use crate::query::DataGroup;
 use crate::query::pins::{is_brought, is_generated, pinned_with, pins_of};
 use jaco_model::data::{DataSource, declared_data};
@@ -65,6 +65,13 @@ pub(super) fn follow(
         }
         if spec != *record.spec {
             tx.state.put(RevisionRecord { spec: Arc::new(spec), ..RevisionRecord::clone(record) });
+        }
+    }
+    // The switch has stopped only the services of the group.
+    let Some(current) = tx.state.current(&group.key.deployment).cloned() else { return };
+    for name in switch.following.iter().filter(|name| !group.services.contains(name)) {
+        if let Some(service) = current.spec.services.get(*name) {
+            data_placement::replace_misplaced(tx, &current.spec, service);
         }
     }
 }
