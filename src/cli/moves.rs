@@ -12,7 +12,7 @@ use crate::progress::reach_service;
 use crate::time::{format_estimate, parse_duration_flag};
 use crate::{Failure, Globals, Outcome};
 use display::Display;
-use jaco_endpoints::view::{MovePlanView, OperationView};
+use jaco_endpoints::view::{MovePlanView, OperationPhase, OperationView};
 use jaco_model::{ByteSize, ErrorCode, Fault, Millis, prose};
 use std::cell::RefCell;
 use std::time::Duration;
@@ -68,12 +68,19 @@ pub(crate) struct Move {
     ended_at: Option<Instant>,
     /// The time for which the services did not serve, if it was measured.
     downtime: Option<Duration>,
+    was_seen_switched: bool,
     has_started_services: bool,
 }
 
 impl Move {
     pub(crate) fn new(operation: OperationView) -> Move {
-        Move { operation, ended_at: None, downtime: None, has_started_services: false }
+        Move {
+            operation,
+            ended_at: None,
+            downtime: None,
+            was_seen_switched: false,
+            has_started_services: false,
+        }
     }
 
     /// Shows the progress until the move has ended, or until `check` fails. Returns `None` on
@@ -86,6 +93,7 @@ impl Move {
     ) -> Option<Outcome> {
         let display = RefCell::new(Display::new(globals));
         let ended_at = &mut self.ended_at;
+        let was_seen_switched = &mut self.was_seen_switched;
         let mut was_seen_open = false;
         let observe = |observation: Observation<'_>| {
             display.borrow_mut().show(observation);
@@ -94,7 +102,10 @@ impl Move {
                     *ended_at = was_seen_open.then(Instant::now);
                     return Ok(());
                 }
-                Observation::Operation(_) => was_seen_open = true,
+                Observation::Operation(current) => {
+                    was_seen_open = true;
+                    *was_seen_switched = current.phase == OperationPhase::Switched;
+                }
                 Observation::Outage => was_seen_open = false,
             }
             check(observation)
@@ -106,15 +117,12 @@ impl Move {
     /// Returns the error of a move that has failed.
     pub(crate) fn fault(&self) -> Option<Fault> {
         let fault = operations::fault(&self.operation)?;
-        let OperationView { group, node, .. } = &self.operation;
+        let group = &self.operation.group;
         let from = self.old_node();
         // Only the removal of the new node fails a move after its switch.
-        let may_have_switched = fault.code == ErrorCode::NodeLost
-            && fault.message.contains(&format!(": {node} was removed"));
-        let place = if may_have_switched {
+        let place = if self.was_seen_switched {
             format!(
-                "the data of {group} is on {from}; if `jaco volume ls` shows it as retired, \
-                 `jaco promote` returns to it"
+                "{from} has the data of {group} as a retired copy; `jaco promote` returns to it"
             )
         } else {
             format!("{group} has not left {from}")
@@ -249,19 +257,12 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_has_lost_a_node_says_where_the_data_is() {
-        let place = |message: &str| {
-            let mut failed = ended();
-            failed.operation.error = Some(Fault::new(ErrorCode::NodeLost, message));
-            failed.fault().unwrap().detail("now").unwrap().to_owned()
-        };
-        for message in ["a is down", "b is down", "a was removed"] {
-            assert_eq!(place(message), "shop/db has not left a", "{message}");
-        }
+    fn a_move_that_fails_after_its_switch_names_the_retired_copy() {
+        let mut failed = Move { was_seen_switched: true, ..ended() };
+        failed.operation.error = Some(Fault::new(ErrorCode::NodeLost, "b was removed"));
         assert_eq!(
-            place("b was removed"),
-            "the data of shop/db is on a; if `jaco volume ls` shows it as retired, \
-             `jaco promote` returns to it"
+            failed.fault().unwrap().detail("now"),
+            Some("a has the data of shop/db as a retired copy; `jaco promote` returns to it")
         );
     }
 
