@@ -50,6 +50,8 @@ enum ResourceState<S> {
     Removing(OpId, S),
     /// Removal failed. It is retried after the next observation.
     RemoveFailed(S),
+    /// It has existed, and may be gone. It is created if it is needed, and removed if it is unwanted.
+    Doubted,
 }
 
 /// The result of ensuring a network or volume.
@@ -110,7 +112,7 @@ impl Resources {
                 self.networks.remove(name);
             }
             if matches!(self.volumes.get(name), Some(ResourceState::Present(()))) {
-                self.volumes.remove(name);
+                self.volumes.insert(name.clone(), ResourceState::Doubted);
             }
         }
     }
@@ -171,7 +173,8 @@ impl Resources {
             Some(
                 ResourceState::Creating(..)
                 | ResourceState::Failed(_)
-                | ResourceState::RemoveFailed(_),
+                | ResourceState::RemoveFailed(_)
+                | ResourceState::Doubted,
             )
             | None => false,
         }
@@ -265,7 +268,10 @@ impl Resources {
 
     /// Removes a volume, unless its removal is in flight or has just failed.
     pub(crate) fn remove_volume(&mut self, name: &str, ops: &mut Operations) {
-        if self.volumes.get(name) == Some(&ResourceState::Present(())) {
+        if matches!(
+            self.volumes.get(name),
+            Some(ResourceState::Present(()) | ResourceState::Doubted)
+        ) {
             let op = ops.issue(Subject::Volume(name.to_owned()), |op| Effect::RemoveVolume {
                 op,
                 name: name.to_owned(),
@@ -307,7 +313,7 @@ impl<S> ResourceState<S> {
     fn existing(&self) -> Option<&S> {
         match self {
             Self::Present(config) | Self::RemoveFailed(config) => Some(config),
-            Self::Creating(..) | Self::Failed(_) | Self::Removing(..) => None,
+            Self::Creating(..) | Self::Failed(_) | Self::Removing(..) | Self::Doubted => None,
         }
     }
 
@@ -323,7 +329,7 @@ fn ensure<S>(
     make: impl FnOnce() -> OpId,
 ) -> Availability {
     match map.get(name) {
-        None => {
+        None | Some(ResourceState::Doubted) => {
             map.insert(name.to_owned(), ResourceState::Creating(make(), config));
             Availability::Pending
         }
