@@ -267,6 +267,15 @@ impl Engine {
         Ok(())
     }
 
+    /// Fails as Docker does while a container has the volume.
+    pub(crate) fn remove_unused_volume(&mut self, name: &str) -> Outcome<()> {
+        if self.containers().any(|container| container.volumes.contains(name)) {
+            return Err(transient_error("remove volume", "it is in use"));
+        }
+        self.remove_volume(name);
+        Ok(())
+    }
+
     pub(crate) fn remove_volume(&mut self, name: &str) {
         self.volumes.remove(name);
         self.files.remove(name);

@@ -78,7 +78,7 @@ impl Attempt {
             size: all.iter().map(|passed| passed.size).sum(),
             read: all.iter().map(|passed| passed.read).sum(),
             changed: all.iter().map(|passed| passed.changed).sum(),
-            took: Millis(now.0 - began_at.0),
+            took: Millis(now.0.saturating_sub(began_at.0)),
         })
     }
 }

@@ -265,10 +265,7 @@ impl World {
                 Ok(())
             }
             Effect::RemoveNetwork { name, .. } => engine.remove_network(name),
-            Effect::RemoveVolume { name, .. } => {
-                engine.remove_volume(name);
-                Ok(())
-            }
+            Effect::RemoveVolume { name, .. } => engine.remove_unused_volume(name),
             _ => Ok(()),
         };
         Done { input: finished(number(effect), result), event }
