@@ -8,7 +8,6 @@
 //!
 //! Tested by `tests/standbys.rs`.
 
-use crate::node_status::is_alive;
 use crate::revisit::Revisit;
 use crate::timers::VisitTimers;
 use jaco_kit_core::Mono;
@@ -50,7 +49,7 @@ pub(crate) fn await_removed_node(state: &State, group: &DataGroup, revisit: &mut
 }
 
 fn expiry(state: &State, instance: &Instance, timers: &mut VisitTimers) -> Option<Mono> {
-    if !instance.status.holds_data_lease() || is_alive(state, &instance.node) {
+    if !instance.status.holds_data_lease() || state.is_alive(&instance.node) {
         return None;
     }
     let epoch = state.nodes.get(&instance.node).map(|node| node.liveness_epoch);

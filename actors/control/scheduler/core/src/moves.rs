@@ -8,7 +8,6 @@
 
 use crate::decisions::Decisions;
 use crate::move_room;
-use crate::node_status::is_alive;
 use crate::revisit::{Revisit, SILENCE_CHECK_INTERVAL};
 use crate::snapshot::Snapshot;
 use jaco_model::command::{DataStep, Step};
@@ -47,7 +46,7 @@ fn step_before_stop(
     // Any change may end the wait, also one of a node or of another deployment.
     revisit.mark_contending();
     let nodes = [&work.source, &operation.node];
-    if !nodes.into_iter().all(|node| is_alive(state, node)) {
+    if !nodes.into_iter().all(|node| state.is_alive(node)) {
         return None;
     }
     let fail = |fault| Some(DataStep::Fail { operation: operation.id, fault });

@@ -22,7 +22,6 @@
 //! Tested by `tests/testdata/20_node_loss.txt` and `29_engine_loss.txt`.
 
 use crate::decisions::Decisions;
-use crate::node_status::is_alive;
 use crate::placer::{OldInstance, Placer};
 use crate::revisit::Revisit;
 use crate::service::Service;
@@ -104,7 +103,7 @@ fn is_exclusive(service: &Service<'_>, slot: &SlotView<'_>) -> bool {
 /// Returns true for a singleton that has lost only its engine. Unless it is retired, it resumes in
 /// its container, so it waits if it fits on no other node.
 fn may_resume(state: &State, service: &Service<'_>, slot: &SlotView<'_>) -> bool {
-    service.spec.singleton && slot.lost.last().is_some_and(|lost| is_alive(state, &lost.node))
+    service.spec.singleton && slot.lost.last().is_some_and(|lost| state.is_alive(&lost.node))
 }
 
 /// Returns the reason why a slot without an active instance waits for its last node.

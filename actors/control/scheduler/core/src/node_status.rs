@@ -1,7 +1,7 @@
 //! Questions about a node that several rules ask.
 
 use jaco_model::NodeId;
-use jaco_model::entity::{Drain, Instance, Node, NodeStatus};
+use jaco_model::entity::{Drain, Instance, Node};
 use jaco_model::work::{Disruption, Outcome, WorkKind};
 use jaco_state::{State, disruption_of};
 use std::collections::BTreeSet;
@@ -17,11 +17,6 @@ impl SilentNodes {
     pub(crate) fn contains(&self, node: &NodeId) -> bool {
         self.suspects.contains(node) || self.restarting.contains(node)
     }
-}
-
-/// Returns true if the node exists and is not down, so that its reports are current.
-pub(crate) fn is_alive(state: &State, node: &NodeId) -> bool {
-    state.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down)
 }
 
 /// Returns true if a drain or removal evicts an instance. One that a move takes along stays until then.

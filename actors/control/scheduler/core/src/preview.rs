@@ -5,7 +5,6 @@
 
 use crate::Settings;
 use crate::allocations::Allocations;
-use crate::node_status::is_alive;
 use crate::pass::plan;
 use crate::preview_promotions::Promotion;
 use crate::timers::LocalState;
@@ -331,14 +330,13 @@ impl DryRun {
     /// needs its node no longer.
     fn loses_node(&self, before: &State, instance: &Instance) -> bool {
         let node = &instance.node;
-        !is_alive(&self.state, node) && is_alive(before, node) && !before.is_finished(instance)
+        !self.state.is_alive(node) && before.is_alive(node) && !before.is_finished(instance)
     }
 
     fn serves_on_a_live_node(&self, service: &(DeploymentName, ServiceName)) -> bool {
         let mut instances = self.state.instances_of_service(service);
-        instances.any(|instance| {
-            instance.status.state.is_ready() && is_alive(&self.state, &instance.node)
-        })
+        instances
+            .any(|instance| instance.status.state.is_ready() && self.state.is_alive(&instance.node))
     }
 
     fn is_outdated(&self, change: &ReplicaChange) -> bool {
@@ -375,7 +373,7 @@ impl DryRun {
 
     /// Returns the reason why an instance cannot stay on its node, whatever its container is.
     fn reason_to_relocate(&self, instance: &Instance) -> Option<&'static str> {
-        if !is_alive(&self.state, &instance.node) {
+        if !self.state.is_alive(&instance.node) {
             return Some(LOST_WITH_NODE);
         }
         let node = self.state.nodes.get(&instance.node)?;

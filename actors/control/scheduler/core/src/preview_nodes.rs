@@ -1,6 +1,5 @@
 //! The nodes of a dry run, which bring each instance to its desired state at once.
 
-use crate::node_status::is_alive;
 use jaco_model::DeploymentName;
 use jaco_model::command::{Command, InstanceReport, VolumeReport};
 use jaco_model::entity::{Desired, Instance, InstanceState};
@@ -14,7 +13,7 @@ pub(crate) fn reports(state: &State, name: &DeploymentName) -> Vec<Command> {
     let mut by_node: BTreeMap<_, (Vec<_>, Vec<_>)> = BTreeMap::new();
     for instance in state.instances.values().filter(|instance| instance.deployment == *name) {
         let next = next_state(state, instance);
-        if instance.status.state == next || !is_alive(state, &instance.node) {
+        if instance.status.state == next || !state.is_alive(&instance.node) {
             continue;
         }
         let (instances, mounted) = by_node.entry(instance.node.clone()).or_default();

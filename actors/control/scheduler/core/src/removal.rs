@@ -4,7 +4,6 @@
 //! A running job may end first, unless its deployment is deleted.
 
 use crate::decisions::Decisions;
-use crate::node_status::is_alive;
 use crate::revisit::Revisit;
 use crate::slot_view::{DesiredSpec, SlotView};
 use crate::timers::VisitTimers;
@@ -73,7 +72,7 @@ fn has_dependent<'a>(
     leaving.into_iter().filter(|other| *other != service).any(|other| {
         let mut instances = state.instances_of_service(&(deployment.clone(), other.clone()));
         spec_of(other).is_some_and(|spec| dependencies::depends_on(spec, other, service))
-            && instances.any(|instance| is_alive(state, &instance.node))
+            && instances.any(|instance| state.is_alive(&instance.node))
     })
 }
 

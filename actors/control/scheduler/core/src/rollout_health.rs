@@ -12,7 +12,6 @@
 //!
 //! Exits are ignored while another service of the deployment is starting.
 
-use crate::node_status::is_alive;
 use crate::timers::PhaseTimer;
 use jaco_kit_core::Mono;
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
@@ -213,7 +212,7 @@ fn is_starting(state: &State, instance: &Instance) -> bool {
     });
     matches!(Phase::of(status), Phase::Preparing | Phase::Starting)
         && may_start
-        && is_alive(state, &instance.node)
+        && state.is_alive(&instance.node)
 }
 
 fn immediate_failure(status: &InstanceStatus, ignored_exits: u32) -> Option<Fault> {

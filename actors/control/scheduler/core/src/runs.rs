@@ -18,7 +18,7 @@ mod placement;
 mod replicas;
 
 use crate::decisions::{Decisions, Rollouts};
-use crate::node_status::{cancels, is_alive};
+use crate::node_status::cancels;
 use crate::placer::Placer;
 use crate::revisit::Revisit;
 use crate::snapshot::Snapshot;
@@ -74,7 +74,7 @@ pub(crate) fn remove_all(
     for instance in state.instances_in(name).filter(|instance| instance.run.is_some()) {
         is_empty = false;
         let has_ended = state.run_of(instance).is_none_or(|run| run.state.has_ended());
-        if has_ended && !is_alive(state, &instance.node) {
+        if has_ended && !state.is_alive(&instance.node) {
             decisions.retire(instance);
         }
     }

@@ -9,7 +9,6 @@
 //!
 //! Tested by `tests/testdata/22_singleton.txt`.
 
-use crate::node_status::is_alive;
 use crate::revisit::Revisit;
 use crate::slot_view::SlotView;
 use crate::timers::VisitTimers;
@@ -60,7 +59,7 @@ pub(crate) fn await_lease(
 }
 
 fn may_run_unreported(state: &State, slot: &SlotView<'_>, old: &Instance) -> bool {
-    if is_alive(state, &old.node) || old.status.state == InstanceState::Completed {
+    if state.is_alive(&old.node) || old.status.state == InstanceState::Completed {
         return false;
     }
     // A successor on another node was placed only after the lease had expired.

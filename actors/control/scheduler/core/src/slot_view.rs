@@ -2,7 +2,7 @@
 
 use crate::awaited;
 use crate::decisions::Decisions;
-use crate::node_status::{is_alive, must_leave};
+use crate::node_status::must_leave;
 use crate::rollout_health::ReplicaHealth;
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Run, Slot};
 use jaco_model::work::Disruption;
@@ -77,7 +77,7 @@ impl<'a> SlotView<'a> {
         }
         let mut up_to_date = Vec::new();
         for instance in state.instances_of(&replica.id).map(Arc::as_ref) {
-            let is_reported = is_alive(state, &instance.node);
+            let is_reported = state.is_alive(&instance.node);
             if state.is_running_job(instance) {
                 view.running_job = Some(instance);
             }

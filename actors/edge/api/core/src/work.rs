@@ -10,7 +10,7 @@ mod changes;
 use changes::Changes;
 use jaco_endpoints::view::WorkView;
 use jaco_model::command::{Command, NodeAction, RestartTarget};
-use jaco_model::entity::{DataOperation, DataPhase, Node, NodeStatus, Slot};
+use jaco_model::entity::{DataOperation, DataPhase, Node, Slot};
 use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
 use jaco_state::{DataGroup, State, Work, WorkEntity, disruption_of, host_of};
@@ -97,7 +97,7 @@ impl Impact {
     pub fn nodes(&self) -> BTreeSet<NodeId> {
         let in_scope = self.in_scope();
         let nodes = in_scope.iter().filter_map(|work| Some(&work.instance()?.node));
-        nodes.filter(|node| !is_down(&self.before, node)).cloned().collect()
+        nodes.filter(|node| self.before.is_alive(node)).cloned().collect()
     }
 
     /// Returns the work that the command names, given the sessions on [`Impact::nodes`].
@@ -215,7 +215,7 @@ pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
 /// Returns the outcome of the table. A node that is down is removed without a wait, and cannot be
 /// made to end its work.
 fn outcome_on_node(state: &State, work: &Work<'_>, disruption: Disruption) -> Outcome {
-    let is_on_down_node = work.node.is_some_and(|node| is_down(state, node));
+    let is_on_down_node = work.node.is_some_and(|node| !state.is_alive(node));
     match disruption {
         Disruption::NodeRemove if is_on_down_node => work.outcome(Disruption::ForcedRemove),
         Disruption::ForcedDrain if is_on_down_node => work.outcome(Disruption::NodeLoss),
@@ -233,7 +233,7 @@ fn view(state: &State, work: &Work<'_>, outcome: Outcome) -> WorkView {
         service: work.service.to_string(),
         host: work.node.map(|node| host_of(state, node)),
         outcome: outcome.into(),
-        lost: has_lost_engine || work.node.is_some_and(|node| is_down(state, node)),
+        lost: has_lost_engine || work.node.is_some_and(|node| !state.is_alive(node)),
         cancel: if outcome.interrupts() { None } else { cancel_command(state, work) },
         obstacle: None,
     }
@@ -259,8 +259,4 @@ fn deployment_of(state: &State, target: &RestartTarget) -> Option<DeploymentName
 fn is_revised(before: &State, after: &State, name: &DeploymentName) -> bool {
     let revision = |state: &State| state.current(name).map(|record| record.number);
     revision(before) != revision(after)
-}
-
-fn is_down(state: &State, node: &NodeId) -> bool {
-    state.nodes.get(node).is_none_or(|node| node.status == NodeStatus::Down)
 }

@@ -2,7 +2,7 @@
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
-use crate::endpoint::{is_down, is_missing};
+use crate::endpoint::is_down;
 use crate::replica::in_progress;
 use crate::{data_move, standby};
 use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupRecord};
@@ -177,7 +177,7 @@ fn restore_link(cx: Context<'_>, restore: &DataOperation) -> Link {
     let cancel = cx.state.cancel_command(restore);
     let cancel =
         cancel.map(|command| format!("; `{command}` ends the restore")).unwrap_or_default();
-    if is_missing(cx.state, &restore.node) {
+    if !cx.state.is_alive(&restore.node) {
         let fix = format!("bring {host} back{cancel}");
         return broken(ErrorCode::NodeLost, format!("{detail}, but {host} is down"), fix);
     }

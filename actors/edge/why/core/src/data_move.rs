@@ -7,7 +7,6 @@
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
-use crate::endpoint::is_missing;
 use crate::replica::in_progress;
 use crate::subject::Subject;
 use jaco_model::entity::{DataOperation, DataPhase, MoveWork};
@@ -161,10 +160,10 @@ fn missing_node<'a>(
     operation: &'a DataOperation,
     work: &'a MoveWork,
 ) -> Option<&'a NodeId> {
-    if is_missing(state, &operation.node) {
+    if !state.is_alive(&operation.node) {
         return Some(&operation.node);
     }
-    if operation.phase < DataPhase::Switched && is_missing(state, &work.source) {
+    if operation.phase < DataPhase::Switched && !state.is_alive(&work.source) {
         return Some(&work.source);
     }
     None

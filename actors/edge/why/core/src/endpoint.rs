@@ -85,8 +85,3 @@ pub(crate) fn hostname(state: &State, node: &NodeId) -> String {
 pub(crate) fn is_down(node: &Node) -> bool {
     node.status == NodeStatus::Down
 }
-
-/// Returns true if a node is down, or is no member.
-pub(crate) fn is_missing(state: &State, node: &NodeId) -> bool {
-    state.nodes.get(node).is_none_or(|node| is_down(node))
-}

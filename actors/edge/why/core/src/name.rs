@@ -5,7 +5,7 @@
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::{Context, check_responder, daemon_log_fix};
-use crate::endpoint::{Endpoint, hostname, is_missing};
+use crate::endpoint::{Endpoint, hostname};
 use crate::facts::{DnsAnswer, DnsQuery, Facts, FactsRequest, UpstreamResolver};
 use crate::fixes::fix_for;
 use crate::name_target::{NameKind, NameTarget, ServiceMatch, find_target, scopes};
@@ -248,7 +248,7 @@ fn rank(
 /// Returns true if the client's node considers the node of `instance` to be down.
 fn is_on_down_node(cx: Context<'_>, endpoint: &Endpoint<'_>, instance: &Instance) -> bool {
     let node = &instance.node;
-    let is_lost = is_missing(cx.state, node);
+    let is_lost = !cx.state.is_alive(node);
     *node != *endpoint.node() && (is_lost || cx.suspects_of(endpoint.node()).contains(node))
 }
 
@@ -281,8 +281,7 @@ fn unavailable_replica(
 ) -> BrokenLink {
     let fix = format!("run `jaco why {}` for details", slot.id);
     let node = shown.map(|instance| &instance.node);
-    let lost =
-        node.filter(|node| is_missing(cx.state, node) || cx.observed.suspects.contains(*node));
+    let lost = node.filter(|node| !cx.state.is_alive(node) || cx.observed.suspects.contains(*node));
     if let Some(node) = lost {
         let host = hostname(cx.state, node);
         return BrokenLink::new(

@@ -7,7 +7,6 @@
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
-use crate::endpoint::is_missing;
 use crate::replica::in_progress;
 use crate::subject::Subject;
 use crate::{data_move, diverged};
@@ -212,7 +211,7 @@ pub(crate) fn promotion_link(
     let cancel = cx.state.cancel_command(operation);
     let cancel = cancel.map(|command| format!("; `{command}` ends the promotion"));
     let cancel = cancel.unwrap_or_default();
-    if is_missing(cx.state, &operation.node) {
+    if !cx.state.is_alive(&operation.node) {
         let detail = format!("{lead}, but {host} is down");
         return broken(ErrorCode::NodeLost, detail, format!("bring {host} back{cancel}"));
     }

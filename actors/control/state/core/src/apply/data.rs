@@ -53,7 +53,7 @@ use super::{Tx, events};
 use crate::query::{DataGroup, kind_of};
 use crate::{State, host_of};
 use jaco_model::command::{DataChange, DataStep, Reply};
-use jaco_model::entity::{AuditType, DataOperation, DataPhase, DataWork, GroupKey, NodeStatus};
+use jaco_model::entity::{AuditType, DataOperation, DataPhase, DataWork, GroupKey};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId};
 
 /// The number of ended operations that stay for each group.
@@ -188,7 +188,7 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
     let kind = kind_of(open);
     let host = host_of(state, &open.node);
     let hint = match open.phase {
-        DataPhase::Switched if is_down(state, &open.node) => {
+        DataPhase::Switched if !state.is_alive(&open.node) => {
             format!("bring {host} back, or run `jaco node remove --force {host}`")
         }
         _ => state.advice_to_wait(open),
@@ -205,8 +205,8 @@ fn check_idle(state: &State, key: &GroupKey) -> Result<(), Fault> {
 /// other operation. A restore or promotion is the answer to a lost node, and must not wait for those.
 fn lost_operation(state: &State, key: &GroupKey) -> Result<Option<DataOperation>, Fault> {
     let is_lost = |open: &DataOperation| match &open.work {
-        DataWork::Backup(_) => is_down(state, &open.node),
-        DataWork::Move(work) => open.phase < DataPhase::Switched && is_down(state, &work.source),
+        DataWork::Backup(_) => !state.is_alive(&open.node),
+        DataWork::Move(work) => open.phase < DataPhase::Switched && !state.is_alive(&work.source),
         DataWork::Restore(_) | DataWork::Promote(_) => false,
     };
     match state.open_operation(key) {
@@ -227,10 +227,6 @@ fn overtaken_operation(state: &State, key: &GroupKey) -> Result<Option<DataOpera
         Some(open) => Ok(Some(open.clone())),
         None => lost_operation(state, key),
     }
-}
-
-fn is_down(state: &State, node: &NodeId) -> bool {
-    state.nodes.get(node).is_none_or(|node| node.status == NodeStatus::Down)
 }
 
 /// Stores a new operation and returns its id.

@@ -98,8 +98,7 @@ impl State {
     /// Returns true if the reports of a node take up or withdraw leases. Those of a node that is
     /// down do not, because a promotion may count on the leases that it had at its loss.
     pub fn may_change_data_leases(&self, node: &NodeId) -> bool {
-        self.feature_level() >= level::STANDBYS
-            && self.nodes.get(node).is_some_and(|node| node.status != NodeStatus::Down)
+        self.feature_level() >= level::STANDBYS && self.is_alive(node)
     }
 
     fn why_standby_is_unusable(&self, group: &DataGroup) -> Option<NoLease> {
@@ -109,7 +108,7 @@ impl State {
         if place.phase == StandbyPhase::Stale {
             return Some(NoLease::StaleStandby);
         }
-        if self.nodes.get(&place.node).is_none_or(|node| node.status == NodeStatus::Down) {
+        if !self.is_alive(&place.node) {
             return Some(NoLease::StandbyDown);
         }
         if self.is_being_drained(&place.node) {

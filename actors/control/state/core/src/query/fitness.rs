@@ -7,6 +7,11 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 impl State {
+    /// Returns true for a member that is not down, so that its reports are current.
+    pub fn is_alive(&self, node: &NodeId) -> bool {
+        self.nodes.get(node).is_some_and(|member| member.status != NodeStatus::Down)
+    }
+
     /// Returns true for a member that is up and has its engine.
     pub fn can_act(&self, node: &NodeId) -> bool {
         let member = self.nodes.get(node);

@@ -1,6 +1,6 @@
 //! Starts backups, and keeps their results in the records of their groups.
 
-use super::{audit, begin, check_idle, find, is_down, store, targets};
+use super::{audit, begin, check_idle, find, store, targets};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, events};
 use crate::query::{DataGroup, OUTPUT_DETAIL, retry_at};
@@ -61,7 +61,7 @@ fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
     if tx.state.restore_locking_group(key).is_some() {
         return Err(not_started(key));
     }
-    if is_down(tx.state, node) {
+    if !tx.state.is_alive(node) {
         return Err(node_lost(tx.state, key, node));
     }
     Ok(begin(tx, key, &backup.to, node, DataWork::Backup(None)))

@@ -11,8 +11,7 @@
 
 use super::destinations::{self, Destination};
 use super::{
-    advance, audit, begin, copies, fail, failure, find, is_down, move_checks, standbys, store,
-    switch,
+    advance, audit, begin, copies, fail, failure, find, move_checks, standbys, store, switch,
 };
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, address, volume};
@@ -204,7 +203,7 @@ fn switch_to_copies(
 ) -> Result<(), Fault> {
     let before = tx.state.clone();
     if let Some(lost) =
-        [&operation.node, &work.source].into_iter().find(|node| is_down(&before, node))
+        [&operation.node, &work.source].into_iter().find(|node| !before.is_alive(node))
     {
         let host = host_of(&before, lost);
         return Err(Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with("host", host));
