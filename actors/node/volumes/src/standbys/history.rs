@@ -5,6 +5,7 @@
 
 use super::OWNER_PREFIX;
 use crate::agent::Mounts;
+use crate::follow::repeat;
 use crate::moves::ensure_work_volume;
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::Fault;
@@ -21,7 +22,6 @@ const FILE: &str = "jaco-history.json";
 
 /// The time in which the last agent that mounts the shared volume usually goes.
 const REMOVAL_DELAY: Duration = Duration::from_secs(2);
-const REMOVAL_ATTEMPTS_MAX: u32 = 30;
 
 /// Returns the history file of a part in the container. `layout` is `None` for a host directory.
 pub(crate) async fn mount(
@@ -64,12 +64,7 @@ pub(crate) async fn mount_of_copies(
 pub(crate) async fn remove_unneeded(volumes: &Volumes) -> Infallible {
     loop {
         volumes.standbys.shares_histories.notified().await;
-        for _ in 0..REMOVAL_ATTEMPTS_MAX {
-            match remove_once_unneeded(volumes).await {
-                Ok(()) => break,
-                Err(fault) => tracing::debug!(%fault, "cannot remove the histories of standbys"),
-            }
-        }
+        repeat(&"the removal of the histories of standbys", || remove_once_unneeded(volumes)).await;
     }
 }
 
