@@ -7,7 +7,7 @@ use crate::queue::MILLI;
 use jaco_kit_core::OpId;
 use jaco_model::entity::IncidentPhase;
 use jaco_model::view::ProblemKind;
-use jaco_notify_core::{Alert, Input};
+use jaco_notify_core::{Alert, Input, Leader};
 use jaco_wiring::Delivery;
 use std::collections::BTreeMap;
 
@@ -59,9 +59,12 @@ impl World {
     ) -> Result<(), &'static str> {
         let Some(process) = self.host(from.host).running() else { return Ok(()) };
         let sender = (from.host, from.number, process.cores.notify.epoch);
-        let term = process.cores.raft.core.status().term;
         let mut disks = self.hosts.iter().filter_map(|host| host.disk.as_ref());
-        let is_deposed = disks.any(|disk| disk.durable.hard_state.term > term);
+        // The core's own term counts, because raft's step down may still be in its inbox.
+        let is_deposed = match process.cores.notify.core.leader() {
+            Leader::Me(term) => disks.any(|disk| disk.durable.hard_state.term > term),
+            Leader::Other | Leader::Unknown => false,
+        };
         let phase = alert.ended.map_or(IncidentPhase::Beginning, |_| IncidentPhase::End);
         let is_replicated = alert.kind != ProblemKind::NoLeader;
         let incidents = &self.ledger.newest.incidents;

@@ -62,6 +62,11 @@ impl NotifyCore {
         NotifyCore { speed, ..self }
     }
 
+    /// Returns the leader of the last input. Raft may be ahead of it.
+    pub fn leader(&self) -> Leader {
+        self.leader
+    }
+
     fn store(&mut self, now: Mono, input: Input) {
         match input {
             Input::Channels(names) => {
