@@ -86,6 +86,7 @@ fn replicas(name: ServiceName) -> Service {
         address: Ipv4Addr::LOCALHOST,
         node: NodeId::new("n1"),
         is_local: true,
+        is_reserve: false,
         ready_since: WallMs(0),
         client_option: None,
     };

@@ -53,6 +53,11 @@ impl IngressCore {
         &self.table
     }
 
+    /// Returns the state from which the table was built.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
     fn handle_input(&mut self, input: Input) -> Vec<Effect> {
         match input {
             Input::StateChanged(state) => {

@@ -24,6 +24,7 @@ pub(crate) fn service(local: &LocalView) -> Service {
         address: Ipv4Addr::LOCALHOST,
         node: local.me.clone(),
         is_local: true,
+        is_reserve: false,
         ready_since: WallMs(0),
         client_option: None,
     });

@@ -49,6 +49,10 @@ pub(crate) fn service_of(
         }
     }
     keep_preferred(state, local, &mut endpoints);
+    let wanted_hash = state.current(&spec.name).and_then(|record| record.hashes.get(&service.name));
+    mark_reserves(&mut endpoints, |id| {
+        state.instances.get(id).map(|instance| &instance.spec_hash) == wanted_hash
+    });
     let deployment = state.deployments.get(&spec.name);
     let wanted = if state.is_stopped(&spec.name, &service.name) {
         Some(0)
@@ -72,6 +76,18 @@ fn keep_preferred(state: &State, local: &LocalView, endpoints: &mut Vec<Endpoint
     let rank = |endpoint: &Endpoint| state.preference(&endpoint.node, &local.me, &local.suspects);
     let best: Option<Preference> = endpoints.iter().filter_map(rank).max();
     endpoints.retain(|endpoint| best.is_some() && rank(endpoint) == best);
+}
+
+/// Marks all endpoints of each slot but one as reserves. That one is the newest, unless a rollback
+/// has made an older one up to date again. The endpoints of a slot must be adjacent.
+fn mark_reserves(endpoints: &mut [Endpoint], is_up_to_date: impl Fn(&InstanceId) -> bool) {
+    for slot in endpoints.chunk_by_mut(|one, next| one.instance.replica == next.instance.replica) {
+        let rank = |id: &InstanceId| (is_up_to_date(id), id.generation);
+        let best = slot.iter().map(|endpoint| rank(&endpoint.instance)).max();
+        for endpoint in slot {
+            endpoint.is_reserve = Some(rank(&endpoint.instance)) != best;
+        }
+    }
 }
 
 /// Returns true if the slot's instance was retired and its successor has not failed so far.
@@ -102,6 +118,7 @@ fn endpoint_of(state: &State, local: &LocalView, instance: &Instance) -> Option<
         address: address_of(state, local, instance)?,
         node: instance.node.clone(),
         is_local: instance.node == local.me,
+        is_reserve: false,
         ready_since: instance.status.since,
         client_option: nodes
             .and_then(|(from, to)| ClientOption::between(from, to, state.feature_level())),
@@ -135,6 +152,41 @@ mod tests {
     use jaco_model::WallMs;
     use jaco_model::entity::{Node, NodeStatus};
 
+    fn endpoint(instance: &str) -> Endpoint {
+        Endpoint {
+            instance: instance.parse().unwrap(),
+            address: Ipv4Addr::LOCALHOST,
+            node: NodeId::new("n1"),
+            is_local: false,
+            is_reserve: false,
+            ready_since: WallMs(0),
+            client_option: None,
+        }
+    }
+
+    /// Returns the reserves among the `usable` instances, of which `up_to_date` have the wanted spec.
+    fn reserves(usable: &[&str], up_to_date: &[&str]) -> Vec<String> {
+        let mut endpoints: Vec<_> = usable.iter().copied().map(endpoint).collect();
+        mark_reserves(&mut endpoints, |id| up_to_date.contains(&id.to_string().as_str()));
+        endpoints.retain(|endpoint| endpoint.is_reserve);
+        endpoints.iter().map(|endpoint| endpoint.instance.to_string()).collect()
+    }
+
+    #[test]
+    fn only_an_instance_with_a_usable_successor_in_its_slot_is_a_reserve() {
+        let [old, new, other] = ["shop-web-0.g1", "shop-web-0.g2", "shop-web-1.g1"];
+        assert_eq!(reserves(&[old, new, other], &[new]), [old]);
+        assert_eq!(reserves(&[old, other], &[new]), [""; 0]);
+        assert_eq!(reserves(&[old, new], &[old, new]), [old], "a restart or a move");
+        assert_eq!(reserves(&[old, new], &[]), [old], "a further apply");
+    }
+
+    #[test]
+    fn a_rollback_returns_to_the_reserve_although_its_successor_is_still_ready() {
+        let [old, new] = ["shop-web-0.g1", "shop-web-0.g2"];
+        assert_eq!(reserves(&[old, new], &[old]), [new]);
+    }
+
     /// Returns the nodes whose replicas `me` uses. Node `n` has the `n`th trouble.
     fn chosen(me: &str, troubles: &[&str]) -> Vec<String> {
         let mut state = State::default();
@@ -150,14 +202,8 @@ mod tests {
                 _ => {}
             }
             state.nodes.insert(id.clone(), node.into());
-            endpoints.push(Endpoint {
-                instance: "shop-web-0.g1".parse().unwrap(),
-                address: Ipv4Addr::LOCALHOST,
-                is_local: id == local.me,
-                node: id,
-                ready_since: WallMs(0),
-                client_option: None,
-            });
+            let is_local = id == local.me;
+            endpoints.push(Endpoint { is_local, node: id, ..endpoint("shop-web-0.g1") });
         }
         keep_preferred(&state, &local, &mut endpoints);
         endpoints.iter().map(|endpoint| endpoint.node.to_string()).collect()

@@ -24,7 +24,8 @@ pub fn idle_timeout(protocol: Protocol, options: &PortOptions) -> Option<Duratio
 /// Chooses a replica that is not in `tried`. `load` returns this node's connections to an instance;
 /// `tie_breaker` should differ between calls.
 ///
-/// The default policy prefers local replicas, then the fewest connections.
+/// The policy chooses among the replicas that suit the attempt, if there are any. The default
+/// policy prefers local replicas, then the fewest connections.
 pub fn choose<'a>(
     endpoints: &'a [Endpoint],
     policy: Option<PortPolicy>,
@@ -34,6 +35,9 @@ pub fn choose<'a>(
     tie_breaker: u64,
 ) -> Option<&'a Endpoint> {
     let fresh = endpoints.iter().filter(|endpoint| !tried.contains(&endpoint.instance));
+    let suits = |endpoint: &Endpoint| endpoint.suits_attempt(!tried.is_empty());
+    let has_suitable = fresh.clone().any(suits);
+    let fresh = fresh.filter(|endpoint| suits(endpoint) || !has_suitable);
     let tie = |endpoint: &Endpoint| mix(tie_breaker ^ hash(&endpoint.instance));
     match policy {
         None => fresh
@@ -86,6 +90,7 @@ mod tests {
             address: Ipv4Addr::new(10, 0, 0, u8::try_from(n).expect("few")),
             node: NodeId::new("n1"),
             is_local: *is_local,
+            is_reserve: false,
             ready_since: WallMs(0),
             client_option: None,
         };
@@ -117,6 +122,24 @@ mod tests {
         for tie_breaker in 0..20 {
             let chosen = choose(&all, policy, client(1), &[], busy, tie_breaker).expect("one");
             assert_eq!(chosen.instance, all[1].instance);
+        }
+    }
+
+    #[test]
+    fn a_reserve_gets_only_retries_although_it_is_local_and_idle() {
+        let mut all = endpoints(&[true, false, false, false]);
+        all[0].is_reserve = true;
+        let busy = |id: &InstanceId| u32::from(*id != all[0].instance);
+        for policy in [None, Some(PortPolicy::LeastConnections), Some(PortPolicy::SourceHash)] {
+            for n in 0..50 {
+                let mut tried = Vec::new();
+                let mut reserves = Vec::new();
+                while let Some(next) = choose(&all, policy, client(n), &tried, busy, n.into()) {
+                    tried.push(next.instance.clone());
+                    reserves.push(next.is_reserve);
+                }
+                assert_eq!(reserves, [false, true, false, false], "{policy:?}");
+            }
         }
     }
 

@@ -187,10 +187,21 @@ pub struct Endpoint {
     pub node: NodeId,
     /// True if the replica runs on this node.
     pub is_local: bool,
+    /// True if another endpoint replaces this one in its slot. A reserve keeps its connections, and
+    /// gets new ones only as a retry or if no other endpoint can take them.
+    pub is_reserve: bool,
     /// In cluster time.
     pub ready_since: WallMs,
     /// The form in which a client's address reaches the endpoint's node, if any does.
     pub client_option: Option<ClientOption>,
+}
+
+impl Endpoint {
+    /// Returns true if an attempt prefers this endpoint to those of the other kind. A retry prefers
+    /// a reserve, because the replicas of a failing version could use up all attempts.
+    pub(crate) fn suits_attempt(&self, is_retry: bool) -> bool {
+        self.is_reserve == is_retry
+    }
 }
 
 /// The service behind a published port.

@@ -69,6 +69,7 @@ impl Fixture {
             address: Ipv4Addr::new(127, 0, 0, *last),
             node: NodeId::new("n1"),
             is_local: *last == 2,
+            is_reserve: false,
             ready_since: WallMs(0),
             client_option: None,
         };

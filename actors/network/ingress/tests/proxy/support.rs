@@ -100,6 +100,7 @@ pub(crate) fn table(
         address: *address,
         node: NodeId::new("n1"),
         is_local: true,
+        is_reserve: false,
         ready_since: WallMs(0),
         client_option: None,
     };

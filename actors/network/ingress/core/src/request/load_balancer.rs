@@ -49,10 +49,14 @@ pub fn choose<L: Borrow<EndpointState>>(
 ) -> Result<usize, NoReplica> {
     // Slow start needs a warm replica to take the load, and would break the affinity of hashing.
     let hashes = matches!(selection.lb.policy, LbPolicy::IpHash | LbPolicy::HeaderHash(_));
-    let has_warm = !hashes && loads.iter().any(|load| load.borrow().is_warm(selection.now));
+    let is_warm = |(endpoint, load): (&Endpoint, &L)| {
+        !endpoint.is_reserve && load.borrow().is_warm(selection.now)
+    };
+    let has_warm = !hashes && endpoints.iter().zip(loads).any(is_warm);
     let candidates = Candidates { endpoints, loads, selection, has_warm };
     if let Some(sticky_index) = selection.sticky_index.filter(|at| !selection.tried.contains(at))
         && candidates.all().any(|at| at == sticky_index)
+        && !endpoints[sticky_index].is_reserve
     {
         return Ok(sticky_index);
     }
@@ -122,9 +126,13 @@ impl<L: Borrow<EndpointState>> Candidates<'_, L> {
     fn tier(&self, at: usize) -> u8 {
         let selection = self.selection;
         let is_tried = selection.tried.contains(&at);
+        let is_unsuited = !self.endpoints[at].suits_attempt(!selection.tried.is_empty());
         let is_remote = selection.lb.prefer_local && !self.endpoints[at].is_local;
         let is_skipped_by_slow_start = self.has_warm
             && self.load(at).is_skipped_by_slow_start(selection.now, selection.random);
-        (u8::from(is_tried) << 2) | (u8::from(is_remote) << 1) | u8::from(is_skipped_by_slow_start)
+        (u8::from(is_tried) << 3)
+            | (u8::from(is_unsuited) << 2)
+            | (u8::from(is_remote) << 1)
+            | u8::from(is_skipped_by_slow_start)
     }
 }

@@ -6,4 +6,5 @@ mod limits;
 mod load_balancer;
 mod matching;
 mod name_index;
+mod reserves;
 mod support;

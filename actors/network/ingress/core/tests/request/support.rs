@@ -23,6 +23,7 @@ pub(crate) fn endpoints(locals: &[bool]) -> Vec<Endpoint> {
         address: address(n),
         node: NodeId::new("n1"),
         is_local: *is_local,
+        is_reserve: false,
         ready_since: WallMs(0),
         client_option: None,
     };
