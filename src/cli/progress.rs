@@ -235,6 +235,7 @@ impl Display {
                 shown.sort_by_key(|(service, _)| {
                     service.running == service.wanted
                         && service.doing.is_empty()
+                        && service.monitor_ms.is_none()
                         && service.failure.is_none()
                 });
             }
@@ -264,6 +265,9 @@ impl Display {
 /// Formats one service, such as `web 2/3 running, 1 pulling node-1`. A failure comes first.
 fn line(service: &ServiceProgress) -> String {
     let name = &service.name;
+    if let (Some(monitor), None) = (service.monitor_ms, &service.failure) {
+        return format!("  {name}: the new version serves; watching it for {}", Millis(monitor));
+    }
     let consequence = match &service.failure {
         None => return format!("  {name} {}", counts(service)),
         Some(RolloutFailure::RollingBack) => "rolling back",
@@ -337,11 +341,14 @@ mod tests {
             running: 1,
             failed: 0,
             completed: false,
+            monitor_ms: None,
             failure: None,
             doing: doing.iter().map(|what| (*what).to_owned()).collect(),
         };
         assert_eq!(line(&service(&["2 to be replaced"])), "  web 1/3 updated, 2 to be replaced");
         assert_eq!(line(&service(&["2 starting node-1"])), "  web 1/3 running, 2 starting node-1");
+        let watched = ServiceProgress { running: 3, monitor_ms: Some(5_000), ..service(&[]) };
+        assert_eq!(line(&watched), "  web: the new version serves; watching it for 5s");
         let job = ServiceProgress { wanted: 1, completed: true, ..service(&[]) };
         assert_eq!(line(&job), "  web 1/1 completed");
         assert_eq!(line(&service(&["scheduled"])), "  web scheduled");

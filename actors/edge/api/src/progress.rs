@@ -2,10 +2,10 @@
 
 use crate::context::Api;
 use crate::replicas::assess_for_users;
-use jaco_endpoints::view::ServiceProgress;
-use jaco_model::Fault;
-use jaco_model::entity::InstanceState;
+use jaco_endpoints::view::{ServiceProgress, WaitFor};
+use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
+use jaco_model::{Fault, Millis};
 use jaco_state::{Assessment, Goal, State, Verdict, host_of, wanted_count};
 use std::collections::BTreeMap;
 
@@ -45,9 +45,26 @@ pub(crate) fn service_progress(
         }
         view.doing.extend(doing.into_iter().map(|(what, n)| format!("{n} {what}")));
         view.doing.extend(stale.map(|cause| format!("as last known ({})", cause.code)));
+        let serves = wanted > 0 && view.running == wanted && !view.completed;
+        if serves && view.doing.is_empty() {
+            view.monitor_ms = awaited_monitor(state, goal, service).map(|monitor| monitor.0);
+        }
         view
     };
     goal.services(state).map(progress).collect()
+}
+
+/// Returns the service's `monitor` if the goal waits for an update to a new version.
+fn awaited_monitor(state: &State, goal: Goal<'_>, service: &ServiceSpec) -> Option<Millis> {
+    let rollout = state.rollouts.get(&(goal.deployment.clone(), service.name.clone()))?;
+    let current = state.current(goal.deployment)?;
+    let old_hash = state.revision(goal.deployment, rollout.from?)?.hashes.get(&service.name)?;
+    let is_updating = rollout.state == RolloutState::InProgress
+        && rollout.to == current.number
+        && !rollout.is_rollback
+        && current.hashes.get(&service.name) != Some(old_hash);
+    let is_job = current.spec.job(service).is_some();
+    (goal.condition == WaitFor::Active && is_updating && !is_job).then_some(service.update.monitor)
 }
 
 /// Describes the newest instance of a replica that is not done, or the wait for one.

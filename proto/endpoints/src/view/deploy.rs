@@ -233,6 +233,9 @@ pub struct ServiceProgress {
     /// Activity of the remaining replicas, such as `1 pulling node-1 (2/5 layers)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doing: Vec<String>,
+    /// The rollout's `monitor`, while all replicas run a new version that may still fail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub monitor_ms: Option<u64>,
     /// Set if the service's rollout has failed. After a rollback, the counts are those of the
     /// restored revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
