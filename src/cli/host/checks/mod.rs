@@ -213,7 +213,10 @@ fn mesh() -> Check {
         return Check::ok("mesh", "the kernel has WireGuard");
     }
     if exists("/dev/net/tun") {
-        return Check::ok("mesh", "no WireGuard in the kernel; the built-in one uses /dev/net/tun");
+        let message = "no WireGuard in the kernel; the built-in one uses /dev/net/tun";
+        let hint = "that costs about 0.2 ms of CPU time for each request between nodes; to use the \
+                    kernel's, boot Linux 5.6 or later with the module `wireguard`";
+        return Check { hint: Some(hint.to_owned()), ..Check::ok("mesh", message) };
     }
     Check::fail(
         "mesh",
