@@ -59,9 +59,11 @@ pub enum Bug {
     NoHistoryGuard,
     /// Only the daemon stops a data group whose lease has expired.
     UnwatchedData,
+    /// An old instance is no endpoint any more as soon as its successor is placed.
+    EarlyHandover,
 }
 
-const ALL: [(Bug, &str); 25] = [
+const ALL: [(Bug, &str); 26] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -87,6 +89,7 @@ const ALL: [(Bug, &str); 25] = [
     (Bug::LatePointTime, "late-point-time"),
     (Bug::NoHistoryGuard, "no-history-guard"),
     (Bug::UnwatchedData, "unwatched-data"),
+    (Bug::EarlyHandover, "early-handover"),
 ];
 
 impl Bug {
@@ -151,6 +154,7 @@ impl Bug {
             | Bug::LatePointTime
             | Bug::NoHistoryGuard
             | Bug::UnwatchedData
+            | Bug::EarlyHandover
             | Bug::LostInstancesKept => {}
         }
         plan
@@ -178,6 +182,7 @@ impl Bug {
             | Bug::LatePointTime
             | Bug::NoHistoryGuard
             | Bug::UnwatchedData
+            | Bug::EarlyHandover
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog | Bug::LostInstancesKept => &[Fault::DaemonOutage],
         }

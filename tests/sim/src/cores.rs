@@ -35,7 +35,7 @@ pub(crate) struct Cores {
     netmesh: Shell<NetmeshCore>,
     pub(crate) firewall: Shell<FirewallCore>,
     dns: Shell<DnsCore>,
-    ingress: Shell<IngressCore>,
+    pub(crate) ingress: Shell<IngressCore>,
     pub(crate) notify: Shell<NotifyCore>,
 }
 

@@ -7,6 +7,7 @@ mod dead_engine;
 mod ledger;
 mod one_shot;
 mod one_writer;
+mod reserves;
 mod stateful;
 mod truth;
 mod words;

@@ -14,6 +14,7 @@ use crate::world::World;
 use history::{History, Operation, Outcome};
 use jaco_model::command::{Command, Reply, RestartTarget};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
+use spec::with_route;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use batch::{ONE_SHOT, batch, listens};
@@ -76,7 +77,7 @@ impl World {
         let expected = random.chance(600).then_some(Revision(seen.unwrap_or(0)));
         // Most revisions change only the documents and replace no container.
         let image = if random.chance(150) { value } else { 0 };
-        Command::Apply(Box::new(apply(&name, value, image, 2, expected)))
+        with_route(apply(&name, value, image, 2, expected))
     }
 
     fn churn(&mut self) -> Command {
@@ -85,7 +86,7 @@ impl World {
         let name = DeploymentName::from(CHURN);
         let replicas = random.between(0, 3);
         match random.weighted(&[4, 3, 1, 1, 1, 2]) {
-            0 => Command::Apply(Box::new(apply(&name, value, value % 3, replicas, None))),
+            0 => with_route(apply(&name, value, value % 3, replicas, None)),
             1 => {
                 let replicas = u32::try_from(replicas).unwrap_or(0);
                 let services = [(ServiceName::from("web"), replicas)].into();

@@ -6,8 +6,8 @@ use jaco_model::entity::{Documents, ImagePin, Origin};
 use jaco_model::spec::{
     Challenge, ContainerSpec, DeploymentSpec, FailureAction, Mount, MountKind, NetworkAttachment,
     NetworkSpec, NodeLossAction, NodeLossPolicy, Placement, Redirect, RestartCondition,
-    RestartPolicy, RouteOptions, RouteSpec, ServiceMode, ServiceSpec, TlsMode, UpdateOrder,
-    UpdatePolicy, VolumeSpec,
+    RestartPolicy, RouteOptions, RouteSpec, RouteTarget, ServiceMode, ServiceSpec, TlsMode,
+    UpdateOrder, UpdatePolicy, UpstreamProtocol, VolumeSpec,
 };
 use jaco_model::{DeploymentName, Millis, Revision, ServiceName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +46,22 @@ pub(crate) fn apply(
         origin: Origin::default(),
         privileged: BTreeMap::new(),
     }
+}
+
+/// Adds a route to `web`, so that the ingress has the service's endpoints in its table.
+pub(super) fn with_route(mut request: ApplyDeployment) -> Command {
+    let service = ServiceName::from("web");
+    let protocol = UpstreamProtocol::Http;
+    request.spec.routes.push(RouteSpec {
+        domain: format!("{}.test", request.spec.name),
+        path: String::new(),
+        target: Some(RouteTarget { service, port: 80, protocol, verify: false }),
+        tls: TlsMode::Off,
+        challenge: Challenge::Http,
+        shared_with: BTreeSet::new(),
+        options: RouteOptions::default(),
+    });
+    Command::Apply(Box::new(request))
 }
 
 /// A trivial write that tests whether writing works.

@@ -5,9 +5,10 @@ use crate::cores::RAFT;
 use crate::event::{Event, HostId};
 use crate::queue::MILLI;
 use crate::trace_format;
+use jaco_ingress_core::IngressCore;
 use jaco_kit_core::{Core, Mono, Now};
 use jaco_raft_core::Effect;
-use jaco_wiring::{Delivery, Step};
+use jaco_wiring::{Delivery, Routed, Step};
 
 /// Steps between two runs of the expensive raft invariant checks.
 const CHECK_EVERY: u64 = 16;
@@ -80,7 +81,11 @@ impl World {
                 format!("{host} {}", shell.describe_input())
             });
         }
+        let is_ingress = shell.name() == IngressCore::NAME;
         let steps = shell.run(&mut process.member, now, cluster_now);
+        if is_ingress {
+            self.check_reserves(host);
+        }
         self.run_steps(host, now, steps);
     }
 
