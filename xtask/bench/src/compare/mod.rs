@@ -47,7 +47,11 @@ macro_rules! method {
 }
 
 const PARTS: [PartSpec<Stack>; 3] = [
-    ("site", Stack::Site, method!("Three replicas of nginx serve a page.")),
+    (
+        "site",
+        Stack::Site,
+        method!("Three replicas of nginx serve a page. Only JACO has `prefer_local`."),
+    ),
     ("app", Stack::App, method!("Two Python servers queue orders in PostgreSQL for a worker.")),
     ("services", Stack::Services, method!("30 services have a replica each, and one is edited.")),
 ];
@@ -72,15 +76,20 @@ impl Compare {
     }
 }
 
-/// Returns each of JACO's figures once for each peer that has a figure of that name.
+/// Returns each of JACO's figures once for each peer that has a figure of that name, and
+/// alone if none has.
 fn beside_peers(ours: &[Figure], peers: &[(&'static str, Vec<Figure>)]) -> Vec<Figure> {
     let mut rows = Vec::new();
     for figure in ours {
+        let before = rows.len();
         for (peer, figures) in peers {
             let theirs = figures.iter().find(|theirs| theirs.name == figure.name);
             rows.extend(
                 theirs.map(|theirs| Figure { peer: Some((*peer, theirs.value)), ..figure.clone() }),
             );
+        }
+        if rows.len() == before {
+            rows.push(figure.clone());
         }
     }
     rows
@@ -98,12 +107,14 @@ mod tests {
             ("swarm", vec![figure("loss", 4.0), figure("start", 3.0)]),
             ("compose", vec![figure("start", 5.0)]),
         ];
-        let rows = beside_peers(&[figure("start", 1.0), figure("loss", 2.0)], &peers);
+        let ours = [figure("start", 1.0), figure("loss", 2.0), figure("tunnels", 3.0)];
+        let rows = beside_peers(&ours, &peers);
         let rows: Vec<_> = rows.iter().map(|row| (&*row.name, row.value, row.peer)).collect();
         let expected = [
             ("start", 1.0, Some(("swarm", 3.0))),
             ("start", 1.0, Some(("compose", 5.0))),
             ("loss", 2.0, Some(("swarm", 4.0))),
+            ("tunnels", 3.0, None),
         ];
         assert_eq!(rows, expected);
     }

@@ -15,6 +15,11 @@ pub(super) const VERSION_LABEL: &str = "sample.version";
 /// The tags of a stack's own image, before and after the edit.
 pub(super) const OLD: &str = "1";
 pub(super) const NEW: &str = "2";
+/// The tag of a version that the trial kills soon after its start.
+pub(super) const FAILING: &str = "3";
+
+/// JACO's second route to the site, which has `prefer_local`.
+pub(super) const LOCAL_DOMAIN: &str = "local.test";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stack {
@@ -71,7 +76,8 @@ impl Stack {
         };
         // The health checks run it.
         files.add(Path::new("probe"), &probe_binary()?)?;
-        for version in [OLD, NEW] {
+        let versions = if self == Stack::Services { &[OLD, NEW, FAILING][..] } else { &[OLD, NEW] };
+        for version in versions {
             let variable = format!("PROBE_VERSION={version}");
             let page = format!("{variable}\n{}", "<p>A line of the page.</p>\n".repeat(150));
             let site = [("srv/index.html", &*page), ("var/lib/nginx/.keep", ""), ("run/.keep", "")];

@@ -83,6 +83,15 @@ impl<'a> System<'a> {
         output(&mut command).map(drop).context(line)
     }
 
+    /// Returns the kind of tunnel between JACO's nodes, or `None` for the other systems.
+    pub(super) fn tunnel(&self) -> Result<Option<String>> {
+        let Orchestrator::Jaco(jaco) = &self.orchestrator else { return Ok(None) };
+        let nodes = jaco.call(0, &["node", "list"])?;
+        // All hosts have the same kernel.
+        let kind = nodes["nodes"][0]["wireguard"]["kind"].as_str();
+        Ok(Some(kind.context("the first node has no tunnel")?.to_owned()))
+    }
+
     /// Makes Swarm detect a lost host about as quickly as JACO does by default.
     pub(super) fn prepare_for_loss(&self) -> Result<()> {
         match &self.orchestrator {

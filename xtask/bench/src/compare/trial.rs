@@ -1,4 +1,4 @@
-//! Takes one stack on one system through its start, a load, an edit and the loss of a host.
+//! Takes one stack on one system through its start, a load, edits and the loss of a host.
 //!
 //! The engines and the front decide when a step has ended, never the system's own report.
 
@@ -6,11 +6,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use jaco_lab::site::output;
 use jaco_lab::{EngineRelease, Host, Lab, LabOptions};
 use serde_json::Value;
 
 use super::client::{Client, Disruption};
-use super::stack::{NEW, OLD, Stack, VERSION_LABEL};
+use super::stack::{FAILING, LOCAL_DOMAIN, NEW, OLD, Stack, VERSION_LABEL};
 use super::system::{Kind, System};
 use crate::measure::{sleep, timed};
 use crate::raft::host_loss::{count, wait};
@@ -22,7 +23,11 @@ const BETWEEN: Duration = Duration::from_secs(6);
 /// An old replica among three escapes this many requests with a chance of 0.03 %.
 const IN_A_ROW: usize = 20;
 
+/// The time for which the failing version responds. It is within both `monitor` windows.
+const FAILS_AFTER: Duration = Duration::from_secs(3);
+
 struct Trial<'a> {
+    kind: Kind,
     stack: Stack,
     system: System<'a>,
     hosts: &'a [Host],
@@ -39,7 +44,8 @@ pub(super) fn run(stack: Stack, kind: Kind, jaco: &Path) -> Result<Vec<Figure>> 
     let hosts = lab.hosts();
     let system = System::start(kind, jaco, hosts)?;
     let client = Client::of(&hosts[0]);
-    let figures = Trial { stack, system, hosts, client, domains: stack.domains() }.measure()?;
+    let figures =
+        Trial { kind, stack, system, hosts, client, domains: stack.domains() }.measure()?;
     eprintln!("{} on {}:", stack.name(), kind.name());
     figures.iter().for_each(|figure| eprintln!("{}", figure.summary()));
     lab.down()?;
@@ -53,14 +59,34 @@ impl Trial<'_> {
         sleep(BETWEEN);
         let memory = self.system.memory_mb()?;
         figures.push(figure("memory of engine, orchestrator and front, per host", memory, "MB"));
+        if let Some(tunnel) = self.system.tunnel()? {
+            let name = format!("nodes with a {tunnel} tunnel");
+            figures.push(Figure::new(name, self.hosts.len() as f64, "", Goal::None));
+        }
         // One small service would measure the same path as the site.
         if self.stack != Stack::Services {
             let rate = self.client.throughput(&self.domains[0])?;
             figures.push(figure("requests through the front", rate, "1/s"));
+            if self.stack == Stack::Site {
+                // The peers have no such setting, so their rate stands in both rows.
+                let is_ours = self.kind == Kind::Jaco;
+                let rate = if is_ours { self.client.throughput(LOCAL_DOMAIN)? } else { rate };
+                figures.push(figure("requests through the front, with prefer_local", rate, "1/s"));
+            }
         }
         let (took, disruption) = self.edit()?;
         figures.push(figure("edit to running", took.as_secs_f64(), "s"));
         figures.extend(request_figures("during the update", disruption));
+        // Compose has no rollback.
+        if self.stack == Stack::Services && self.kind != Kind::Compose {
+            let (is_undone, disruption) = self.edit_and_fail()?;
+            figures.push(figure(
+                "rollbacks of a version that exits after 3 s",
+                f64::from(is_undone),
+                "",
+            ));
+            figures.extend(request_figures("with that version", disruption));
+        }
         // No system can replace a database whose only copy is on the lost host.
         if self.stack != Stack::App && self.hosts.len() > 1 {
             let (took, disruption) = self.lose_host()?;
@@ -93,6 +119,34 @@ impl Trial<'_> {
             self.wait_until_complete(self.hosts)?;
             Ok(took)
         })
+    }
+
+    /// Deploys a version and kills its container. Returns true if the system has undone the edit.
+    fn edit_and_fail(&self) -> Result<(bool, Disruption)> {
+        let responds = |text: &str| wait(text, || Ok(self.client.finds(&self.domains[0], text)));
+        // The previous update must have ended, to be the target of the rollback.
+        sleep(BETWEEN);
+        let outcome = self.client.during(&self.domains[..1], || {
+            self.system.deploy(self.stack, FAILING)?;
+            responds(&format!("VERSION={FAILING}"))?;
+            let filter = format!("label={VERSION_LABEL}={FAILING}");
+            let mut kills = Vec::new();
+            let (search, ()) = timed(|| {
+                for host in self.hosts {
+                    let ids = output(&mut host.docker(["ps", "--quiet", "--filter", &filter]))?;
+                    kills.extend(ids.lines().map(|id| host.docker(["kill", id])));
+                }
+                Ok(())
+            })?;
+            sleep(FAILS_AFTER.saturating_sub(search));
+            kills.iter_mut().try_for_each(|kill| output(kill).map(drop))?;
+            sleep(BETWEEN);
+            responds("VERSION=")?;
+            Ok(running(self.hosts, &[FAILING])? == 0)
+        })?;
+        self.system.deploy(self.stack, NEW)?;
+        self.wait_until_complete(self.hosts)?;
+        Ok(outcome)
     }
 
     /// Cuts off a host with containers. The first host stays: it is the leader and the front.

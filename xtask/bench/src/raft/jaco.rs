@@ -73,7 +73,7 @@ impl Jaco {
     }
 
     /// Runs `jaco … -o json` on a member's host.
-    pub(super) fn call(&self, member: usize, args: &[&str]) -> Result<Value> {
+    pub(crate) fn call(&self, member: usize, args: &[&str]) -> Result<Value> {
         let mut command = self.member(member)?.daemon.jaco(["-o", "json"].iter().chain(args));
         let text = output(&mut command).with_context(|| format!("jaco {}", args.join(" ")))?;
         serde_json::from_str(&text).with_context(|| format!("output of jaco {}", args.join(" ")))

@@ -8,7 +8,7 @@ x-service: &service
     start_interval: 250ms
   deploy:
     endpoint_mode: dnsrr
-    update_config: {order: start-first}
+    update_config: {order: start-first, failure_action: rollback}
     restart_policy: {delay: 0s}
 
 services:

@@ -22,3 +22,4 @@ configs:
 x-jaco:
   routes:
     - {domain: web.test, service: web, port: 8080, tls: "off"}
+    - {domain: local.test, service: web, port: 8080, tls: "off", lb: {prefer_local: true}}
