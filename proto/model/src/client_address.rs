@@ -3,13 +3,14 @@
 
 use crate::entity::{MeshKind, Node};
 use crate::level;
+use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
 /// The first byte of an IPv4 header with the option: version 4, seven words.
 pub const VERSION_AND_LENGTH: u8 = 0x47;
 
 /// The two forms of the option. Both types are reserved for experiments (RFC 4727).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientOption {
     /// Crosses the mesh as it is.
     Plain = 30,

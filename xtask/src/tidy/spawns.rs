@@ -36,7 +36,7 @@ fn is_bare(before: &str, argument: &str) -> bool {
     // A scope passes a panic on to its caller, and only a process is spawned without an argument.
     let is_no_task = line.ends_with("scope.") || argument.starts_with(')');
     let argument = argument.trim_start().trim_start_matches("jaco_kit::");
-    let forms = ["essential(", "restarting(", "operation(", "awaited(", "isolated("];
+    let forms = ["essential(", "restarting(", "fallible(", "operation(", "awaited(", "isolated("];
     let call = argument.strip_prefix("task::");
     let has_form = call.is_some_and(|call| forms.iter().any(|form| call.starts_with(form)));
     !(is_no_call || is_constructor || is_no_task || has_form)

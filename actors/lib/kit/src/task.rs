@@ -3,7 +3,7 @@
 //! | form | lifetime | consequence of a panic |
 //! |---|---|---|
 //! | [`essential`], [`thread`], [`event_loop`] | long | the daemon exits |
-//! | [`restarting`] | long | the task starts again, with back-off |
+//! | [`restarting`], [`fallible`] | long | the task starts again, with back-off |
 //! | [`operation`] | short | the daemon exits |
 //! | [`awaited`] | short | the task that waits for it gets an error |
 //! | [`isolated`] | short | only the task ends |
@@ -48,11 +48,27 @@ pub fn restarting<F: Future<Output = ()>>(
     name: &'static str,
     mut start: impl FnMut() -> F,
 ) -> impl Future<Output = ()> {
+    fallible(branch, name, move || {
+        let task = start();
+        async {
+            task.await;
+            Ok(())
+        }
+    })
+}
+
+/// Like [`restarting`], for a task that also begins again after it has returned an error.
+pub fn fallible<F: Future<Output = Result<(), String>>>(
+    branch: Branch,
+    name: &'static str,
+    mut start: impl FnMut() -> F,
+) -> impl Future<Output = ()> {
     let supervisor = Supervisor::current();
     async move {
         let child = supervisor.map(|supervisor| Child::new(&supervisor, branch, name, None));
-        while let (Err(message), Some(child)) = (catch_async(async { start().await }).await, &child)
-        {
+        loop {
+            let outcome = catch_async(async { start().await }).await.flatten();
+            let (Err(message), Some(child)) = (outcome, &child) else { return };
             child.await_restart(message).await;
         }
     }

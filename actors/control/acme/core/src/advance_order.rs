@@ -205,11 +205,16 @@ impl AcmeCore {
         })
     }
 
-    /// Returns true once every live node has applied the HTTP-01 token. The CA's validation request
+    /// Returns true once every live node serves the HTTP-01 token. The CA's validation request
     /// may reach any of them.
     fn is_token_replicated(&mut self, now: Now, subject: &Subject, live: &AcmeOrder) -> bool {
         let key = (live.domain.clone(), live.token.clone().unwrap_or_default());
-        let index = self.state.challenge_tokens.get(&key).map_or(u64::MAX, |token| token.index);
+        let token = self.state.challenge_tokens.get(&key);
+        let index = token.map_or(u64::MAX, |token| token.index);
+        let is_for_proxy = token.is_some_and(|token| token.record.is_none());
+        if is_for_proxy && self.proxy_index.is_some_and(|confirmed| confirmed < index) {
+            return false;
+        }
         let missing: Vec<NodeId> = self
             .state
             .nodes

@@ -26,6 +26,8 @@ pub struct AcmeCore {
     /// The raft term while this node is the leader.
     pub(super) term: Option<u64>,
     pub(super) progress: BTreeMap<NodeId, PeerProgress>,
+    /// The log index of the table that this node's proxy has, once that is known.
+    pub(super) proxy_index: Option<u64>,
     pub(super) in_flight: InFlightMap,
     /// Domains that are rechecked after a failed order; `None` until this leader's first pass.
     pub(super) names: Option<BTreeMap<String, NameWatch>>,
@@ -42,6 +44,7 @@ impl AcmeCore {
             state: Arc::new(State::default()),
             term: None,
             progress: BTreeMap::new(),
+            proxy_index: None,
             in_flight: InFlightMap::new(),
             names: None,
             wake_at: None,
@@ -188,6 +191,7 @@ impl Core for AcmeCore {
                 self.term = term;
             }
             Input::Progress(progress) => self.progress = progress,
+            Input::ProxyConfirmed(index) => self.proxy_index = Some(index),
             Input::Proposed { op, result } => self.on_proposed(now, op, result),
             Input::CallFinished { op, result } => effects = self.on_call_finished(now, op, result),
         }

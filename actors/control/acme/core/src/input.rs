@@ -16,6 +16,8 @@ pub enum Input {
     Leadership(Option<u64>),
     /// The replication progress of the peers; replaces the previous map.
     Progress(BTreeMap<NodeId, PeerProgress>),
+    /// The log index of the table that this node's proxy has confirmed.
+    ProxyConfirmed(u64),
     /// Result of `Effect::Propose`.
     Proposed {
         op: OpId,
@@ -34,6 +36,7 @@ impl Queued for Input {
             Input::StateChanged(_) => Policy::State,
             Input::Leadership(_) => Policy::Change("leadership"),
             Input::Progress(_) => Policy::Newest("progress"),
+            Input::ProxyConfirmed(_) => Policy::Newest("proxy"),
             Input::Proposed { .. } | Input::CallFinished { .. } => Policy::Keep,
         }
     }

@@ -31,6 +31,10 @@ pub struct Heartbeat {
     pub suspects: BTreeSet<NodeId>,
     /// The last log index that the sender has applied.
     pub applied_index: u64,
+    /// The log index of the table that the sender's proxy has; set only while that lacks an ACME
+    /// token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_index: Option<u64>,
     /// The sender's largest timer delay in the last two seconds, in milliseconds.
     pub stalled_ms: u32,
     /// The sender's state hash, which must equal the receiver's at the same index.

@@ -21,8 +21,10 @@ pub(crate) struct AcmeState {
     term: Option<u64>,
     /// The term in which the core may order; `None` also while the cluster is paused.
     orders_in: Option<u64>,
-    /// The applied index from each peer's last heartbeat.
+    /// The index up to which each peer serves the tokens, from its last heartbeat.
     applied: BTreeMap<NodeId, u64>,
+    /// The index of the table that this node's proxy has confirmed.
+    proxy_index: Option<u64>,
 }
 
 impl EffectRouter {
@@ -59,6 +61,24 @@ impl EffectRouter {
         Some(deliver(Delivery::Acme(Input::StateChanged(state.clone()))))
     }
 
+    /// Records the log index of the table that this node's proxy has, or 0 if it has none.
+    pub fn proxy_confirmed(&mut self, index: u64) -> Vec<Step> {
+        let before = self.certificates.proxy_index.replace(index);
+        let has_advanced = before.is_some_and(|before| before <= index);
+        // Tables change often. Only a token can make a later one matter to the core.
+        if has_advanced && self.state.challenge_tokens.is_empty() {
+            return Vec::new();
+        }
+        vec![deliver(Delivery::Acme(Input::ProxyConfirmed(index)))]
+    }
+
+    /// Returns the index of the proxy's table, if that lacks an HTTP-01 token.
+    pub(crate) fn lagging_proxy_index(&self) -> Option<u64> {
+        let confirmed = self.certificates.proxy_index?;
+        let mut tokens = self.state.challenge_tokens.values();
+        tokens.any(|token| token.record.is_none() && token.index > confirmed).then_some(confirmed)
+    }
+
     /// Records a peer's applied index. The core needs it during an order, because the CA may
     /// validate a challenge only after every node has the token.
     pub(crate) fn record_peer_progress(
@@ -66,7 +86,8 @@ impl EffectRouter {
         from: &NodeId,
         heartbeat: &Heartbeat,
     ) -> Option<Step> {
-        self.certificates.applied.insert(from.clone(), heartbeat.applied_index);
+        let served = heartbeat.proxy_index.unwrap_or(heartbeat.applied_index);
+        self.certificates.applied.insert(from.clone(), served);
         self.certificates.applied.retain(|node, _| self.state.nodes.contains_key(node));
         if self.certificates.term.is_none() || self.state.acme_orders.is_empty() {
             return None;

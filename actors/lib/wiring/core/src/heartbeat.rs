@@ -18,6 +18,7 @@ impl EffectRouter {
         let checkpoint = self.checkpoints.local.clone();
         Heartbeat {
             checkpoint,
+            proxy_index: self.lagging_proxy_index(),
             clock: Some(self.clock.reading(now)),
             load: self.fresh_load(now),
             key: self.unlisted_key(),
