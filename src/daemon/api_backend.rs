@@ -14,7 +14,7 @@ use jaco_api::{
 use jaco_backup::{Backups, Parts};
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, RecoverRequest,
+    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, ProxyView, RecoverRequest,
     RecoveryView, SettingsView, SupervisorName, UploadBackupRequest, UploadedBackupView,
     VersionView, WhyQuestion, WhyView,
 };
@@ -392,6 +392,10 @@ impl Backend for DaemonBackend {
 
     fn channel_digests(&self, node: &NodeId) -> BoxFuture<Result<ChannelDigests, Fault>> {
         Box::pin(self.channels.rpc.call(node, DigestChannels))
+    }
+
+    fn proxy(&self) -> Option<ProxyView> {
+        None
     }
 
     fn children(&self) -> Vec<ChildView> {

@@ -24,6 +24,7 @@ mod node;
 mod node_condition;
 mod operation;
 mod overview;
+mod proxy;
 mod recovery;
 mod replica;
 mod resource;
@@ -68,6 +69,7 @@ pub use operation::{OperationKind, OperationPhase, OperationView};
 pub use overview::{
     OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
 };
+pub use proxy::{ProxyView, RetiredProxyView, ServingProxyView};
 pub use recovery::{
     BackupImages, BackupRequest, BackupRow, BackupView, ResumedView, UploadBackupRequest,
     UploadedBackupView,

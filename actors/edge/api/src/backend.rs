@@ -4,7 +4,7 @@ use futures_util::Stream;
 use jaco_endpoints::ChannelResult;
 use jaco_endpoints::view::{
     AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, RecoverRequest,
+    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, ProxyView, RecoverRequest,
     RecoveryView, SettingsView, UploadBackupRequest, UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_images::{Lookup, ResolvedImage};
@@ -269,6 +269,9 @@ pub trait Backend: Send + Sync + 'static {
 
     /// The status of the daemon's cores, tasks and threads.
     fn children(&self) -> Vec<ChildView>;
+
+    /// The proxy processes of this node, unless it has started none.
+    fn proxy(&self) -> Option<ProxyView>;
 
     /// The effective values of the cluster-wide settings on this node, given the overrides in
     /// `shared`.

@@ -93,6 +93,7 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         requires_label: api.config.admission.requires_label,
         freed_ports: state.freed_ports(),
         children: api.backend.children(),
+        proxy: api.backend.proxy(),
         features: Some(features(&state, api.config.auto_feature_level)),
         paused: state.is_paused(),
         last_backup: state.cluster.as_ref().and_then(|cluster| cluster.backed_up_at).map(rfc3339),

@@ -408,6 +408,10 @@ impl Backend for TestDaemon {
         Vec::new()
     }
 
+    fn proxy(&self) -> Option<jaco_endpoints::view::ProxyView> {
+        None
+    }
+
     fn metrics(&self) -> Option<String> {
         let series = |name| {
             let domain = format!("domain=\"{name}.example.com\"");

@@ -2,6 +2,7 @@
 //! the engine instead of from cached state.
 
 use jaco_dns_core::Explanation as DnsExplanation;
+use jaco_endpoints::view::ProxyView;
 use jaco_firewall_core::Ruleset;
 use jaco_ingress_core::{ListenError, ListenKey, ListenKind};
 use jaco_kit::{ChildStatus, error_chain};
@@ -30,6 +31,7 @@ pub struct FactSources {
     pub ingress: Option<jaco_ingress::DriverHandle>,
     /// Ingress sockets that could not be opened.
     pub closed: BTreeMap<ListenKey, ListenError>,
+    pub proxy: Option<ProxyView>,
     pub orders: Option<bool>,
     pub children: Vec<ChildStatus>,
 }
@@ -65,6 +67,7 @@ impl FactSources {
             names,
             container,
             door,
+            proxy: self.proxy.as_ref().map(ProxyView::to_string),
             failing,
             scarce_memory,
         }

@@ -1,6 +1,6 @@
 //! Requests and responses for the cluster as a whole: its creation, joins, status and settings.
 
-use super::{BackupRow, NodeView, Warning};
+use super::{BackupRow, NodeView, ProxyView, Warning};
 use ipnet::Ipv4Net;
 use jaco_model::open_enum;
 use schemars::JsonSchema;
@@ -148,6 +148,9 @@ pub struct ClusterView {
     /// The cores, long-lived tasks and threads of this node's daemon.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub children: Vec<ChildView>,
+    /// The proxy processes of this node. Version 0.6.0 and older have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<ProxyView>,
     /// True between `restore --paused` and `cluster resume`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,

@@ -59,6 +59,8 @@ pub struct Facts {
     pub container: Option<ContainerStatus>,
     /// The ingress; `None` if not requested or not reported by this node's version.
     pub door: Option<IngressFacts>,
+    /// The proxy processes, in the words of `jaco doctor`.
+    pub proxy: Option<String>,
     /// The daemon's cores and tasks that wait for their restart, each with its failure.
     pub failing: BTreeMap<String, String>,
     /// Bytes of memory that the host has left, if it is short of them.

@@ -51,6 +51,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
         chain.add("listener", &host, listener_link(&host, ingress, None));
     }
     if let Some(facts) = cx.facts(id) {
+        if let Some(proxy) = &facts.proxy {
+            chain.add("proxy", &host, Ok(proxy.clone()));
+        }
         cx.isolation_link(&mut chain, id);
         if cx.state.nodes.len() > 1 {
             chain.add("mesh", &host, mesh(cx, id, facts));

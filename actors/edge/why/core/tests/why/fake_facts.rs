@@ -106,6 +106,7 @@ fn allows(world: &World, flow: Flow) -> bool {
 fn apply_override(facts: &mut Facts, words: &[&str]) {
     match words {
         ["failing", child] => _ = facts.failing.insert(child.to_string(), "a panic".to_owned()),
+        ["proxy", version] => facts.proxy = Some(format!("proxy {version}")),
         ["no", "table"] => facts.filter.table = None,
         ["empty", "table"] => {
             if let Some(table) = &mut facts.filter.table {
