@@ -18,7 +18,8 @@ use crate::wait::until;
 /// Timeout for a daemon to open its socket, or to exit after SIGTERM.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A daemon process on a host. Dropping it stops the process but keeps its data directory.
+/// A daemon process on a host. Dropping it stops the process but keeps its data directory. Its
+/// proxy ends with the lab.
 #[derive(Debug)]
 pub struct Daemon {
     host: Host,
@@ -124,7 +125,7 @@ impl Daemon {
         command
     }
 
-    /// Sends SIGKILL and reaps the process.
+    /// Sends SIGKILL and reaps the process. The proxy goes on serving.
     pub fn kill(&mut self) -> Result<()> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         child.kill().context("cannot kill the daemon")?;
@@ -163,6 +164,11 @@ impl Daemon {
         self.signal(Signal::TERM)
     }
 
+    /// Sends SIGINT without waiting.
+    pub fn interrupt(&self) -> Result<()> {
+        self.signal(Signal::INT)
+    }
+
     fn signal(&self, signal: Signal) -> Result<()> {
         // The PID cannot have been reused, because `child` is cleared whenever it is reaped.
         let pid = self.pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
@@ -178,10 +184,20 @@ impl Daemon {
         Ok(fs::remove_file(systemctl)?)
     }
 
-    /// Sends SIGTERM and waits. On timeout, kills the process and returns an error.
+    /// Sends SIGTERM and waits. The daemon takes that for a restart, and leaves its proxy running.
     pub fn stop(&mut self) -> Result<()> {
-        // SIGCONT lets a paused daemon handle SIGTERM. Signals fail only if it has already exited.
-        let _ = self.signal(Signal::TERM).and_then(|()| self.signal(Signal::CONT));
+        self.stop_with(Signal::TERM)
+    }
+
+    /// Sends SIGINT and waits. The daemon ends its proxies, as it does for `systemctl stop`.
+    pub fn stop_for_good(&mut self) -> Result<()> {
+        self.stop_with(Signal::INT)
+    }
+
+    /// On timeout, kills the process and returns an error.
+    fn stop_with(&mut self, signal: Signal) -> Result<()> {
+        // SIGCONT lets a paused daemon handle the signal. Signals fail only if it has already exited.
+        let _ = self.signal(signal).and_then(|()| self.signal(Signal::CONT));
         let Some(child) = self.child.as_mut() else { return Ok(()) };
         let ended = until("the daemon's end", TIMEOUT, || Ok(child.try_wait()?));
         if ended.is_err() {

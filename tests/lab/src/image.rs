@@ -19,7 +19,11 @@ pub(crate) fn archive(binary: &[u8], tag: &str) -> Result<Vec<u8>> {
 }
 
 /// Like [`archive`], with the given files and configuration.
-fn archive_of(files: &[(&str, &[u8])], config: &serde_json::Value, tag: &str) -> Result<Vec<u8>> {
+pub(crate) fn archive_of(
+    files: &[(&str, &[u8])],
+    config: &serde_json::Value,
+    tag: &str,
+) -> Result<Vec<u8>> {
     let layer = tar::files(files)?;
     let config = json!({
         "architecture": "amd64",
@@ -75,7 +79,7 @@ impl Lab {
         self.load_everywhere(&archive_of(&files, config, tag)?)
     }
 
-    fn load_everywhere(&self, archive: &[u8]) -> Result<()> {
+    pub(crate) fn load_everywhere(&self, archive: &[u8]) -> Result<()> {
         thread::scope(|scope| {
             let load = |host: &Host| host.engine().load(archive);
             let loads: Vec<_> =

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::debian::{Program, conda_root};
 use crate::debian_suite::staging_of;
+use crate::image::archive_of;
 use crate::lab::Lab;
 use crate::python::alembic_packages;
 use crate::run::output;
@@ -169,13 +170,11 @@ impl ImageFiles {
             .chain(texts.iter().chain(&users).map(|(path, text)| ((*path).into(), (*text).into())))
             .collect()
     }
-}
 
-impl Lab {
-    /// Imports PostgreSQL as `postgres:15` on every host.
-    pub fn import_postgres(&self) -> Result<()> {
-        let mut postgres = ImageFiles::default();
-        let programs = postgres.add_postgres()?;
+    /// Adds PostgreSQL and `texts`, and returns an archive for `docker load`. The image runs the
+    /// server, or any other command that it is given.
+    pub fn into_postgres_image(mut self, texts: &[(&str, &str)], tag: &str) -> Result<Vec<u8>> {
+        let programs = self.add_postgres()?;
         let config = json!({
             "Entrypoint": ["sh", "/entrypoint"],
             "Cmd": ["postgres"],
@@ -183,11 +182,20 @@ impl Lab {
             "Volumes": { "/var/lib/postgresql/data": {} },
             "StopSignal": "SIGINT",
         });
-        let files = postgres.with_texts(&[
+        let own = [
             ("entrypoint", POSTGRES_ENTRYPOINT),
             ("var/run/postgresql/.keep", ""),
             ("usr/share/zoneinfo/.keep", ""),
-        ]);
-        self.import_image_everywhere(&files, &config, "postgres:15")
+        ];
+        let files = self.with_texts(&[&own[..], texts].concat());
+        let files = files.iter().map(|(path, content)| (path.as_str(), content.as_slice()));
+        archive_of(&Vec::from_iter(files), &config, tag)
+    }
+}
+
+impl Lab {
+    /// Imports PostgreSQL as `postgres:15` on every host.
+    pub fn import_postgres(&self) -> Result<()> {
+        self.load_everywhere(&ImageFiles::default().into_postgres_image(&[], "postgres:15")?)
     }
 }

@@ -24,6 +24,7 @@ mod ssh;
 mod container_process;
 mod disk;
 mod faults;
+mod proxies;
 mod reboot;
 
 // Setup and teardown.

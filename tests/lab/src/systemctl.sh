@@ -7,7 +7,8 @@ set -eu
 unit=/etc/systemd/system/jaco.service
 enabled=/etc/systemd/system/multi-user.target.wants/jaco.service
 socket=/run/jaco/jaco.sock
-# Holds the supervisor's and the daemon's process IDs while they run, and `failed` after a crash.
+# Holds the supervisor's and the daemon's process IDs while they run, `failed` after a crash, and
+# `job` while a command stops the daemon.
 state=/run/systemd/jaco
 
 setting() { sed -n "s/^$1=//p" "$unit"; }
@@ -23,7 +24,9 @@ supervise() {
     trap 'kill "$daemon" 2>/dev/null; wait; exit' TERM
     echo $$ >"$state/supervisor"
     while :; do
-        env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin JACO_LOG_FORMAT=text "${variables[@]}" \
+        # Nothing listens at NOTIFY_SOCKET, but only a daemon that has one asks for the type of its job.
+        env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin JACO_LOG_FORMAT=text \
+            NOTIFY_SOCKET=/run/systemd/notify "${variables[@]}" \
             setpriv --reuid "$(setting User)" --regid "$(setting Group)" --groups "$groups" \
             --no-new-privs --inh-caps "$capabilities" --ambient-caps "$capabilities" \
             --bounding-set "$capabilities" -- "$(setting ExecStart)" &
@@ -41,7 +44,7 @@ start() {
     if is_active; then return; fi
     test -e "$unit" || fail "Unit jaco.service not found."
     install -d -o "$(setting User)" -g "$(setting Group)" "/run/$(setting RuntimeDirectory)"
-    mkdir -p "$state"
+    install -d -m 755 "$state"
     rm -f "$socket"
     (cd / && setsid --fork "$0" supervise </dev/null >>/var/log/jaco.log 2>&1)
     for _ in $(seq 1200); do
@@ -52,8 +55,11 @@ start() {
     fail "Job for jaco.service failed: $(tail -n 5 /var/log/jaco.log)"
 }
 
+# Stops the daemon in a job of the type $1.
 stop() {
-    if is_active; then kill "$(cat "$state/supervisor")"; fi
+    if ! is_active; then return; fi
+    (umask 022 && echo "1 jaco.service $1 running" >"$state/job")
+    kill "$(cat "$state/supervisor")"
     while is_active; do sleep 0.05; done
 }
 
@@ -67,12 +73,13 @@ case "$*" in
     daemon-reload | "reset-failed jaco"*) ;;
     is-system-running) echo running ;;
     "start jaco"*) start ;;
-    "stop jaco"*) stop ;;
+    "list-jobs --no-legend jaco"*) cat "$state/job" 2>/dev/null || true ;;
+    "stop jaco"*) stop stop ;;
     "reload jaco"*) kill -HUP "$(cat "$state/daemon")" ;;
-    "restart jaco"*) stop; start ;;
-    "try-restart jaco"*) if is_active; then stop; start; fi ;;
+    "restart jaco"*) stop restart; start ;;
+    "try-restart jaco"*) if is_active; then stop restart; start; fi ;;
     "enable jaco"*) test -L "$enabled" || { mkdir -p "${enabled%/*}"; ln -s "$unit" "$enabled"; } ;;
-    "disable --now jaco"*) rm -f "$enabled"; stop ;;
+    "disable --now jaco"*) rm -f "$enabled"; stop stop ;;
     "is-enabled jaco"*) if test -L "$enabled"; then echo enabled; else echo disabled; exit 1; fi ;;
     "is-active jaco"*) if is_active; then echo active; else echo inactive; exit 3; fi ;;
     "show --property MainPID --value jaco"*) cat "$state/daemon" 2>/dev/null || echo 0 ;;
