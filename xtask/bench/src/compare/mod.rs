@@ -3,6 +3,7 @@
 //! ADR 0058 has the method, and the choices that favour one side.
 
 mod client;
+mod phases;
 mod stack;
 mod system;
 mod trial;

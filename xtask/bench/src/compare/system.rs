@@ -9,6 +9,7 @@ use jaco_lab::{Host, Program};
 
 use super::stack::{DIRECTORY, Stack};
 use crate::measure::rss_mb;
+use crate::raft::host_loss::count;
 use crate::raft::jaco::Jaco;
 use crate::raft::swarm::Swarm;
 
@@ -98,6 +99,21 @@ impl<'a> System<'a> {
             Orchestrator::Swarm(swarm) => swarm.shorten_heartbeat(),
             Orchestrator::Jaco(_) | Orchestrator::Compose(_) => Ok(()),
         }
+    }
+
+    /// Returns true once the system has declared a host down.
+    pub(super) fn has_lost_host(&self) -> Result<bool> {
+        let down = match &self.orchestrator {
+            Orchestrator::Jaco(jaco) => {
+                count(&jaco.api(0)?.get("/v1/cluster")?["nodes"], |node| node["state"] == "down")
+            }
+            Orchestrator::Swarm(_) => {
+                let nodes = self.hosts[0].engine().get("/nodes")?;
+                count(&nodes, |node| node["Status"]["State"] == "down")
+            }
+            Orchestrator::Compose(_) => 0,
+        };
+        Ok(down > 0)
     }
 
     /// Returns the resident memory of dockerd, JACO's daemon and HAProxy, as the mean of the hosts.

@@ -11,9 +11,10 @@ use jaco_lab::{EngineRelease, Host, Lab, LabOptions};
 use serde_json::Value;
 
 use super::client::{Client, Disruption};
+use super::phases;
 use super::stack::{FAILING, LOCAL_DOMAIN, NEW, OLD, Stack, VERSION_LABEL};
 use super::system::{Kind, System};
-use crate::measure::{sleep, timed};
+use crate::measure::{now, sleep, timed};
 use crate::raft::host_loss::{count, wait};
 use crate::{Figure, Goal};
 
@@ -166,10 +167,17 @@ impl Trial<'_> {
             shares[index],
             self.stack.containers()
         );
-        self.client.during(&self.domains, || {
-            lost.link_down()?;
-            Ok(timed(|| self.wait_until_complete(&survivors))?.0)
-        })
+        let ((lost_at, detected, served), disruption) =
+            self.client.during(&self.domains, || {
+                lost.link_down()?;
+                let lost_at = now();
+                let (detected, ()) =
+                    timed(|| wait("the detection", || self.system.has_lost_host()))?;
+                let (replaced, ()) = timed(|| self.wait_until_complete(&survivors))?;
+                Ok((lost_at, detected, detected + replaced))
+            })?;
+        phases::print(&survivors, lost_at, detected, served)?;
+        Ok((served, disruption))
     }
 
     /// Waits until `hosts` run exactly the stack's containers, and each domain responds.
