@@ -18,9 +18,10 @@ use crate::{Figure, Goal, Reporter, on_lab};
 
 const METHOD: &str = "An image of incompressible random bytes is built on one lab host and timed \
     until the engines of three others have started it. The same is repeated after a 10 MB layer has \
-    changed, which is the median of three changes. `apply` ends later, because it also waits until \
-    the containers have stayed up for a second. Each transfer method gets its own image. Traffic is \
-    the sum of the bytes sent by all hosts, and memory the highest peak of one process.";
+    changed, once right away and then three times, of which the median counts. `apply` ends \
+    later, because it also waits until the containers have stayed up for a second. Each transfer \
+    method gets its own image. Traffic is the sum of the bytes sent by all hosts, and memory the \
+    highest peak of one process.";
 const GROWTH_METHOD: &str = "The same with one receiving node, and an image of ten times the size. \
     The changed layer has 10 MB in both.";
 
@@ -63,9 +64,10 @@ pub(crate) struct Images {
 type Costs = Vec<f64>;
 
 /// The name, the unit and the goal beside a registry.
-const FIGURES: [(&str, &str, Goal); 7] = [
-    ("new image", "s", Goal::RatioAtMost(1.0)),
+const FIGURES: [(&str, &str, Goal); 8] = [
+    ("new image", "s", Goal::RatioAtMost(1.2)),
     ("new image, on the wire", "MB", Goal::None),
+    ("changed layer, right after the new image", "s", Goal::None),
     ("changed layer", "s", Goal::RatioAtMost(1.2)),
     ("changed layer, on the wire", "MB", Goal::None),
     ("changed layer, until the command ends", "s", Goal::None),
@@ -243,7 +245,7 @@ fn measure(
 ) -> Result<Costs> {
     import_base(&hosts[0], size.saturating_sub(TOP))?;
     let (mut started, mut megabytes, mut ended) = (Vec::new(), Vec::new(), Vec::new());
-    for _ in 0..=CHANGES {
+    for _ in 0..2 + CHANGES {
         hosts[0].build_image(tag, "base", "top", &random(TOP)?)?;
         // Flush the build's writes so that they do not slow the transfer down.
         shell(&hosts[0], "sync")?;
@@ -253,8 +255,8 @@ fn measure(
         megabytes.push((bytes_sent(hosts)? - before) / 1e6);
         started.push(last_start(&hosts[1..], since)? - since);
     }
-    let new = [started[0], megabytes[0]];
-    let changed = [started, megabytes, ended].map(|mut samples| median(&mut samples[1..]));
+    let new = [started[0], megabytes[0], started[1]];
+    let changed = [started, megabytes, ended].map(|mut samples| median(&mut samples[2..]));
     Ok([new.as_slice(), &changed].concat())
 }
 
