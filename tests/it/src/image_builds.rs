@@ -3,9 +3,10 @@
 use crate::{Cluster, IMAGE, Run, Stack, probe};
 use anyhow::{Context, Result, ensure};
 use jaco_lab::{Host, until};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::Read;
+use std::path::Path;
 use std::time::Duration;
 
 const BASE_BYTES: u64 = 8_000_000;
@@ -51,6 +52,11 @@ pub fn build_base(c: &Cluster, node: usize, tag: &str) -> Result<()> {
     c.node(node).host().build_image(tag, IMAGE, "noise", &noise(BASE_BYTES)?)
 }
 
+/// Builds an image that is mostly new, and too large for a plain `docker save`.
+pub fn build_large(c: &Cluster, node: usize, tag: &str) -> Result<()> {
+    c.node(node).host().build_image(tag, IMAGE, "noise", &noise(LARGE_BYTES)?)
+}
+
 /// Applies two builds on `base`, from [`build_base`]. The other nodes' engines must read the base
 /// for the first, and not for the second.
 pub fn only_changed_layers_are_loaded(c: &Cluster, node: usize, base: &str) -> Result<()> {
@@ -72,11 +78,12 @@ pub fn only_changed_layers_are_loaded(c: &Cluster, node: usize, base: &str) -> R
 }
 
 /// Pushes two large builds from the engine of `builder` through the daemon of `receiver`. The engine
-/// must read the base for the first and not for the second, and be left with no further name.
+/// must read the base for the first and not for the second, and be left with no further name. If the
+/// two nodes are the same, the engine must have the classic store.
 pub fn only_changed_layers_are_read(c: &Cluster, builder: usize, receiver: usize) -> Result<()> {
     let (host, tag) = (c.node(builder).host(), &format!("read-{builder}-{receiver}"));
     let (cache, socket) = (tempfile::tempdir()?, c.node(receiver).socket());
-    host.build_image("large", IMAGE, "noise", &noise(LARGE_BYTES)?)?;
+    build_large(c, builder, "large")?;
     for (version, reads_base) in [("first", true), ("second", false)] {
         host.build_image(tag, "large", version, version.as_bytes())?;
         let (before, mut push) =
@@ -84,10 +91,27 @@ pub fn only_changed_layers_are_read(c: &Cluster, builder: usize, receiver: usize
         Run::of(push.env("JACO_SOCKET", &socket).env("XDG_CACHE_HOME", cache.path()))?.exits(0)?;
         let read = bytes_read(host)? - before;
         ensure!((read >= LARGE_BYTES) == reads_base, "{read} bytes were read for the {version}");
+        if reads_base && builder == receiver {
+            // The daemon has saved the image, and has the engine push it afterwards.
+            let records = c.node(builder).daemon_dir().join("content/layers");
+            until("the record of the base", Duration::from_secs(120), || {
+                Ok(has_large_record(&records).then_some(()))
+            })?;
+            let read = bytes_read(host)? - before;
+            ensure!(read >= 2 * LARGE_BYTES, "{read} bytes are too few for a save and a push");
+        }
     }
-    let images = c.node(builder).engine().get("/images/json")?;
-    ensure!(!images.to_string().contains("127.0.0.1"), "{images:#}");
-    Ok(())
+    until("no temporary name", Duration::from_secs(60), || {
+        let images = c.node(builder).engine().get("/images/json")?;
+        Ok((!images.to_string().contains("127.0.0.1")).then_some(()))
+    })
+}
+
+fn has_large_record(directory: &Path) -> bool {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten();
+    let texts = files.filter_map(|file| fs::read(file.path()).ok());
+    let mut records = texts.filter_map(|text| serde_json::from_slice::<Value>(&text).ok());
+    records.any(|record| record["size"].as_u64() >= Some(LARGE_BYTES))
 }
 
 fn noise(size: u64) -> Result<Vec<u8>> {

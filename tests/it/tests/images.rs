@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::image_builds::{
-    all_run, build, build_base, everywhere, only_changed_layers_are_loaded,
+    all_run, build, build_base, build_large, everywhere, only_changed_layers_are_loaded,
+    only_changed_layers_are_read,
 };
 use jaco_it::{Cluster, Run, Stack, probe, with_cluster};
 use jaco_lab::{Program, Server, until};
@@ -93,6 +94,17 @@ fn every_node_gets_its_image() -> Result<()> {
         Run::of(Command::new("grep").args(["-rlE", "(red|blue|aws)-secret"]).args(directories))?
             .exits(1)?;
         each_node_runs_the_build_of_its_architecture(c)
+    })
+}
+
+#[test]
+fn a_new_image_is_saved_and_its_next_version_is_pushed() -> Result<()> {
+    with_cluster("saved", 2, 2, |c| {
+        only_changed_layers_are_read(c, 0, 0)?;
+        let stack = everywhere("new", "new")?;
+        build_large(c, 0, "new")?;
+        c.node(0).ok(&["apply", &stack.path(), "--timeout", "120s"])?;
+        all_run(c, &stack, "noise")
     })
 }
 

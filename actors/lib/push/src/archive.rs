@@ -15,7 +15,7 @@ use tar::Header;
 const BLOCK: u64 = 512;
 
 /// A part of an archive.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Piece {
     Bytes(Vec<u8>),
     Chunks(Vec<ContentId>),

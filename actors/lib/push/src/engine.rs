@@ -20,11 +20,13 @@ pub(crate) struct Engine<'a> {
 }
 
 /// An image that is worth a push.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Image {
     /// The digest of the configuration in the classic store, else that of the index or manifest.
     pub(crate) id: String,
     pub(crate) arch: String,
+    /// Bytes of the files in all layers.
+    pub(crate) size: u64,
     /// The digests of the uncompressed layers, from the base up.
     pub(crate) layers: Vec<String>,
     pub(crate) is_classic: bool,
@@ -102,6 +104,7 @@ pub(crate) fn pushable(info: &Value, image: &Value) -> Result<Image, &'static st
     Ok(Image {
         id: text(&image["Id"]),
         arch: text(&image["Architecture"]),
+        size: image["Size"].as_u64().unwrap_or_default(),
         layers: image["RootFS"]["Layers"].as_array().into_iter().flatten().map(text).collect(),
         is_classic: !mentions("DriverStatus", "io.containerd.snapshotter"),
     })

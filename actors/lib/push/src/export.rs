@@ -1,10 +1,12 @@
 //! The steps of one export: name the image, receive its push, remove the name, build the archive.
+//! A save can take the place of the first three.
 
 use crate::archive::{self, Piece};
 use crate::blob::{self, StoreRequest};
 use crate::engine::{Engine, Image};
 use crate::records::Records;
-use crate::registry::Registry;
+use crate::registry::{Received, Registry};
+use crate::save;
 use jaco_kit::Entropy;
 use jaco_model::ContentId;
 use serde_json::Value;
@@ -23,6 +25,14 @@ pub const SIZE_MIN: u64 = 32_000_000;
 /// The longest wait for the engine's first request. One that cannot connect fails at once.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The archive of an image.
+#[derive(Debug)]
+pub struct Exported {
+    pub chunks: Vec<ContentId>,
+    /// The next version is read whole too, unless [`record_layers`] has run by then.
+    pub is_saved: bool,
+}
+
 /// Returns the chunks of an archive of the image `id` in the engine at `socket`.
 ///
 /// The caller serves `store` meanwhile, until it closes. `records` is a directory for the chunk
@@ -36,24 +46,108 @@ pub async fn export(
     records: &Path,
     store: mpsc::Sender<StoreRequest>,
 ) -> io::Result<Vec<ContentId>> {
-    let engine = Engine { socket };
-    let image = engine.pushable_image(id).await?;
-    let password = format!("{:032x}", Entropy.id()?);
-    let records = Records(records.to_owned());
-    let registry = Arc::new(Registry::new(&password, image.is_classic, records, store));
-    push(&engine, &image, &registry, &password).await?;
-    spawn_blocking(move || {
-        let mut chunks = Vec::new();
-        for piece in archive::pieces(&image, &registry.received())? {
-            chunks.extend(match piece {
-                Piece::Bytes(bytes) => blob::add(&mut bytes.as_slice(), &registry.store)?,
-                Piece::Chunks(stored) => stored,
-            });
+    Export::begin(socket, id, records, store).await?.by_push().await
+}
+
+/// Like [`export`], but uses `docker save` if the classic store would compress most of the image.
+pub async fn export_or_save(
+    socket: &Path,
+    id: &str,
+    records: &Path,
+    store: mpsc::Sender<StoreRequest>,
+) -> io::Result<Exported> {
+    let export = Export::begin(socket, id, records, store).await?;
+    // A save can fail for the space of its temporary copy, which a push does not need.
+    if export.is_quicker_to_save().await?
+        && let Ok(chunks) = export.by_save().await
+    {
+        return Ok(Exported { chunks, is_saved: true });
+    }
+    Ok(Exported { chunks: export.by_push().await?, is_saved: false })
+}
+
+/// Has a saved image pushed, so that later pushes leave out its layers. The classic store offers to
+/// omit only a layer that it has pushed or pulled before.
+///
+/// Nothing is stored: the save has given the same chunks, and a later export confirms them.
+pub async fn record_layers(socket: &Path, id: &str, records: &Path) -> io::Result<()> {
+    let (store, mut requests) = mpsc::channel(1);
+    let discard = async {
+        while let Some(request) = requests.recv().await {
+            if let StoreRequest::Confirm(_, reply) = request {
+                let _ = reply.send(true);
+            }
         }
-        registry.records.prune();
-        Ok(chunks)
-    })
-    .await?
+    };
+    let (exported, ()) = tokio::join!(export(socket, id, records, store), discard);
+    exported.map(drop)
+}
+
+/// An image, and the registry that receives it.
+struct Export<'a> {
+    engine: Engine<'a>,
+    image: Image,
+    registry: Arc<Registry>,
+    password: String,
+}
+
+impl<'a> Export<'a> {
+    async fn begin(
+        socket: &'a Path,
+        id: &str,
+        records: &Path,
+        store: mpsc::Sender<StoreRequest>,
+    ) -> io::Result<Export<'a>> {
+        let engine = Engine { socket };
+        let image = engine.pushable_image(id).await?;
+        let password = format!("{:032x}", Entropy.id()?);
+        let records = Records(records.to_owned());
+        let registry = Arc::new(Registry::new(&password, image.is_classic, records, store));
+        Ok(Export { engine, image, registry, password })
+    }
+
+    async fn is_quicker_to_save(&self) -> io::Result<bool> {
+        let image = self.image.clone();
+        let registry = self.registry.clone();
+        Ok(spawn_blocking(move || image.is_classic && !registry.has_half_of(&image)).await?)
+    }
+
+    async fn by_save(&self) -> io::Result<Vec<ContentId>> {
+        let socket = self.engine.socket.to_owned();
+        let image = self.image.clone();
+        let store = self.registry.store.clone();
+        spawn_blocking(move || {
+            let received = save::receive(save::request(&socket, &image.id)?, &image, &store)?;
+            store_archive(&image, &received, &store)
+        })
+        .await?
+    }
+
+    async fn by_push(self) -> io::Result<Vec<ContentId>> {
+        let Export { engine, image, registry, password } = self;
+        push(&engine, &image, &registry, &password).await?;
+        spawn_blocking(move || {
+            registry.records.prune();
+            store_archive(&image, &registry.received(), &registry.store)
+        })
+        .await?
+    }
+}
+
+/// Stores the bytes between the blobs of an image's archive, and returns all its chunks. Blocks.
+fn store_archive(
+    image: &Image,
+    received: &Received,
+    store: &mpsc::Sender<StoreRequest>,
+) -> io::Result<Vec<ContentId>> {
+    let mut chunks = Vec::new();
+    for piece in archive::pieces(image, received)? {
+        chunks.extend(match piece {
+            Piece::Bytes(bytes) => blob::add(&mut bytes.as_slice(), store)?,
+            Piece::Chunks(stored) => stored,
+        });
+    }
+    Ok(chunks)
 }
 
 async fn push(

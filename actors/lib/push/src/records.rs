@@ -21,6 +21,14 @@ impl Records {
         serde_json::from_slice(&fs::read(self.path(digest)?).ok()?).ok()
     }
 
+    /// Returns the records of these uncompressed layers, each with the digest of its push.
+    pub(crate) fn of_layers(&self, layers: &[String]) -> Vec<(String, Blob)> {
+        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
+        let digests = entries.map(|entry| format!("sha256:{}", entry.file_name().display()));
+        let records = digests.filter_map(|digest| self.read(&digest).map(|blob| (digest, blob)));
+        records.filter(|(_, blob)| layers.contains(&blob.digest)).collect()
+    }
+
     pub(crate) fn write(&self, digest: &str, blob: &Blob) {
         if let (Some(path), Ok(text)) = (self.path(digest), serde_json::to_vec(blob)) {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);

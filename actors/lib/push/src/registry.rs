@@ -4,10 +4,12 @@
 //! head. Blobs are filed under the digest of the bytes that have arrived, never under a claimed one.
 
 use crate::blob::{self, Blob, StoreRequest};
+use crate::engine::Image;
 use crate::http::{Body, Request, response};
 use crate::records::Records;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -161,6 +163,22 @@ impl Registry {
             }
             _ => response(404, 0, ""),
         })
+    }
+
+    /// Returns true if a push from the classic store would leave out half of an image. Blocks.
+    pub(crate) fn has_half_of(&self, image: &Image) -> bool {
+        let mut records = self.records.of_layers(&image.layers);
+        records.sort_by_key(|(_, blob)| Reverse(blob.size));
+        let mut sizes = BTreeMap::new();
+        for (digest, blob) in records {
+            if self.find(&digest).is_some() {
+                sizes.insert(blob.digest, blob.size);
+            }
+            if sizes.values().sum::<u64>() >= image.size / 2 {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns the pushed size of a blob that need not be sent.

@@ -7,6 +7,7 @@ use crate::engine::{Image, pushable};
 use crate::http::{Body, Request};
 use crate::records::{RECORDS_MAX, Records};
 use crate::registry::Registry;
+use crate::save;
 use futures_util::FutureExt;
 use jaco_model::ContentId;
 use serde_json::{Value, json};
@@ -78,8 +79,41 @@ fn push(registry: &Registry, is_classic: bool, layers: &[&str]) -> (Image, usize
     }
     send(registry, "PUT", "manifests/latest", &top).unwrap();
     let id = digest(if is_classic { &config } else { &top });
-    let layers = layers.iter().map(|layer| digest(layer.as_bytes())).collect();
-    (Image { id, arch: "amd64".to_owned(), layers, is_classic }, sent)
+    (Image { id, is_classic, ..classic_image(layers) }, sent)
+}
+
+fn classic_image(layers: &[&str]) -> Image {
+    Image {
+        id: digest(layers.join("+").as_bytes()),
+        arch: "amd64".to_owned(),
+        size: layers.concat().len() as u64,
+        layers: layers.iter().map(|layer| digest(layer.as_bytes())).collect(),
+        is_classic: true,
+    }
+}
+
+/// Returns the output of `docker save`, in which a repeated layer is a link.
+fn saved(layers: &[&str]) -> Vec<u8> {
+    let names = Vec::from_iter((0..layers.len()).map(|index| format!("{index}/layer.tar")));
+    let listing = json!([{ "Config": "id.json", "Layers": names }]).to_string();
+    let config = layers.join("+");
+    let files = names.iter().map(String::as_str).zip(layers.iter().copied()).rev();
+    let others = [("0/VERSION", "1.0"), ("id.json", &*config), ("manifest.json", &*listing)];
+    let mut builder = tar::Builder::new(Vec::new());
+    let mut written = BTreeMap::new();
+    for (name, text) in files.chain(others) {
+        let mut header = tar::Header::new_gnu();
+        if let Some(first) = written.insert(text, name) {
+            header.set_entry_type(tar::EntryType::Symlink);
+            header.set_size(0);
+            builder.append_link(&mut header, name, format!("../{first}")).unwrap();
+        } else {
+            header.set_entry_type(tar::EntryType::Regular);
+            header.set_size(text.len() as u64);
+            builder.append_data(&mut header, name, text.as_bytes()).unwrap();
+        }
+    }
+    builder.into_inner().unwrap()
 }
 
 fn files(pieces: Vec<Piece>, chunks: &Chunks) -> BTreeMap<String, Vec<u8>> {
@@ -125,6 +159,59 @@ fn only_layers_that_the_store_lacks_are_sent_and_the_archive_has_all() {
             assert!(is_classic || parsed("index.json")["manifests"][0]["digest"] == image.id);
         }
     }
+}
+
+#[test]
+fn a_save_gives_the_archive_and_the_chunks_of_a_push() {
+    let records = tempfile::tempdir().unwrap();
+    let large = String::from_iter((0..500_000).map(|number: u32| number.to_string()));
+    let layers = ["twice", &large, "twice", "top"];
+    let image = classic_image(&layers);
+    let mut chunks = Chunks::new();
+    let by_save = with_registry((records.path(), &mut chunks), true, |registry| {
+        let received = save::receive(saved(&layers).as_slice(), &image, &registry.store);
+        pieces(&image, &received.unwrap()).unwrap()
+    });
+    let by_push = with_registry((records.path(), &mut Chunks::new()), true, |registry| {
+        push(registry, true, &layers);
+        pieces(&image, &registry.received()).unwrap()
+    });
+    assert_eq!(by_save, by_push);
+    assert_eq!(files(by_push, &chunks).len(), 5);
+}
+
+#[test]
+fn a_save_that_ends_early_gives_no_archive() {
+    let image = classic_image(&["a", "b"]);
+    let whole = saved(&["a", "b"]);
+    // The listing is in the last block before the two that end a tar file.
+    let listing_at = whole.len() - 3 * 512;
+    with_registry((Path::new(""), &mut Chunks::new()), true, |registry| {
+        for length in (0..=listing_at).step_by(256) {
+            let received = save::receive(&whole[..length], &image, &registry.store);
+            assert!(received.and_then(|received| pieces(&image, &received)).is_err(), "{length}");
+        }
+    });
+}
+
+#[test]
+fn a_layer_counts_as_known_if_it_was_pushed_and_is_still_stored() {
+    let records = tempfile::tempdir().unwrap();
+    let mut chunks = Chunks::new();
+    let has_half_of = |chunks: &mut Chunks, layers: &[&str]| {
+        let image = classic_image(layers);
+        with_registry((records.path(), chunks), true, |registry| registry.has_half_of(&image))
+    };
+    assert!(!has_half_of(&mut chunks, &["base", "lib", "1"]));
+    with_registry((records.path(), &mut chunks), true, |registry| {
+        push(registry, true, &["base", "lib", "1"])
+    });
+    assert!(has_half_of(&mut chunks, &["base", "lib", "2"]));
+    assert!(has_half_of(&mut chunks, &["base", "lib", "longer"]));
+    assert!(!has_half_of(&mut chunks, &["base", "lib", "very much longer"]));
+    assert!(!has_half_of(&mut chunks, &["new base", "lib", "1"]));
+    chunks.retain(|_, chunk| chunk.as_slice() != b"base");
+    assert!(!has_half_of(&mut chunks, &["base", "lib", "longer"]));
 }
 
 #[test]

@@ -37,6 +37,8 @@ pub struct Images {
     /// The archives of this engine's images, by image id. Held during an export, so that ten nodes
     /// that ask cause one.
     exports: Mutex<BTreeMap<String, ContentId>>,
+    /// Held during the push that follows a save, which takes a core of the host.
+    recording: Arc<Mutex<()>>,
     lookups: Mutex<Vec<resolve::Cached>>,
     /// The last known progress of pulls on other nodes.
     progress: Arc<Mutex<BTreeMap<InstanceId, String>>>,
@@ -54,6 +56,7 @@ impl Images {
             store,
             driver,
             exports: Mutex::default(),
+            recording: Arc::default(),
             lookups: Mutex::default(),
             progress: Arc::default(),
         }

@@ -131,7 +131,7 @@ impl Images {
             return Ok(content.clone());
         }
         self.store.check_space(image.size).await?;
-        let added = match self.export_by_push(&image.id).await {
+        let added = match self.export_layers(&image.id).await {
             Ok(content) => Ok(content),
             Err(reason) => {
                 tracing::debug!(image = image.id, %reason, "the whole image is read");
