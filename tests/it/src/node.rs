@@ -24,6 +24,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a removed node to stop its containers and exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Timeout for stopped proxies to exit. A proxy without a daemon retires after 30 s.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Exit code of a daemon whose node was removed.
 const EXIT_REMOVED: i32 = 75;
 
@@ -104,10 +107,18 @@ impl Node {
     pub fn restart_after_removal(&mut self) -> Result<()> {
         let code = until("the end of a removed daemon", EXIT_TIMEOUT, || self.daemon.exit_code())?;
         ensure!(code == EXIT_REMOVED, "the removed daemon ended with {code}");
+        self.wait_until_no_proxy_runs()?;
         self.daemon.start_again()?;
         let view = self.view()?;
         ensure!(view["initialized"] == false, "removed, and still a member: {view:#}");
         Ok(())
+    }
+
+    /// Fails before a proxy that was left behind would retire by itself.
+    pub fn wait_until_no_proxy_runs(&self) -> Result<()> {
+        until(&format!("the end of the proxies of {}", self.name()), PROXY_TIMEOUT, || {
+            Ok(self.host.proxies().is_empty().then_some(()))
+        })
     }
 
     /// Waits until the node is ready and has a leader.

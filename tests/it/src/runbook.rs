@@ -91,7 +91,7 @@ impl Runbook {
             ensure!(!nodes.is_empty(), "{block}: no host for {line}");
             for &node in &nodes {
                 match line {
-                    "sudo systemctl stop jaco" => c.node_mut(node).daemon().stop()?,
+                    "sudo systemctl stop jaco" => c.node_mut(node).daemon().stop_for_good()?,
                     "sudo systemctl start jaco" => c.node_mut(node).daemon().start_again()?,
                     _ => {
                         let line = fill(&line.replace("URL", &self.url), &output);

@@ -9,10 +9,11 @@ use serde_json::Value;
 
 use crate::{IMAGE, Run, jaco_binary};
 
-/// Lists a host's files with their metadata, and its daemon's process. Logs, the daemon's own data
-/// and the times of directories change without an installation.
+/// Lists a host's files with their metadata, and its daemon's process. Logs, the daemon's own data,
+/// the sockets of retired proxies and the times of directories change without an installation.
 const INVENTORY: &str = r#"
-find /etc /home /root /usr/local /var/lib /run \( -name jaco-lab -o -path '/var/lib/jaco/*' -o -name 'leases*' \) -prune -o \
+find /etc /home /root /usr/local /var/lib /run \( -name jaco-lab -o -path '/var/lib/jaco/*' -o -name 'leases*' \
+    -o -path '/run/jaco/proxy/*' \) -prune -o \
     -type d -printf '%p %m %U:%G\n' -o -printf '%p %m %U:%G %s %T@\n' | sort
 echo /var/tmp/jaco.????????
 systemctl show --property MainPID --value jaco

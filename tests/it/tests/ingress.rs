@@ -341,9 +341,10 @@ fn a_stopping_daemon_drains_its_clients() -> Result<()> {
         let health = request(&node.host().name().to_lowercase(), "/.well-known/jaco/health")?;
         let requests = request("shop.test", "/")?;
         pause(Duration::from_secs(2));
-        node.daemon().terminate()?;
+        node.daemon().interrupt()?;
         let code = until("the daemon's end", TIMEOUT, || node.daemon().exit_code())?;
         ensure!(code == 0, "it ended with {code}");
+        node.wait_until_no_proxy_runs()?;
         let health = String::from_utf8(health.wait_with_output()?.stdout)?;
         ensure!(health.contains(&format!("ready\n{STATUS}200\n")), "{health}");
         ensure!(health.contains(&format!("draining\n{STATUS}503\n")), "{health}");
@@ -416,10 +417,12 @@ fn idle_clients_do_not_take_the_last_open_files() -> Result<()> {
         applied?;
         ensure!(!log.contains("Too many open files"), "{}", node.log_tail());
         ensure!(log.contains("open files are short"), "no client was refused");
-        let pid = node.process().pid().context("no daemon")?;
-        let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
-        let files = limits.lines().find(|line| line.starts_with("Max open files"));
-        ensure!(files.is_some_and(|line| !line.contains("512")), "the soft limit was not raised");
+        let proxy = node.host().proxies().pop().context("no proxy")?;
+        for pid in [node.process().pid().context("no daemon")?, proxy] {
+            let limits = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
+            let files = limits.lines().find(|line| line.starts_with("Max open files"));
+            ensure!(files.is_some_and(|line| !line.contains("512")), "not raised: {files:?}");
+        }
         wait_for_status(node, "shop.test", "/", 200).map(drop)
     })
 }

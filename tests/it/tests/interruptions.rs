@@ -42,7 +42,7 @@ fn interruptions_cause_no_outage() -> Result<()> {
         c.node(0).ok(&["apply", &stack.path()])?;
         until("the route and the port", TIMEOUT, || Ok(is_served(c.node(1))?.then_some(())))?;
         silent_streams_end_with_their_clients(c).context("streams")?;
-        an_idle_connection_does_not_delay_a_restart(c.node_mut(1)).context("restart")?;
+        an_idle_connection_does_not_delay_a_stop(c.node_mut(1)).context("stop")?;
         the_only_replica_serves_while_its_daemon_is_gone(c).context("crash")
     })
 }
@@ -88,7 +88,7 @@ fn first_line(client: &mut Client) -> Result<String> {
     Ok(line)
 }
 
-fn an_idle_connection_does_not_delay_a_restart(node: &mut Node) -> Result<()> {
+fn an_idle_connection_does_not_delay_a_stop(node: &mut Node) -> Result<()> {
     node.daemon().stop()?;
     node.daemon().set_env("JACO_INGRESS_STOP_TIMEOUT", "20s");
     node.daemon().start_again()?;
@@ -97,10 +97,11 @@ fn an_idle_connection_does_not_delay_a_restart(node: &mut Node) -> Result<()> {
     bash.args(["-ec", "exec 3<>/dev/tcp/127.0.0.1/8081; echo connected; exec cat <&3"]);
     let mut idle = Client::start(bash)?;
     ensure!(first_line(&mut idle)? == "connected\n");
-    node.daemon().terminate()?;
+    node.daemon().interrupt()?;
     until("the end before the stop timeout", Duration::from_secs(19), || {
         node.daemon().exit_code()
     })?;
+    node.wait_until_no_proxy_runs()?;
     node.daemon().start_again()?;
     until("the restart", TIMEOUT, || Ok(is_served(node)?.then_some(())))
 }

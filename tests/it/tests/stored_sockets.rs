@@ -1,4 +1,5 @@
-//! Under systemd, clients of routes, published ports and DNS wait while no daemon runs.
+//! Under systemd, clients of routes, published ports and DNS wait while neither a daemon nor a proxy
+//! runs.
 //!
 //! This file has one test, because the children of another would inherit the sockets that it passes.
 
@@ -32,6 +33,7 @@ fn clients_wait_while_no_daemon_runs() -> Result<()> {
         let (stack, store) = serve_with_a_store(node)?;
         for stop in [Daemon::stop, Daemon::kill] {
             stop(node.daemon())?;
+            node.host().kill_proxies()?;
             let clients = send_all(node, "60")?;
             node.daemon().start_again()?;
             clients.into_iter().try_for_each(Client::receive)?;
@@ -59,6 +61,9 @@ fn go_back_and_forth(release: Release, stored_by_release: usize) -> Result<()> {
     with_cluster_of(&old, &format!("stored-{}", release.level), 1, 1, |c| {
         let node = c.node_mut(0);
         let (_stack, store) = serve_with_a_store(node)?;
+        // The replies must come from the release.
+        node.daemon().kill()?;
+        node.host().kill_proxies()?;
         start(node, &store, &old, stored_by_release).context("the way back")?;
         start(node, &store, &jaco_binary()?, STORED)
     })

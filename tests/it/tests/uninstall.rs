@@ -71,6 +71,7 @@ fn leave_a_trial(node: &Node) -> Result<()> {
 
 /// Checks that nothing of JACO is left except volumes.
 fn is_clean(node: &Node) -> Result<()> {
+    node.wait_until_no_proxy_runs()?;
     let containers = node.engine().containers()?;
     ensure!(containers.is_empty(), "{} still has {containers:#?}", node.name());
     let networks = names(&node.engine().get("/networks")?, "Name")?;

@@ -106,6 +106,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             ensure!(up.interrupt()? == Some(0));
             ensure!(containers()?.is_empty(), "adopted containers stay");
         }
+        cluster.node(1).wait_until_no_proxy_runs()?;
         // `jaco up` must not take over an applied deployment, which it would remove on exit.
         let c = cluster.node(0);
         let stack = Stack::new("play", compose)?;

@@ -159,11 +159,6 @@ impl Daemon {
         self.signal(Signal::HUP)
     }
 
-    /// Sends SIGTERM without waiting.
-    pub fn terminate(&self) -> Result<()> {
-        self.signal(Signal::TERM)
-    }
-
     /// Sends SIGINT without waiting.
     pub fn interrupt(&self) -> Result<()> {
         self.signal(Signal::INT)

@@ -61,7 +61,7 @@ fn import_traefik(c: &Cluster, pebble: &Pebble) -> Result<()> {
 
 /// Starts the project on a host without a daemon, so that Traefik gets ports 80 and 443.
 fn start_compose(c: &mut Cluster, manual: &Runbook, traefik: &Program) -> Result<()> {
-    ALL.iter().try_for_each(|node| c.node_mut(*node).daemon().stop())?;
+    ALL.iter().try_for_each(|node| c.node_mut(*node).daemon().stop_for_good())?;
     write_file(c, "compose.yaml", &Runbook::file(PAGE, "compose.yaml")?)?;
     write_file(c, "db_password.txt", PASSWORD)?;
     let socket = c.node(0).host().docker_socket();

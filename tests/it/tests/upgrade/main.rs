@@ -305,7 +305,8 @@ fn replace(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
 
 fn restart(c: &mut Cluster, node: usize, binary: &Path) -> Result<()> {
     let daemon = c.node_mut(node).daemon();
-    daemon.stop()?;
+    // A proxy would keep the ports from a release that does not know it.
+    daemon.stop_for_good()?;
     daemon.set_binary(binary);
     daemon.start_again()
 }
