@@ -99,9 +99,24 @@ pub(crate) fn reset_peak(pid: u32) -> Result<()> {
     fs::write(format!("/proc/{pid}/clear_refs"), "5").context("clear_refs")
 }
 
+/// Proportional set size in MB: a page counts in equal parts for the processes that share it.
+pub(crate) fn pss_mb(pid: u32) -> Result<f64> {
+    field_mb(pid, "smaps_rollup", "Pss")
+}
+
+/// Resident memory that the process shares with no other, in MB.
+pub(crate) fn private_mb(pid: u32) -> Result<f64> {
+    let clean = field_mb(pid, "smaps_rollup", "Private_Clean")?;
+    Ok(clean + field_mb(pid, "smaps_rollup", "Private_Dirty")?)
+}
+
 fn memory_mb(pid: u32, what: &str) -> Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix(what)?.strip_prefix(':'));
+    field_mb(pid, "status", what)
+}
+
+fn field_mb(pid: u32, file: &str, what: &str) -> Result<f64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/{file}"))?;
+    let line = text.lines().find_map(|line| line.strip_prefix(what)?.strip_prefix(':'));
     let kib = line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok());
     Ok(kib.with_context(|| format!("no {what}"))? * 1_024.0 / 1e6)
 }
@@ -139,6 +154,7 @@ mod tests {
         let pid = std::process::id();
         assert!(rss_mb(pid).unwrap() > 0.1);
         assert!(peak_rss_mb(pid).unwrap() > 0.1);
+        assert!(pss_mb(pid).unwrap() > 0.1 && private_mb(pid).unwrap() > 0.1);
         assert!(cpu_seconds(pid).unwrap() >= 0.0);
     }
 }

@@ -12,7 +12,7 @@ use jaco_lab::{probe_binary, until_every};
 use serde_json::json;
 
 use super::bare::Bare;
-use super::measure::{self, cpu_seconds, ms, percentile, rss_mb, timed};
+use super::measure::{self, cpu_seconds, ms, percentile, pss_mb, rss_mb, timed};
 use super::{Figure, Goal, Reporter, given_or_release};
 
 /// Measure a single node: startup, apply and idle usage.
@@ -35,7 +35,7 @@ const REPLICAS: usize = 30;
 
 const METHOD: &str = "The static release binary runs on one lab host. An apply is timed until the \
     engine lists 30 running containers; the bare engine gets all of them at once through its API. \
-    Memory is the daemon's RSS.";
+    Memory is the daemon's RSS, or the sum of the PSS of daemon and proxy. CPU time is that of both.";
 
 impl SingleNode {
     pub(crate) fn run(self, write: bool) -> Result<ExitCode> {
@@ -125,17 +125,22 @@ fn wait_for_containers(site: &Site, label: &str) -> Result<()> {
     )
 }
 
-/// Measures the memory, CPU time and new log entries of an idle daemon.
+/// Measures the memory, CPU time and new log entries of an idle daemon and its proxy.
 fn measure_idle(site: &Site, rest: Duration) -> Result<Vec<Figure>> {
     let pid = site.daemon().pid().context("the daemon is not running")?;
     let index = || -> Result<f64> {
         let status = site.json(&["cluster", "status"])?;
         status["raft_index"].as_f64().context("no raft_index")
     };
-    let (cpu, entries) = (cpu_seconds(pid)?, index()?);
+    // An earlier release has no proxy.
+    let processes = [vec![pid], site.host().proxies()].concat();
+    let total = |value: fn(u32) -> Result<f64>| -> Result<f64> {
+        processes.iter().copied().map(value).sum()
+    };
+    let (cpu, entries) = (total(cpu_seconds)?, index()?);
     measure::sleep(rest);
     let minutes = rest.as_secs_f64() / 60.0;
-    let cpu = cpu_seconds(pid)? - cpu;
+    let cpu = total(cpu_seconds)? - cpu;
     Ok(vec![
         Figure {
             name: "idle memory with 30 replicas".into(),
@@ -144,6 +149,12 @@ fn measure_idle(site: &Site, rest: Duration) -> Result<Vec<Figure>> {
             peer: None,
             goal: Goal::AtMost(40.0),
         },
+        Figure::new(
+            "idle PSS of daemon and proxy with 30 replicas",
+            total(pss_mb)?,
+            "MB",
+            Goal::None,
+        ),
         Figure {
             name: "idle cpu with 30 replicas".into(),
             value: cpu / rest.as_secs_f64() * 100.0,

@@ -51,8 +51,10 @@ impl Sample {
         let mut memory_mb = [0.0; NODES as usize];
         for (memory, node) in memory_mb.iter_mut().zip(cluster.nodes()) {
             let pid = node.process().pid().context("a daemon is not running")?;
-            let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-            *memory = anonymous_rss_mb(&status).context("a daemon has exited")?;
+            for pid in [pid].into_iter().chain(node.host().proxies()) {
+                let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+                *memory += anonymous_rss_mb(&status).context("a daemon or a proxy has exited")?;
+            }
         }
         // Counted here, because listing the audit log would itself grow a daemon's heap.
         let audit_events = applied_at.len().min(AUDIT_EVENTS_MAX);

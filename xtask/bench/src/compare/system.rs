@@ -8,7 +8,7 @@ use jaco_lab::site::output;
 use jaco_lab::{Host, Program};
 
 use super::stack::{DIRECTORY, Stack};
-use crate::measure::rss_mb;
+use crate::measure::{private_mb, rss_mb};
 use crate::raft::host_loss::count;
 use crate::raft::jaco::Jaco;
 use crate::raft::swarm::Swarm;
@@ -116,7 +116,8 @@ impl<'a> System<'a> {
         Ok(down > 0)
     }
 
-    /// Returns the resident memory of dockerd, JACO's daemon and HAProxy, as the mean of the hosts.
+    /// Returns the resident memory of dockerd, JACO's daemon and proxy, and HAProxy, as the mean of
+    /// the hosts.
     pub(super) fn memory_mb(&self) -> Result<f64> {
         let mut pids = match &self.orchestrator {
             Orchestrator::Jaco(jaco) => jaco.pids(),
@@ -127,7 +128,10 @@ impl<'a> System<'a> {
         for host in self.hosts {
             pids.push(host.engine_pid()?.try_into()?);
         }
-        Ok(pids.into_iter().map(rss_mb).sum::<Result<f64>>()? / self.hosts.len() as f64)
+        // A proxy's other pages are those of the program, which the daemon's figure has already.
+        let proxies = self.hosts.iter().flat_map(Host::proxies).map(private_mb);
+        Ok(pids.into_iter().map(rss_mb).chain(proxies).sum::<Result<f64>>()?
+            / self.hosts.len() as f64)
     }
 }
 

@@ -19,7 +19,7 @@ use super::testbed::{MEASURED_CPU, Testbed};
 use crate::netns::pin_this_thread;
 use crate::{Figure, Goal, Reporter};
 
-pub(super) const METHOD: &str = "The daemon's proxy thread is single-stepped while one client \
+pub(super) const METHOD: &str = "The proxy's thread is single-stepped while one client \
     sends requests in turn to nginx in a replica. The figure is the difference between two numbers \
     of requests, which excludes the handshakes. Instructions of the kernel do not count, and the \
     load of the machine hardly matters.";
@@ -30,9 +30,9 @@ const FEW_REQUESTS: u32 = 5;
 const MANY_REQUESTS: u32 = 45;
 
 pub(super) fn measure(testbed: &Testbed, reporter: &mut Reporter) -> Result<()> {
-    let daemon = testbed.node.as_ref().context("no daemon")?.daemon;
+    let process = testbed.node.as_ref().context("no node")?.proxy;
     let _serving = Proxy::Jaco.start(testbed)?;
-    let proxy = find_thread(daemon, PROXY_THREAD)?;
+    let proxy = find_thread(process, PROXY_THREAD)?;
     // A step is quickest on the proxy's CPU. A thread of its own keeps later parts unpinned.
     thread::scope(|scope| {
         let tracer = scope.spawn(|| {
@@ -66,7 +66,7 @@ fn find_thread(process: u32, name: &str) -> Result<Pid> {
             return Ok(Pid::from_raw(entry.file_name().to_string_lossy().parse()?));
         }
     }
-    bail!("the daemon has no thread {name}")
+    bail!("the proxy has no thread {name}")
 }
 
 fn count_instructions(

@@ -1,4 +1,4 @@
-//! A testbed on a lab host, whose JACO proxy is the daemon of a `jaco` binary.
+//! A testbed on a lab host, whose JACO proxy is that of a `jaco` binary.
 //!
 //! The daemon runs one replica. The upstream servers enter the network namespace of that replica,
 //! so every proxy reaches them over the same bridge and through the same firewall.
@@ -30,7 +30,9 @@ pub(super) fn on_node(
         let cluster = netns.run(move || Jaco::start(&binary, &hosts))?;
         cluster.apply_compose("bench", compose(&directory), true)?;
         let daemon = *cluster.pids().first().context("no daemon")?;
-        measure(&Testbed::start(netns, Some(inspect(host, daemon)?), directory)?)
+        // The daemon of an earlier release serves the routes itself.
+        let proxy = host.proxies().pop().unwrap_or(daemon);
+        measure(&Testbed::start(netns, Some(inspect(host, proxy)?), directory)?)
     })
 }
 
@@ -51,7 +53,7 @@ fn compose(directory: &Path) -> Value {
 }
 
 /// Finds the namespace and the address of the only container.
-fn inspect(host: &Host, daemon: u32) -> Result<Node> {
+fn inspect(host: &Host, proxy: u32) -> Result<Node> {
     let containers = host.engine().get("/containers/json")?;
     let id = containers[0]["Id"].as_str().context("no replica")?;
     let container = host.engine().get(&format!("/containers/{id}/json"))?;
@@ -59,5 +61,5 @@ fn inspect(host: &Host, daemon: u32) -> Result<Node> {
     let networks = container["NetworkSettings"]["Networks"].as_object();
     let address = networks.and_then(|all| all.values().next()?["IPAddress"].as_str());
     let address = address.context("the replica has no address")?.parse()?;
-    Ok(Node { daemon, replica: Netns::of_process(pid)?, address })
+    Ok(Node { proxy, replica: Netns::of_process(pid)?, address })
 }

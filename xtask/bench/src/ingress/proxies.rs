@@ -67,7 +67,7 @@ impl Proxy {
     pub(super) fn start(self, testbed: &Testbed) -> Result<RunningProxy> {
         let process = match self {
             Proxy::Jaco => match &testbed.node {
-                Some(node) => RunningProxy::Daemon(node.daemon),
+                Some(node) => RunningProxy::OfNode(node.proxy),
                 None => RunningProxy::JacoProxy(JacoProxy::start(testbed)?),
             },
             Proxy::Nginx => RunningProxy::Peer(testbed.start_measured(nginx(
@@ -85,8 +85,8 @@ impl Proxy {
 }
 
 pub(super) enum RunningProxy {
-    /// The pid of a daemon that runs as long as its testbed.
-    Daemon(u32),
+    /// The pid of a node's proxy, which runs as long as its testbed.
+    OfNode(u32),
     JacoProxy(JacoProxy),
     Peer(Process),
 }
@@ -94,7 +94,7 @@ pub(super) enum RunningProxy {
 impl RunningProxy {
     pub(super) fn pid(&self) -> u32 {
         match self {
-            RunningProxy::Daemon(pid) => *pid,
+            RunningProxy::OfNode(pid) => *pid,
             RunningProxy::JacoProxy(ours) => ours.started.pid,
             RunningProxy::Peer(started) => started.pid,
         }
@@ -103,7 +103,7 @@ impl RunningProxy {
     /// Returns an error if a child process has exited.
     pub(super) fn check(&mut self) -> Result<()> {
         match self {
-            RunningProxy::Daemon(_) => Ok(()),
+            RunningProxy::OfNode(_) => Ok(()),
             RunningProxy::JacoProxy(ours) => ours.started.check(),
             RunningProxy::Peer(started) => started.check(),
         }

@@ -12,7 +12,7 @@ use super::testbed::{JacoProxy, Testbed};
 use crate::measure::{cpu_seconds, median, ms, sleep, stopwatch};
 use crate::{Figure, Goal, Reporter};
 
-pub(super) const METHOD: &str = "The daemon of the released binary and the other proxies take \
+pub(super) const METHOD: &str = "The proxy of the released binary and the other proxies take \
     turns on one CPU of a lab host. The upstream is nginx with a 40-byte response, in the network \
     namespace of a replica; it shares a second CPU with the clients. Throughput and the CPU time \
     of the whole process are measured with 64 concurrent requests on established connections (wrk; \

@@ -34,9 +34,9 @@ pub(super) struct Testbed {
     _service: Process,
 }
 
-/// A daemon and its replica.
+/// The process that serves a node's routes, and the replica behind them.
 pub(super) struct Node {
-    pub(super) daemon: u32,
+    pub(super) proxy: u32,
     pub(super) replica: Netns,
     pub(super) address: Ipv4Addr,
 }

@@ -157,7 +157,7 @@ impl Drop for Jaco {
     fn drop(&mut self) {
         for Member { host, mut daemon } in self.members.drain(..) {
             // Errors are ignored because the lab's teardown removes any leftovers.
-            let _ended = daemon.stop();
+            let _ended = daemon.stop().and(host.kill_proxies());
             let _removed = reset_host(&host);
         }
     }
