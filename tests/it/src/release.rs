@@ -1,8 +1,8 @@
-//! Makes releases with tar and minisign, and binaries whose daemon fails.
+//! Makes releases with tar and minisign, and binaries whose daemon or proxy fails.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -53,23 +53,33 @@ impl Publisher {
     /// Copies `stripped`, which is today's binary, with `code` at the start of its daemon. Returns
     /// the flags that pass the copy to an upgrade.
     pub fn with_daemon(&self, stripped: &Path, code: &[u8]) -> Result<String> {
+        self.bare(&self.patch(stripped, "jaco_daemon5serve3run", code)?)
+    }
+
+    /// Like [`Publisher::with_daemon`] for the start of its proxy. Returns the path of the copy.
+    pub fn with_proxy(&self, stripped: &Path, code: &[u8]) -> Result<PathBuf> {
+        self.patch(stripped, "PROXY_SYMBOL", code)
+    }
+
+    /// Writes `code` over the function whose mangled name ends with `symbol`, in a copy.
+    fn patch(&self, stripped: &Path, symbol: &str, code: &[u8]) -> Result<PathBuf> {
         let copy = tempfile::NamedTempFile::new_in(self.dir())?.into_temp_path().keep()?;
         fs::copy(stripped, &copy)?;
         let (symbols, copy_path) = (jaco_binary()?, copy.display());
         let numbers = self.run(&format!(
-            "nm {} | awk '/jaco_daemon5serve3run(17h[0-9a-f]*E)?$/ {{ print $1 }}'
+            "nm {} | awk '/{symbol}(17h[0-9a-f]*E)?$/ {{ print $1 }}'
             objdump -h {copy_path} | awk '$2 == \".text\" {{ print $4, $6 }}'",
             symbols.display()
         ))?;
         let numbers = numbers.split_whitespace().map(|hex| u64::from_str_radix(hex, 16));
         let numbers: [u64; 3] =
-            numbers.collect::<Result<Vec<_>, _>>()?.try_into().ok().context("no daemon")?;
+            numbers.collect::<Result<Vec<_>, _>>()?.try_into().ok().context(symbol.to_owned())?;
         let [function, text, offset] = numbers;
         fs::File::options()
             .write(true)
             .open(&copy)?
             .write_all_at(code, function - text + offset)?;
-        self.bare(&copy)
+        Ok(copy)
     }
 
     /// Returns the flags that pass a bare binary to an upgrade.

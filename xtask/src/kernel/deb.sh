@@ -88,6 +88,7 @@ the_node_starts_at_boot() {
 
 an_upgrade_leaves_a_stopped_daemon_stopped() {
     systemctl stop jaco
+    has_proxies 0
     install_deb
     test "$(unit ActiveState)" = inactive
     systemctl start jaco
@@ -98,6 +99,7 @@ a_removal_keeps_data_and_containers() {
     test "$(unit ActiveState) $(unit ActiveState jaco.socket)" = 'inactive inactive'
     test -z "$(find /etc/systemd/system -name 'jaco*' -type l)"
     test -s /var/lib/jaco/node/id
+    has_proxies 0
     test "$(container web)" = "$(cat /root/container)"
 }
 

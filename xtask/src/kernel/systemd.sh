@@ -52,6 +52,56 @@ a_second_run_changes_nothing() {
     test "$(installation)" = "$before"
 }
 
+the_servers_of_streams_run() {
+    docker load --input /opt/streams/image.tar
+    timeout 400 jaco apply /opt/streams
+}
+
+main_pid() { systemctl show --property MainPID --value jaco; }
+answers_in_place_of() { test "$(main_pid)" != "$1" && jaco wait streams --timeout 20s; }
+
+# Sends the command $1 to the clients of `streams.py`, which must not have noticed anything.
+tell_clients() {
+    local answer
+    echo "$1" >&5
+    read -r answer <&6
+    [[ $answer == ok* ]]
+}
+
+restarts_and_upgrades_cut_nothing() {
+    local first=$(proxies) daemon
+    (cat /opt/jaco-new; echo) | install /dev/stdin /opt/jaco-next
+    coproc clients {
+        docker run --rm --interactive --network host --env PGPASSWORD=secret streams:1 \
+            python3 /streams.py clients 2
+    }
+    # The shell closes the originals as soon as the clients exit.
+    exec 5>&"${clients[1]}" 6<&"${clients[0]}"
+    tell_clients check
+    for stop in restart 'kill --kill-whom main --signal KILL'; do
+        daemon=$(main_pid)
+        systemctl $stop jaco
+        retry answers_in_place_of "$daemon"
+        tell_clients check
+        test "$(proxies)" = "${first:?}"
+    done
+    # The first proxy keeps its connections, and the second has none left after the way back.
+    for build in /opt/jaco-next jaco.prev; do
+        "$build" install
+        retry has_proxies 2
+        tell_clients check
+    done
+    cmp "/proc/$(main_pid)/exe" /opt/jaco-new
+    tell_clients end
+}
+
+a_stop_leaves_no_proxy() {
+    retry has_proxies 1
+    systemctl stop jaco
+    has_proxies 0
+    test -z "$(ss -Hnltu 'sport = 80 or sport = 8080 or sport = 9082')"
+}
+
 the_first_release_runs_a_service() {
     make_shop /root/shop
     /opt/jaco-old install
@@ -143,6 +193,8 @@ the_first_release_gets_its_ports_back() {
     publish_udp 20000-20199
     retry prints '^40[0-9]$' stored
     /opt/jaco-old install
+    # That release does not retire the proxy, which would answer in its place.
+    retry has_proxies 0
     retry from_outside
     retry prints jacod ss -Hnlup4 sport 20199
     send_udp 20199
@@ -151,7 +203,8 @@ the_first_release_gets_its_ports_back() {
     publish_udp 8081
 }
 
-# The daemon's start waits for the file /run/go, so that the clients certainly find no daemon.
+# The daemon's start waits for the file /run/go, so that the clients certainly find no daemon. With
+# the proxy killed too, only systemd holds the sockets.
 clients_wait_during_a_restart() {
     local gateway=$(inspect_web '{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}')
     local query='id\1\0\0\1\0\0\0\0\0\0\3web\0\0\1\0\1'
@@ -163,6 +216,8 @@ END
     for stop in 'restart --no-block' 'kill --kill-whom main --signal KILL'; do
         systemctl $stop jaco
         retry rm /run/waits
+        kill -KILL $(proxies)
+        retry has_proxies 0
         send_once tcp tcp/192.168.7.1/8080 'GET /page HTTP/1.0\r\n\r\n' ip netns exec outside
         send_udp 8081
         send_once dns-udp "udp/$gateway/53" "$query" in_web_network
@@ -200,6 +255,7 @@ a_purge_leaves_nothing() {
     timeout 180 jaco --yes uninstall --purge --force
     test -z "$(docker ps --all --quiet)"
     test ! -e /var/lib/jaco
+    has_proxies 0
     if prints jaco iptables -S; then false; fi
 }
 
@@ -247,7 +303,8 @@ elif [[ $boot == shutdown ]]; then
 elif [[ $boot == ssh ]]; then
     run ssh the_host_has_a_network a_laptop_logs_in a_host_without_a_running_docker_is_untouched \
         init_over_ssh_starts_the_unit apply_over_ssh_runs_a_service a_second_run_changes_nothing \
-        the_daemon_never_crashed
+        the_servers_of_streams_run the_daemon_never_crashed restarts_and_upgrades_cut_nothing \
+        a_stop_leaves_no_proxy
 elif [[ $boot == install ]]; then
     run install the_host_has_a_network the_first_release_runs_a_service \
         the_first_release_gets_its_ports_back \
