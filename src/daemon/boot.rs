@@ -19,6 +19,7 @@ use jaco_runtime_core::Host;
 use jaco_state::State;
 use jaco_wiring::{ClockSettings, EffectRouter, LocalMember, RouterInit, decode_state};
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -55,6 +56,7 @@ pub(crate) struct StartOptions<'a> {
     /// The main thread's queue of peer requests.
     pub(crate) requests: &'a super::hub::HubHandle,
     pub(crate) sockets: &'a Arc<SocketStore>,
+    pub(crate) program: &'a Path,
 }
 
 /// A running member.
@@ -90,7 +92,7 @@ pub(crate) fn start(
     options: &StartOptions<'_>,
     (store, loaded): Storage,
 ) -> Result<RunningMember, Error> {
-    let StartOptions { host: local, supervisor, channels, sockets, .. } = *options;
+    let StartOptions { host: local, supervisor, channels, sockets, program, .. } = *options;
     let config = &local.config;
     let opens_ports = local.opens_ports;
     let mailboxes = Mailboxes::default();
@@ -153,7 +155,8 @@ pub(crate) fn start(
     start_samplers(&hub, config, cluster.clone(), addresses);
     let cores = Cores::new(&hub, supervisor, config);
     let clock = supervisor.clock();
-    let network = NetworkSetup { config, clock, hub: &hub, sockets, node, cluster, opens_ports };
+    let network =
+        NetworkSetup { config, clock, hub: &hub, sockets, program, node, cluster, opens_ports };
     cores.start_all(raft, running.marker.raft_id, host, network.start(&cores)?)?;
     hub.set_scheduling(scheduling(config));
     hub.announce_channels();

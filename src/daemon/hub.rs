@@ -28,7 +28,6 @@ mod why_facts;
 pub(crate) use borrowed_state::LendState;
 pub(crate) use cores::{Cores, Mailboxes};
 pub(crate) use handle::{HubHandle, HubTask};
-pub(crate) use network_drivers::IngressHandles;
 use network_drivers::NetworkDrivers;
 pub(crate) use notify::DigestChannels;
 pub(crate) use packet_check::ReachContainers;

@@ -18,6 +18,7 @@ mod metrics;
 mod network_setup;
 mod peer_server;
 mod ping;
+mod proxy_process;
 #[cfg(test)]
 mod releases;
 mod sd_notify;
@@ -80,6 +81,7 @@ pub fn main(args: &[String]) -> ExitCode {
                 }
             }
         }
+        [word, directory] if word == jaco_proxy::VERB => proxy_process::run(Path::new(directory)),
         [word, directory, docker_host] if word == Watchdog::VERB => {
             hardening::protect_memory();
             actix::System::new().block_on(Watchdog::new(Path::new(directory), docker_host).run());

@@ -1,10 +1,11 @@
-//! The daemon's own log: text, JSON lines or journald, with levels by subsystem.
+//! The log of the daemon and of its proxy: text, JSON lines or journald, with levels by subsystem.
 
 mod journald;
 
 pub(crate) use jaco_kit::error_chain as chain;
 
 use crate::config::Config;
+use jaco_proxy::LogLevels;
 use journald::Journald;
 use std::error::Error;
 use std::io::IsTerminal;
@@ -22,8 +23,12 @@ static LEVELS: OnceLock<Handle> = OnceLock::new();
 
 /// Initialises logging. Further calls in the same process only update the levels.
 pub fn start(config: &Config) {
-    let (filter, handle) = reload::Layer::new(targets(config));
-    let sink: Box<dyn Layer<_> + Send + Sync> = match format(config) {
+    start_with(&config.log_format, &config.log_level);
+}
+
+pub(crate) fn start_with(log_format: &str, levels: &LogLevels) {
+    let (filter, handle) = reload::Layer::new(targets(levels));
+    let sink: Box<dyn Layer<_> + Send + Sync> = match format(log_format) {
         Format::Journald(journald) => Box::new(journald),
         Format::Json => Box::new(fmt::layer().json().with_writer(std::io::stderr)),
         Format::Text => {
@@ -35,15 +40,15 @@ pub fn start(config: &Config) {
         // Only the first call gets here, so the cell is empty.
         let _ = LEVELS.set(handle);
     } else {
-        set_levels(config);
+        set_levels(levels);
     }
 }
 
 /// Applies the log levels of a reloaded configuration.
-pub(crate) fn set_levels(config: &Config) {
+pub(crate) fn set_levels(levels: &LogLevels) {
     if let Some(handle) = LEVELS.get() {
         // This fails only if the subscriber has been dropped.
-        let _ = handle.reload(targets(config));
+        let _ = handle.reload(targets(levels));
     }
 }
 
@@ -53,10 +58,10 @@ enum Format {
     Text,
 }
 
-fn format(config: &Config) -> Format {
+fn format(log_format: &str) -> Format {
     let under_systemd = std::env::var_os("JOURNAL_STREAM").is_some();
     let journald = || Journald::connect().map(Format::Journald);
-    match config.log_format.as_str() {
+    match log_format {
         "json" => Format::Json,
         "text" => Format::Text,
         "journald" => journald().unwrap_or(Format::Json),
@@ -82,20 +87,20 @@ const OWN_TARGETS: [&str; 11] = [
 
 /// Builds the filter from `log_level`. Its keys are subsystems such as `raft`, `scheduler`,
 /// `runtime`, `api`, `audit` and `access`, and `default` for the rest.
-fn targets(config: &Config) -> Targets {
+fn targets(levels: &LogLevels) -> Targets {
     let level = |word: &str| match word {
         "debug" => LevelFilter::from_level(Level::DEBUG),
         "warn" => LevelFilter::from_level(Level::WARN),
         "error" => LevelFilter::from_level(Level::ERROR),
         _ => LevelFilter::from_level(Level::INFO),
     };
-    let default = config.log_level.get("default").map_or("info", String::as_str);
+    let default = levels.get("default").map_or("info", String::as_str);
     // Dependencies log only warnings and errors.
     let mut targets = Targets::new().with_default(level("warn"));
     for ours in OWN_TARGETS {
         targets = targets.with_target(ours, level(default));
     }
-    for (subsystem, word) in config.log_level.iter().filter(|(name, _)| *name != "default") {
+    for (subsystem, word) in levels.iter().filter(|(name, _)| *name != "default") {
         targets = targets.with_target(format!("jaco_{subsystem}"), level(word));
         targets = targets.with_target(subsystem.clone(), level(word));
     }
@@ -122,7 +127,7 @@ mod tests {
     fn own_targets_log_at_info_and_dependencies_do_not() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let config = load(Some(file.path()), &BTreeMap::new()).unwrap().config;
-        let targets = targets(&config);
+        let targets = targets(&config.log_level);
         for target in ["jaco::daemon", "audit", "access", "ingress", "firewall"] {
             assert!(targets.would_enable(target, &Level::INFO), "{target}");
         }

@@ -70,13 +70,13 @@ fn count_panics() {
     }));
 }
 
-/// Renders all metrics, or returns `None` if they are disabled. It reads the kernel's files, and
-/// waits neither for the engine nor for the main thread.
+/// Renders all metrics, or returns `None` if they are disabled. It reads the kernel's files and
+/// calls the proxy, but waits neither for the engine nor for the main thread.
 pub(crate) fn text(channels: &StatusChannels) -> Option<String> {
     let (handle, data_dir) = STARTED.get()?;
     // Holding a borrow while rendering would block the main thread's next update.
     let state = channels.state.borrow().clone();
-    let meters = channels.meters.borrow().clone();
+    let proxy = channels.proxy.borrow().clone();
     let volumes = channels.volumes.borrow().clone();
     let mut text = handle.render();
     text += &render_once(|| {
@@ -94,14 +94,15 @@ pub(crate) fn text(channels: &StatusChannels) -> Option<String> {
             standbys::record(&volumes.own_standbys());
         }
     });
-    if let Some((proxy, ports)) = meters {
-        let stats = proxy.map(|proxy| proxy.read()).unwrap_or_default();
-        let ports = ports.map(|ports| ports.read()).unwrap_or_default();
-        text += &render_once(|| {
-            snapshot::record_proxy(&stats);
-            snapshot::record_ports(&ports, &state);
-        });
-        text += &histograms::render(&stats);
+    if let Some(proxy) = proxy {
+        text += &render_once(|| snapshot::record_retired(&proxy.overview().retired));
+        if let Some(stats) = proxy.stats() {
+            text += &render_once(|| {
+                snapshot::record_proxy(&stats.http);
+                snapshot::record_ports(&stats.ports, &state);
+            });
+            text += &histograms::render(&stats.http);
+        }
     }
     Some(catalogue::describe(&text))
 }
@@ -133,10 +134,10 @@ mod tests {
         let config = config::Metrics { enabled: true, listen: String::new() };
         actix::System::new().block_on(async { start(&config, Path::new("/")) }).unwrap();
         let channels = StatusChannels::default();
-        channels.meters.send_replace(Some((None, None)));
         counter!("jaco_state_hash_mismatch_total").increment(1);
-        assert_eq!(samples(&text(&channels).unwrap(), "jaco_ingress_active_requests "), ["0"]);
-        channels.meters.send_replace(None);
+        let snapshot = render_once(|| snapshot::record_proxy(&Default::default()));
+        assert_eq!(samples(&snapshot, "jaco_ingress_active_requests "), ["0"]);
+        text(&channels).unwrap();
         let text = text(&channels).unwrap();
         assert_eq!(samples(&text, "jaco_state_hash_mismatch_total "), ["1"]);
         assert_eq!(samples(&text, "jaco_cert_renewals_total").len(), 4);

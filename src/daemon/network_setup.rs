@@ -3,24 +3,21 @@
 
 use crate::config::{AccountBinding, Config, files};
 use crate::hub::{Cores, Hub};
+use crate::proxy_process;
 use crate::socket_store::SocketStore;
-use ipnet::IpNet;
 use jaco_ingress::ListenHost;
-use jaco_ingress_core::{ListenKey, ListenKind};
-use jaco_kit::descriptors::Purpose;
 use jaco_kit::{Branch, Clock, Entropy, error_chain, task};
 use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
-use jaco_model::spec::{AccessLog, DnsProvider, Protocol, SecretText};
+use jaco_model::spec::{DnsProvider, SecretText};
 use jaco_model::{ClusterId, NodeId};
+use jaco_proxy::{Launch, Proxies, ProxyHandle};
 use std::error::Error;
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// BLAKE3 context for deriving the sticky-session cookie key, which all nodes must share.
-const COOKIE_KEY: &str = "jaco 2026 cookies that keep clients at their replicas";
 
 /// Delay before retrying a socket that could not be opened.
 const LISTEN_RETRY: Duration = Duration::from_secs(5);
@@ -31,6 +28,8 @@ pub(crate) struct NetworkSetup<'a> {
     pub(crate) clock: Clock,
     pub(crate) hub: &'a Hub,
     pub(crate) sockets: &'a Arc<SocketStore>,
+    /// The binary from which the proxy is started.
+    pub(crate) program: &'a Path,
     pub(crate) node: NodeId,
     pub(crate) cluster: ClusterId,
     /// False if the node can never have peers and so needs no mesh.
@@ -94,72 +93,23 @@ impl NetworkSetup<'_> {
     }
 
     fn ingress(&self) -> jaco_ingress_core::Settings {
-        let keys = &self.config.ingress;
-        let mut config = jaco_ingress::Config::new(self.clock);
-        let host = rustix::system::uname().nodename().to_string_lossy().to_ascii_lowercase();
-        config.names = vec![host];
-        config.trusted_proxies = networks(&keys.trusted_proxies);
-        config.proxy_protocol = networks(&keys.proxy_protocol);
-        config.connections.node = connections(keys.max_connections);
-        config.connections.client = keys.connections_per_client;
-        if keys.max_connections == 0 {
-            config.connections.leave_room_for_other_clients();
-        }
-        config.header_timeout = Duration::from_millis(keys.header_timeout);
-        config.idle_timeout = Duration::from_millis(keys.idle_timeout);
-        config.proxy_idle_timeout = config.proxy_idle_timeout.max(config.idle_timeout);
-        config.access_log = match keys.access_log.as_str() {
-            "off" => AccessLog::Off,
-            "all" => AccessLog::All,
-            _ => AccessLog::Errors,
-        };
-        let file = &keys.access_log_file;
-        config.access_log_file = Some(file.clone()).filter(|file| !file.as_os_str().is_empty());
-        config.cookie_key = blake3::derive_key(COOKIE_KEY, self.cluster.as_str().as_bytes());
-        let inherited = self.proxy_sockets();
-        let host = ListenHost::new(&inherited);
-        let listen = |addresses: &[SocketAddr]| {
-            if keys.enabled { host.addresses(addresses) } else { Vec::new() }
-        };
-        let settings = jaco_ingress_core::Settings {
+        let inherited = self.sockets.take_for_ingress();
+        let settings =
+            proxy_process::settings(self.config, &self.cluster, &ListenHost::new(&inherited));
+        let for_core = jaco_ingress_core::Settings {
             me: self.node.clone(),
-            http: listen(&keys.http_addr),
-            https: listen(&keys.https_addr),
+            http: settings.http.clone(),
+            https: settings.https.clone(),
             retry: LISTEN_RETRY,
         };
-        let ports = match self.sockets.for_drivers() {
-            Some(store) => jaco_ingress::L4::start_in(store),
-            None => jaco_ingress::L4::start(),
-        };
-        let ports = started("port balancer", ports);
-        config.passthrough.clone_from(&ports);
-        let proxy =
-            jaco_ingress::DriverHandle::spawn(config, self.hub.mailboxes().ingress.sender());
-        let proxy = started("HTTP proxy", proxy);
-        for (key, socket) in inherited {
-            match &proxy {
-                Some(proxy) => proxy.adopt(key, socket),
-                None => self.sockets.remove((Protocol::Tcp, key.address)),
-            }
-        }
-        self.hub.update_drivers(|drivers| drivers.sockets = Some(self.sockets.clone()));
-        self.hub.update_drivers(|drivers| (drivers.ingress, drivers.ports) = (proxy, ports));
-        self.hub.publish_meters();
-        settings
-    }
-
-    /// Takes the inherited sockets at the proxy's addresses.
-    fn proxy_sockets(&self) -> Vec<(ListenKey, TcpListener)> {
-        let keys = &self.config.ingress;
-        if !keys.enabled {
-            return Vec::new();
-        }
-        let http = keys.http_addr.iter().map(|at| (ListenKind::Http, *at));
-        let https = keys.https_addr.iter().map(|at| (ListenKind::Https, *at));
-        let take = |(kind, address)| {
-            Some((ListenKey { kind, address }, self.sockets.take_for_proxy(address)?.into()))
-        };
-        http.chain(https).filter_map(take).collect()
+        let proxies = Proxies::below(self.config.run_dir());
+        let launch = Launch { program: self.program.to_owned(), proxies, settings };
+        let log_levels = self.config.log_level.clone();
+        let hub = self.hub.clone();
+        let deliver = move |event| hub.handle_proxy_event(event);
+        let store = self.sockets.clone();
+        self.hub.set_proxy(ProxyHandle::start(launch, log_levels, store, inherited, deliver));
+        for_core
     }
 
     fn certificates(&self, seed: u64) -> jaco_acme_core::Settings {
@@ -248,23 +198,6 @@ fn started<T>(driver: &str, result: Result<T, impl Error>) -> Option<T> {
         .ok()
 }
 
-/// Returns the configured limit, or three quarters of the ingress's descriptors. The rest is left
-/// for upstream connections.
-fn connections(configured: usize) -> usize {
-    if configured > 0 {
-        return configured;
-    }
-    usize::try_from(Purpose::Ingress.ceiling() / 4 * 3).unwrap_or(usize::MAX)
-}
-
-/// Parses networks and single addresses that the configuration has already validated.
-fn networks(texts: &[String]) -> Vec<IpNet> {
-    let parse = |text: &String| {
-        text.parse().ok().or_else(|| Some(IpNet::from(text.parse::<IpAddr>().ok()?)))
-    };
-    texts.iter().filter_map(parse).collect()
-}
-
 /// Loads the external account binding. An unreadable key fails only when it is used.
 fn binding(configured: &AccountBinding) -> Option<jaco_acme::AccountBinding> {
     let key = files::binding_key(configured)?
@@ -287,16 +220,4 @@ pub(crate) fn forwarders(texts: &[String]) -> Vec<SocketAddr> {
     let parse =
         |text: &String| text.parse().ok().or_else(|| Some(SocketAddr::new(text.parse().ok()?, 53)));
     texts.iter().filter_map(parse).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_is_a_network_of_one() {
-        let texts = ["10.0.0.0/8".to_owned(), "192.0.2.7".to_owned()];
-        let found: Vec<String> = networks(&texts).iter().map(IpNet::to_string).collect();
-        assert_eq!(found, ["10.0.0.0/8", "192.0.2.7/32"]);
-    }
 }

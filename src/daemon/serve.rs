@@ -26,6 +26,7 @@ use jaco_membership::{AddressWatcher, Cluster, Exit, Host};
 use jaco_membership_core::Life;
 use jaco_raft::{Disk, HostDisk, Space};
 use jaco_runtime::DriverHandle;
+use shutdown::End;
 use std::error::Error;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -50,12 +51,23 @@ pub struct Options {
     pub signals: bool,
     /// Open the peer port and the join API.
     pub opens_ports: bool,
+    /// The binary from which the proxy is started.
+    pub program: PathBuf,
 }
 
 impl Options {
     /// Returns the options of a daemon that runs in its own process.
-    pub(crate) fn own_process(file: Option<PathBuf>) -> Options {
-        Options { file, init: None, ready: None, stop: None, signals: true, opens_ports: true }
+    pub fn own_process(file: Option<PathBuf>) -> Options {
+        Options {
+            file,
+            init: None,
+            ready: None,
+            stop: None,
+            signals: true,
+            opens_ports: true,
+            // This is the running binary even after an upgrade has replaced its file.
+            program: PathBuf::from("/proc/self/exe"),
+        }
     }
 }
 
@@ -164,17 +176,17 @@ async fn serve(
     };
     jaco_membership::fence_if_duplicate(&daemon.host).await;
     daemon.boot()?;
-    daemon.release_unused_sockets();
     let listener = api_socket::listen(&daemon.host.config, api)?;
+    daemon.release_unused_ports().await;
     let server = jaco_api::serve(cluster.clone(), listener)?;
     let handle = api_socket::spawn_server("api", server);
     let metrics_server = start_metrics_server(&daemon.host.config, cluster)?;
     announce_ready(&mut daemon);
     let watchdog = sd_notify::watchdog(supervisor, daemon.channels.health.subscribe());
     let watchdog = actix::spawn(task::essential(Branch::Root, "watchdog", watchdog));
-    let code = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
+    let end = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
     sd_notify::stopping();
-    daemon.stop_serving(code, &handle).await;
+    daemon.stop_serving(end, &handle).await;
     watchdog.abort();
     if let Some(metrics_server) = metrics_server {
         metrics_server.stop(false).await;
@@ -183,7 +195,7 @@ async fn serve(
         peer_server.stop().await;
     }
     tracing::info!("daemon has stopped");
-    Ok(code)
+    Ok(end.exit_code())
 }
 
 fn announce_ready(daemon: &mut Daemon) {
@@ -232,7 +244,7 @@ impl Daemon {
         self.life.member().ok()
     }
 
-    /// The main loop; returns the exit code. After a write fails on a full disk, the daemon exits
+    /// The main loop. After a write fails on a full disk, the daemon exits
     /// only once there is space again. Until then containers, DNS and ingress run on the last
     /// state.
     async fn run_main_loop(
@@ -241,7 +253,7 @@ impl Daemon {
         mut peer_inbox: mpsc::Receiver<HubTask>,
         signals: &mut Signals,
         stop: Option<oneshot::Receiver<()>>,
-    ) -> u8 {
+    ) -> End {
         let handles_signals = self.options.signals;
         let leases = DataLeases {
             hub: self.peer_requests.clone(),
@@ -268,27 +280,27 @@ impl Daemon {
                     match why {
                         Exit::Removed => self.leave().await,
                         Exit::LeftBehind => drop(self.remove_containers().await),
-                        Exit::Restart => {}
+                        Exit::Restart => return End::Exit(EXIT_RESTART),
                     }
-                    return EXIT_RESTART;
+                    return End::Removal;
                 }
                 _ = checks.tick() => {
                     self.follow_settings();
                     self.follow_dashboard();
                     if self.was_restored() {
                         tracing::info!("a backup was restored; exiting to start from it");
-                        return EXIT_RESTART;
+                        return End::Exit(EXIT_RESTART);
                     }
                     if let Some(address) = self.has_moved(&mut moved) {
                         tracing::warn!(address, "the host's address changed; exiting to restart");
-                        return EXIT_RESTART;
+                        return End::Exit(EXIT_RESTART);
                     }
                 }
                 code = &mut fatal => {
                     let dir = self.host.config.data_dir.clone();
                     let hub = self.member().map(|member| &member.hub);
                     if !hub.is_some_and(Hub::has_write_failed) || !is_full(&dir) {
-                        return code;
+                        return End::Exit(code);
                     }
                     tracing::error!("the disk is full: nothing is written until space is free");
                     fatal = Box::pin(async move {
@@ -298,7 +310,7 @@ impl Daemon {
                         code
                     });
                 }
-                () = &mut stopped => return 0,
+                end = &mut stopped => return end,
                 _ = hangup.recv(), if handles_signals => self.reload(),
             }
         }
@@ -340,7 +352,10 @@ impl Daemon {
         sd_notify::reloading();
         match config::load(self.options.file.as_deref(), &super::variables()) {
             Ok(loaded) => {
-                logging::set_levels(&loaded.config);
+                logging::set_levels(&loaded.config.log_level);
+                if let Some(proxy) = &*self.channels.proxy.borrow() {
+                    proxy.set_log_levels(loaded.config.log_level.clone());
+                }
                 self.host.config.log_level = loaded.config.log_level;
                 self.channels.notify.send_replace(loaded.config.notify);
                 if let Some(member) = self.member() {
@@ -364,7 +379,7 @@ async fn until_stop(
     leases: DataLeases,
     signals: Option<(&mut Signal, &mut Signal)>,
     stop: Option<oneshot::Receiver<()>>,
-) {
+) -> End {
     let requested = async {
         match stop {
             // A sender that is dropped means stop as well.
@@ -372,13 +387,18 @@ async fn until_stop(
             None => std::future::pending().await,
         }
     };
-    let Some((terminate, interrupt)) = signals else { return requested.await };
+    let Some((terminate, interrupt)) = signals else {
+        requested.await;
+        return End::Stop;
+    };
     tokio::select! {
         never = leases.follow_installations() => match never {},
-        () = requested => leases.stop().await,
-        _ = interrupt.recv() => leases.stop().await,
-        _ = terminate.recv() => leases.stop_unless_restarted().await,
+        () = requested => {}
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => return End::after_sigterm(leases.stop_unless_restarted().await),
     }
+    leases.stop().await;
+    End::Stop
 }
 
 /// Interval between checks of a full disk.

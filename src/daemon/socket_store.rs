@@ -1,6 +1,6 @@
 //! Keeps the listening sockets of the ingress and of DNS in systemd's file descriptor store, and
-//! hands the inherited ones to their drivers (ADR 0050). While no daemon runs, connections and
-//! datagrams queue in the kernel.
+//! hands the inherited ones to their drivers (ADR 0050). While nothing reads a socket, its
+//! connections and datagrams queue in the kernel.
 
 #[cfg(test)]
 mod tests;
@@ -8,7 +8,8 @@ mod tests;
 use crate::sd_notify::StoreRequest;
 use jaco_dns::Transport;
 use jaco_model::spec::Protocol;
-use socket2::{Socket, Type};
+use jaco_proxy::{SocketKey as Key, socket_key};
+use socket2::Socket;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -20,9 +21,6 @@ const STORED_MAX: usize = 1_024;
 
 /// The limit for adding published ports, so that a port range leaves room for the proxy and DNS.
 const PORTS_MAX: usize = 768;
-
-/// Identifies a socket by its protocol and local address.
-type Key = (Protocol, SocketAddr);
 
 /// The daemon's record of systemd's store, shared with the threads of the drivers.
 #[derive(Debug)]
@@ -59,7 +57,8 @@ impl SocketStore {
         // Socket units name theirs `http` or `https`.
         let is_stored = name.contains('@');
         let is_from_unit = matches!(&*name, "http" | "https");
-        let key = key_of(&socket).filter(|key| is_stored || is_from_unit && key.0 == Protocol::Tcp);
+        let key =
+            socket_key(&socket).filter(|key| is_stored || is_from_unit && key.0 == Protocol::Tcp);
         let mut sockets = self.lock();
         match key.filter(|key| self.name(*key) == name) {
             Some(key) => drop(sockets.stored.insert(key, name.clone())),
@@ -80,47 +79,24 @@ impl SocketStore {
         self.systemd.is_some().then(|| self.clone())
     }
 
-    /// Returns the inherited socket for the proxy's address. Releases those that would keep the
-    /// proxy from binding it, which remain from an earlier configuration.
-    pub(crate) fn take_for_proxy(&self, address: SocketAddr) -> Option<Socket> {
-        let socket = self.take((Protocol::Tcp, address), None);
-        self.release_unused(|(protocol, other)| {
-            (protocol, other.port(), other.is_ipv4())
-                == (Protocol::Tcp, address.port(), address.is_ipv4())
-                && (other.ip().is_unspecified() || address.ip().is_unspecified())
-        });
-        socket
-    }
-
-    /// Stores a socket of the proxy.
-    pub(crate) fn add_for_proxy(&self, address: SocketAddr, socket: &Socket) {
-        self.add((Protocol::Tcp, address), socket, STORED_MAX);
+    /// Returns the inherited sockets of routes and published ports. Those of DNS are bound to a
+    /// bridge.
+    pub(crate) fn take_for_ingress(&self) -> Vec<Socket> {
+        let is_unbound = |_: &Key, socket: &mut Socket| matches!(socket.device(), Ok(None));
+        self.lock().unused.extract_if(.., is_unbound).map(|(_, socket)| socket).collect()
     }
 
     /// Closes inherited sockets that no driver has taken, on which clients would wait forever.
-    pub(crate) fn release_unused(&self, select: impl Fn(Key) -> bool) {
-        let unused: Vec<_> = self.lock().unused.extract_if(.., |key, _| select(*key)).collect();
-        unused.into_iter().for_each(|(key, _)| self.remove(key));
+    pub(crate) fn release_unused(&self) {
+        let unused = std::mem::take(&mut self.lock().unused);
+        unused.into_keys().for_each(|key| self.remove(key));
     }
 
-    /// Returns the inherited socket if it is bound to `device`, or else a new one, and stores it.
-    fn take_or_bind(
-        &self,
-        key: Key,
-        device: Option<&str>,
-        limit: usize,
-        bind: &dyn Fn() -> io::Result<Socket>,
-    ) -> io::Result<Socket> {
-        let socket = self.take(key, device).map_or_else(bind, Ok)?;
-        self.add(key, &socket, limit);
-        Ok(socket)
-    }
-
-    fn take(&self, key: Key, device: Option<&str>) -> Option<Socket> {
+    /// Returns the inherited socket if it is bound to `bridge`.
+    fn take(&self, key: Key, bridge: &str) -> Option<Socket> {
         let socket = self.lock().unused.remove(&key)?;
         // The kernel looks the name up by index, so this fails for a bridge that was recreated.
-        let is_on = |name: &str| socket.device().is_ok_and(|bound| bound == Some(name.into()));
-        if device.is_none_or(is_on) {
+        if socket.device().is_ok_and(|bound| bound == Some(bridge.into())) {
             return Some(socket);
         }
         self.remove(key);
@@ -137,12 +113,12 @@ impl SocketStore {
         let address = key.1;
         if stored.len() >= limit {
             return self.full_warning.call_once(|| {
-                tracing::warn!(%address, "too many sockets: a restart closes this and later ones");
+                tracing::warn!(%address, "too many sockets: systemd keeps neither this nor later ones");
             });
         }
         // A lost removal would leave a port taken, so each stored socket keeps a place for its own.
         if systemd.capacity() < stored.len() + 2 {
-            return tracing::warn!(%address, "systemd is behind: a restart closes this socket");
+            return tracing::warn!(%address, "systemd is behind and does not keep this socket");
         }
         match socket.try_clone() {
             Ok(socket) => {
@@ -153,7 +129,7 @@ impl SocketStore {
         }
     }
 
-    pub(crate) fn remove(&self, key: Key) {
+    fn remove(&self, key: Key) {
         let stored = &mut self.lock().stored;
         if let Some(name) = stored.remove(&key) {
             self.request(StoreRequest::Remove(name));
@@ -183,12 +159,16 @@ impl SocketStore {
     }
 }
 
-impl jaco_ingress::PortStore for SocketStore {
-    fn open(&self, key: Key, bind: &dyn Fn() -> io::Result<Socket>) -> io::Result<Socket> {
-        self.take_or_bind(key, None, PORTS_MAX, bind)
+impl jaco_proxy::ListenerStore for SocketStore {
+    fn add_for_routes(&self, key: Key, socket: &Socket) {
+        self.add(key, socket, STORED_MAX);
     }
 
-    fn close(&self, key: Key) {
+    fn add_for_port(&self, key: Key, socket: &Socket) {
+        self.add(key, socket, PORTS_MAX);
+    }
+
+    fn release(&self, key: Key) {
         self.remove(key);
     }
 }
@@ -202,20 +182,14 @@ impl jaco_dns::GatewayStore for SocketStore {
         bind: &dyn Fn() -> io::Result<Socket>,
     ) -> io::Result<Socket> {
         let protocol = if transport == Transport::Tcp { Protocol::Tcp } else { Protocol::Udp };
-        self.take_or_bind((protocol, address), Some(bridge), STORED_MAX, bind)
+        let key = (protocol, address);
+        let socket = self.take(key, bridge).map_or_else(bind, Ok)?;
+        self.add(key, &socket, STORED_MAX);
+        Ok(socket)
     }
 
     fn close(&self, address: SocketAddr) {
         self.remove((Protocol::Tcp, address));
         self.remove((Protocol::Udp, address));
     }
-}
-
-fn key_of(socket: &Socket) -> Option<Key> {
-    let protocol = match socket.r#type().ok()? {
-        Type::STREAM => Protocol::Tcp,
-        Type::DGRAM => Protocol::Udp,
-        _ => return None,
-    };
-    Some((protocol, socket.local_addr().ok()?.as_socket()?))
 }

@@ -35,6 +35,19 @@ pub(crate) fn start(config: &Config, channels: &StatusChannels) {
     }
 }
 
+/// Starts the exporter of the proxy's spans. The daemon logs a wrong endpoint.
+pub(crate) fn start_in_proxy(settings: &jaco_proxy::Settings) {
+    if settings.otlp_endpoint.is_empty() {
+        return;
+    }
+    let collector = Collector::at(&settings.otlp_endpoint);
+    if let Ok(tracer) =
+        collector.and_then(|collector| export(collector, settings.otlp_sample, None))
+    {
+        tracer.install();
+    }
+}
+
 fn start_tracer(config: &Config, channels: StatusChannels) -> Result<Tracer, Error> {
     let interval =
         std::env::var("OTEL_METRIC_EXPORT_INTERVAL").ok().and_then(|text| text.parse().ok());
@@ -48,8 +61,15 @@ fn start_tracer(config: &Config, channels: StatusChannels) -> Result<Tracer, Err
     }
     let collector = Collector::at(&config.otlp.endpoint)?;
     tracing::info!(collector = collector.address(), "traces are exported");
+    export(collector, config.otlp.sample, metrics)
+}
+
+fn export(
+    collector: Collector,
+    sample: f64,
+    metrics: Option<MetricsSource>,
+) -> Result<Tracer, Error> {
     let version = jaco_release::VERSION;
-    let sample = config.otlp.sample;
     Tracer::start(Settings { collector, service: "jacod", version, sample, metrics })
 }
 

@@ -67,6 +67,7 @@ impl Sampler {
         let containers = self.read_containers(instances.collect());
         let host = HostCounters::read();
         let disk = self.channels.readings.borrow().engine_disk();
+        let routes = self.read_routes();
         let reading = Reading {
             at_ms: Clock::since_boot(),
             cpu: host.map(|host| CpuTicks { busy: host.busy_ticks, total: host.total_ticks }),
@@ -76,7 +77,8 @@ impl Sampler {
             }),
             disk: disk.map(|(used, available)| Space { used, total: used + available }),
             containers,
-            routes: self.read_routes(),
+            lacks_routes: routes.is_none(),
+            routes: routes.unwrap_or_default(),
         };
         let mut ring = self.channels.usage.ring();
         ring.record(reading);
@@ -104,10 +106,12 @@ impl Sampler {
         readings.collect()
     }
 
-    fn read_routes(&self) -> BTreeMap<RouteKey, Requests> {
-        let meters = self.channels.meters.borrow().clone();
-        let Some((Some(proxy), _)) = meters else { return BTreeMap::new() };
-        proxy.read().routes.into_iter().map(route_reading).collect()
+    /// Returns `None` if there is a proxy that cannot be asked.
+    fn read_routes(&self) -> Option<BTreeMap<RouteKey, Requests>> {
+        let Some(proxy) = self.channels.proxy.borrow().clone() else {
+            return Some(BTreeMap::new());
+        };
+        Some(proxy.stats()?.http.routes.into_iter().map(route_reading).collect())
     }
 }
 
@@ -161,7 +165,7 @@ mod tests {
             [("GET", "200", 9), ("GET", "404", 1), ("PUT", "4xx", 2), ("GET", "502", 4)];
         let requests = RequestCounts {
             responses: responses
-                .map(|(method, code, count)| (method, code.to_owned(), count))
+                .map(|(method, code, count)| (method.to_owned(), code.to_owned(), count))
                 .into(),
             total: Durations { buckets: vec![10, 6], micros: 0 },
             ..RequestCounts::default()

@@ -4,7 +4,6 @@ use crate::config::Channels;
 use crate::metrics::Readings;
 use crate::usage::SharedUsage;
 use jaco_api::Membership;
-use jaco_ingress::{PortStatsReader, StatsReader};
 use jaco_ingress_core::{ListenError, ListenKey};
 use jaco_kit::{Clock, Supervisor};
 use jaco_kit_core::Now;
@@ -13,6 +12,7 @@ use jaco_model::{NodeId, WallMs};
 use jaco_netmesh_core::MeshView;
 use jaco_peers::rpc::Rpc;
 use jaco_peers::transport::Peers;
+use jaco_proxy::ProxyHandle;
 use jaco_sessions::Sessions;
 use jaco_state::State;
 use jaco_volumes::Volumes;
@@ -40,8 +40,8 @@ pub(crate) struct StatusChannels {
     pub(crate) mesh: watch::Sender<MeshView>,
     /// Ingress sockets that could not be opened.
     pub(crate) closed: watch::Sender<BTreeMap<ListenKey, ListenError>>,
-    /// Metrics handles of the HTTP proxy and the port balancer, once they have started.
-    pub(crate) meters: watch::Sender<Option<(Option<StatsReader>, Option<PortStatsReader>)>>,
+    /// The control of the proxy process, once this node is a member.
+    pub(crate) proxy: watch::Sender<Option<ProxyHandle>>,
     /// Measurements for the metrics and the dashboard.
     pub(crate) readings: watch::Sender<Readings>,
     /// This node's work on volumes, which has the ages of its standbys, once it has started.
@@ -90,7 +90,7 @@ impl Default for StatusChannels {
             health: watch::Sender::default(),
             mesh: watch::Sender::new(MeshView::default()),
             closed: watch::Sender::new(BTreeMap::new()),
-            meters: watch::Sender::new(None),
+            proxy: watch::Sender::new(None),
             readings: watch::Sender::default(),
             volumes: watch::Sender::new(None),
             usage: SharedUsage::default(),

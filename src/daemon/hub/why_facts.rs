@@ -7,10 +7,9 @@ use jaco_kit::Supervisor;
 impl Hub {
     pub(crate) fn listener_sources(&self) -> ListenerSources {
         let inner = self.inner.borrow();
-        let proxy = inner.drivers.ingress.iter().flat_map(jaco_ingress::DriverHandle::open);
-        let ports = inner.drivers.ports.iter().flat_map(|ports| ports.counts().into_keys());
+        let proxy = inner.channels.proxy.borrow().clone();
         ListenerSources {
-            open: proxy.chain(ports).collect(),
+            open: proxy.map(|proxy| proxy.open_listeners()).unwrap_or_default(),
             closed: inner.channels.closed.borrow().clone(),
             engine: inner.engine.engine(),
         }
@@ -26,7 +25,7 @@ impl Hub {
             mesh: inner.channels.mesh.borrow().clone(),
             dns: inner.drivers.dns.clone(),
             engine: inner.engine.clone(),
-            ingress: inner.drivers.ingress.clone(),
+            proxy: inner.channels.proxy.borrow().clone(),
             closed: inner.channels.closed.borrow().clone(),
             orders: inner.drivers.orders,
             children: inner.channels.supervisor.iter().flat_map(Supervisor::children).collect(),

@@ -5,6 +5,7 @@
 
 use jaco_ingress::{PortCounts, StatsSnapshot};
 use jaco_ingress_core::ListenKey;
+use jaco_proxy::RetiredProxy;
 use jaco_state::{State, Wildcards, acme_domains};
 use metrics::{counter, gauge};
 use std::collections::BTreeMap;
@@ -24,6 +25,11 @@ pub(super) fn record_proxy(stats: &StatsSnapshot) {
     record_requests(stats);
     record_rejections(stats);
     record_upstreams(stats);
+}
+
+pub(super) fn record_retired(retired: &[RetiredProxy]) {
+    let connections: u64 = retired.iter().map(|proxy| proxy.connections).sum();
+    gauge!("jaco_proxy_retired_connections").set(connections as f64);
 }
 
 fn record_requests(stats: &StatsSnapshot) {
@@ -47,9 +53,10 @@ fn record_rejections(stats: &StatsSnapshot) {
         ("crowded", stats.counts.over_client_limit),
         ("no_proxy_header", stats.counts.no_proxy_header),
     ];
-    let all = stats.rejected.iter().map(|(reason, count)| (*reason, *count)).chain(connections);
+    let all =
+        stats.rejected.iter().map(|(reason, count)| (reason.as_str(), *count)).chain(connections);
     for (reason, count) in all.filter(|(_, count)| *count > 0) {
-        counter!("jaco_ingress_rejected_total", "reason" => reason).increment(count);
+        counter!("jaco_ingress_rejected_total", "reason" => reason.to_owned()).increment(count);
     }
 }
 
@@ -62,7 +69,7 @@ fn record_upstreams(stats: &StatsSnapshot) {
     }
 }
 
-pub(super) fn record_ports(ports: &BTreeMap<ListenKey, PortCounts>, state: &State) {
+pub(super) fn record_ports(ports: &[(ListenKey, PortCounts)], state: &State) {
     let owners = owners(state);
     for (key, counts) in ports {
         let service = owners.get(&key.address.port()).cloned().unwrap_or_default();
@@ -115,9 +122,10 @@ mod tests {
     use crate::metrics::tests::samples;
     use jaco_ingress::{RequestCounts, RouteStats};
 
-    fn counts(answers: &[(&'static str, &str, u64)]) -> RequestCounts {
-        let answers =
-            answers.iter().map(|(method, code, count)| (*method, (*code).to_owned(), *count));
+    fn counts(answers: &[(&str, &str, u64)]) -> RequestCounts {
+        let answers = answers
+            .iter()
+            .map(|(method, code, count)| ((*method).to_owned(), (*code).to_owned(), *count));
         RequestCounts { responses: answers.collect(), ..RequestCounts::default() }
     }
 
@@ -158,7 +166,7 @@ mod tests {
     #[test]
     fn a_flood_is_counted_once() {
         let mut stats = StatsSnapshot::default();
-        stats.rejected.insert("flood", 4);
+        stats.rejected.insert("flood".to_owned(), 4);
         stats.counts.floods = 3;
         let text = render_once(|| record_proxy(&stats));
         assert_eq!(samples(&text, "jaco_ingress_rejected_total"), [r#"{reason="flood"} 4"#]);

@@ -65,8 +65,8 @@ impl DataLeases {
         }
     }
 
-    /// Stops the leased groups unless another daemon follows this one.
-    pub(super) async fn stop_unless_restarted(&self) {
+    /// Stops the leased groups unless another daemon follows this one. Returns the cause of the stop.
+    pub(super) async fn stop_unless_restarted(&self) -> sd_notify::StopCause {
         sd_notify::extend_timeout(sd_notify::STOP_CAUSE_WITHIN + SHUTDOWN_MAX);
         let cause = sd_notify::stop_cause().await;
         tracing::info!(?cause, "daemon is asked to stop");
@@ -78,6 +78,7 @@ impl DataLeases {
                  their lease expires"
             );
         }
+        cause
     }
 
     /// Stops the leased groups, and waits until their standbys have all that they wrote.

@@ -11,6 +11,7 @@ use jaco_membership::{Found, Host, NodeDir, Storage, create_cluster_ca, node_nam
 use jaco_membership_core::{Fence, Life};
 use jaco_model::{ClusterId, ErrorCode, Fault};
 use jaco_peers::NodeFiles;
+use jaco_proxy::{Proxies, Stop};
 use jaco_runtime::DriverHandle;
 use std::error::Error;
 use std::time::Duration;
@@ -28,7 +29,7 @@ const REJOIN_PAUSE: Duration = Duration::from_secs(30);
 /// That delay while no member of the rescued cluster responds.
 const FOLLOW_PAUSE: Duration = Duration::from_secs(2);
 
-/// Time that the drivers get, from the first state, to take their inherited sockets.
+/// Time that DNS gets, from the first state, to take its inherited sockets.
 const SOCKETS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type JoinReply = oneshot::Sender<Result<JoinView, Fault>>;
@@ -60,10 +61,13 @@ impl Daemon {
         Ok(())
     }
 
-    /// Closes the inherited sockets of ports and bridges that are gone, or all without a member.
-    pub(super) fn release_unused_sockets(&self) {
+    /// Closes the inherited sockets of bridges that are gone. Without a member, closes all, and stops
+    /// the proxies of an earlier daemon.
+    pub(super) async fn release_unused_ports(&self) {
         if self.member().is_none() {
-            return self.sockets.release_unused(|_| true);
+            self.sockets.release_unused();
+            let proxies = Proxies::below(self.host.config.run_dir());
+            return jaco_proxy::stop_proxies(proxies, Stop::default()).await;
         }
         let sockets = self.sockets.clone();
         let mut membership = self.channels.membership.subscribe();
@@ -71,7 +75,7 @@ impl Daemon {
             if membership.wait_for(|membership| *membership != Membership::CatchingUp).await.is_ok()
             {
                 tokio::time::sleep(SOCKETS_TIMEOUT).await;
-                sockets.release_unused(|_| true);
+                sockets.release_unused();
             }
         }));
     }
@@ -96,6 +100,7 @@ impl Daemon {
             api: &self.api,
             requests: &self.peer_requests,
             sockets: &self.sockets,
+            program: &self.options.program,
         };
         let started = boot::start(&options, storage);
         if started.is_err() && *self.channels.membership.borrow() == Membership::CatchingUp {

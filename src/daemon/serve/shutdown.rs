@@ -1,17 +1,14 @@
-//! Graceful shutdown: notifies peers, transfers leadership and drains the ingress.
-//!
-//! The ingress closes after everything else that can take time, because its ports are not served
-//! until the next daemon has started.
+//! Graceful shutdown: notifies peers, transfers leadership, and stops the proxies if no daemon follows.
 
-use super::Daemon;
-use crate::hub::IngressHandles;
-use crate::sd_notify;
+use super::{Daemon, EXIT_RESTART};
+use crate::sd_notify::{self, StopCause};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
+use jaco_proxy::Stop;
 use std::time::Duration;
 
 /// Time for draining before the listeners close: two typical load balancer health checks.
-const LAME_DUCK: Duration = Duration::from_secs(2);
+const LAME_DUCK_MS: u64 = 2_000;
 
 /// Maximum wait for systemd to say whether the host shuts down.
 const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -19,25 +16,58 @@ const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum wait for the leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time after which active requests are cut, whatever `ingress.stop_timeout` allows. The unit's
-/// `TimeoutStopSec` is 30 s.
-const STOP_MAX: Duration = Duration::from_secs(25);
+/// The reason why the main loop has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    /// The daemon was asked to stop, and no other follows.
+    Stop,
+    /// It was asked to stop, and another is expected.
+    Restart,
+    /// This node is no member any more.
+    Removal,
+    /// The daemon exits by itself, for its service manager to start it again.
+    Exit(u8),
+}
+
+impl End {
+    /// In doubt it is a restart, because a proxy that is left behind retires by itself.
+    pub(super) fn after_sigterm(cause: StopCause) -> End {
+        match cause {
+            StopCause::Shutdown | StopCause::Stop => End::Stop,
+            StopCause::Restart | StopCause::Signal | StopCause::Unknown => End::Restart,
+        }
+    }
+
+    pub(super) fn exit_code(self) -> u8 {
+        match self {
+            End::Stop | End::Restart => 0,
+            End::Removal => EXIT_RESTART,
+            End::Exit(code) => code,
+        }
+    }
+}
 
 impl Daemon {
-    /// Stops the API and, after a clean end of the main loop, the ingress.
-    pub(super) async fn stop_serving(&mut self, code: u8, api: &ServerHandle) {
-        let began = tokio::time::Instant::now();
-        let within = Duration::from_millis(self.host.config.ingress.stop_timeout);
+    /// Stops the API, and after a clean end of the main loop also DNS.
+    pub(super) async fn stop_serving(&mut self, end: End, api: &ServerHandle) {
+        let code = end.exit_code();
         let member = if code == 0 { self.member() } else { None };
-        let ingress = member.map(|member| member.hub.ingress_handles());
+        let dns = member.and_then(|member| member.hub.dns());
         let volumes = self.content.volumes.close();
-        tokio::join!(self.hand_over(code), self.drain(ingress.as_ref(), within), volumes);
+        tokio::join!(self.hand_over(code), self.stop_proxies(end), volumes);
+        // `jaco up` exits right after its containers and must not leave secrets on disk.
+        if member.is_some()
+            && let Err(error) = self.content.store.remove_unused_mounts().await
+        {
+            tracing::warn!(%error, "cannot remove unused mounts");
+        }
         self.channels.sessions.close().await;
         self.supervisor.shutting_down();
         self.stop_dashboard();
         api.stop(true).await;
-        if let Some(ingress) = ingress {
-            ingress.close(within.min(STOP_MAX.saturating_sub(began.elapsed()))).await;
+        // DNS is last, because replicas need it to reply.
+        if let Some(dns) = dns {
+            dns.stop().await;
         }
     }
 
@@ -67,14 +97,16 @@ impl Daemon {
         }
     }
 
-    /// Drains the ingress. `jaco up` skips the lame-duck period, because it has no load balancer.
-    async fn drain(&self, ingress: Option<&IngressHandles>, within: Duration) {
-        let Some(ingress) = ingress else { return };
-        let lame_duck = if self.options.opens_ports { LAME_DUCK } else { Duration::ZERO };
-        ingress.drain(lame_duck, within).await;
-        // `jaco up` exits right after its containers and must not leave secrets on disk.
-        if let Err(error) = self.content.store.remove_unused_mounts().await {
-            tracing::warn!(%error, "cannot remove unused mounts");
+    /// Drains and ends the proxies, unless they serve on for the next daemon.
+    async fn stop_proxies(&self, end: End) {
+        let Some(proxy) = self.channels.proxy.borrow().clone() else { return };
+        // `jaco up` has no load balancer.
+        let lame_duck_ms = if self.options.opens_ports { LAME_DUCK_MS } else { 0 };
+        let timeout_ms = self.host.config.ingress.stop_timeout;
+        match end {
+            End::Stop => proxy.stop(Stop { lame_duck_ms, timeout_ms }).await,
+            End::Removal => proxy.stop(Stop::default()).await,
+            End::Restart | End::Exit(_) => {}
         }
     }
 }

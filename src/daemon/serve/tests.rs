@@ -43,6 +43,8 @@ fn run_until(dir: &Path, what: &str, enough: impl Fn() -> bool) {
         stop: Some(stopped),
         signals: false,
         opens_ports: true,
+        // These tests need no proxy.
+        program: "/bin/false".into(),
     };
     let config = config(dir);
     let daemon = std::thread::spawn(move || run(config, options));

@@ -3,8 +3,8 @@
 use super::*;
 use crate::sd_notify::STORE_REQUESTS_MAX;
 use jaco_dns::GatewayStore;
-use jaco_ingress::PortStore;
-use socket2::Domain;
+use jaco_proxy::ListenerStore;
+use socket2::{Domain, Type};
 use std::cell::RefCell;
 use std::net::{TcpListener, UdpSocket};
 
@@ -27,7 +27,7 @@ fn start(
 /// Returns the key of a new socket, and the socket under a name of the store.
 fn stored(prefix: &str, socket: impl Into<Socket>) -> (Key, (String, Socket)) {
     let socket = socket.into();
-    let key = key_of(&socket).unwrap();
+    let key = socket_key(&socket).unwrap();
     (key, (format!("{prefix}@{}_{}", key.1.ip(), key.1.port()), socket))
 }
 
@@ -57,15 +57,16 @@ fn only_the_proxy_has_names_that_earlier_versions_keep() {
 }
 
 #[test]
-fn an_inherited_socket_is_used_or_released() {
-    let (key, used) = stored("https", tcp());
-    let (_, unused) = stored("http", udp());
-    let names = [format!("-{}", unused.0), format!("-{}", used.0)];
-    let (store, requests) = start(&[], vec![used, unused, ("other".to_owned(), tcp().into())]);
-    assert_eq!(key_of(&PortStore::open(&store, key, &unbound).unwrap()), Some(key));
-    store.release_unused(|_| true);
+fn the_ingress_gets_the_sockets_on_no_bridge_and_unused_ones_are_released() {
+    let (key, of_port) = stored("https", tcp());
+    let (_, of_dns) = stored("http", udp());
+    of_dns.1.bind_device(Some(b"lo")).unwrap();
+    let names = [format!("-{}", of_dns.0), format!("-{}", of_port.0)];
+    let (store, requests) = start(&[], vec![of_port, of_dns, ("other".to_owned(), tcp().into())]);
+    assert!(store.take_for_ingress().iter().map(socket_key).eq([Some(key)]));
+    store.release_unused();
     assert_eq!(requests(), names[..1]);
-    PortStore::close(&store, key);
+    store.release(key);
     assert_eq!(requests(), names[1..]);
 }
 
@@ -73,27 +74,16 @@ fn an_inherited_socket_is_used_or_released() {
 fn a_socket_that_became_an_http_listener_is_renamed() {
     let ((_, address), socket) = stored("https", tcp());
     let (store, requests) = start(&[address], vec![socket]);
-    store.add_for_proxy(address, &store.take_for_proxy(address).unwrap());
+    store.add_for_routes((Protocol::Tcp, address), &store.take_for_ingress()[0]);
     let at = format!("127.0.0.1_{}", address.port());
     assert_eq!(requests(), [format!("-https@{at}"), format!("+http@{at}")]);
-}
-
-#[test]
-fn a_socket_in_the_way_of_the_proxy_is_released_at_once() {
-    let ((_, address), socket) = stored("https", tcp());
-    let removal = format!("-{}", socket.0);
-    let (store, requests) = start(&[], vec![socket]);
-    assert!(store.take_for_proxy(([127, 0, 0, 2], address.port()).into()).is_none());
-    assert!(requests().is_empty());
-    assert!(store.take_for_proxy(([0, 0, 0, 0], address.port()).into()).is_none());
-    assert_eq!(requests(), [removal]);
 }
 
 #[test]
 fn a_socket_of_a_unit_is_used() {
     let (key, (_, socket)) = stored("", tcp());
     let (store, requests) = start(&[key.1], vec![("http".to_owned(), socket)]);
-    assert!(store.take_for_proxy(key.1).is_some());
+    assert_eq!(store.take_for_ingress().len(), 1);
     assert!(requests().is_empty());
 }
 
@@ -103,7 +93,7 @@ fn a_socket_that_is_not_on_its_bridge_is_replaced() {
     let names = [format!("-{}", socket.0), format!("+{}", socket.0)];
     let (store, requests) = start(&[], vec![socket]);
     let opened = GatewayStore::open(&store, "lo", Transport::Udp, key.1, &unbound).unwrap();
-    assert_ne!(key_of(&opened), Some(key));
+    assert_ne!(socket_key(&opened), Some(key));
     assert_eq!(requests(), names);
 }
 
@@ -112,7 +102,7 @@ fn a_port_range_leaves_room_for_dns() {
     let (store, requests) = start(&[], Vec::new());
     let at = |port| SocketAddr::from(([10, 0, 0, 1], port));
     let add_port = |port| {
-        PortStore::open(&store, (Protocol::Udp, at(port)), &unbound).unwrap();
+        store.add_for_port((Protocol::Udp, at(port)), &unbound().unwrap());
         requests().len()
     };
     assert_eq!((2_000..4_000).map(add_port).sum::<usize>(), PORTS_MAX);
@@ -128,10 +118,10 @@ fn while_systemd_is_behind_no_socket_is_added_and_no_removal_is_lost() {
     let store = SocketStore::new(Vec::new(), Some(systemd), Vec::new());
     let keys = [1, 2, 3].map(|port| (Protocol::Udp, SocketAddr::from(([127, 0, 0, 1], port))));
     for key in keys {
-        PortStore::open(&store, key, &unbound).unwrap();
+        store.add_for_port(key, &unbound().unwrap());
     }
     for key in keys {
-        PortStore::close(&store, key);
+        store.release(key);
     }
     let requests = std::iter::from_fn(|| inbox.try_recv().ok());
     let are_additions = requests.map(|request| matches!(request, StoreRequest::Add(..)));

@@ -28,7 +28,7 @@ pub struct FactSources {
     pub mesh: MeshView,
     pub dns: Option<jaco_dns::DriverHandle>,
     pub engine: DriverHandle,
-    pub ingress: Option<jaco_ingress::DriverHandle>,
+    pub proxy: Option<jaco_proxy::ProxyHandle>,
     /// Ingress sockets that could not be opened.
     pub closed: BTreeMap<ListenKey, ListenError>,
     pub proxy: Option<ProxyView>,
@@ -172,20 +172,20 @@ fn dns_facts(look: &FactsRequest, dns: Option<&jaco_dns::DriverHandle>) -> DnsFa
 
 fn ingress_facts(host: &str, sources: &FactSources) -> IngressFacts {
     let orders = sources.orders;
-    let Some(driver) = &sources.ingress else {
+    let Some(proxy) = &sources.proxy else {
         return IngressFacts { orders, ..IngressFacts::default() };
     };
     let open = |kind| {
-        let all = driver.open().into_iter().filter(move |key| key.kind == kind);
+        let all = proxy.open_listeners().into_iter().filter(move |key| key.kind == kind);
         all.map(|key| key.address.to_string()).collect()
     };
-    let table = driver.table();
+    let table = proxy.served_table().unwrap_or_default();
     let closed = sources.closed.iter().filter(|(key, _)| !is_for_other_nodes(key));
     let closed = closed.map(|(key, error)| {
         let socket = ListenKey { address: error.part.unwrap_or(key.address), ..*key };
         (socket.to_string(), error.message.clone())
     });
-    let site = driver.virtual_host(host);
+    let site = table.virtual_host(host);
     let targets = site.iter().flat_map(|site| &site.routes);
     let upstreams = targets.filter_map(|route| {
         let key = (route.deployment.clone(), route.spec.target.as_ref()?.service.clone());
@@ -197,7 +197,7 @@ fn ingress_facts(host: &str, sources: &FactSources) -> IngressFacts {
         https: open(ListenKind::Https),
         closed: closed.collect(),
         knows_host: site.is_some(),
-        has_certificate: site.as_ref().is_some_and(|site| site.certificate.is_some()),
+        has_certificate: site.is_some_and(|site| site.certificate.is_some()),
         upstreams: upstreams.collect(),
         orders,
     }

@@ -1,5 +1,5 @@
-//! The I/O side of the ingress: HTTP proxy and port balancer. The decisions are in
-//! `jaco-ingress-core`.
+//! The I/O side of the ingress: HTTP proxy and port balancer. They run in the proxy process
+//! (`jaco-proxy`), and the decisions are in `jaco-ingress-core`.
 
 #![deny(unsafe_code)]
 
@@ -13,5 +13,5 @@ mod tcp_socket;
 pub use bind_error::{listen_error, try_bind};
 pub use http::{Config, Counts, DriverHandle, Error, Health, Limits};
 pub use http::{Durations, RequestCounts, RouteStats, StatsReader, StatsSnapshot};
-pub use l4::{L4, L4Error, PortCounts, PortStatsReader, PortStore};
+pub use l4::{Flow, L4, L4Error, PortCounts, PortStatsReader, PortStore};
 pub use listen_addresses::ListenHost;

@@ -3,8 +3,8 @@
 //! By default each port is opened twice, on 0.0.0.0 and on `[::]`. One of the two is skipped if it
 //! is unavailable or redundant, because a failed socket is reported as a node condition.
 
-use jaco_ingress_core::ListenKey;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use socket2::Socket;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 const IPV4: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 const IPV6: IpAddr = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
@@ -20,17 +20,14 @@ pub struct ListenHost {
 
 impl ListenHost {
     /// Examines the kernel and the sockets that systemd has passed.
-    pub fn new(inherited: &[(ListenKey, TcpListener)]) -> ListenHost {
-        let is_dual_stack = |(key, socket): &&(ListenKey, TcpListener)| {
-            key.address.ip() == IPV6 && rustix::net::sockopt::ipv6_v6only(socket) == Ok(false)
+    pub fn new(inherited: &[Socket]) -> ListenHost {
+        let dual_stack_port = |socket: &Socket| {
+            let address = socket.local_addr().ok()?.as_socket()?;
+            (address.ip() == IPV6 && !socket.only_v6().ok()?).then_some(address.port())
         };
         ListenHost {
             has_ipv6: UdpSocket::bind((IPV6, 0)).is_ok(),
-            dual_stack: inherited
-                .iter()
-                .filter(is_dual_stack)
-                .map(|(key, _)| key.address.port())
-                .collect(),
+            dual_stack: inherited.iter().filter_map(dual_stack_port).collect(),
         }
     }
 
@@ -52,7 +49,7 @@ impl ListenHost {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_ingress_core::ListenKind;
+    use std::net::TcpListener;
 
     fn left(host: &ListenHost, configured: &[&str]) -> Vec<String> {
         let configured: Vec<_> = configured.iter().map(|text| text.parse().unwrap()).collect();
@@ -73,14 +70,10 @@ mod tests {
 
     #[test]
     fn an_inherited_socket_for_both_families_is_not_opened_twice() {
-        let socket = |address: &str| {
-            let listener = TcpListener::bind(address).unwrap();
-            let address = listener.local_addr().unwrap();
-            (ListenKey { kind: ListenKind::Http, address }, listener)
-        };
+        let socket = |address: &str| Socket::from(TcpListener::bind(address).unwrap());
         // The standard library leaves IPV6_V6ONLY as the host has it, which is off by default.
         let inherited = [socket("[::]:0"), socket("127.0.0.1:0")];
-        let port = inherited[0].0.address.port();
+        let port = inherited[0].local_addr().unwrap().as_socket().unwrap().port();
         let host = ListenHost::new(&inherited);
         let both = [format!("0.0.0.0:{port}"), format!("[::]:{port}")];
         assert_eq!(left(&host, &[&both[0], &both[1]]), [both[1].as_str()]);

@@ -5,14 +5,13 @@ use std::io::{Write, stdin, stdout};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use argh::FromArgs;
 use jaco_ingress::{Config, DriverHandle};
-use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, ServedCertificate, Table};
+use jaco_ingress_core::{ListenKey, ListenKind, ServedCertificate, Table};
 use jaco_kit::Clock;
-use jaco_kit_core::OpId;
 
 use super::proxies::Proxy;
 use super::tables;
@@ -47,10 +46,10 @@ impl ProxyProcess {
             match command {
                 "routes" => {
                     now = Arc::new(tables::table(usize::try_from(number)?, &certificate));
-                    http.run(Effect::Serve(now.clone()));
+                    http.serve(now.clone());
                 }
                 "prepare" => next = Arc::new(tables::changed(&now, number)),
-                "serve" => http.run(Effect::Serve(next.clone())),
+                "serve" => http.serve(next.clone()),
                 _ => bail!("unknown command {command}"),
             }
             println!("done");
@@ -68,19 +67,11 @@ fn open(listeners: &[(ListenKind, u16)]) -> Result<DriverHandle> {
     config.connections.client = usize::MAX;
     config.connections.handshakes = 1 << 16;
     config.requests_per_connection = u64::MAX;
-    let (sender, receiver) = mpsc::channel();
-    let http = DriverHandle::spawn(config, move |input| {
-        if let Input::Listening { result, .. } = input {
-            // The receiver is dropped once all listeners are open.
-            let _ = sender.send(result);
-        }
-    })?;
+    let http = DriverHandle::spawn(config)?;
     for (kind, port) in listeners {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port));
         let key = ListenKey { kind: *kind, address };
-        http.run(Effect::Listen { op: OpId(1), key });
-        let result = receiver.recv().context("the driver stopped")?;
-        ensure!(result.is_ok(), "port {port}: {result:?}");
+        http.listen(key).with_context(|| format!("port {port}"))?;
     }
     Ok(http)
 }

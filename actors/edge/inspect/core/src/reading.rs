@@ -17,6 +17,8 @@ pub struct Reading {
     pub containers: BTreeMap<String, ContainerReading>,
     /// The requests since the ingress has begun to count those of each route.
     pub routes: BTreeMap<RouteKey, Requests>,
+    /// True if the proxy could not be asked. It may be older than the daemon, and have high counts.
+    pub lacks_routes: bool,
 }
 
 /// The time that all cores of a host have spent since it booted.

@@ -82,6 +82,9 @@ fn cpu_time(
 
 /// Returns the routes that have had requests.
 pub(crate) fn of_routes(earlier: &Reading, now: &Reading) -> BTreeMap<RouteKey, Requests<u32>> {
+    if earlier.lacks_routes {
+        return BTreeMap::new();
+    }
     // The counters of an address go on when another deployment takes it over.
     let by_address: BTreeMap<_, _> =
         earlier.routes.iter().map(|(key, counts)| ((&key.domain, &key.path), *counts)).collect();

@@ -32,6 +32,7 @@ impl Table {
         let fallbacks =
             fallbacks.map(|vhost| reuse(before.virtual_hosts.get(&vhost.domain), vhost));
         let mut table = Table {
+            origin: before.origin,
             virtual_hosts: fallbacks
                 .chain(build_virtual_hosts(state, local, before, &mut certificates))
                 .collect(),
@@ -219,7 +220,7 @@ fn build_virtual_host(
 
 /// Interns route options, so that routes with equal options share one allocation.
 #[derive(Debug, Default)]
-struct OptionsInterner(VecDeque<Arc<RouteOptions>>);
+pub(crate) struct OptionsInterner(VecDeque<Arc<RouteOptions>>);
 
 /// Capacity of the interner. The oldest entry is evicted first.
 const INTERNED_OPTIONS: usize = 8;
@@ -235,7 +236,7 @@ impl OptionsInterner {
     }
 
     /// Returns an interned value equal to `wanted`, adding one if needed.
-    fn intern(&mut self, wanted: &RouteOptions) -> Arc<RouteOptions> {
+    pub(crate) fn intern(&mut self, wanted: &RouteOptions) -> Arc<RouteOptions> {
         let known = self.0.iter().find(|known| ***known == *wanted);
         let shared = known.map_or_else(|| Arc::new(wanted.clone()), Arc::clone);
         self.insert(&shared);

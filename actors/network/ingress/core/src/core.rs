@@ -6,7 +6,7 @@ use crate::effect::Effect;
 use crate::endpoints::LocalView;
 use crate::input::Input;
 use crate::listeners::{Listeners, Settings};
-use crate::table::Table;
+use crate::table::{Table, TableOrigin};
 use imbl::ordmap::DiffItem;
 use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::entity::ClusterCaPem;
@@ -25,7 +25,7 @@ pub struct IngressCore {
     table: Arc<Table>,
     listeners: Listeners,
     has_state: bool,
-    /// The driver still serves the table of a failed core.
+    /// The proxy may still have the table of an earlier daemon or core.
     is_driver_stale: bool,
     ops: OpIds,
     now: Mono,
@@ -42,7 +42,7 @@ impl IngressCore {
             table: Arc::new(Table::default()),
             listeners: Listeners::default(),
             has_state: false,
-            is_driver_stale: false,
+            is_driver_stale: true,
             ops: OpIds::default(),
             now: Mono::default(),
         }
@@ -89,6 +89,10 @@ impl IngressCore {
                 self.local.dashboard_port = port;
                 self.rebuild()
             }
+            Input::ProxyLost => {
+                self.listeners.reopen(self.now);
+                Vec::new()
+            }
             Input::Listening { op, result } => {
                 self.listeners.on_result(self.now, op, result, self.settings.retry);
                 Vec::new()
@@ -126,7 +130,9 @@ impl IngressCore {
         if table.is_same(&self.table) && !must_replace {
             return Vec::new();
         }
-        self.table = Arc::new(table);
+        let epoch = self.state.cluster.as_ref().map_or(0, |cluster| cluster.epoch);
+        let origin = TableOrigin { epoch, index: self.state.applied_index };
+        self.table = Arc::new(Table { origin, ..table });
         vec![Effect::Serve(Arc::clone(&self.table))]
     }
 
@@ -210,7 +216,6 @@ impl Core for IngressCore {
 impl Restart for IngressCore {
     fn resume(&mut self, _: Now, epoch: u32) {
         self.ops = OpIds::of_epoch(epoch);
-        self.is_driver_stale = true;
     }
 }
 
@@ -258,7 +263,7 @@ mod tests {
             });
             served.collect()
         };
-        let one = secrets(vec![state(1, None), state(2, Some("k")), state(3, Some("k"))]);
+        let one = secrets(vec![state(2, Some("k")), state(3, Some("k"))]);
         assert_eq!(one.len(), 1, "served once: {one:?}");
         assert!(one[0].is_some());
         assert_eq!(secrets(vec![state(9, Some("k"))]), one, "at another node too");
@@ -268,11 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn a_rebuilt_core_replaces_the_old_table_only_once_it_has_the_state() {
+    fn a_new_core_replaces_the_old_table_only_once_it_has_the_state() {
         let me = NodeId::new("n1");
         let retry = std::time::Duration::from_secs(5);
         let mut core = IngressCore::new(Settings { me, http: vec![], https: vec![], retry });
-        core.resume(Now::default(), 1);
         let mut serves = |input| {
             core.step(Now::default(), input).iter().any(|effect| matches!(effect, Effect::Serve(_)))
         };

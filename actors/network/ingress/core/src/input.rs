@@ -19,6 +19,8 @@ pub enum Input {
     LocalAddresses(BTreeMap<InstanceId, BTreeMap<String, String>>),
     /// The loopback port of this node's dashboard server, while it listens.
     DashboardPort(Option<u16>),
+    /// The driver has lost its proxy, and the next one must open all listeners.
+    ProxyLost,
     /// Outcome of [`crate::Effect::Listen`].
     Listening {
         op: OpId,
@@ -33,7 +35,7 @@ impl Queued for Input {
             Input::Suspects(_) => Policy::Newest("suspects"),
             Input::LocalAddresses(_) => Policy::Newest("addresses"),
             Input::DashboardPort(_) => Policy::Newest("dashboard"),
-            Input::Listening { .. } => Policy::Keep,
+            Input::ProxyLost | Input::Listening { .. } => Policy::Keep,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Routing and load balancing decisions of the ingress, without I/O.
 //!
 //! [`IngressCore`] derives a [`Table`] of domains, routes, ports and endpoints from the replicated
-//! state. The driver, `jaco-ingress`, performs its [`Effect`]s and uses the table and the functions
-//! in [`request`] for each request.
+//! state. `jaco-proxy` passes its [`Effect`]s to the proxy process. There, `jaco-ingress` uses the
+//! table and the functions in [`request`] for each request.
 
 #![forbid(unsafe_code)]
 
@@ -23,6 +23,7 @@ mod port_balancer;
 mod proxy_protocol;
 mod routes;
 mod table;
+mod table_delta;
 mod udp_sessions;
 mod websocket;
 
@@ -39,7 +40,9 @@ pub use port_balancer::{choose as choose_for_port, idle_timeout};
 pub use proxy_protocol::{ConnectionAddrs, InvalidProxyHeader, ProxyHeader, read_proxy_header};
 pub use routes::HostRoutes;
 pub use table::{
-    Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, VirtualHost,
+    Endpoint, PortTarget, Route, RouteConfig, ServedCertificate, Service, Table, TableOrigin,
+    VirtualHost,
 };
+pub use table_delta::TableDelta;
 pub use udp_sessions::{SessionGroup, SessionKey, UdpSessions};
 pub use websocket::{WebSocketScanner, going_away};

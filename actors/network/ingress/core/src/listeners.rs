@@ -5,6 +5,7 @@
 //! | - | wanted | opening |
 //! | opening | bind succeeded | open |
 //! | opening | bind failed | waiting |
+//! | open | the proxy is lost | opening |
 //! | waiting | retry delay elapsed, or a new revision | opening |
 //! | any | no longer wanted | -, and closed |
 
@@ -12,6 +13,7 @@ use crate::effect::Effect;
 use jaco_kit_core::{Mono, OpId, OpIds};
 use jaco_model::NodeId;
 use jaco_model::spec::Protocol;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
@@ -21,14 +23,14 @@ use std::time::Duration;
 const OPENING_MAX: usize = 1_024;
 
 /// Identifies a listening socket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ListenKey {
     pub kind: ListenKind,
     pub address: SocketAddr,
 }
 
 /// The purpose of a listening socket.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ListenKind {
     /// HTTP: redirects, plain routes, ACME challenges.
     Http,
@@ -50,7 +52,7 @@ impl fmt::Display for ListenKey {
 }
 
 /// The error from opening a listening socket.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListenError {
     pub is_address_in_use: bool,
     pub message: String,
@@ -147,6 +149,15 @@ impl Listeners {
         };
     }
 
+    /// Makes every socket due that has no operation in flight.
+    pub(crate) fn reopen(&mut self, now: Mono) {
+        for listener in self.by_key.values_mut() {
+            if !matches!(listener.phase, Phase::Opening(_)) {
+                listener.phase = Phase::Waiting { until: now };
+            }
+        }
+    }
+
     /// Makes every waiting socket due.
     pub(crate) fn end_waits(&mut self, now: Mono) {
         for listener in self.by_key.values_mut() {
@@ -217,6 +228,19 @@ mod tests {
             [Effect::Listen { op, .. }] => *op,
             other => panic!("expected one Listen effect: {other:?}"),
         }
+    }
+
+    #[test]
+    fn another_proxy_opens_what_was_open() {
+        let mut listeners = Listeners::default();
+        let mut ops = OpIds::default();
+        listeners.set_wanted(Mono(0), &[key(80)].into());
+        let op = listen_op(&listeners.open_due(Mono(0), &mut ops));
+        listeners.reopen(Mono(1));
+        assert!(listeners.open_due(Mono(1), &mut ops).is_empty(), "its result is still to come");
+        listeners.on_result(Mono(1), op, Ok(()), RETRY);
+        listeners.reopen(Mono(2));
+        assert_ne!(listen_op(&listeners.open_due(Mono(2), &mut ops)), op);
     }
 
     #[test]

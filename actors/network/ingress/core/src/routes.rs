@@ -8,6 +8,7 @@ use crate::request::path_interpretations::{
     Interpretation, escapes_root, folded, is_ambiguous, may_have_dot_dot,
 };
 use crate::table::Route;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::slice;
 use std::sync::Arc;
 
@@ -284,3 +285,15 @@ impl PartialEq for HostRoutes {
 }
 
 impl Eq for HostRoutes {}
+
+impl Serialize for HostRoutes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for HostRoutes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<HostRoutes, D::Error> {
+        Vec::<Arc<Route>>::deserialize(deserializer).map(HostRoutes::from_iter)
+    }
+}

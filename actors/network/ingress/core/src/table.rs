@@ -11,6 +11,7 @@ use jaco_model::spec::{
 };
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
 use jaco_state::TicketSecret;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 /// All virtual hosts, ports and endpoints that one node serves.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
+    pub origin: TableOrigin,
     /// Virtual hosts by domain. Wildcards start with `*.`; `*` is the catch-all.
     pub virtual_hosts: NameIndex<Arc<VirtualHost>>,
     /// Endpoints of the services that a route or a port targets.
@@ -45,8 +47,17 @@ impl Table {
     }
 }
 
+/// The state in which a table has last changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableOrigin {
+    /// The cluster's epoch. Indexes of different epochs are not comparable.
+    pub epoch: u64,
+    /// The applied log index.
+    pub index: u64,
+}
+
 /// A domain with its certificate and routes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VirtualHost {
     /// Lower case, optionally starting with `*.`.
     pub domain: String,
@@ -64,7 +75,7 @@ impl Named for VirtualHost {
 }
 
 /// A certificate chain and its key. The driver parses equal values only once.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServedCertificate {
     /// Leaf first.
     pub chain_pem: String,
@@ -79,7 +90,7 @@ impl std::fmt::Debug for ServedCertificate {
 }
 
 /// A route and the deployment that defines it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
     pub deployment: DeploymentName,
     pub spec: RouteConfig,
@@ -88,7 +99,7 @@ pub struct Route {
 }
 
 /// The parts of a [`RouteSpec`] that are needed to serve requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteConfig {
     pub domain: String,
     /// Percent-encoded in the same way as request paths.
@@ -164,7 +175,7 @@ impl Named for Route {
 }
 
 /// A service and the replicas that may take requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     pub deployment: DeploymentName,
     pub name: ServiceName,
@@ -180,7 +191,7 @@ pub struct Service {
 }
 
 /// One replica that may take requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
     pub instance: InstanceId,
     pub address: Ipv4Addr,
@@ -205,7 +216,7 @@ impl Endpoint {
 }
 
 /// The service behind a published port.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortTarget {
     pub deployment: DeploymentName,
     pub service: ServiceName,

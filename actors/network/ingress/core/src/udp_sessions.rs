@@ -98,6 +98,10 @@ impl<S> UdpSessions<S> {
         self.open.get(&key).map(|entry| &entry.session)
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (SessionKey, &S)> {
+        self.open.iter().map(|(key, entry)| (*key, &entry.session))
+    }
+
     pub fn count(&self, group: SessionGroup) -> usize {
         self.groups.get(&group).map_or(0, BTreeMap::len)
     }

@@ -1,11 +1,12 @@
 //! Settings of the HTTP proxy and their defaults.
 
 use super::downstream::connection_limits::Limits;
-use crate::L4;
+use crate::{L4, PortStore};
 use ipnet::IpNet;
 use jaco_kit::Clock;
 use jaco_model::spec::AccessLog;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// More than the 600 s of Google's load balancers, which cannot be changed.
@@ -50,6 +51,8 @@ pub struct Config {
     pub upstream_roots: Option<Vec<rustls::pki_types::CertificateDer<'static>>>,
     /// The balancer that takes over TLS connections for a service that publishes port 443.
     pub passthrough: Option<L4>,
+    /// Supplies inherited listening sockets, and holds all for a successor.
+    pub store: Option<Arc<dyn PortStore>>,
 }
 
 impl Config {
@@ -75,6 +78,7 @@ impl Config {
             continue_timeout: Duration::from_secs(1),
             upstream_roots: None,
             passthrough: None,
+            store: None,
         }
     }
 }

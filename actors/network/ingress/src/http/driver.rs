@@ -1,4 +1,4 @@
-//! Starts the proxy's worker threads and applies the effects of the ingress core to them.
+//! Starts the proxy's worker threads and passes them the tables and the listening sockets.
 
 use super::config::Config;
 use super::downstream::connection_limits::ConnectionLimiter;
@@ -14,20 +14,20 @@ use super::tls::session_tickets::Ticketer;
 use super::upstream::connect::UpstreamTls;
 use super::upstream::registry::UpstreamRegistry;
 use super::worker::{self, Command};
-use crate::listen_error;
 use crate::tcp_socket;
 use arc_swap::ArcSwap;
-use jaco_ingress_core::{Effect, Input, ListenKey, ListenKind, Table, VirtualHost};
+use jaco_ingress_core::{ListenKey, Table};
 use jaco_kit::{DriverQueue, Entropy};
-use std::collections::{BTreeMap, BTreeSet};
+use jaco_model::spec::Protocol;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::os::fd::OwnedFd;
 use std::sync::atomic::AtomicU8;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 /// Listening sockets and waiting commands of one worker together.
 const QUEUE_CAPACITY: usize = 1_024;
@@ -39,22 +39,16 @@ pub struct DriverHandle {
     workers: Vec<DriverQueue<ListenKey, Command>>,
     /// Sockets in use; the workers have duplicates.
     open: Arc<Mutex<BTreeMap<ListenKey, TcpListener>>>,
-    /// Inherited sockets that are not in use yet.
-    adopted: Arc<Mutex<BTreeMap<ListenKey, TcpListener>>>,
-    deliver: Arc<Mutex<dyn Fn(Input) + Send>>,
     phase: Arc<watch::Sender<Phase>>,
 }
 
 impl DriverHandle {
-    /// Starts the threads. Inputs go to `deliver`, which must not block.
+    /// Starts the threads.
     ///
     /// # Errors
     /// Fails if a thread, a runtime or the TLS configuration cannot be created, or randomness is
     /// unavailable.
-    pub fn spawn(
-        config: Config,
-        deliver: impl Fn(Input) + Send + 'static,
-    ) -> Result<DriverHandle, Error> {
+    pub fn spawn(config: Config) -> Result<DriverHandle, Error> {
         let count = config.workers.max(1);
         let limiter = Arc::new(ConnectionLimiter::new(config.connections));
         let upstream_tls = UpstreamTls::new(config.upstream_roots.as_deref())?;
@@ -84,37 +78,11 @@ impl DriverHandle {
             workers.push(commands);
         }
         drop(phase);
-        let deliver = Arc::new(Mutex::new(deliver));
-        Ok(DriverHandle {
-            shared,
-            workers,
-            open: Arc::default(),
-            adopted: Arc::default(),
-            deliver,
-            phase: Arc::new(sender),
-        })
+        Ok(DriverHandle { shared, workers, open: Arc::default(), phase: Arc::new(sender) })
     }
 
-    /// Performs an effect. A new table applies immediately, and the result of a `Listen` is
-    /// delivered before this returns. Effects for published ports are ignored; they belong to
-    /// [`crate::L4`].
-    pub fn run(&self, effect: Effect) {
-        match effect {
-            Effect::Serve(table) => self.serve(table),
-            Effect::Listen { op, key } if is_http(&key) => {
-                let result = self.listen(key).map_err(|error| listen_error(&error));
-                let deliver = self.deliver.lock().unwrap_or_else(PoisonError::into_inner);
-                deliver(Input::Listening { op, result });
-            }
-            Effect::Unlisten { key } if is_http(&key) => {
-                self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
-                self.unlisten(key);
-            }
-            Effect::Listen { .. } | Effect::Unlisten { .. } | Effect::ReportListenErrors(_) => {}
-        }
-    }
-
-    fn serve(&self, table: Arc<Table>) {
+    /// Replaces the routing table at once.
+    pub fn serve(&self, table: Arc<Table>) {
         // Load the certificates first, so that no new route is visible without its certificate.
         self.shared.certificates.load(&table);
         self.shared.tickets.set_secret(table.ticket_secret.clone());
@@ -129,57 +97,30 @@ impl DriverHandle {
         }
     }
 
-    fn listen(&self, key: ListenKey) -> io::Result<()> {
+    /// Opens a listening socket, unless it is open.
+    ///
+    /// # Errors
+    /// Fails if the address is not local or is in use.
+    pub fn listen(&self, key: ListenKey) -> io::Result<()> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if open.contains_key(&key) {
             return Ok(());
         }
-        let adopted = self.adopted.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
-        let listener = match adopted {
-            Some(listener) => listener,
-            None => tcp_socket::listen(key.address)?,
-        };
+        let bind = || tcp_socket::listen(key.address).map(Into::into);
+        let listener = TcpListener::from(match &self.shared.config.store {
+            Some(store) => store.open((Protocol::Tcp, key.address), &bind)?,
+            None => bind()?,
+        });
         // Duplicate and reserve before sending, so that a failure leaves no worker listening.
         let clones: Vec<_> =
             self.workers.iter().map(|_| listener.try_clone()).collect::<Result<_, _>>()?;
         let openings = self.workers.iter().map(|worker| worker.reserve_opening(key));
         let openings: Vec<_> = openings.collect::<Result<_, _>>().map_err(io::Error::other)?;
         for (opening, listener) in openings.into_iter().zip(clones) {
-            opening.send(Command::Listen(key, listener));
+            opening.send(Command::Listen(key.kind, listener));
         }
         open.insert(key, listener);
         Ok(())
-    }
-
-    /// Registers an inherited socket, which a later `Listen` uses instead of binding. Until then,
-    /// connections wait in its accept queue.
-    pub fn adopt(&self, key: ListenKey, listener: TcpListener) {
-        if let Err(error) = listener.set_nonblocking(true) {
-            return tracing::warn!(%error, "cannot use an inherited socket");
-        }
-        self.adopted.lock().unwrap_or_else(PoisonError::into_inner).insert(key, listener);
-    }
-
-    /// Duplicates a listening socket, so that it can outlive this process.
-    pub fn socket(&self, key: ListenKey) -> Option<OwnedFd> {
-        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        Some(open.get(&key)?.try_clone().ok()?.into())
-    }
-
-    fn unlisten(&self, key: ListenKey) {
-        for worker in &self.workers {
-            worker.close(&key, Command::Unlisten(key));
-        }
-    }
-
-    /// Sockets that are open.
-    pub fn open(&self) -> BTreeSet<ListenKey> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
-    }
-
-    /// Returns the virtual host that serves `host`: the exact name, its wildcard or the catch-all.
-    pub fn virtual_host(&self, host: &str) -> Option<Arc<VirtualHost>> {
-        self.shared.table.load().virtual_host(host).cloned()
     }
 
     /// Returns the current routing table.
@@ -222,6 +163,25 @@ impl DriverHandle {
         });
     }
 
+    /// Closes the listeners, and leaves the clients in their queues to the next proxy. Open
+    /// connections are asked to close, and may begin requests for `last_requests`.
+    pub async fn retire(&self, last_requests: Duration) {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.phase.send_replace(Phase::Retired(Instant::now() + last_requests));
+        for worker in &self.workers {
+            let (done, closed) = oneshot::channel();
+            worker.send(Command::CloseListeners(done)).await;
+            // An error means that the worker has exited.
+            let _ = closed.await;
+        }
+    }
+
+    /// Returns the number of open connections, including tunnels.
+    pub fn connections(&self) -> u64 {
+        // A tunnel keeps its permit, but leaves the counter. A connection over the limit has none.
+        self.counts().open.max(self.shared.limiter.held() as u64)
+    }
+
     /// Closes the listeners, ends tunnels and event streams, and gives active requests `within` to
     /// finish. Returns when all workers have exited.
     pub async fn stop(&self, within: Duration) {
@@ -237,8 +197,4 @@ impl fmt::Debug for DriverHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DriverHandle").field("counts", &self.counts()).finish_non_exhaustive()
     }
-}
-
-fn is_http(key: &ListenKey) -> bool {
-    matches!(key.kind, ListenKind::Http | ListenKind::Https)
 }

@@ -1,8 +1,9 @@
-//! Startup errors, health status and shutdown phases of the proxy.
+//! Startup errors, health status, retirement and shutdown of the proxy.
 
 use std::io;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// Time at shutdown for the last bytes of an idle connection. It is short, because the listeners are
 /// already closed.
@@ -36,19 +37,41 @@ pub(crate) enum Phase {
     Serving,
     /// New connections are still served, but clients are asked to disconnect.
     Draining,
+    /// The listeners are closed, and no request begins from this time on. Active requests, streams
+    /// and tunnels have no time limit.
+    Retired(Instant),
     /// The listeners are closed. Active requests have this long to finish.
     Stopping(Duration),
 }
 
 impl Phase {
-    /// Completes when the proxy stops accepting connections.
+    pub(crate) fn is_serving(self) -> bool {
+        matches!(self, Phase::Serving)
+    }
+
+    /// Returns true if the proxy has been retired for so long that its table may lack a guard.
+    pub(crate) fn refuses_requests(self) -> bool {
+        matches!(self, Phase::Retired(last_request) if Instant::now() >= last_request)
+    }
+
+    /// Completes when the connections that have no request must close.
+    pub(crate) async fn closing(mut phase: watch::Receiver<Phase>) {
+        let is_closed = |phase: &Phase| matches!(phase, Phase::Retired(_) | Phase::Stopping(_));
+        let reached = phase.wait_for(is_closed).await.map(|phase| *phase);
+        if let Ok(Phase::Retired(last_request)) = reached {
+            // Boxed, because each idle connection holds this future.
+            let _ = Box::pin(tokio::time::timeout_at(last_request, Phase::stopping(phase))).await;
+        }
+    }
+
+    /// Completes when the proxy ends its streams and tunnels.
     pub(crate) async fn stopping(mut phase: watch::Receiver<Phase>) {
         // An error means that all handles were dropped, which also stops the proxy.
         let _ = phase.wait_for(|phase| matches!(phase, Phase::Stopping(_))).await;
     }
 
-    /// Completes when the proxy starts draining or stopping.
+    /// Completes when the proxy starts draining, retires or stops.
     pub(crate) async fn draining(mut phase: watch::Receiver<Phase>) {
-        let _ = phase.wait_for(|phase| !matches!(phase, Phase::Serving)).await;
+        let _ = phase.wait_for(|phase| !phase.is_serving()).await;
     }
 }

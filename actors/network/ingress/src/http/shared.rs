@@ -63,6 +63,10 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
+    pub(crate) fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
     /// Returns a non-cryptographic random number (xorshift*).
     pub(crate) fn random(&self) -> u64 {
         let mut x = self.random.get();

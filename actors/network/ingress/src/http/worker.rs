@@ -6,25 +6,24 @@ use super::shared::{Shared, Worker};
 use super::telemetry::counters::{decrement, increment};
 use super::upstream::pool::Pool;
 use super::upstream::registry::RouteCache;
-use jaco_ingress_core::{ListenKey, ListenKind};
+use jaco_ingress_core::ListenKind;
 use jaco_kit::descriptors::Purpose;
 use jaco_kit::{Branch, task};
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpListener;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
-use tokio::task::{AbortHandle, JoinSet, spawn_local};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinSet, spawn_local};
 
 /// A message from the driver handle to a worker.
 #[derive(Debug)]
 pub(crate) enum Command {
-    Listen(ListenKey, TcpListener),
-    Unlisten(ListenKey),
+    Listen(ListenKind, TcpListener),
+    CloseListeners(oneshot::Sender<()>),
     /// Only wakes the worker, which looks at the table after every command. So a full queue may
     /// drop it.
     TableChanged,
@@ -52,7 +51,6 @@ pub(crate) fn start(
 }
 
 async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<Command>) {
-    let mut open: BTreeMap<ListenKey, AbortHandle> = BTreeMap::new();
     let mut accepting = JoinSet::new();
     let mut stopping = pin!(Phase::stopping(worker.phase.clone()));
     let mut sweep = tokio::time::interval(Duration::from_secs(10));
@@ -63,19 +61,17 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<Command>) {
             command = inbox.recv() => {
                 let Some(command) = command else { return };
                 match command {
-                    Command::Listen(key, listener) => {
-                        let accept = accept(worker.clone(), key.kind, listener);
-                        let task = accepting.spawn_local(task::essential(
+                    Command::Listen(kind, listener) => {
+                        let accept = accept(worker.clone(), kind, listener);
+                        accepting.spawn_local(task::essential(
                             Branch::Network,
                             "http-listener",
                             accept,
                         ));
-                        open.insert(key, task);
                     }
-                    Command::Unlisten(key) => {
-                        if let Some(task) = open.remove(&key) {
-                            task.abort();
-                        }
+                    Command::CloseListeners(done) => {
+                        accepting.shutdown().await;
+                        let _ = done.send(());
                     }
                     Command::TableChanged => {}
                 }
@@ -88,14 +84,14 @@ async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<Command>) {
             Some(_) = accepting.join_next(), if !accepting.is_empty() => {}
         }
     }
-    let within = match *worker.phase.borrow() {
+    let within = match worker.phase() {
         Phase::Stopping(within) => within,
-        Phase::Serving | Phase::Draining => Duration::ZERO,
+        Phase::Serving | Phase::Draining | Phase::Retired(_) => Duration::ZERO,
     };
     // Connections watch the same signal and close themselves.
     let _ = tokio::time::timeout(within, async {
         while accepting.join_next().await.is_some() {}
-        while !worker.shared.limiter.is_empty() {
+        while worker.shared.limiter.held() > 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     })

@@ -1,9 +1,10 @@
 //! Counters of a published port, for metrics.
 
+use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The counters of one listener since it was opened.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortCounts<N = u64> {
     /// Connections or sessions that reached a replica.
     pub connections: N,

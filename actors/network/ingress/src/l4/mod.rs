@@ -4,6 +4,7 @@
 mod copy;
 mod counters;
 mod dns_port;
+mod flow;
 mod listener;
 mod node;
 mod proxy_protocol;
@@ -17,6 +18,7 @@ use crate::bind_error;
 use arc_swap::ArcSwap;
 use counters::Counters;
 pub use counters::PortCounts;
+pub use flow::Flow;
 use jaco_ingress_core::{ListenKey, ListenKind, SessionGroup, Table};
 use jaco_kit::descriptors::Purpose;
 use jaco_kit::{Branch, DriverQueue, Entropy, task};
@@ -73,11 +75,7 @@ const RELEASE_DELAY: Duration = Duration::from_millis(250);
 
 /// Silence after which [`L4::settle`] takes a connection for idle.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);
-/// The same for [`L4::stop`] without a store, and its longest wait. Both are short, because the
-/// ports are closed.
-const STOP_PAUSE: Duration = Duration::from_millis(100);
-const STOP_MAX: Duration = Duration::from_secs(1);
-/// Time that [`L4::stop`] with a store waits for the replies to the last datagrams.
+/// Time that [`L4::stop`] waits for the replies to the last datagrams.
 const LAST_REPLIES: Duration = Duration::from_millis(500);
 
 enum Command {
@@ -87,6 +85,9 @@ enum Command {
     /// Only wakes the balancer, which looks at the table before every command. So a full queue may
     /// drop it.
     TableChanged,
+    Retire(oneshot::Sender<Vec<Flow>>),
+    InheritFlows(Vec<Flow>),
+    CountConnections(oneshot::Sender<u64>),
     Settle(Duration, oneshot::Sender<()>),
     Stop(Duration, oneshot::Sender<()>),
 }
@@ -168,6 +169,30 @@ impl L4 {
         self.commands.offer(Command::TableChanged);
     }
 
+    /// Closes all sockets and returns the UDP sessions, for the next proxy. TCP connections go on.
+    pub async fn retire(&self) -> Vec<Flow> {
+        let (done, flows) = oneshot::channel();
+        self.commands.send(Command::Retire(done)).await;
+        flows.await.unwrap_or_default()
+    }
+
+    /// Keeps the sessions of a retired proxy until their ports are opened, and drops earlier ones.
+    pub async fn inherit_flows(&self, flows: Vec<Flow>) {
+        self.commands.send(Command::InheritFlows(flows)).await;
+    }
+
+    /// Returns when all earlier calls have taken effect.
+    pub async fn flush(&self) {
+        self.connections().await;
+    }
+
+    /// Returns the number of TCP connections.
+    pub async fn connections(&self) -> u64 {
+        let (done, count) = oneshot::channel();
+        self.commands.send(Command::CountConnections(done)).await;
+        count.await.unwrap_or_default()
+    }
+
     /// Waits up to `within` until each TCP connection that is open now has ended or become idle. The
     /// ports stay open.
     pub async fn settle(&self, within: Duration) {
@@ -178,8 +203,7 @@ impl L4 {
     }
 
     /// Closes all ports and then all connections; the store keeps its sockets. Connections that
-    /// began after [`L4::settle`] and are in use get `within` to finish, and at most a second
-    /// without a store.
+    /// began after [`L4::settle`] and are in use get `within` to finish.
     pub async fn stop(&self, within: Duration) {
         let (done, stopped) = oneshot::channel();
         self.commands.send(Command::Stop(within, done)).await;
@@ -259,6 +283,14 @@ impl OpenPort {
         self.unbound_ipv6 = None;
         Ok(())
     }
+
+    async fn close_sockets(&mut self) {
+        for task in self.tasks.drain(..) {
+            task.abort();
+            // The socket is only released once the aborted task has been dropped.
+            let _ = task.await;
+        }
+    }
 }
 
 impl Balancer {
@@ -285,10 +317,12 @@ impl Balancer {
                     if self.open(key).is_ok()
                         && let Some(OpenPort { listener, .. }) = self.open.get(&key)
                     {
-                        let connection = tcp::take_over(listener.clone(), handover);
-                        spawn_local(task::isolated("tcp-connection", connection));
+                        tcp::take_over(listener, handover);
                     }
                 }
+                Command::Retire(done) => drop(done.send(self.retire().await)),
+                Command::InheritFlows(flows) => self.node.inherited.replace(flows),
+                Command::CountConnections(done) => _ = done.send(self.node.tcp_connections()),
                 Command::Settle(within, done) => {
                     let node = self.node.clone();
                     spawn_local(task::isolated("tcp-settling", async move {
@@ -336,24 +370,26 @@ impl Balancer {
 
     /// Returns when the sockets are closed, so that they can be opened again.
     async fn close(&mut self, key: ListenKey) -> Option<Rc<Listener>> {
-        let OpenPort { listener, tasks, .. } = self.open.remove(&key)?;
-        for task in tasks {
-            task.abort();
-            // The socket is only released once the aborted task has been dropped.
-            let _ = task.await;
-        }
+        let mut port = self.open.remove(&key)?;
+        port.close_sockets().await;
         self.publish_counters(key, None);
-        listener.close();
-        Some(listener)
+        port.listener.close();
+        Some(port.listener)
+    }
+
+    /// Closes the sockets but keeps the listeners, which drain the connections to removed replicas.
+    async fn retire(&mut self) -> Vec<Flow> {
+        // From here on no datagram is read, so each one is either relayed or left to the successor.
+        self.node.is_stopping.set(true);
+        let flows = udp::take_flows(&self.node);
+        for port in self.open.values_mut() {
+            port.close_sockets().await;
+        }
+        flows
     }
 
     async fn stop(&mut self, within: Duration) {
         let node = self.node.clone();
-        if node.store.is_none() {
-            self.close_all(|_| true).await;
-            return node.tcp.settle(within.min(STOP_MAX), STOP_PAUSE).await;
-        }
-        // New clients queue for the next process, so there is time to finish with the others.
         node.is_stopping.set(true);
         self.close_all(|key| key.kind == ListenKind::Port(Protocol::Tcp)).await;
         let has_sessions = node.udp.borrow().count(SessionGroup::Node) > 0;

@@ -1,4 +1,4 @@
-//! The interface through which the sockets of published ports outlive the process.
+//! The interface through which listening sockets outlive the process.
 
 use jaco_model::spec::Protocol;
 use socket2::Socket;
@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
 
-/// Holds the sockets of published ports across restarts. Its methods must not block.
+/// Holds listening sockets for the next process. Its methods must not block.
 pub trait PortStore: Debug + Send + Sync {
     /// Returns the previous process's socket, or else the one from `bind`, and holds it.
     ///

@@ -51,7 +51,7 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: TcpListener) {
                 let Ok(local) = stream.local_addr() else { continue };
                 let addrs = ConnectionAddrs { client, local };
                 let connection = proxy_connection(listener.clone(), stream, addrs, Vec::new());
-                tokio::task::spawn_local(task::isolated("tcp-connection", connection));
+                spawn_connection(&listener, connection);
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection on a published port");
@@ -72,12 +72,24 @@ pub(crate) struct Handover {
 }
 
 /// Serves a connection of the proxy as if it had come to this listener.
-pub(super) async fn take_over(listener: Rc<Listener>, handover: Handover) {
+pub(super) fn take_over(listener: &Rc<Listener>, handover: Handover) {
     let Handover { stream, addrs, read, guard } = handover;
-    if let Ok(stream) = TcpStream::from_std(stream) {
-        proxy_connection(listener, stream, addrs, read).await;
-    }
-    drop(guard);
+    let Ok(stream) = TcpStream::from_std(stream) else { return };
+    let connection = proxy_connection(listener.clone(), stream, addrs, read);
+    spawn_connection(listener, async move {
+        connection.await;
+        drop(guard);
+    });
+}
+
+fn spawn_connection(listener: &Listener, connection: impl Future<Output = ()> + 'static) {
+    let counted = listener.node.tcp_tasks.clone();
+    // Without the box, the wrapper would double the size of the future.
+    let connection = Box::pin(connection);
+    tokio::task::spawn_local(task::isolated("tcp-connection", async move {
+        connection.await;
+        drop(counted);
+    }));
 }
 
 async fn proxy_connection(

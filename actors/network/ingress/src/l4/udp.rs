@@ -1,13 +1,16 @@
 //! UDP sessions of one listener.
 
 use super::counters::add;
+use super::flow::Flow;
 use super::listener::{ConnectionPermit, Listener};
+use super::node::NodePorts;
 use super::proxy_protocol::encode_header;
 use super::traffic::Traffic;
 use jaco_ingress_core::{SessionGroup, SessionKey, idle_timeout};
 use jaco_kit::descriptors::Purpose;
 use jaco_kit::task;
-use jaco_model::spec::{Protocol, ProxyVersion};
+use jaco_model::InstanceId;
+use jaco_model::spec::{PortOptions, Protocol, ProxyVersion};
 use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
 use nix::sys::socket::{
     ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt,
@@ -90,6 +93,7 @@ impl Drop for Port {
 pub(super) struct Session {
     port: Weak<Port>,
     socket: Rc<UdpSocket>,
+    replica: InstanceId,
     permit: ConnectionPermit,
     traffic: Rc<Traffic>,
     _replies: task::AbortOnDrop,
@@ -98,6 +102,7 @@ pub(super) struct Session {
 /// Forwards until it is aborted; its sessions end with it.
 pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
     let port = Rc::new(Port { listener, socket, overflows: Cell::new(None) });
+    port.resume_inherited();
     let mut packet = vec![0; PACKET_MAX];
     loop {
         if port.socket.readable().await.is_err() {
@@ -118,7 +123,31 @@ pub(super) async fn serve(listener: Rc<Listener>, socket: UdpSocket) {
     }
 }
 
+/// Ends all sessions, and returns them with their sockets.
+pub(super) fn take_flows(node: &NodePorts) -> Vec<Flow> {
+    let sessions = node.udp.take();
+    let flows = sessions.iter().filter_map(|(key, session)| {
+        let socket = session.socket.as_fd().try_clone_to_owned().ok()?;
+        Some(Flow { key, replica: session.replica.clone(), socket })
+    });
+    flows.collect()
+}
+
 impl Port {
+    /// Continues the sessions of a retired proxy, except those whose replica has gone.
+    fn resume_inherited(self: &Rc<Self>) {
+        let listener = &self.listener;
+        let Ok(bound) = self.socket.local_addr() else { return };
+        let Some((target, service)) = listener.target() else { return };
+        for Flow { key, replica, socket } in listener.node.inherited.take(listener.key, bound) {
+            if service.endpoints.iter().any(|endpoint| endpoint.instance == replica)
+                && let Ok(socket) = UdpSocket::from_std(socket.into())
+            {
+                self.add_session(key, socket, replica, &target.options);
+            }
+        }
+    }
+
     fn receive(&self, packet: &mut [u8]) -> io::Result<(usize, Option<SessionKey>)> {
         self.socket.try_io(Interest::READABLE, || {
             // `in6_pktinfo` is larger than `in_pktinfo`, so either fits.
@@ -208,27 +237,40 @@ impl Port {
         })?;
         // The option stays set, because connection tracking expires a session sooner than we do.
         super::sys::set_client_option(&socket, &target.client_option(source, &endpoint));
-        let port = Rc::downgrade(self);
-        let socket = Rc::new(socket);
-        let traffic = Rc::default();
-        let permit = listener.acquire(&endpoint.instance);
-        let idle = idle_timeout(Protocol::Udp, options);
-        let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
-        let replies = tokio::task::spawn_local(task::isolated("udp-session", replies));
-        let session = Session {
-            port,
-            socket: socket.clone(),
-            permit,
-            traffic,
-            _replies: task::AbortOnDrop::of(&replies),
-        };
-        node.udp.borrow_mut().insert(node.clock.mono(), key, session);
+        let socket = self.add_session(key, socket, endpoint.instance, options);
         add(&counters.connections, 1);
         let local = SocketAddr::new(key.local, key.port.address.port());
         let header = options
             .proxy_protocol
             .map(|_| encode_header(ProxyVersion::V2, Protocol::Udp, key.client, local));
         Ok((socket, header.unwrap_or_default()))
+    }
+
+    fn add_session(
+        self: &Rc<Self>,
+        key: SessionKey,
+        socket: UdpSocket,
+        replica: InstanceId,
+        options: &PortOptions,
+    ) -> Rc<UdpSocket> {
+        let port = Rc::downgrade(self);
+        let socket = Rc::new(socket);
+        let traffic = Rc::default();
+        let permit = self.listener.acquire(&replica);
+        let idle = idle_timeout(Protocol::Udp, options);
+        let replies = relay_replies(port.clone(), key, socket.clone(), Rc::clone(&traffic), idle);
+        let replies = tokio::task::spawn_local(task::isolated("udp-session", replies));
+        let session = Session {
+            port,
+            socket: socket.clone(),
+            replica,
+            permit,
+            traffic,
+            _replies: task::AbortOnDrop::of(&replies),
+        };
+        let node = &self.listener.node;
+        node.udp.borrow_mut().insert(node.clock.mono(), key, session);
+        socket
     }
 
     /// Evicts a session at each limit that is reached. Returns false if that leaves no room.

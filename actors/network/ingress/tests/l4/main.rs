@@ -1,6 +1,7 @@
 //! Published ports over real loopback sockets. Each backend has its own address.
 
 mod given_up;
+mod retirement;
 mod shutdown;
 mod udp_sessions;
 

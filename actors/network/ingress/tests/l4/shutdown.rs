@@ -38,7 +38,7 @@ async fn a_shutdown_waits_for_a_reply_with_open_ports_and_not_for_idle_connectio
 }
 
 #[derive(Debug, Default)]
-struct Store(Mutex<BTreeMap<(Protocol, SocketAddr), Socket>>);
+pub(crate) struct Store(Mutex<BTreeMap<(Protocol, SocketAddr), Socket>>);
 
 impl PortStore for Store {
     fn open(
@@ -46,8 +46,9 @@ impl PortStore for Store {
         key: (Protocol, SocketAddr),
         bind: &dyn Fn() -> io::Result<Socket>,
     ) -> io::Result<Socket> {
-        let socket = bind()?;
-        self.0.lock().expect("a lock").insert(key, socket.try_clone()?);
+        let mut sockets = self.0.lock().expect("a lock");
+        let socket = sockets.remove(&key).map_or_else(bind, Ok)?;
+        sockets.insert(key, socket.try_clone()?);
         Ok(socket)
     }
 

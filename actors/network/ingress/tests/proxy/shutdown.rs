@@ -2,8 +2,6 @@
 
 use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, read_head, scripted, table};
 use crate::tls;
-use jaco_ingress_core::{Effect, ListenKey, ListenKind};
-use jaco_kit_core::OpId;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,26 +98,6 @@ async fn connections_in_the_accept_queue_are_served() {
         let response = String::from_utf8(response).unwrap();
         assert!(response.starts_with("HTTP/1.1 200"), "{at}: {response} {ended:?}");
     }
-}
-
-#[tokio::test]
-async fn connections_wait_in_an_inherited_socket_during_a_restart() {
-    let service = echo("127.0.0.1:0").await;
-    let old = Proxy::start(|_| {});
-    let asked = "127.0.0.1:0".parse().unwrap();
-    let kept = old.handle.socket(ListenKey { kind: ListenKind::Http, address: asked }).unwrap();
-    stop(&old).await;
-    let mut waiting = TcpStream::connect(old.http).await.unwrap();
-    waiting.write_all(GET).await.unwrap();
-
-    let new = Proxy::start(|_| {});
-    let key = ListenKey { kind: ListenKind::Http, address: old.http };
-    new.handle.adopt(key, kept.into());
-    new.serve(table(&[LOCALHOST], service.port(), |_| {}));
-    new.handle.run(Effect::Listen { op: OpId(9), key });
-    assert_eq!(new.handle.address(key), Some(old.http));
-    let head = read_head(&mut waiting).await;
-    assert!(head.starts_with("HTTP/1.1 200"), "{head}");
 }
 
 #[tokio::test]

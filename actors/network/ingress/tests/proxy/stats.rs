@@ -50,7 +50,7 @@ async fn requests_are_counted_by_route_or_as_unrouted() {
     assert_eq!((route.domain.as_str(), route.service.as_str()), ("a.test", "shop/web"));
     let mut responses = route.requests.responses.clone();
     responses.sort();
-    assert_eq!(responses, [("DELETE", "200".to_owned(), 1), ("GET", "200".to_owned(), 3)]);
+    assert_eq!(responses, [("DELETE".into(), "200".into(), 1), ("GET".into(), "200".into(), 3)]);
     assert_eq!(route.requests.total.buckets.iter().sum::<u64>(), 4);
     assert_eq!(route.requests.upstream.buckets.iter().sum::<u64>(), 4);
     let durations = [&route.requests.total, &route.requests.upstream, &reading.unrouted.total];
@@ -58,7 +58,7 @@ async fn requests_are_counted_by_route_or_as_unrouted() {
         durations.iter().any(|duration| duration.micros % 1_000 != 0),
         "finer than milliseconds"
     );
-    assert_eq!(reading.unrouted.responses, [("GET", "404".to_owned(), 1)]);
+    assert_eq!(reading.unrouted.responses, [("GET".into(), "404".into(), 1)]);
     assert_eq!(reading.rejected["no_route"], 1);
     assert_eq!(reading.upstreams["shop/web"], (1, 1));
     assert_eq!((reading.counts.active, reading.counts.swaps), (0, 1));

@@ -8,11 +8,9 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use jaco_ingress::{Config, DriverHandle};
 use jaco_ingress_core::{
-    Effect, Endpoint, Input, ListenKey, ListenKind, Route, ServedCertificate, Service, Table,
-    VirtualHost,
+    Endpoint, ListenKey, ListenKind, Route, ServedCertificate, Service, Table, VirtualHost,
 };
 use jaco_kit::Clock;
-use jaco_kit_core::OpId;
 use jaco_model::spec::{
     Challenge, RouteOptions, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol,
 };
@@ -42,13 +40,10 @@ impl Proxy {
         let mut config = Config::new(Clock::new());
         config.workers = 1;
         adjust(&mut config);
-        let handle = DriverHandle::spawn(config, |input| {
-            assert!(matches!(input, Input::Listening { result: Ok(()), .. }), "{input:?}");
-        })
-        .unwrap();
+        let handle = DriverHandle::spawn(config).unwrap();
         let open = |kind| {
             let key = ListenKey { kind, address: "127.0.0.1:0".parse().unwrap() };
-            handle.run(Effect::Listen { op: OpId(1), key });
+            handle.listen(key).unwrap();
             handle.address(key).unwrap()
         };
         let http = open(ListenKind::Http);
@@ -57,7 +52,7 @@ impl Proxy {
     }
 
     pub(crate) fn serve(&self, table: Table) {
-        self.handle.run(Effect::Serve(Arc::new(table)));
+        self.handle.serve(Arc::new(table));
     }
 
     /// Sends bytes and reads until the proxy closes.

@@ -25,12 +25,12 @@ impl Embedded {
         let (ready, is_ready) = channel();
         let (stop, stopped) = oneshot::channel();
         let options = Options {
-            file: None,
             init: Some("dev".to_owned()),
             ready: Some(ready),
             stop: Some(stopped),
             signals: false,
             opens_ports: false,
+            ..Options::own_process(None)
         };
         let spawned = std::thread::Builder::new().name("jacod".into());
         let thread = spawned.spawn(move || {

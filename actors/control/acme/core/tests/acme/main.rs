@@ -87,6 +87,20 @@ fn validation_starts_when_every_live_node_has_the_token() {
 }
 
 #[test]
+fn validation_waits_for_the_proxy_of_the_leader() {
+    let is_validated = |world: &World| {
+        world.calls.iter().any(|(_, call)| matches!(call, Call::StartValidation { .. }))
+    };
+    let mut world = World::new(DIRECTORY, &["n1"]);
+    world.proxy_index = 0;
+    world.run_for(30_000);
+    assert!(!is_validated(&world));
+    world.proxy_index = world.state.applied_index;
+    world.run_for(1_000);
+    assert!(is_validated(&world));
+}
+
+#[test]
 fn a_rate_limit_puts_the_account_on_hold() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.override_response = |call, n| match call {

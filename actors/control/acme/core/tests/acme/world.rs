@@ -35,6 +35,8 @@ pub(crate) struct World {
     core: AcmeCore,
     term: u64,
     progress: BTreeMap<NodeId, PeerProgress>,
+    /// The index of the table that the leader's proxy has.
+    pub(crate) proxy_index: u64,
     pub(crate) now: u64,
     /// All calls with their times.
     pub(crate) calls: Vec<(u64, Call)>,
@@ -107,6 +109,7 @@ impl World {
             settings,
             term: 0,
             progress: BTreeMap::new(),
+            proxy_index: u64::MAX,
             now: 0,
             calls: Vec::new(),
             crash_after_steps: BTreeSet::new(),
@@ -296,6 +299,7 @@ impl World {
         let state = Arc::new(self.state.clone());
         let mut effects = self.step(Input::StateChanged(state));
         effects.extend(self.step(Input::Progress(self.progress.clone())));
+        effects.extend(self.step(Input::ProxyConfirmed(self.proxy_index)));
         effects.extend(self.step(Input::Leadership(Some(self.term))));
         effects
     }

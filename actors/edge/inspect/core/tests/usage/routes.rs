@@ -94,6 +94,13 @@ fn a_sum_without_a_restarted_node_is_marked() {
 }
 
 #[test]
+fn the_earlier_requests_of_an_adopted_proxy_are_not_counted() {
+    let before_adoption = Reading { lacks_routes: true, ..Reading::default() };
+    let node = Node::with([before_adoption, fast(900), fast(915)]);
+    assert_eq!(route(&[&node]).summary.requests, 15);
+}
+
+#[test]
 fn the_next_owner_of_an_address_gets_only_its_own_requests() {
     let node = Node::with([Reading::default(), fast(900), reading("blog", requests(FAST, 915))]);
     let routes = minute(Routes, &[&node]).routes;

@@ -107,9 +107,9 @@ impl ConnectionLimiter {
         self.node.available_permits() == 0
     }
 
-    /// Returns true if no node permit is held.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.node.available_permits() == node_limit(self.limits)
+    /// Returns the number of node permits that are held.
+    pub(crate) fn held(&self) -> usize {
+        node_limit(self.limits) - self.node.available_permits()
     }
 
     /// Returns a permit, or `None` if the client is at its limit.

@@ -137,7 +137,7 @@ async fn establish(
     Some(Established::Https(Box::new(stream), info))
 }
 
-/// Runs a future with a timeout. During shutdown it gets only `SHUTDOWN_GRACE` from its start.
+/// Runs a future with a timeout. Once connections close, it gets only `SHUTDOWN_GRACE` from its start.
 async fn with_timeout<T>(
     worker: &Worker,
     timeout: Duration,
@@ -145,7 +145,7 @@ async fn with_timeout<T>(
 ) -> Option<T> {
     let began = tokio::time::Instant::now();
     let end = async {
-        Phase::stopping(worker.phase.clone()).await;
+        Phase::closing(worker.phase.clone()).await;
         tokio::time::sleep(SHUTDOWN_GRACE.saturating_sub(began.elapsed()).max(LINGER)).await;
     };
     tokio::select! {

@@ -26,11 +26,11 @@ pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: 
     let idle = info.idle_timeout(config);
     let timeouts = ReadTimeouts { header, idle, clock: config.clock };
     let mut client = Http1Stream::new(stream, info.state.clone(), timeouts);
-    let mut stopping = pin!(Phase::stopping(worker.phase.clone()));
+    let mut closing = pin!(Phase::closing(worker.phase.clone()));
     loop {
         // Boxed, so that the future's memory is freed while the connection is parked.
         let busy =
-            Box::pin(serve_until_idle(worker.clone(), info.clone(), client, stopping.as_mut()));
+            Box::pin(serve_until_idle(worker.clone(), info.clone(), client, closing.as_mut()));
         client = match busy.await {
             Some(client) => client,
             None => return,
@@ -38,7 +38,7 @@ pub(crate) async fn serve<S: DownstreamIo>(worker: Rc<Worker>, stream: S, info: 
         info.forwarding_cache.take();
         let is_readable = tokio::select! {
             is_readable = client.wait_readable() => is_readable,
-            () = stopping.as_mut() => false,
+            () = closing.as_mut() => false,
         };
         if !is_readable {
             // The client may have disconnected already.
@@ -53,12 +53,13 @@ async fn serve_until_idle<S: DownstreamIo>(
     worker: Rc<Worker>,
     info: Rc<ConnectionInfo>,
     client: Http1Stream<S>,
-    mut stopping: Pin<&mut impl Future<Output = ()>>,
+    mut closing: Pin<&mut impl Future<Output = ()>>,
 ) -> Option<Http1Stream<S>> {
     let state = info.state.clone();
     let builder = parser();
     let clock = worker.shared.config.clock;
     let began = clock.mono();
+    let phase = worker.phase.clone();
     let service = service_fn(move |request| serve_request(worker.clone(), info.clone(), request));
     let connection = builder.serve_connection(TokioIo::new(client), service);
     let mut connection = connection.with_upgrades();
@@ -69,14 +70,21 @@ async fn serve_until_idle<S: DownstreamIo>(
     });
     let ended = tokio::select! {
         ended = ended => ended,
-        () = stopping.as_mut() => {
+        () = closing.as_mut() => {
             // Before the first request, hyper would close without reading pending input.
             if state.started() > 0 {
                 Pin::new(&mut connection).graceful_shutdown();
             }
+            let given_up = async {
+                // Only a stop may cut the end of a response that a slow client has not taken yet.
+                if state.started() > 0 {
+                    Phase::stopping(phase).await;
+                }
+                shutdown_grace(&state, clock, began).await;
+            };
             Some(tokio::select! {
                 ended = &mut connection => ended,
-                () = shutdown_grace(&state, clock, began) => Ok(()),
+                () = given_up => Ok(()),
             })
         }
     };

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 /// The reason for closing a connection gracefully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CloseReason {
-    /// The proxy is draining, or a limit was reached.
+    /// The proxy is draining or retired, or a limit was reached.
     Requested,
     /// The idle timeout expired.
     Idle,
@@ -72,7 +72,7 @@ where
             connection.as_mut().graceful_shutdown();
             tokio::select! {
                 ended = connection.as_mut() => ended,
-                () = close_timeout(reason, &state, phase, shared.config.clock) => Ok(()),
+                () = close_timeout(reason, &state, phase, shared.config.clock, idle) => Ok(()),
             }
         }
     };
@@ -141,19 +141,22 @@ async fn close_reason(
     phase: watch::Receiver<Phase>,
     idle: Duration,
 ) -> CloseReason {
-    let idle = async {
-        loop {
-            let started = state.started();
-            tokio::time::sleep(idle).await;
-            if state.running() == 0 && state.started() == started {
-                return;
-            }
-        }
-    };
     tokio::select! {
         () = state.close_requested() => CloseReason::Requested,
         () = Phase::draining(phase) => CloseReason::Requested,
-        () = idle => CloseReason::Idle,
+        () = idle_for(state, idle) => CloseReason::Idle,
+    }
+}
+
+/// Completes when the connection has had no request for `idle`.
+async fn idle_for(state: &ConnectionState, idle: Duration) {
+    loop {
+        let started = state.started();
+        let was_busy = state.running() > 0;
+        tokio::time::sleep(idle).await;
+        if !was_busy && state.started() == started {
+            return;
+        }
     }
 }
 
@@ -163,13 +166,17 @@ async fn close_timeout(
     state: &ConnectionState,
     phase: watch::Receiver<Phase>,
     clock: Clock,
+    idle: Duration,
 ) {
     match reason {
         CloseReason::Idle => tokio::time::sleep(HANDSHAKE_TIMEOUT).await,
         CloseReason::Requested => {
             let requested = clock.mono();
-            Phase::stopping(phase).await;
-            shutdown_grace(state, clock, requested).await;
+            tokio::select! {
+                () = Phase::stopping(phase) => shutdown_grace(state, clock, requested).await,
+                // A client that ignores GOAWAY would keep a retired proxy alive.
+                () = idle_for(state, idle) => {}
+            }
         }
     }
 }

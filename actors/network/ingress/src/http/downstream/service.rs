@@ -4,7 +4,7 @@ use super::connection_info::ConnectionInfo;
 use super::connection_state::ConnectionState;
 use crate::http::body::Body;
 use crate::http::headers;
-use crate::http::lifecycle::{Health, LINGER};
+use crate::http::lifecycle::LINGER;
 use crate::http::request::pipeline;
 use crate::http::shared::Worker;
 use hyper::body::Incoming;
@@ -33,7 +33,7 @@ pub(crate) async fn serve_request(
     let mut response = pipeline::respond(worker.clone(), downstream.clone(), request).await;
     let shared = &worker.shared;
     let is_last = downstream.state.started() >= max
-        || shared.health() == Health::Draining
+        || !worker.phase().is_serving()
         // Free the permit for clients that wait in the accept queue.
         || shared.limiter.is_full();
     if is_last && is_http1 && response.status() != StatusCode::SWITCHING_PROTOCOLS {

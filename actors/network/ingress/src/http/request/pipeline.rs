@@ -95,6 +95,9 @@ impl RequestContext {
         &mut self,
         mut request: Request<Incoming>,
     ) -> Result<Response<Body>, LocalReply> {
+        if self.worker.phase().refuses_requests() {
+            return Err(LocalReply::unavailable("retired", 1));
+        }
         let is_tunnel = request.extensions().get::<Protocol>().is_some();
         if self.method == Method::TRACE || (self.method == Method::CONNECT && !is_tunnel) {
             let reply = LocalReply::new(StatusCode::METHOD_NOT_ALLOWED, "method");

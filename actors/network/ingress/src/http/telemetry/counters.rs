@@ -1,11 +1,12 @@
 //! Proxy-wide event counters for status pages and metrics.
 
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 
 /// A snapshot of the counters, cumulative since startup unless they are gauges.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts<N = u64> {
     /// Connections accepted.
     pub connections: N,
@@ -55,9 +56,11 @@ impl Rejections {
         increment(all.entry(reason).or_default());
     }
 
-    pub(crate) fn read(&self) -> BTreeMap<&'static str, u64> {
+    pub(crate) fn read(&self) -> BTreeMap<String, u64> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        all.iter().map(|(reason, counter)| (*reason, counter.load(Ordering::Relaxed))).collect()
+        all.iter()
+            .map(|(reason, counter)| ((*reason).to_owned(), counter.load(Ordering::Relaxed)))
+            .collect()
     }
 }
 

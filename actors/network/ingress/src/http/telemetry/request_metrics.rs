@@ -3,6 +3,7 @@
 //! Recording uses only atomics, and allocates only for the first request of each method.
 
 use hyper::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -72,7 +73,7 @@ impl RequestMetrics {
             for (at, counter) in answers.enumerate() {
                 let count = counter.load(Ordering::Relaxed);
                 if count > 0 {
-                    counts.responses.push((method, code(at), count));
+                    counts.responses.push((method.to_owned(), code(at), count));
                 }
             }
         }
@@ -117,10 +118,10 @@ impl Histogram {
 }
 
 /// A snapshot of one route's request metrics.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestCounts {
     /// Method, status code or class, and count. Zero counts are omitted.
-    pub responses: Vec<(&'static str, String, u64)>,
+    pub responses: Vec<(String, String, u64)>,
     /// Time from the request head to the last byte of the response.
     pub total: Durations,
     /// Time from forwarding the request to the upstream's response head.
@@ -138,7 +139,7 @@ impl RequestCounts {
 }
 
 /// A snapshot of a latency histogram.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Durations {
     /// Non-cumulative counts for [`Durations::bounds`], followed by the overflow bucket.
     pub buckets: Vec<u64>,
@@ -177,8 +178,11 @@ mod tests {
             requests.count(&method, StatusCode::from_u16(status).unwrap(), took, None);
         }
         let counts = requests.read();
-        let answers: Vec<_> =
-            counts.responses.iter().map(|(method, code, n)| (*method, code.as_str(), *n)).collect();
+        let answers: Vec<_> = counts
+            .responses
+            .iter()
+            .map(|(method, code, n)| (method.as_str(), code.as_str(), *n))
+            .collect();
         assert_eq!(
             answers,
             [

@@ -4,6 +4,7 @@ use super::counters::Counts;
 use super::request_metrics::RequestCounts;
 use crate::http::shared::Shared;
 use jaco_model::DeploymentName;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ impl fmt::Debug for StatsReader {
 }
 
 /// The proxy's statistics since startup.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct StatsSnapshot {
     /// Proxy-wide counters.
     pub counts: Counts,
@@ -28,7 +29,7 @@ pub struct StatsSnapshot {
     /// Requests that matched no route.
     pub unrouted: RequestCounts,
     /// Local replies with status 400 or above, by reason.
-    pub rejected: BTreeMap<&'static str, u64>,
+    pub rejected: BTreeMap<String, u64>,
     /// Access log lines dropped by sampling or because the disk was too slow.
     pub unlogged: u64,
     /// Eligible and desired replicas of each routed or published service, by `<dep>/<service>`.
@@ -36,7 +37,7 @@ pub struct StatsSnapshot {
 }
 
 /// The statistics of one route.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RouteStats {
     pub domain: String,
     pub path: String,

@@ -1,0 +1,36 @@
+//! The requests that pass only between a daemon and a proxy of the same build. They may change.
+
+use jaco_ingress::{PortCounts, StatsSnapshot};
+use jaco_ingress_core::{ListenKey, TableDelta};
+use jaco_proxy_core::FlowRecord;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub(crate) type Request = jaco_proxy_core::Request<OwnRequest>;
+
+/// The value of `log_level`.
+pub type LogLevels = BTreeMap<String, String>;
+
+/// A request that a retired proxy refuses.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum OwnRequest {
+    /// The reply is the number of changes to the proxy's sockets.
+    Ping { has_table: bool, log_levels: LogLevels },
+    /// Carries listening sockets, which are used instead of binding.
+    InheritSockets,
+    /// Carries the sockets of the flows.
+    InheritFlows(Vec<FlowRecord>),
+    /// Also closes the ports that the table lacks. The reply is that of `Ping`.
+    Serve(Box<TableDelta>),
+    /// The reply has a result for each key.
+    Listen(Vec<ListenKey>),
+    /// The reply is a [`Stats`].
+    Stats,
+}
+
+/// The counters of a proxy since its start.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Stats {
+    pub http: StatsSnapshot,
+    pub ports: Vec<(ListenKey, PortCounts)>,
+}

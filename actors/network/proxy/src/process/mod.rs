@@ -1,0 +1,211 @@
+//! The main loop of `jacod proxy`: requests one at a time, the silence of the daemon, and signals.
+
+mod control_socket;
+mod ingress;
+mod socket_pool;
+
+use crate::client::Proxies;
+use crate::error::Error;
+use crate::frame::Frame;
+use crate::own_messages::{LogLevels, OwnRequest, Request};
+use crate::settings::Startup;
+use control_socket::{Call, ControlSocket};
+use ingress::Ingress;
+use jaco_kit::{Clock, Supervisor};
+use jaco_kit_core::Mono;
+use jaco_proxy_core::{FlowRecord, Life, Status, Stop};
+use serde::Serialize;
+use socket2::Socket;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The interval at which a retired proxy counts its connections.
+const FINISH_POLL: Duration = Duration::from_millis(500);
+
+/// The time from the first listener until the inherited sockets and flows that none has taken are
+/// closed. Their clients would wait forever.
+const INHERITANCE_MAX: Duration = Duration::from_secs(5);
+
+const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// `EX_SOFTWARE`.
+const EXIT_HUNG: u8 = 70;
+
+/// Runs a proxy until it is stopped, or is retired and has no connection. Returns the exit code.
+///
+/// # Errors
+/// Fails if its threads or its control socket cannot be created.
+pub async fn serve(
+    directory: &Path,
+    startup: Startup,
+    set_log_levels: fn(&LogLevels),
+) -> Result<u8, Error> {
+    // Leave the daemon's terminal, whose signals the daemon passes on as a stop.
+    let _ = rustix::process::setsid();
+    let handle = |kind| signal(kind).map_err(Error::io("handle signals"));
+    let mut terminate = handle(SignalKind::terminate())?;
+    // A reload that is sent to all processes of the service must not end this one.
+    let _hangup = handle(SignalKind::hangup())?;
+    let clock = Clock::new();
+    let supervisor = Supervisor::new(clock);
+    let ingress = Ingress::start(&startup.settings, clock)?;
+    let control = ControlSocket::bind(&Proxies(directory.to_owned()));
+    let control = control.map_err(Error::io("open the proxy's control socket"))?;
+    let stop_on_signal = Stop { lame_duck_ms: 0, timeout_ms: startup.settings.stop_timeout_ms };
+    let life = Life::new(clock.mono());
+    let mut proxy = Proxy { clock, startup, set_log_levels, life, ingress, inheritance_end: None };
+    let stop = tokio::select! {
+        stop = proxy.answer_calls(&control) => stop,
+        _ = terminate.recv() => Some(stop_on_signal),
+        code = supervisor.ended() => return Ok(code),
+        () = until_hung(&supervisor) => return Ok(EXIT_HUNG),
+    };
+    drop(control);
+    if let Some(stop) = stop {
+        proxy.ingress.stop(stop).await;
+    }
+    tracing::info!("proxy has ended");
+    Ok(0)
+}
+
+/// Completes when a thread that serves clients has failed two checks in a row.
+async fn until_hung(supervisor: &Supervisor) {
+    loop {
+        tokio::time::sleep(HEALTH_INTERVAL).await;
+        if supervisor.check_health().await.is_err()
+            && let Err(error) = supervisor.check_health().await
+        {
+            return tracing::error!(error, "a thread of the proxy hangs");
+        }
+    }
+}
+
+struct Proxy {
+    clock: Clock,
+    startup: Startup,
+    set_log_levels: fn(&LogLevels),
+    life: Life,
+    ingress: Ingress,
+    inheritance_end: Option<Mono>,
+}
+
+impl Proxy {
+    /// Returns the stop that a caller has asked for, or `None` after the last connection.
+    async fn answer_calls(&mut self, control: &ControlSocket) -> Option<Stop> {
+        loop {
+            let silence_left = self.life.deadline().map(|at| at.since(self.clock.mono()));
+            if silence_left.is_some_and(|left| left.is_zero()) {
+                tracing::warn!("no daemon keeps the proxy's table current");
+                self.retire().await;
+                continue;
+            }
+            if self.life.is_finished(self.ingress.connections().await) {
+                return None;
+            }
+            let pause = silence_left.unwrap_or(FINISH_POLL);
+            let Ok(stream) = tokio::time::timeout(pause, control.accept()).await else { continue };
+            match self.answer(stream).await {
+                Ok(Some(stop)) => return Some(stop),
+                Ok(None) => {}
+                Err(error) => tracing::warn!(%error, "a call to the proxy has failed"),
+            }
+        }
+    }
+
+    async fn answer(
+        &mut self,
+        stream: io::Result<tokio::net::UnixStream>,
+    ) -> io::Result<Option<Stop>> {
+        let (call, request, sockets) = Call::receive(stream?).await?;
+        let frame = match request {
+            Request::Hello => reply(self.startup.hello()),
+            Request::Sockets => reply_with((), self.ingress.sockets.all()),
+            Request::Retire => {
+                let (records, sockets): (Vec<_>, _) = self.retire().await.into_iter().unzip();
+                reply_with(records, sockets)
+            }
+            Request::Remaining(remaining) => {
+                self.ingress.restrict(&remaining);
+                reply(())
+            }
+            Request::Status => reply(self.status().await),
+            Request::Stop(stop) => {
+                // The caller may be gone, but the stop still applies.
+                let _ = call.reply_and_stay_connected(reply(())?).await;
+                return Ok(Some(stop));
+            }
+            Request::Own(request) => self.answer_own(request, sockets).await,
+        };
+        call.reply(frame?).await.map(|()| None)
+    }
+
+    async fn answer_own(&mut self, request: OwnRequest, sockets: Vec<Socket>) -> io::Result<Frame> {
+        let now = self.clock.mono();
+        if self.life.retired_for(now).is_some() {
+            return Frame::new(&Err::<(), _>("it is retired"), Vec::new());
+        }
+        match request {
+            OwnRequest::Ping { has_table, log_levels } => {
+                self.life.record_contact(now, has_table);
+                if log_levels != self.startup.log_levels {
+                    (self.set_log_levels)(&log_levels);
+                    self.startup.log_levels = log_levels;
+                }
+                if self.inheritance_end.take_if(|end| *end <= now).is_some() {
+                    self.ingress.drop_unused_inheritance().await;
+                }
+                reply(self.ingress.sockets.changes())
+            }
+            OwnRequest::InheritSockets => {
+                self.ingress.sockets.inherit(sockets);
+                reply(())
+            }
+            OwnRequest::InheritFlows(records) => {
+                self.ingress.inherit_flows(records.into_iter().zip(sockets)).await;
+                reply(())
+            }
+            OwnRequest::Serve(delta) => {
+                self.life.record_contact(now, true);
+                self.ingress.serve(*delta).await;
+                reply(self.ingress.sockets.changes())
+            }
+            OwnRequest::Listen(keys) => {
+                let results = self.ingress.listen(keys).await;
+                self.inheritance_end.get_or_insert(self.clock.mono().plus(INHERITANCE_MAX));
+                reply(results)
+            }
+            OwnRequest::Stats => reply(self.ingress.stats()),
+        }
+    }
+
+    /// Returns the UDP flows, the first time.
+    async fn retire(&mut self) -> Vec<(FlowRecord, Arc<Socket>)> {
+        if !self.life.retire(self.clock.mono()) {
+            return Vec::new();
+        }
+        let flows = self.ingress.retire().await;
+        let connections = self.ingress.connections().await;
+        tracing::info!(version = self.startup.settings.version, connections, "proxy is retired");
+        flows
+    }
+
+    async fn status(&self) -> Status {
+        let retired_for = self.life.retired_for(self.clock.mono());
+        Status {
+            table: self.ingress.table_origin(),
+            retired_for_ms: retired_for.map(|time| time.as_millis().try_into().unwrap_or(u64::MAX)),
+            connections: self.ingress.connections().await,
+        }
+    }
+}
+
+fn reply(message: impl Serialize) -> io::Result<Frame> {
+    reply_with(message, Vec::new())
+}
+
+fn reply_with(message: impl Serialize, sockets: Vec<Arc<Socket>>) -> io::Result<Frame> {
+    Frame::new(&Ok::<_, ()>(message), sockets)
+}
