@@ -58,7 +58,7 @@ impl Publisher {
 
     /// Like [`Publisher::with_daemon`] for the start of its proxy. Returns the path of the copy.
     pub fn with_proxy(&self, stripped: &Path, code: &[u8]) -> Result<PathBuf> {
-        self.patch(stripped, "PROXY_SYMBOL", code)
+        self.patch(stripped, "jaco_daemon13proxy_process3run", code)
     }
 
     /// Writes `code` over the function whose mangled name ends with `symbol`, in a copy.

@@ -132,6 +132,7 @@ fn a_node_without_a_cluster_releases_all(node: &mut Node, store: &FdStore) -> Re
     node.daemon().kill()?;
     node.daemon().set_env("JACO_DATA_DIR", &empty.display().to_string());
     node.daemon().start_again()?;
+    node.wait_until_no_proxy_runs()?;
     until("an empty store", TIMEOUT, || Ok(store.names().is_empty().then_some(())))
 }
 
