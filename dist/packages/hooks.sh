@@ -81,7 +81,7 @@ upgrade() {
     inactive | deactivating) return 0 ;;
     failed) systemctl reset-failed jaco.service ;;
     esac
-    # Unlike a stop and a start, a restart keeps the sockets that systemd holds for the daemon.
+    # Unlike a stop and a start, a restart keeps the proxy and its connections.
     if ! systemctl restart jaco.service; then
         echo 'jaco: the new daemon does not start; install the previous version again' >&2
         exit 1

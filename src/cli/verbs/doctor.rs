@@ -13,7 +13,7 @@ use crate::output::{notice, one_line, show, wrap_message};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    CertificateState, CertificateView, ClusterView, DefectView, NodeCondition, NodeState, NodeView,
+    CertificateState, CertificateView, ClusterView, DefectView, NodeCondition, NodeState, NodeView, ProxyView,
 };
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::ErrorCode;
@@ -142,6 +142,7 @@ fn daemon(client: &Client, view: &ClusterView) -> Vec<Check> {
         Check::fail("keys", &fault.message, fault.detail("hint").unwrap_or_default())
     }));
     checks.extend(children::checks(&view.children));
+    checks.extend(view.proxy.iter().map(proxy));
     checks.extend(view.nodes.iter().flat_map(defects));
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
@@ -239,6 +240,20 @@ fn version(client: &Client) -> Option<Check> {
     })
 }
 
+/// Names the proxy processes. A retired one is no fault, but gets a tip, because it runs old code.
+fn proxy(view: &ProxyView) -> Check {
+    if view.serving.is_none() {
+        return Check::warn("proxy", view.to_string(), "if this lasts, read `journalctl -u jaco`");
+    }
+    let mut check = Check::ok("proxy", view.to_string());
+    if !view.retired.is_empty() {
+        let hint = "a retired proxy exits after its last connection; to end it now, run \
+                    `systemctl stop jaco` and `systemctl start jaco`, which cuts all connections";
+        check.hint = Some(hint.to_owned());
+    }
+    check
+}
+
 /// Warns if another process uses an ingress port of the node.
 fn ports(node: &NodeView) -> Option<Check> {
     if !node.conditions.contains(&NodeCondition::PortInUse) {
@@ -320,6 +335,18 @@ fn remedy(condition: &NodeCondition) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jaco_endpoints::view::{RetiredProxyView, ServingProxyView};
+
+    #[test]
+    fn a_retired_proxy_gets_a_tip_and_a_missing_one_a_warning() {
+        let outcome = |view: &ProxyView| (proxy(view).result, proxy(view).hint.is_some());
+        let mut view = ProxyView::default();
+        assert_eq!(outcome(&view), (Grade::Warn, true));
+        view.serving = Some(ServingProxyView::default());
+        assert_eq!(outcome(&view), (Grade::Ok, false));
+        view.retired.push(RetiredProxyView::default());
+        assert_eq!(outcome(&view), (Grade::Ok, true));
+    }
 
     #[test]
     fn a_port_in_use_is_not_an_engine_problem() {
