@@ -22,6 +22,7 @@ after_install() {
 before_removal() {
     # A unit that is masked or fails to stop must not prevent the removal.
     if systemd_runs; then systemctl stop jaco.socket jaco.service || true; fi
+    stop_proxies
     if has systemctl; then systemctl --quiet disable jaco.service jaco.socket || true; fi
 }
 
@@ -30,6 +31,16 @@ after_removal() {
     # dpkg removes the directory if it is empty, because no other package has it.
     [ -d /usr/local/bin ] || install -d -m 755 /usr/local/bin
     if systemd_runs; then systemctl daemon-reload || true; fi
+}
+
+# A daemon that has died, or got SIGTERM without systemd, has left its proxies running.
+stop_proxies() {
+    for socket in /run/jaco/proxy/*.sock; do
+        pid=$(basename "$socket" .sock)
+        # The socket of a proxy that was killed stays, and another process may have its id.
+        arguments=$(tr '\0' ' ' 2>/dev/null <"/proc/$pid/cmdline") || continue
+        if [ "$arguments" = 'jacod proxy /run/jaco/proxy ' ]; then kill "$pid" || true; fi
+    done
 }
 
 # The unit does not start without group docker. A Docker that is installed later adopts the group.

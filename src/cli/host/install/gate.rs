@@ -1,9 +1,9 @@
 //! Restarts the daemon, and decides whether the new one may stay.
 
 use super::health::{Health, Unmet};
-use super::process::{Activity, Process};
+use super::process::{Activity, Process, version_of};
 use super::user_and_service::{spawn_systemctl, systemctl, systemctl_output};
-use super::{Error, Target, configure};
+use super::{Error, Target, configure, proxies};
 use crate::client::Client;
 use crate::cluster_view::{own_node, restart_costs_majority};
 use crate::server::Server;
@@ -117,6 +117,7 @@ impl Gate {
             if process.activity().is_none() {
                 return Err(Unmet::new("start", "has ended soon after its start"));
             }
+            health.has_kept_proxy(&self.before)?;
             let now = clock.mono().0;
             match health.matches(&self.before, &self.node, jaco_release::VERSION) {
                 Ok(()) if now >= *healthy_at.get_or_insert(now) + PROBATION.0 => {
@@ -175,10 +176,14 @@ impl Gate {
     }
 
     /// Starts the daemon from the restored files, and waits until it serves again.
-    pub(super) fn restart_old(&self) -> Result<(), Error> {
+    pub(super) fn restart_old(&self, target: &Target) -> Result<(), Error> {
         systemctl(&["daemon-reload"])?;
         forget_failures();
         systemctl(&["restart", "jaco.service"])?;
+        // No earlier, because the new daemon would start another proxy.
+        if let Ok(version) = version_of(&target.binary()) {
+            self.retire_proxies_for(&version);
+        }
         let clock = Clock::new();
         let has_leader = |health: &Health| health.view().map(|view| view.leader.is_some());
         while has_leader(&self.health()) < has_leader(&self.before)
@@ -187,6 +192,11 @@ impl Gate {
             self.client.pause(POLL_INTERVAL);
         }
         Ok(())
+    }
+
+    /// Retires the proxies if the daemon that has just started is of a `version` that has none.
+    pub(crate) fn retire_proxies_for(&self, version: &str) {
+        proxies::retire_for(version, &self.run_dir);
     }
 
     fn health(&self) -> Health {

@@ -36,6 +36,20 @@ impl Health {
         }
     }
 
+    /// Checks that no proxy of the new daemon has failed. Waiting for the next one would be of no use:
+    /// clients have lost their connections, or the old proxy is about to retire.
+    pub(super) fn has_kept_proxy(&self, before: &Health) -> Result<(), Unmet> {
+        if !before.view().is_some_and(could_serve) {
+            return Ok(());
+        }
+        let mut children = self.view().into_iter().flat_map(|view| &view.children);
+        let proxy = children.find(|child| child.name == "proxy");
+        match proxy.and_then(|proxy| proxy.failure.as_ref()) {
+            Some(cause) => Err(Unmet::new("proxy", format!("has a proxy that fails ({cause})"))),
+            None => Ok(()),
+        }
+    }
+
     /// Checks that all holds that held `before`. `host` is the configured name of the node.
     pub(super) fn matches(&self, before: &Health, host: &str, version: &str) -> Result<(), Unmet> {
         let (before, now) = match (before, self) {
@@ -65,6 +79,10 @@ impl Health {
             return Ok(());
         }
         require(&|view| view.leader.is_some(), "leader", "finds no leader")?;
+        let has_new_proxy = now.proxy.as_ref().is_some_and(|proxy| proxy.serving.is_some());
+        if could_serve(before) && !has_new_proxy {
+            return Err(Unmet::new("proxy", "has no proxy that serves its routes"));
+        }
         let Some(old) = own_node(before, host).filter(|node| node.state == NodeState::Ready) else {
             return Ok(());
         };
@@ -89,10 +107,18 @@ impl Health {
     }
 }
 
+/// Returns true if the node had a proxy with routes, or could have had one in a newer version.
+fn could_serve(view: &ClusterView) -> bool {
+    match &view.proxy {
+        Some(proxy) => proxy.serving.is_some(),
+        None => view.leader.is_some(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_endpoints::view::{ChildView, MeshNodeView, NodeView, QuorumView};
+    use jaco_endpoints::view::{ChildView, MeshNodeView, NodeView, ProxyView, QuorumView, ServingProxyView};
 
     fn healthy() -> ClusterView {
         let node = |name: &str| NodeView {
@@ -103,7 +129,9 @@ mod tests {
         };
         let wireguard = Some(MeshNodeView { path: Some("ok".into()), ..MeshNodeView::default() });
         let other = NodeView { last_contact_seconds: Some(0), wireguard, ..node("b") };
+        let serving = Some(ServingProxyView { pid: 7, version: "v2".to_owned() });
         ClusterView {
+            proxy: Some(ProxyView { serving, retired: Vec::new() }),
             initialized: true,
             leader: Some("b".to_owned()),
             quorum: Some(QuorumView { voters: 1, healthy: 1, can_lose: 0 }),
@@ -131,6 +159,7 @@ mod tests {
             ("member", with(|view| *view = ClusterView::default())),
             ("children", with(|view| view.children[0].running = false)),
             ("leader", with(|view| (view.leader, view.quorum) = (None, None))),
+            ("proxy", with(|view| view.proxy = Some(ProxyView::default()))),
             ("ready", with(|view| view.nodes[0].state = "down".into())),
             ("conditions", with(|view| view.nodes[0].conditions.push("engine_unavailable".into()))),
             ("mesh", with(|view| view.nodes[1].wireguard = None)),
@@ -148,6 +177,33 @@ mod tests {
         let cut_off =
             with(|view| view.quorum = Some(QuorumView { voters: 3, healthy: 1, can_lose: 0 }));
         assert_eq!(unmet(&cut_off, &old), None);
+    }
+
+    #[test]
+    fn after_a_version_without_proxies_one_is_demanded_of_a_node_with_a_leader() {
+        let waiting = with(|view| view.proxy = Some(ProxyView::default()));
+        assert_eq!(unmet(&with(|view| view.proxy = None), &waiting), Some("proxy"));
+        let leaderless = with(|view| (view.proxy, view.leader, view.quorum) = (None, None, None));
+        assert_eq!(unmet(&leaderless, &waiting), None);
+        let alone = with(|view| *view = ClusterView::default());
+        assert_eq!(unmet(&alone, &alone), None);
+    }
+
+    #[test]
+    fn the_exit_of_a_proxy_is_final_even_if_another_serves() {
+        let restarted = with(|view| {
+            view.children[0].name = "proxy".to_owned();
+            view.children[0].failure = Some("exit status: 1".to_owned());
+        });
+        let gate =
+            |before, now: &Health| now.has_kept_proxy(&before).err().map(|unmet| unmet.gate);
+        assert_eq!(gate(with(|_| {}), &restarted), Some("proxy"));
+        assert_eq!(gate(with(|view| view.proxy = None), &restarted), Some("proxy"));
+        assert_eq!(gate(with(|view| view.proxy = Some(ProxyView::default())), &restarted), None);
+        assert_eq!(gate(Health::Silent, &restarted), None);
+        assert_eq!(gate(restarted, &with(|_| {})), None);
+        let other = with(|view| view.children[0].failure = Some("a panic".to_owned()));
+        assert_eq!(gate(with(|_| {}), &other), None);
     }
 
     #[test]

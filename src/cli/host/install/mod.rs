@@ -11,6 +11,7 @@ mod health;
 mod network;
 mod preflight;
 mod process;
+mod proxies;
 mod remove;
 mod replace;
 mod settings;
@@ -19,6 +20,8 @@ mod user_and_service;
 
 pub(crate) use gate::Gate;
 pub(crate) use preflight::{data as check_data, data_dir, has_systemd, refuse_package};
+pub(crate) use process::version_of;
+pub(crate) use proxies::stop_proxies;
 #[cfg(test)]
 pub(crate) use remove::Removed;
 pub(crate) use remove::{Purge, is_member, remove};

@@ -1,10 +1,12 @@
-//! The daemon's process, as systemd and `/proc` show it.
+//! The daemon's process, as systemd and `/proc` show it, and the version of its binary.
 
 use super::Target;
 use super::user_and_service::systemctl_output;
+use crate::ssh::printable;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Process(Pid);
@@ -31,6 +33,18 @@ impl Process {
     pub(super) fn kill(self) {
         // It may have ended by itself.
         let _ = kill_process(self.0, Signal::KILL);
+    }
+}
+
+/// Returns the version that a binary prints, or the reason why it prints none.
+pub(crate) fn version_of(binary: &Path) -> Result<String, String> {
+    let output =
+        Command::new(binary).arg("--version").output().map_err(|error| error.to_string())?;
+    let version = printable(String::from_utf8_lossy(&output.stdout).trim());
+    match jaco_release::Version::parse(&version) {
+        _ if !output.status.success() => Err(output.status.to_string()),
+        Some(_) => Ok(version),
+        None => Err("it is not jaco".to_owned()),
     }
 }
 

@@ -4,6 +4,7 @@
 //! interrupted run can be repeated.
 
 use super::files::remove as remove_file;
+use super::proxies::stop_proxies;
 use super::undo::Undo;
 use super::{Error, SUDO_LINK, Target, UNITS, containers, network, preflight, user_and_service};
 use serde::Serialize;
@@ -38,7 +39,7 @@ pub(crate) fn is_member(data_dir: &Path) -> bool {
     data_dir.join("node/id").try_exists().unwrap_or(true)
 }
 
-/// Stops the service and removes the installed files. With `purge`, also removes the cluster's
+/// Stops the service and its proxies, and removes the installed files. With `purge`, also removes the cluster's
 /// containers and networks on this host, the configuration, the data directory and the user.
 /// The files of a package stay.
 ///
@@ -47,6 +48,7 @@ pub(crate) fn is_member(data_dir: &Path) -> bool {
 pub(crate) fn remove(
     target: &Target,
     data_dir: &Path,
+    run_dir: &Path,
     purge: Option<&Purge>,
     step: &mut dyn FnMut(&str),
 ) -> Result<Removed, Error> {
@@ -60,6 +62,7 @@ pub(crate) fn remove(
             step("Stopping the service");
             user_and_service::systemctl(&["disable", "--now", "jaco.service", "jaco.socket"])?;
         }
+        done.warnings.extend(stop_proxies(run_dir).err());
     }
     if let Some(purge) = purge {
         remove_data(target, data_dir, purge, &mut done, step)?;

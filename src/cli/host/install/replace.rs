@@ -5,7 +5,7 @@ use super::gate::Gate;
 use super::health::Unmet;
 use super::undo::Undo;
 use super::user_and_service::{self, systemctl};
-use super::{Contents, Error, Installed, STATE_DIR, dist};
+use super::{Contents, Error, Installed, STATE_DIR, Target, dist};
 use crate::cluster_view::{confirm_loss_of_majority, majority_fault, way_back};
 use crate::prompt::has_terminal;
 use crate::{Globals, eprint_line, notice};
@@ -64,7 +64,7 @@ pub(super) fn replace(
     if restarts {
         let _installation = gate.withdraw_leases(&mut done.warnings);
         notice(globals, "Restarting the service");
-        let view = gate.pass().map_err(|unmet| roll_back(globals, &gate, &undo, &unmet))?;
+        let view = gate.pass().map_err(|unmet| roll_back(globals, target, &gate, &undo, &unmet))?;
         (done.restarted, done.way_back) = (true, view.as_ref().and_then(way_back));
     }
     undo.finish(was_interrupted || gate.has_responded() || !target.systemd)?;
@@ -77,9 +77,9 @@ pub(super) fn replace(
 }
 
 /// Brings the old files and their daemon back, and returns the error of the installation.
-fn roll_back(globals: &Globals, gate: &Gate, undo: &Undo, unmet: &Unmet) -> Error {
+fn roll_back(globals: &Globals, target: &Target, gate: &Gate, undo: &Undo, unmet: &Unmet) -> Error {
     notice(globals, "Restoring the previous installation");
-    let restored = undo.restore().and_then(|()| gate.restart_old());
+    let restored = undo.restore().and_then(|()| gate.restart_old(target));
     let outcome = match &restored {
         Ok(()) => "the previous installation was restored and runs again".to_owned(),
         Err(error) => format!("the previous installation does not run either: {error}"),

@@ -142,10 +142,10 @@ fn a_prefix_reaches_the_unit_and_the_removal() {
     run(&target, &binary);
     let unit = fs::read_to_string(root.join("etc/systemd/system/jaco.service")).unwrap();
     assert!(unit.contains("\nExecStart=/opt/bin/jacod\n"), "{unit}");
-    remove(&target, Path::new("/var/lib/jaco"), None, &mut |_| {}).unwrap();
+    remove(&target, Path::new("/var/lib/jaco"), Path::new("/run/jaco"), None, &mut |_| {}).unwrap();
     assert_eq!(files(&root).into_keys().collect::<Vec<_>>(), ["/etc/jaco/jacod.yaml"]);
     let purge = Purge { docker_host: "unix:///nonexistent".to_owned(), volumes: false };
-    remove(&target, Path::new("/var/lib/jaco"), Some(&purge), &mut |_| {}).unwrap();
+    remove(&target, Path::new("/var/lib/jaco"), Path::new("/run/jaco"), Some(&purge), &mut |_| {}).unwrap();
     assert!(files(&root).is_empty());
 }
 
@@ -183,7 +183,7 @@ fn the_binary_is_linked_where_sudo_would_not_find_it() {
         fs::write(target.at("/etc/sudoers"), line).unwrap();
         assert_eq!(run(&target, &binary).contains_key(SUDO_LINK), is_linked);
     }
-    remove(&target, Path::new(STATE_DIR), None, &mut |_| {}).unwrap();
+    remove(&target, Path::new(STATE_DIR), Path::new("/run/jaco"), None, &mut |_| {}).unwrap();
     assert!(!target.at(SUDO_LINK).is_symlink());
 }
 
@@ -247,6 +247,6 @@ fn the_files_of_a_package_are_left_to_its_manager() {
     let done = install_with(&target, &target.binary(), &settings).unwrap();
     assert_eq!(done.installed.iter().map(|placed| &placed.path).collect::<Vec<_>>(), [CONFIG_FILE]);
     let purge = Purge { docker_host: String::new(), volumes: false };
-    remove(&target, Path::new(STATE_DIR), Some(&purge), &mut |_| {}).unwrap();
+    remove(&target, Path::new(STATE_DIR), Path::new("/run/jaco"), Some(&purge), &mut |_| {}).unwrap();
     assert_eq!(files(&root), packaged);
 }

@@ -150,7 +150,7 @@ pub(crate) fn uninstall(globals: &Globals, verb: &Uninstall) -> Outcome {
     let docker_host = config.docker_host.clone();
     let purge = verb.purge.then_some(Purge { docker_host, volumes: verb.volumes });
     let mut step = |text: &str| notice(globals, text);
-    let removed = install::remove(&target, data_dir, purge.as_ref(), &mut step);
+    let removed = install::remove(&target, data_dir, config.run_dir(), purge.as_ref(), &mut step);
     let mut removed = removed.map_err(failure)?;
     removed.warnings.append(&mut warnings);
     for warning in &removed.warnings {

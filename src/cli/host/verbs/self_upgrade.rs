@@ -3,10 +3,9 @@
 use super::install::{failure, target};
 use crate::cluster_view::confirm_loss_of_majority;
 use crate::contexts::io_fault;
-use crate::host::install::{self, Gate, Target};
+use crate::host::install::{self, Gate, Target, version_of};
 use crate::output::{notice, show};
 use crate::release::{Binary, Source, does_not_run};
-use crate::ssh::printable;
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::ErrorBody;
@@ -16,7 +15,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 const HOST: &str = "this host";
@@ -104,6 +103,9 @@ pub(crate) fn run(globals: &Globals, verb: &SelfUpgrade) -> Outcome {
     result.to.clone_from(&to);
     match copy.install(globals, &target) {
         Ok(installed) => {
+            if installed.started {
+                gate.retire_proxies_for(&to);
+            }
             (result.started, result.way_back) = (installed.started, installed.way_back);
             show(globals, &result, || result.text());
             Ok(())
@@ -125,18 +127,6 @@ impl Upgraded {
         }
         text.extend(self.way_back.iter().map(|advice| format!("Upgrade: {advice}\n")));
         text
-    }
-}
-
-/// Returns the version that a binary prints, or the reason why it prints none.
-fn version_of(binary: &Path) -> Result<String, String> {
-    let output =
-        Command::new(binary).arg("--version").output().map_err(|error| error.to_string())?;
-    let version = printable(String::from_utf8_lossy(&output.stdout).trim());
-    match jaco_release::Version::parse(&version) {
-        _ if !output.status.success() => Err(output.status.to_string()),
-        Some(_) => Ok(version),
-        None => Err("it is not jaco".to_owned()),
     }
 }
 
