@@ -395,7 +395,7 @@ impl Backend for DaemonBackend {
     }
 
     fn proxy(&self) -> Option<ProxyView> {
-        None
+        self.channels.proxy.borrow().as_ref().map(jaco_inspect::proxy_view)
     }
 
     fn children(&self) -> Vec<ChildView> {

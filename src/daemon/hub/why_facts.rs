@@ -29,7 +29,6 @@ impl Hub {
             closed: inner.channels.closed.borrow().clone(),
             orders: inner.drivers.orders,
             children: inner.channels.supervisor.iter().flat_map(Supervisor::children).collect(),
-            proxy: None,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Collects this node's facts for `jaco why`. If possible, they are read live from the kernel and
 //! the engine instead of from cached state.
 
+use crate::proxy_view;
 use jaco_dns_core::Explanation as DnsExplanation;
-use jaco_endpoints::view::ProxyView;
 use jaco_firewall_core::Ruleset;
 use jaco_ingress_core::{ListenError, ListenKey, ListenKind};
 use jaco_kit::{ChildStatus, error_chain};
@@ -31,7 +31,6 @@ pub struct FactSources {
     pub proxy: Option<jaco_proxy::ProxyHandle>,
     /// Ingress sockets that could not be opened.
     pub closed: BTreeMap<ListenKey, ListenError>,
-    pub proxy: Option<ProxyView>,
     pub orders: Option<bool>,
     pub children: Vec<ChildStatus>,
 }
@@ -67,7 +66,7 @@ impl FactSources {
             names,
             container,
             door,
-            proxy: self.proxy.as_ref().map(ProxyView::to_string),
+            proxy: self.proxy.as_ref().map(|proxy| proxy_view(proxy).to_string()),
             failing,
             scarce_memory,
         }

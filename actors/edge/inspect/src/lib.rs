@@ -8,6 +8,7 @@ mod facts;
 mod inventory;
 mod listeners;
 mod logs;
+mod proxies;
 mod returned_data;
 mod runs;
 mod stats;
@@ -23,6 +24,7 @@ pub use listeners::{CheckListeners, ListenerSources, check_listeners, responsive
 pub use logs::{
     LogEntries, LogEntry, LogReader, LogSubject, OpenLog, Reach, ReadLogs, Selection, gap, logs,
 };
+pub use proxies::proxy_view;
 pub use returned_data::take_back_data;
 pub use runs::{await_start, serve_runs};
 pub use stats::{MeasureUsage, Usages};
