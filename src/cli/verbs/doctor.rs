@@ -13,7 +13,8 @@ use crate::output::{notice, one_line, show, wrap_message};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    CertificateState, CertificateView, ClusterView, DefectView, NodeCondition, NodeState, NodeView, ProxyView,
+    CertificateState, CertificateView, ClusterView, DefectView, NodeCondition, NodeState, NodeView,
+    ProxyView,
 };
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::ErrorCode;

@@ -118,7 +118,9 @@ fn could_serve(view: &ClusterView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use jaco_endpoints::view::{ChildView, MeshNodeView, NodeView, ProxyView, QuorumView, ServingProxyView};
+    use jaco_endpoints::view::{
+        ChildView, MeshNodeView, NodeView, ProxyView, QuorumView, ServingProxyView,
+    };
 
     fn healthy() -> ClusterView {
         let node = |name: &str| NodeView {
@@ -195,8 +197,7 @@ mod tests {
             view.children[0].name = "proxy".to_owned();
             view.children[0].failure = Some("exit status: 1".to_owned());
         });
-        let gate =
-            |before, now: &Health| now.has_kept_proxy(&before).err().map(|unmet| unmet.gate);
+        let gate = |before, now: &Health| now.has_kept_proxy(&before).err().map(|unmet| unmet.gate);
         assert_eq!(gate(with(|_| {}), &restarted), Some("proxy"));
         assert_eq!(gate(with(|view| view.proxy = None), &restarted), Some("proxy"));
         assert_eq!(gate(with(|view| view.proxy = Some(ProxyView::default())), &restarted), None);

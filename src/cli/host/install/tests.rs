@@ -145,7 +145,8 @@ fn a_prefix_reaches_the_unit_and_the_removal() {
     remove(&target, Path::new("/var/lib/jaco"), Path::new("/run/jaco"), None, &mut |_| {}).unwrap();
     assert_eq!(files(&root).into_keys().collect::<Vec<_>>(), ["/etc/jaco/jacod.yaml"]);
     let purge = Purge { docker_host: "unix:///nonexistent".to_owned(), volumes: false };
-    remove(&target, Path::new("/var/lib/jaco"), Path::new("/run/jaco"), Some(&purge), &mut |_| {}).unwrap();
+    remove(&target, Path::new("/var/lib/jaco"), Path::new("/run/jaco"), Some(&purge), &mut |_| {})
+        .unwrap();
     assert!(files(&root).is_empty());
 }
 
@@ -247,6 +248,7 @@ fn the_files_of_a_package_are_left_to_its_manager() {
     let done = install_with(&target, &target.binary(), &settings).unwrap();
     assert_eq!(done.installed.iter().map(|placed| &placed.path).collect::<Vec<_>>(), [CONFIG_FILE]);
     let purge = Purge { docker_host: String::new(), volumes: false };
-    remove(&target, Path::new(STATE_DIR), Path::new("/run/jaco"), Some(&purge), &mut |_| {}).unwrap();
+    remove(&target, Path::new(STATE_DIR), Path::new("/run/jaco"), Some(&purge), &mut |_| {})
+        .unwrap();
     assert_eq!(files(&root), packaged);
 }
