@@ -61,9 +61,15 @@ pub enum Bug {
     UnwatchedData,
     /// An old instance is no endpoint any more as soon as its successor is placed.
     EarlyHandover,
+    /// A proxy does not retire when its daemon is silent.
+    EndlessProxy,
+    /// A daemon does not retire the proxy of another build.
+    UnretiredProxy,
+    /// A new daemon waits neither for a leader nor until it has reached the table of its proxy.
+    EarlyTable,
 }
 
-const ALL: [(Bug, &str); 26] = [
+const ALL: [(Bug, &str); 29] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -90,6 +96,9 @@ const ALL: [(Bug, &str); 26] = [
     (Bug::NoHistoryGuard, "no-history-guard"),
     (Bug::UnwatchedData, "unwatched-data"),
     (Bug::EarlyHandover, "early-handover"),
+    (Bug::EndlessProxy, "endless-proxy"),
+    (Bug::UnretiredProxy, "unretired-proxy"),
+    (Bug::EarlyTable, "early-table"),
 ];
 
 impl Bug {
@@ -143,7 +152,10 @@ impl Bug {
                 plan.has_hopeless = true
             }
             Bug::UnrecordedData => plan.loses_data_host = true,
+            Bug::EndlessProxy => plan.first_fault = 5 * SECOND,
+            Bug::EarlyTable => (plan.clients, plan.think) = (5, (MILLI, 50 * MILLI)),
             Bug::RaftIdReused
+            | Bug::UnretiredProxy
             | Bug::LostTables
             | Bug::TwoWriters
             | Bug::ForgottenStarts
@@ -167,7 +179,7 @@ impl Bug {
             Bug::SkipEmptyConf | Bug::TokenTwice => &[Fault::Join, Fault::Remove],
             Bug::LeaseReads => &[Fault::Pause, Fault::Suspend],
             Bug::RaftIdReused => &[Fault::Wipe],
-            Bug::ForgetfulApply => &[Fault::Crash],
+            Bug::ForgetfulApply | Bug::UnretiredProxy | Bug::EarlyTable => &[Fault::Crash],
             Bug::UnfilteredStarts => &[Fault::Reboot],
             Bug::LostTables
             | Bug::TwoWriters
@@ -184,7 +196,7 @@ impl Bug {
             | Bug::UnwatchedData
             | Bug::EarlyHandover
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
-            Bug::NoWatchdog | Bug::LostInstancesKept => &[Fault::DaemonOutage],
+            Bug::NoWatchdog | Bug::LostInstancesKept | Bug::EndlessProxy => &[Fault::DaemonOutage],
         }
     }
 

@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// The position of raft in [`Cores::all`].
 pub(crate) const RAFT: usize = 0;
+/// The same for the ACME core.
+pub(crate) const ACME: usize = 4;
 
 /// One shell per core.
 #[derive(Debug)]

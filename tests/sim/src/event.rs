@@ -133,6 +133,8 @@ pub(crate) enum Event {
     Client(usize),
     /// A daemon's request arrives at the ACME CA.
     AcmeRequest(Incarnation, Box<AcmeRequest>),
+    /// A daemon takes the next step with its proxy.
+    ProxyStep(Incarnation),
     /// The next fault.
     Fault,
     /// A temporary fault of a host ends.
@@ -170,6 +172,7 @@ impl Event {
     pub(crate) fn daemon(&self) -> Option<HostId> {
         match self {
             Event::Alarm(incarnation)
+            | Event::ProxyStep(incarnation)
             | Event::Deliver(incarnation, _)
             | Event::EngineReached { incarnation, .. }
             | Event::SnapshotEnd { incarnation, .. }
@@ -203,6 +206,7 @@ impl Event {
     pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         match self {
             Event::Alarm(incarnation)
+            | Event::ProxyStep(incarnation)
             | Event::Boot(incarnation)
             | Event::Durable(incarnation)
             | Event::Deliver(incarnation, _)

@@ -7,8 +7,9 @@ use crate::disk::Disk;
 use crate::engine::Engine;
 use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
+use crate::proxies::Proxies;
 use crate::queue::{Key, Micros};
-use crate::world::Following;
+use crate::world::{Following, ProxyDriver};
 use jaco_dns_core::Zones;
 use jaco_kit_core::OpId;
 use jaco_membership_core::messages::PeerRecord;
@@ -59,6 +60,7 @@ pub(crate) struct Host {
     pub(crate) is_old: bool,
     pub(crate) engine: Engine,
     pub(crate) kernel: Kernel,
+    pub(crate) proxies: Proxies,
     /// Counts restarts and hangs of the engine.
     pub(crate) engine_serial: u64,
     /// Counts connections to the engine.
@@ -95,6 +97,7 @@ impl Host {
             is_old: false,
             engine: Engine::new(id),
             kernel: Kernel::new(),
+            proxies: Proxies::default(),
             engine_serial: 0,
             connection: 0,
             is_disconnected: false,
@@ -136,6 +139,7 @@ pub(crate) struct Process {
     pub(crate) member: EffectRouter,
     pub(crate) cores: Cores,
     pub(crate) volumes: Driver,
+    pub(crate) proxy: ProxyDriver,
     /// The latest status from the mesh core.
     pub(crate) mesh: Arc<MeshView>,
     /// The DNS responder's current tables.

@@ -25,6 +25,7 @@ mod host;
 mod kernel;
 #[path = "../../../actors/network/netmesh/core/tests/netmesh/kernel_model.rs"]
 mod kernel_model;
+mod proxies;
 mod shell;
 mod world;
 

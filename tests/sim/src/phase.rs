@@ -84,6 +84,7 @@ impl World {
     pub(crate) fn tick(&mut self) {
         self.after(TICK_INTERVAL, Event::Tick);
         self.run_watchdogs();
+        self.advance_proxies();
         self.advance_rescue();
         self.advance_schedules();
         self.advance_backups();

@@ -24,7 +24,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 12] = [
+const INVARIANTS: [(Bug, &str); 15] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -37,6 +37,9 @@ const INVARIANTS: [(Bug, &str); 12] = [
     (Bug::NoHistoryGuard, "invariant 252"),
     (Bug::UnwatchedData, "invariant 253"),
     (Bug::EarlyHandover, "invariant 127"),
+    (Bug::EndlessProxy, "invariant 125"),
+    (Bug::UnretiredProxy, "invariant 126"),
+    (Bug::EarlyTable, "invariant 128"),
 ];
 
 #[test]

@@ -1,4 +1,4 @@
-//! Checks of the firewall, the mesh and DNS in a converged cluster.
+//! Checks of the firewall, the mesh, the proxy and DNS in a converged cluster.
 
 use crate::host::{Host, Process};
 use ipnet::Ipv4Net;
@@ -15,6 +15,8 @@ use std::net::Ipv4Addr;
 pub(super) fn check(host: &Host, process: &Process, state: &State) -> Result<(), String> {
     check_firewall(host, process)?;
     check_mesh(host, process, state)?;
+    let proxy = host.proxies.check_settled(process.cores.ingress.core.table());
+    proxy.map_err(|what| format!("{}: {what}", host.id))?;
     for client in state.instances_on(&process.me).filter(|instance| runs(instance)) {
         for source in addresses(client) {
             check_names(host, process, state, client, source)?;

@@ -51,6 +51,7 @@ impl World {
         at: WallMs,
         call: Call,
     ) {
+        self.check_token_confirmed(incarnation.host, &call);
         let faults = [
             AcmeFault::None,
             AcmeFault::Lost,

@@ -1,7 +1,7 @@
 //! Drives one daemon's cores and routes their effects through the wiring, like the daemon's hub.
 
 use super::World;
-use crate::cores::RAFT;
+use crate::cores::{ACME, RAFT};
 use crate::event::{Event, HostId};
 use crate::queue::MILLI;
 use crate::trace_format;
@@ -52,6 +52,28 @@ impl World {
             }
         }
         self.arm(host);
+    }
+
+    /// Reports the index of the proxy's table. The ACME core gets it at once, because a turn of
+    /// [`World::run_daemon`] would shift all later draws.
+    pub(super) fn confirm_table(&mut self, host: HostId, index: u64) {
+        let now = self.clock(host);
+        let Some(process) = self.process_mut(host) else { return };
+        let steps = process.member.proxy_confirmed(index);
+        if !steps.is_empty() {
+            self.run_steps(host, now, steps);
+            self.step(host, ACME);
+        }
+    }
+
+    /// Like [`World::run_daemon`], but draws nothing if no core has an input.
+    pub(super) fn run_daemon_if_busy(&mut self, host: HostId) {
+        let Some(process) = self.process_mut(host) else { return };
+        if process.cores.all().iter().any(|shell| shell.has_input()) {
+            self.run_daemon(host);
+        } else {
+            self.arm(host);
+        }
     }
 
     /// Passes the next input to the core at this position, or wakes it if there is none.

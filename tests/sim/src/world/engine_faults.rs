@@ -102,6 +102,7 @@ impl World {
         this.engine.end_all(0);
         this.engine.booted_at_ms = START + now / 1_000 + 1;
         this.kernel = Kernel::new();
+        this.proxies.running.clear();
         this.kill_list.clear();
         this.hold_notes.clear();
         this.engine.notes.ages.clear();

@@ -1,6 +1,6 @@
 //! Daemon lifecycle: start from disk, pause, resume, kill and removal.
 
-use super::World;
+use super::{ProxyDriver, World};
 use crate::backups::Driver;
 use crate::cores::Cores;
 use crate::disk::Disk;
@@ -52,6 +52,7 @@ impl World {
         }
         self.update_clock(host);
         self.open_ports(host);
+        self.start_proxy_driver(host);
         self.state_changed(host);
         let Some(process) = self.process_mut(host) else { return };
         process.member.expect_mesh();
@@ -69,7 +70,7 @@ impl World {
             let file = disk.snapshot(at).ok_or("the newest snapshot is missing")?;
             decode_state(at.index, &file).map_err(|error| format!("{error}: {error:?}"))?
         };
-        let start = RouterInit {
+        let mut start = RouterInit {
             state,
             term: at.term,
             members: disk.durable.snapshot.members.clone(),
@@ -78,6 +79,10 @@ impl World {
             session: self.random.next(),
             clock: super::clocks::SETTINGS,
         };
+        if self.plan.bug == Some(crate::bug::Bug::EarlyTable) {
+            start.is_only_voter = true;
+            start.last_index = 0;
+        }
         let has_peers =
             self.host_of(&node).is_some_and(|host| self.host(host).known_peers.len() > 1);
         let raft = self.raft(disk, has_peers)?;
@@ -94,6 +99,7 @@ impl World {
                 self.random.next(),
             ),
             volumes: Driver::new(),
+            proxy: ProxyDriver::default(),
             mesh: Arc::default(),
             zones: Arc::default(),
             me: node,
@@ -149,6 +155,10 @@ impl World {
                 | Bug::LatePointTime
                 | Bug::NoHistoryGuard
                 | Bug::UnwatchedData
+                | Bug::EarlyHandover
+                | Bug::EndlessProxy
+                | Bug::UnretiredProxy
+                | Bug::EarlyTable
                 | Bug::NoWatchdog,
             )
             | None => None,
@@ -255,6 +265,7 @@ impl World {
         this.engine.clear();
         this.hold_notes.clear();
         this.kernel = Kernel::new();
+        this.proxies.running.clear();
         this.known_peers.clear();
         self.forgive_loss();
         self.cancel_requests_of(host);

@@ -17,6 +17,7 @@ mod lineages;
 mod membership;
 mod mesh;
 mod network_drivers;
+mod proxy_driver;
 mod raft_transport;
 
 pub(crate) use alerts::{Alerts, CHANNELS};
@@ -25,6 +26,7 @@ pub(crate) use certificates::AcmeRequest;
 pub(crate) use engine_faults::FOREVER;
 pub(crate) use lineages::Following;
 pub(crate) use mesh::WIREGUARD_PORT;
+pub(crate) use proxy_driver::ProxyDriver;
 
 use crate::acme_ca::AcmeCa;
 use crate::admin::Admin;
@@ -57,6 +59,8 @@ pub(crate) struct World {
     pub(crate) now: Micros,
     pub(crate) queue: Queue<Event>,
     pub(crate) random: Random,
+    /// The draws for proxies, which do not shift the others.
+    pub(crate) proxy_random: Random,
     pub(crate) plan: Plan,
     pub(crate) trace: Trace,
     pub(crate) cluster: ClusterId,
@@ -144,6 +148,7 @@ impl World {
             last_members: Vec::new(),
             stranded: 0,
             violation: None,
+            proxy_random: random.clone().fork(),
             random,
             plan,
         }
@@ -216,6 +221,7 @@ impl World {
             Event::AcmeRequest(incarnation, request) => {
                 self.acme_request_arrives(incarnation, *request)
             }
+            Event::ProxyStep(incarnation) => self.step_proxy_driver(incarnation.host),
             Event::Fault => self.next_fault(),
             Event::Recover(host, Recovery::Space) => self.free_space(host),
             Event::Recover(host, Recovery::Speed) => self.host_mut(host).is_slow = false,

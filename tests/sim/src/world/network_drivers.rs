@@ -86,6 +86,7 @@ impl World {
         incarnation: Incarnation,
         effect: jaco_ingress_core::Effect,
     ) {
+        self.pass_to_proxy(incarnation.host, &effect);
         let jaco_ingress_core::Effect::Listen { op, .. } = effect else { return };
         let is_open = !self.random.chance(self.plan.engine_faults);
         let result =
