@@ -1,7 +1,7 @@
 //! Reads one of this engine's images into the content store, if possible only its new layers.
 
 use crate::Images;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use jaco_content::ChunkOwner;
 use jaco_kit::task;
 use jaco_model::ContentId;
@@ -22,7 +22,8 @@ impl Images {
         let records = self.store.layer_records();
         let serve = stream::poll_fn(move |cx| requests.poll_recv(cx))
             .map(Ok)
-            .try_for_each_concurrent(AT_ONCE, |request| self.serve_export(&owner, request));
+            .try_for_each_concurrent(AT_ONCE, |request| self.serve_export(&owner, request))
+            .boxed();
         let export = jaco_push::export_or_save(engine.socket(), id, &records, sender);
         let (exported, ()) = tokio::try_join!(export, serve)?;
         if exported.is_saved {
