@@ -197,7 +197,9 @@ fn script_exists(script: &str) -> bool {
         fs::read_to_string(root.join(path)).is_ok_and(|content| content.contains(text))
     };
     match script.split_once("::") {
-        Some((path, name)) => contains(path, &format!("#[test]\nfn {name}(")),
+        Some((path, name)) => ["", "    "]
+            .iter()
+            .any(|indent| contains(path, &format!("#[test]\n{indent}fn {name}("))),
         None => script.contains("/testdata/") && contains(script, "\n----\n"),
     }
 }

@@ -59,8 +59,9 @@ impl EffectRouter {
         let Some(state) = state.filter(|state| state.applied_index > known) else {
             return Vec::new();
         };
-        self.borrowed.state = Some(state.clone());
-        let mut steps = self.send_network_state(&state, &[Event::ClusterChanged]);
+        self.borrowed.state = Some(state);
+        let own = Arc::new(self.state.clone());
+        let mut steps = self.send_network_state(&own, &[Event::ClusterChanged]);
         // A stalled leader does not know that it was replaced, and would go on with the orders.
         steps.retain(|step| !is_for_acme(step));
         steps

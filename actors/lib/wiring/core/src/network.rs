@@ -148,14 +148,14 @@ impl EffectRouter {
 
     /// Sends the state to the network cores that it affects. The others are skipped, because each
     /// recomputes its whole desired configuration.
-    pub(crate) fn send_network_state(&mut self, state: &Arc<State>, events: &[Event]) -> Vec<Step> {
-        let state = &self.borrowed.or_newer(state);
+    pub(crate) fn send_network_state(&mut self, own: &Arc<State>, events: &[Event]) -> Vec<Step> {
+        let state = &self.borrowed.or_newer(own);
         let is_new = |event: &Event| matches!(event, Event::ClusterChanged);
         let last_sent = self.network.last_sent.as_ref();
         let force = events.iter().any(is_new);
         let is_same =
             last_sent.is_some_and(|last_sent| last_sent.has_same_network(state)) && !force;
-        let certificates = self.send_acme_state(state, force);
+        let certificates = self.send_acme_state(own, force);
         if is_same && certificates.is_none() {
             return Vec::new();
         }
@@ -447,5 +447,30 @@ mod tests {
         let starting = Isolation::Unavailable { reason: Reason::Starting, exposed: false };
         let steps = router.from_firewall(Now::default(), report(Report::Isolation(starting)));
         assert_eq!(proposes(&steps), 0);
+    }
+
+    #[test]
+    fn a_borrowed_state_stays_until_the_log_has_reached_it() {
+        let at = |index| {
+            let mut state = State::default();
+            state.applied_index = index;
+            Arc::new(state)
+        };
+        let index_for_ingress = |steps: Vec<Step>| {
+            steps.into_iter().find_map(|step| {
+                let Step::Deliver(delivery) = step else { return None };
+                let Delivery::Ingress(jaco_ingress_core::Input::StateChanged(state)) = *delivery
+                else {
+                    return None;
+                };
+                Some(state.applied_index)
+            })
+        };
+        let mut router = router();
+        assert_eq!(index_for_ingress(router.state_borrowed(Now::default(), Some(at(9)))), Some(9));
+        for (applied, sent) in [(5, 9), (10, 10)] {
+            let steps = router.send_network_state(&at(applied), &[Event::ClusterChanged]);
+            assert_eq!(index_for_ingress(steps), Some(sent));
+        }
     }
 }
