@@ -9,8 +9,8 @@ const SEEDS_MAX: u64 = 30;
 ///
 /// An outdated entry only costs time. The test prints the seeds that have found the bugs.
 const FIRST_SEEDS: &[(Bug, u64)] = &[
-    (Bug::AckBeforeFsync, 6),
-    (Bug::MessagesEarly, 7),
+    (Bug::AckBeforeFsync, 9),
+    (Bug::MessagesEarly, 10),
     (Bug::TokenTwice, 3),
     (Bug::UnrecordedData, 5),
 ];
