@@ -123,11 +123,6 @@ impl DriverHandle {
         Ok(())
     }
 
-    /// Returns the current routing table.
-    pub fn table(&self) -> Arc<Table> {
-        self.shared.table.load_full()
-    }
-
     /// Returns the bound address of a socket, which differs from the key for port 0.
     pub fn address(&self, key: ListenKey) -> Option<SocketAddr> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);

@@ -52,18 +52,6 @@ pub struct L4 {
     counters: SharedCounters,
 }
 
-/// Reads the counters of the open listeners.
-#[derive(Clone, Debug)]
-pub struct PortStatsReader(SharedCounters);
-
-impl PortStatsReader {
-    /// Takes a snapshot.
-    pub fn read(&self) -> BTreeMap<ListenKey, PortCounts> {
-        let published = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        published.iter().map(|(key, counters)| (*key, counters.counts())).collect()
-    }
-}
-
 type SharedCounters = Arc<Mutex<BTreeMap<ListenKey, Arc<Counters>>>>;
 type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
@@ -213,12 +201,8 @@ impl L4 {
 
     /// Returns the counters of the open listeners.
     pub fn counts(&self) -> BTreeMap<ListenKey, PortCounts> {
-        self.stats_reader().read()
-    }
-
-    /// Returns a reader of the counters. It does not keep the balancer running.
-    pub fn stats_reader(&self) -> PortStatsReader {
-        PortStatsReader(self.counters.clone())
+        let published = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
+        published.iter().map(|(key, counters)| (*key, counters.counts())).collect()
     }
 }
 
