@@ -2,7 +2,12 @@
 
 use crate::support::{Proxy, TIMEOUT, certify, echo, read_all, read_head, scripted, table};
 use crate::tls;
-use std::net::Ipv4Addr;
+use jaco_ingress::PortStore;
+use jaco_ingress_core::{ListenKey, ListenKind};
+use jaco_model::spec::Protocol;
+use socket2::Socket;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -98,6 +103,43 @@ async fn connections_in_the_accept_queue_are_served() {
         let response = String::from_utf8(response).unwrap();
         assert!(response.starts_with("HTTP/1.1 200"), "{at}: {response} {ended:?}");
     }
+}
+
+/// Holds one listening socket.
+#[derive(Debug)]
+struct Inherited(TcpListener);
+
+impl PortStore for Inherited {
+    fn open(
+        &self,
+        (_, address): (Protocol, SocketAddr),
+        bind: &dyn Fn() -> io::Result<Socket>,
+    ) -> io::Result<Socket> {
+        if address == self.0.local_addr()? { self.0.try_clone().map(Socket::from) } else { bind() }
+    }
+
+    fn close(&self, _: (Protocol, SocketAddr)) {}
+}
+
+#[tokio::test]
+async fn connections_wait_in_an_inherited_socket_during_a_restart() {
+    let service = echo("127.0.0.1:0").await;
+    let kept = TcpListener::bind("127.0.0.1:0").unwrap();
+    kept.set_nonblocking(true).unwrap();
+    let key = ListenKey { kind: ListenKind::Http, address: kept.local_addr().unwrap() };
+    let store = Arc::new(Inherited(kept));
+    let old = Proxy::start(|config| config.store = Some(store.clone()));
+    old.handle.listen(key).unwrap();
+    stop(&old).await;
+    let mut waiting = TcpStream::connect(key.address).await.unwrap();
+    waiting.write_all(GET).await.unwrap();
+
+    let new = Proxy::start(|config| config.store = Some(store));
+    new.serve(table(&[LOCALHOST], service.port(), |_| {}));
+    new.handle.listen(key).unwrap();
+    assert_eq!(new.handle.address(key), Some(key.address));
+    let head = read_head(&mut waiting).await;
+    assert!(head.starts_with("HTTP/1.1 200"), "{head}");
 }
 
 #[tokio::test]

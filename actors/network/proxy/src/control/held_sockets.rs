@@ -72,3 +72,61 @@ impl HeldSockets {
 fn is_for_routes(settings: &Settings, (protocol, address): &SocketKey) -> bool {
     *protocol == Protocol::Tcp && settings.has_route_address(address)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sockets::socket_key;
+    use jaco_model::spec::AccessLog;
+    use std::net::{SocketAddr, TcpListener};
+    use std::sync::Mutex;
+    use std::time::Duration;
+
+    #[derive(Debug, Default)]
+    struct Released(Mutex<Vec<SocketKey>>);
+
+    impl ListenerStore for Released {
+        fn add_for_routes(&self, _: SocketKey, _: &Socket) {}
+
+        fn add_for_port(&self, _: SocketKey, _: &Socket) {}
+
+        fn release(&self, key: SocketKey) {
+            self.0.lock().unwrap().push(key);
+        }
+    }
+
+    fn settings(http: Vec<SocketAddr>) -> Settings {
+        Settings {
+            version: String::new(),
+            http,
+            https: Vec::new(),
+            hostname: String::new(),
+            trusted_proxies: Vec::new(),
+            proxy_protocol: Vec::new(),
+            max_connections: 0,
+            connections_per_client: 0,
+            header_timeout: Duration::ZERO,
+            idle_timeout: Duration::ZERO,
+            stop_timeout_ms: 0,
+            access_log: AccessLog::default(),
+            access_log_file: None,
+            cookie_key: [0; 32],
+            log_format: String::new(),
+            otlp_endpoint: String::new(),
+            otlp_sample: 0.0,
+        }
+    }
+
+    #[test]
+    fn a_socket_in_the_way_of_the_proxy_is_released_at_once() {
+        let sockets = [(); 2].map(|()| Socket::from(TcpListener::bind("127.0.0.1:0").unwrap()));
+        let [used, in_the_way] = sockets.each_ref().map(|socket| socket_key(socket).unwrap());
+        let on_all_addresses = SocketAddr::from(([0, 0, 0, 0], in_the_way.1.port()));
+        let settings = settings(vec![used.1, on_all_addresses]);
+        let store = Arc::new(Released::default());
+        let mut held = HeldSockets::new(store.clone(), settings, sockets.into());
+        let kept = held.keep_for(&Table::default());
+        assert!(kept.iter().map(|socket| socket_key(socket)).eq([Some(used)]));
+        assert_eq!(*store.0.lock().unwrap(), [in_the_way]);
+    }
+}
