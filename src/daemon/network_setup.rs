@@ -94,8 +94,9 @@ impl NetworkSetup<'_> {
 
     fn ingress(&self) -> jaco_ingress_core::Settings {
         let inherited = self.sockets.take_for_ingress();
-        let settings =
-            proxy_process::settings(self.config, &self.cluster, &ListenHost::new(&inherited));
+        let host = ListenHost::new(&inherited);
+        let is_embedded = !self.opens_ports;
+        let settings = proxy_process::settings(self.config, &self.cluster, &host, is_embedded);
         let for_core = jaco_ingress_core::Settings {
             me: self.node.clone(),
             http: settings.http.clone(),

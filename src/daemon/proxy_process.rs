@@ -15,7 +15,12 @@ use std::time::Duration;
 /// BLAKE3 context for deriving the sticky-session cookie key, which all nodes must share.
 const COOKIE_KEY: &str = "jaco 2026 cookies that keep clients at their replicas";
 
-pub(crate) fn settings(config: &Config, cluster: &ClusterId, host: &ListenHost) -> Settings {
+pub(crate) fn settings(
+    config: &Config,
+    cluster: &ClusterId,
+    host: &ListenHost,
+    ends_with_daemon: bool,
+) -> Settings {
     let keys = &config.ingress;
     let listen = |addresses: &[SocketAddr]| {
         if keys.enabled { host.addresses(addresses) } else { Vec::new() }
@@ -33,6 +38,7 @@ pub(crate) fn settings(config: &Config, cluster: &ClusterId, host: &ListenHost) 
         header_timeout: Duration::from_millis(keys.header_timeout),
         idle_timeout: Duration::from_millis(keys.idle_timeout),
         stop_timeout_ms: keys.stop_timeout,
+        ends_with_daemon,
         access_log: match keys.access_log.as_str() {
             "off" => AccessLog::Off,
             "all" => AccessLog::All,

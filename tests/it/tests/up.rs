@@ -107,6 +107,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
             ensure!(containers()?.is_empty(), "adopted containers stay");
         }
         cluster.node(1).wait_until_no_proxy_runs()?;
+        a_killed_command_leaves_no_proxy(cluster.node(1))?;
         // `jaco up` must not take over an applied deployment, which it would remove on exit.
         let c = cluster.node(0);
         let stack = Stack::new("play", compose)?;
@@ -117,4 +118,13 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
         ensure!(c.containers("play")? == running);
         Ok(())
     })
+}
+
+fn a_killed_command_leaves_no_proxy(node: &Node) -> Result<()> {
+    let stack = Stack::new("killed", json!({ "services": { "web": probe(json!({})) } }))?;
+    let mut up = Up::start(node, &stack, &[])?;
+    up.follows()?;
+    ensure!(node.host().proxies().len() == 1);
+    up.child.kill()?;
+    node.wait_until_no_proxy_runs()
 }

@@ -35,6 +35,8 @@ pub struct Settings {
     pub header_timeout: Duration,
     pub idle_timeout: Duration,
     pub stop_timeout_ms: u64,
+    /// True if no other daemon follows this one, as under `jaco up`.
+    pub ends_with_daemon: bool,
     pub access_log: AccessLog,
     pub access_log_file: Option<PathBuf>,
     pub cookie_key: [u8; 32],

@@ -21,7 +21,6 @@ mod user_and_service;
 pub(crate) use gate::Gate;
 pub(crate) use preflight::{data as check_data, data_dir, has_systemd, refuse_package};
 pub(crate) use process::version_of;
-pub(crate) use proxies::stop_proxies;
 #[cfg(test)]
 pub(crate) use remove::Removed;
 pub(crate) use remove::{Purge, is_member, remove};

@@ -12,7 +12,7 @@ const LAST_WITHOUT_PROXY: &str = "v0.6.0";
 const STOP: Stop = Stop { lame_duck_ms: 0, timeout_ms: 5_000 };
 
 /// Stops the proxies that a daemon has left when it died or got SIGTERM. The error is a warning.
-pub(crate) fn stop_proxies(run_dir: &Path) -> Result<(), String> {
+pub(super) fn stop_proxies(run_dir: &Path) -> Result<(), String> {
     let stopped = Proxies::below(run_dir).stop_all(STOP);
     stopped.map_err(|error| format!("`jacod proxy` may still run: {}", error_chain(&error)))
 }

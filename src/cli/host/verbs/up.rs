@@ -4,7 +4,6 @@
 mod embedded;
 
 use crate::client::Client;
-use crate::host::install::stop_proxies;
 use crate::input_flags::InputFlags;
 use crate::manifest::{Checked, load_valid};
 use crate::notices::Notices;
@@ -94,10 +93,6 @@ impl Session<'_> {
     /// Runs the project on an embedded daemon.
     fn run_embedded(&self, globals: &Globals) -> Outcome {
         if self.verb.fresh {
-            // The proxy of a run that was killed holds its ports, and its socket is about to go.
-            if let Err(warning) = stop_proxies(&self.dir) {
-                notice(globals, &format!("warning: {warning}"));
-            }
             clear_state(&self.dir)?;
         }
         let config = embedded::config(&self.dir)?;

@@ -108,6 +108,7 @@ mod tests {
             header_timeout: Duration::ZERO,
             idle_timeout: Duration::ZERO,
             stop_timeout_ms: 0,
+            ends_with_daemon: false,
             access_log: AccessLog::default(),
             access_log_file: None,
             cookie_key: [0; 32],

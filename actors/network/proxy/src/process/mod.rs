@@ -14,6 +14,7 @@ use ingress::Ingress;
 use jaco_kit::{Clock, Supervisor};
 use jaco_kit_core::Mono;
 use jaco_proxy_core::{FlowRecord, Life, Status, Stop};
+use rustix::process::{Signal, set_parent_process_death_signal};
 use serde::Serialize;
 use socket2::Socket;
 use std::io;
@@ -45,6 +46,11 @@ pub async fn serve(
 ) -> Result<u8, Error> {
     // Leave the daemon's terminal, whose signals the daemon passes on as a stop.
     let _ = rustix::process::setsid();
+    if startup.settings.ends_with_daemon {
+        // The signal comes when the thread that started this process ends: the daemon's main thread.
+        let followed = set_parent_process_death_signal(Some(Signal::KILL));
+        followed.map_err(io::Error::from).map_err(Error::io("tie the proxy to its daemon"))?;
+    }
     let handle = |kind| signal(kind).map_err(Error::io("handle signals"));
     let mut terminate = handle(SignalKind::terminate())?;
     // A reload that is sent to all processes of the service must not end this one.
