@@ -8,8 +8,9 @@ use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Signal, kill_process};
 use serde::de::DeserializeOwned;
 use socket2::Socket;
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
+use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -97,7 +98,18 @@ impl Proxies {
     }
 
     pub(crate) fn socket_path(&self, pid: Pid) -> PathBuf {
-        self.0.join(format!("{}.sock", pid.0))
+        self.0.join(socket_name(pid))
+    }
+
+    /// Calls `action` with a short path of the file `name` in the directory. The address of a socket
+    /// has at most 107 bytes, which the API's socket may already use up.
+    pub(crate) fn with_short_path<T>(
+        &self,
+        name: &str,
+        action: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let directory = File::open(&self.0)?;
+        action(Path::new(&format!("/proc/self/fd/{}/{name}", directory.as_raw_fd())))
     }
 
     fn list(&self) -> Result<Vec<Pid>, Error> {
@@ -110,9 +122,8 @@ impl Proxies {
         Ok(entries.flatten().filter_map(pid).map(Pid).collect())
     }
 
-    fn connect(&self, pid: Pid, timeout: Duration) -> Result<Connection, Error> {
-        let path = self.socket_path(pid);
-        match Connection::open(&path, timeout) {
+    pub(crate) fn connect(&self, pid: Pid, timeout: Duration) -> Result<Connection, Error> {
+        match self.with_short_path(&socket_name(pid), |path| Connection::open(path, timeout)) {
             // Process ids are reused, so only the process that listens may be killed.
             Ok(connection) if connection.peer.as_raw_pid().cast_unsigned() == pid.0 => {
                 Ok(connection)
@@ -121,12 +132,16 @@ impl Proxies {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::Gone),
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                 // A proxy that is killed leaves its socket behind.
-                let _ = fs::remove_file(path);
+                let _ = fs::remove_file(self.socket_path(pid));
                 Err(Error::Gone)
             }
             Err(error) => Err(Error::io("reach the proxy")(error)),
         }
     }
+}
+
+fn socket_name(pid: Pid) -> String {
+    format!("{}.sock", pid.0)
 }
 
 /// Turns the end of a proxy into `None`.

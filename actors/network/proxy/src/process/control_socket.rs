@@ -32,11 +32,13 @@ impl ControlSocket {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
-        let path = proxies.socket_path(Pid(std::process::id()));
+        let pid = std::process::id();
+        let path = proxies.socket_path(Pid(pid));
         // A daemon removes a socket that refuses it, so this one gets its name once it listens.
-        let unlisted = path.with_extension("new");
+        let unlisted_name = format!("{pid}.new");
+        let unlisted = proxies.0.join(&unlisted_name);
         let _ = fs::remove_file(&unlisted);
-        let listener = UnixListener::bind(&unlisted)?;
+        let listener = proxies.with_short_path(&unlisted_name, |path| UnixListener::bind(path))?;
         fs::set_permissions(&unlisted, Permissions::from_mode(0o600))?;
         fs::rename(&unlisted, &path)?;
         Ok(ControlSocket { listener, path })
@@ -87,5 +89,20 @@ impl Call {
     /// Leaves the connection for the kernel to close, which tells the caller of this process's exit.
     pub(super) async fn reply_and_stay_connected(self, frame: Frame) -> io::Result<()> {
         task::blocking(move || frame.send(&std::mem::ManuallyDrop::new(self.0))).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_directory_may_be_longer_than_the_address_of_a_socket() {
+        let root = tempfile::tempdir().unwrap();
+        let run_dir = root.path().join("d".repeat(120));
+        fs::create_dir(&run_dir).unwrap();
+        let proxies = Proxies::below(&run_dir);
+        let _socket = ControlSocket::bind(&proxies).unwrap();
+        proxies.connect(Pid(std::process::id()), PAUSE_MAX).unwrap();
     }
 }
