@@ -3,6 +3,7 @@
 //! The driver performs one step at a time. If one fails, it discards the controller and makes a new
 //! one from the proxies that it then finds, as a new daemon does. So a daemon may end at any step.
 
+use crate::life::SILENCE_MAX;
 use crate::messages::{Hello, Pid, Status};
 use jaco_ingress_core::{ListenKey, ListenKind, Table, TableOrigin};
 use jaco_kit_core::Mono;
@@ -64,7 +65,8 @@ pub struct Controller {
     /// The proxies whose sockets the daemon does not hold yet.
     uncopied: Vec<Pid>,
     /// The tables that the proxies had when they were found.
-    found_tables: Vec<TableOrigin>,
+    found_tables: Vec<(Pid, TableOrigin)>,
+    first_step_at: Option<Mono>,
     withheld_since: Option<Mono>,
 }
 
@@ -112,8 +114,16 @@ impl Controller {
         let uncopied: Vec<Pid> = active().map(|(pid, ..)| *pid).collect();
         let mut predecessors = uncopied.clone();
         predecessors.retain(|pid| own.as_ref().is_none_or(|own| own.pid != *pid));
-        let found_tables = active().filter_map(|(_, _, status)| status.table).collect();
-        Controller { own, predecessors, uncopied, found_tables, withheld_since: None }
+        let found_tables =
+            active().filter_map(|(pid, _, status)| Some((*pid, status.table?))).collect();
+        Controller {
+            own,
+            predecessors,
+            uncopied,
+            found_tables,
+            first_step_at: None,
+            withheld_since: None,
+        }
     }
 
     /// Returns the next step, and takes it as done. `table` is the newest table of the ingress core,
@@ -124,6 +134,7 @@ impl Controller {
         table: Option<&Arc<Table>>,
         unopened: impl Iterator<Item = ListenKey>,
     ) -> Step {
+        self.forget_tables_of_retired(now);
         if let Some(pid) = self.uncopied.pop() {
             return Step::AddSockets(pid);
         }
@@ -155,11 +166,20 @@ impl Controller {
         if Arc::ptr_eq(&served, table) { Step::Wait(own.next_ping) } else { own.serve(table) }
     }
 
+    /// A predecessor gets no ping, so it retires by itself. Nobody would accept while a table is
+    /// withheld for its sake.
+    fn forget_tables_of_retired(&mut self, now: Mono) {
+        if now.since(*self.first_step_at.get_or_insert(now)) >= SILENCE_MAX {
+            self.found_tables.retain(|(pid, _)| !self.predecessors.contains(pid));
+        }
+    }
+
     /// Returns true while the table would take a replica or a guard away from the proxy only because
     /// this daemon has applied less than its predecessor.
     fn must_withhold(&mut self, now: Mono, table: &Table) -> bool {
         let TableOrigin { epoch, index } = table.origin;
-        if !self.found_tables.iter().any(|found| found.epoch == epoch && found.index > index) {
+        let is_newer = |found: &TableOrigin| found.epoch == epoch && found.index > index;
+        if !self.found_tables.iter().any(|(_, found)| is_newer(found)) {
             return false;
         }
         now.since(*self.withheld_since.get_or_insert(now)) < CATCH_UP_MAX
@@ -297,6 +317,18 @@ mod tests {
             assert_eq!(steps, "add 1, ping 1");
             run(&mut controller, at, Some(&later), ListenKind::Http);
             assert_eq!(controller.served_table().is_some(), is_sent, "{at} {:?}", later.origin);
+        }
+    }
+
+    #[test]
+    fn an_older_table_does_not_wait_for_a_proxy_that_has_retired_by_itself() {
+        for (identity, at, is_sent) in
+            [("other", 29_999, false), ("other", 30_000, true), ("own", 30_000, false)]
+        {
+            let mut controller = Controller::new("own", &[proxy(1, identity, Some(5))]);
+            run(&mut controller, 0, None, ListenKind::Http);
+            run(&mut controller, at, Some(&table(0, 3)), ListenKind::Http);
+            assert_eq!(controller.served_table().is_some(), is_sent, "{identity} {at}");
         }
     }
 
