@@ -95,16 +95,19 @@ pub fn only_changed_layers_are_read(c: &Cluster, builder: usize, receiver: usize
             // The daemon has saved the image, and has the engine push it afterwards.
             let records = c.node(builder).daemon_dir().join("content/layers");
             until("the record of the base", Duration::from_secs(120), || {
-                Ok(has_large_record(&records).then_some(()))
+                let is_done = has_large_record(&records) && !has_temporary_name(c, builder)?;
+                Ok(is_done.then_some(()))
             })?;
             let read = bytes_read(host)? - before;
             ensure!(read >= 2 * LARGE_BYTES, "{read} bytes are too few for a save and a push");
         }
     }
-    until("no temporary name", Duration::from_secs(60), || {
-        let images = c.node(builder).engine().get("/images/json")?;
-        Ok((!images.to_string().contains("127.0.0.1")).then_some(()))
-    })
+    ensure!(!has_temporary_name(c, builder)?, "a temporary name is left");
+    Ok(())
+}
+
+fn has_temporary_name(c: &Cluster, node: usize) -> Result<bool> {
+    Ok(c.node(node).engine().get("/images/json")?.to_string().contains("127.0.0.1"))
 }
 
 fn has_large_record(directory: &Path) -> bool {

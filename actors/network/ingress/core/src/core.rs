@@ -267,6 +267,7 @@ mod tests {
         assert_eq!(one.len(), 1, "served once: {one:?}");
         assert!(one[0].is_some());
         assert_eq!(secrets(vec![state(9, Some("k"))]), one, "at another node too");
+        assert_eq!(secrets(vec![state(1, None), state(2, Some("k"))]), [None, one[0].clone()]);
         let other = secrets(vec![state(1, Some("k")), state(2, Some("other"))]);
         assert!(other.len() == 2 && other[0] == one[0] && other[1] != one[0], "{other:?}");
         assert_eq!(format!("{:?}", one[0]), "Some((ticket secret))");

@@ -108,7 +108,9 @@ impl Proxy {
                 self.retire().await;
                 continue;
             }
-            if self.life.is_finished(self.ingress.connections().await) {
+            // Counting takes a call to each worker, and only a retired proxy needs it.
+            let is_retired = silence_left.is_none();
+            if is_retired && self.life.is_finished(self.ingress.connections().await) {
                 return None;
             }
             let pause = silence_left.unwrap_or(FINISH_POLL);
