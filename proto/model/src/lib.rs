@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod address_records;
 pub mod byte_size;
 pub mod catalog;
 pub mod client_address;

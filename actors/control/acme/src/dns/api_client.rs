@@ -85,6 +85,7 @@ impl ApiClient {
 
 /// Returns the candidate zone names of a record, longest first.
 pub(super) fn zone_names(record: &str) -> impl Iterator<Item = &str> {
+    let record = record.trim_start_matches("*.");
     std::iter::successors(Some(record), |name| Some(name.split_once('.')?.1))
         .filter(|name| name.contains('.'))
 }

@@ -1,5 +1,7 @@
 //! DNS provider for Cloudflare (API v4). Each TXT value is a separate record with its own id.
 
+mod addresses;
+
 use super::api_client::{ApiClient, encode, zone_names};
 use super::{Action, DnsError, PublisherContext, TTL};
 use hyper::Method;
@@ -35,11 +37,11 @@ impl Cloudflare {
         name: &str,
         value: &str,
     ) -> Result<(), DnsError> {
-        let records = format!("zones/{}/dns_records", self.zone_id(name).await?);
+        let records = self.records_path(name).await?;
         let query = format!("{records}?type=TXT&name={}&per_page=1000", encode(name));
         let listed = self.call(Method::GET, &query, String::new()).await?;
-        let ours =
-            items(&listed).find(|record| text(&record["content"]).trim_matches('"') == value);
+        let ours = items(&listed["result"])
+            .find(|record| text(&record["content"]).trim_matches('"') == value);
         match (action, ours) {
             (Action::Present, None) => {
                 let content = format!("\"{value}\"");
@@ -54,13 +56,16 @@ impl Cloudflare {
         }
     }
 
-    async fn zone_id(&self, record: &str) -> Result<String, DnsError> {
+    /// Returns the path of the records of the closest zone above a record.
+    async fn records_path(&self, record: &str) -> Result<String, DnsError> {
         for name in zone_names(record) {
             let query = format!("zones?name={}", encode(name));
             let zones = self.call(Method::GET, &query, String::new()).await?;
             // A zone that has moved between accounts is listed in both.
-            if let Some(zone) = items(&zones).min_by_key(|zone| zone["status"] != "active") {
-                return Ok(text(&zone["id"]).to_owned());
+            if let Some(zone) =
+                items(&zones["result"]).min_by_key(|zone| zone["status"] != "active")
+            {
+                return Ok(format!("zones/{}/dns_records", text(&zone["id"])));
             }
         }
         Err(DnsError::Settings(format!(
@@ -68,7 +73,7 @@ impl Cloudflare {
         )))
     }
 
-    /// Sends a request and returns the `result` field of the response.
+    /// Sends a request and returns the response, which has a `result`.
     async fn call(&self, method: Method, target: &str, body: String) -> Result<Value, DnsError> {
         let request = self
             .api
@@ -78,7 +83,7 @@ impl Cloudflare {
         let (status, body) = self.api.send(request, body).await?;
         let response: Value = serde_json::from_str(&body).unwrap_or_default();
         if status.is_success() && !response["result"].is_null() {
-            return Ok(response["result"].clone());
+            return Ok(response);
         }
         Err(self
             .api

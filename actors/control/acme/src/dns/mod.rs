@@ -1,8 +1,9 @@
 //! DNS providers, which publish, check and remove the TXT records of DNS-01 (RFC 8555 §8.4).
 //!
 //! A [`Publisher`] implements a [`DnsProvider`]. Publishing and removing are idempotent, so any
-//! node may repeat them.
+//! node may repeat them. `addresses.rs` adds the A and AAAA records of the entry.
 
+mod addresses;
 mod api_client;
 mod cloudflare;
 mod exec;
@@ -23,7 +24,7 @@ use route53::Route53;
 use std::path::PathBuf;
 use webhook::Webhook;
 
-/// TTL of challenge records in seconds.
+/// TTL of all records in seconds.
 const TTL: u32 = 60;
 
 /// Node-wide settings that all publishers use.

@@ -1,5 +1,7 @@
 //! DNS provider for dynamic updates (RFC 2136), signed with TSIG (RFC 8945).
 
+mod addresses;
+
 use super::{Action, DnsError, TTL, zone_lookup};
 use crate::base64;
 use crate::dns_client::{self, PORT, Resolvers};
@@ -81,7 +83,7 @@ impl Rfc2136 {
         let mut message = dns_client::update(&zone);
         // An UPDATE message uses the authority section as its update section.
         message.authorities.push(record(action, name, value));
-        self.send(server, &zone, message).await
+        self.exchange(server, &zone, message, &[]).await.map(drop)
     }
 
     async fn zone(&self, server: SocketAddr, name: &Name) -> Result<Name, DnsError> {
@@ -98,12 +100,15 @@ impl Rfc2136 {
         }
     }
 
-    async fn send(
+    /// Signs and sends a message, and returns its signed answer. An error code that is `expected`
+    /// counts as an answer.
+    async fn exchange(
         &self,
         server: SocketAddr,
         zone: &Name,
         mut message: Message,
-    ) -> Result<(), DnsError> {
+        expected: &[ResponseCode],
+    ) -> Result<Message, DnsError> {
         let internal = |error: hickory_proto::ProtoError| DnsError::Settings(error.to_string());
         let verifier = message.finalize(&self.key, self.clock.wall().0 / 1000).map_err(internal)?;
         let packet = message.to_vec().map_err(internal)?;
@@ -113,12 +118,14 @@ impl Rfc2136 {
         let bytes = dns_client::exchange(server, &packet).await.map_err(unreachable)?;
         let answer = Message::from_vec(&bytes).map_err(|error| unreachable(error.to_string()))?;
         // Check for errors first: BADKEY and BADSIG responses are unsigned.
-        if let Some(rejection) = self.rejection(server, zone, &answer) {
+        if !expected.contains(&answer.metadata.response_code)
+            && let Some(rejection) = self.rejection(server, zone, &answer)
+        {
             return Err(DnsError::Rejected(rejection));
         }
         let is_signed = verifier.is_some_and(|mut verifier| verifier.verify(&bytes).is_ok());
         if is_signed {
-            return Ok(());
+            return Ok(answer);
         }
         let key = dns_client::text(self.key.signer_name());
         Err(unreachable(format!("the response is not signed with the key {key}")))

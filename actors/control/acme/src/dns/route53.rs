@@ -4,9 +4,12 @@
 //! is a compare-and-swap: one batch deletes the set as it was read and creates the new set. Route
 //! 53 rejects the batch after a concurrent write, so no value is lost.
 
+mod addresses;
+
 use super::api_client::{ApiClient, encode, zone_names};
 use super::sigv4::{AccessKey, Signable};
 use super::{Action, DnsError, PublisherContext, TTL};
+use hickory_proto::rr::RecordType;
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use jaco_kit::Clock;
@@ -53,11 +56,7 @@ impl Route53 {
         value: &str,
     ) -> Result<(), DnsError> {
         let guard = CHANGE_LOCK.lock().await;
-        let zone = match &self.zone_id {
-            Some(id) => id.clone(),
-            None => self.find_zone(name).await?,
-        };
-        let sets = format!("/hostedzone/{}/rrset", encode(zone.trim_start_matches("/hostedzone/")));
+        let sets = self.sets_path(name).await?;
         let listed = self.get(&format!("{sets}?maxitems=1&name={}&type=TXT", encode(name))).await?;
         // The listing starts at the name, and returns the following set if the name has none.
         let set = elements(&listed, "ResourceRecordSet")
@@ -69,6 +68,15 @@ impl Route53 {
             self.await_sync(element(&change, "Id")).await;
         }
         Ok(())
+    }
+
+    /// Returns the path of the record sets of a record's zone.
+    async fn sets_path(&self, record: &str) -> Result<String, DnsError> {
+        let zone = match &self.zone_id {
+            Some(id) => id.clone(),
+            None => self.find_zone(record).await?,
+        };
+        Ok(format!("/hostedzone/{}/rrset", encode(zone.trim_start_matches("/hostedzone/"))))
     }
 
     /// Returns the id of the closest public zone above a record.
@@ -145,19 +153,28 @@ fn batch(set: Option<&str>, action: Action, name: &str, value: &str) -> Option<S
         (Action::Cleanup, false) => {}
         (Action::Present, false) | (Action::Cleanup, true) => return None,
     }
-    let change = |action: &str, set: &str| {
-        wrap("Change", &(wrap("Action", action) + &wrap("ResourceRecordSet", set)))
-    };
-    let mut changes = set.map(|set| change("DELETE", set)).unwrap_or_default();
-    if !values.is_empty() {
-        let records = values.iter().map(|value| wrap("ResourceRecord", &wrap("Value", value)));
-        let records = wrap("ResourceRecords", &records.collect::<String>());
-        let set = format!("<Name>{name}.</Name><Type>TXT</Type><TTL>{TTL}</TTL>{records}");
-        changes.push_str(&change("CREATE", &set));
+    let deletion = set.map(|set| change("DELETE", set)).unwrap_or_default();
+    Some(request_body(&(deletion + &create(name, RecordType::TXT, &values))))
+}
+
+/// Builds the change that creates a set; nothing if it has no values.
+fn create(name: &str, kind: RecordType, values: &[impl AsRef<str>]) -> String {
+    if values.is_empty() {
+        return String::new();
     }
-    let batch = wrap("ChangeBatch", &wrap("Changes", &changes));
+    let records = values.iter().map(|value| wrap("ResourceRecord", &wrap("Value", value.as_ref())));
+    let records = wrap("ResourceRecords", &records.collect::<String>());
+    change("CREATE", &format!("<Name>{name}.</Name><Type>{kind}</Type><TTL>{TTL}</TTL>{records}"))
+}
+
+fn change(action: &str, set: &str) -> String {
+    wrap("Change", &(wrap("Action", action) + &wrap("ResourceRecordSet", set)))
+}
+
+fn request_body(changes: &str) -> String {
+    let batch = wrap("ChangeBatch", &wrap("Changes", changes));
     let root = "ChangeResourceRecordSetsRequest";
-    Some(format!("<{root} xmlns=\"{ORIGIN}/doc/{VERSION}/\">{batch}</{root}>"))
+    format!("<{root} xmlns=\"{ORIGIN}/doc/{VERSION}/\">{batch}</{root}>")
 }
 
 fn is_named(xml: &str, name: &str) -> bool {
