@@ -10,10 +10,11 @@ use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
 const NAME: &str = "_acme-challenge.shop.example.test";
-const TOKEN: &str = "letmein\n";
-const CREDENTIALS: &str = "[default]\naws_access_key_id = letmein\naws_secret_access_key = hush\n";
+pub(crate) const TOKEN: &str = "letmein\n";
+pub(crate) const CREDENTIALS: &str =
+    "[default]\naws_access_key_id = letmein\naws_secret_access_key = hush\n";
 
-type Response = (&'static str, String);
+pub(crate) type Response = (&'static str, String);
 /// A mock API. It gets the TXT values of [`NAME`] and the head and body of a request.
 type Api = fn(&mut Vec<String>, &str, &str) -> Response;
 
@@ -24,20 +25,10 @@ struct Mock {
 
 impl Mock {
     fn start(method: DnsMethod, secret: &str, api: Api) -> Result<Mock, DnsError> {
-        let dir = tempfile::tempdir().unwrap();
         let values = Arc::new(Mutex::new(Vec::new()));
         let shared = values.clone();
-        let port =
-            serve(dir.path(), move |head, body| api(&mut shared.lock().unwrap(), head, body));
-        let context = PublisherContext {
-            resolvers: Resolvers::Listed(Vec::new()),
-            roots: Some(dir.path().join("service.pem")),
-            api_origin: Some(format!("https://localhost:{port}")),
-            clock: Clock::new(),
-        };
-        let provider = DnsProvider { follow_cname: false, ..DnsProvider::new(method) };
-        let publisher = Publisher::new(&provider, Some(&SecretText::new(secret)), &context)?;
-        Ok(Mock { publisher, values })
+        let respond = move |head: &str, body: &str| api(&mut shared.lock().unwrap(), head, body);
+        Ok(Mock { publisher: publisher_of_mock(method, secret, respond)?, values })
     }
 
     fn cloudflare(secret: &str) -> Result<Mock, DnsError> {
@@ -61,7 +52,25 @@ impl Mock {
     }
 }
 
-fn between<'a>(text: &'a str, start: &str, end: &str) -> Vec<&'a str> {
+/// Serves an API on loopback, and returns a publisher that uses it.
+pub(crate) fn publisher_of_mock(
+    method: DnsMethod,
+    secret: &str,
+    respond: impl Fn(&str, &str) -> Response + Send + 'static,
+) -> Result<Publisher, DnsError> {
+    let dir = tempfile::tempdir().unwrap();
+    let port = serve(dir.path(), respond);
+    let context = PublisherContext {
+        resolvers: Resolvers::Listed(Vec::new()),
+        roots: Some(dir.path().join("service.pem")),
+        api_origin: Some(format!("https://localhost:{port}")),
+        clock: Clock::new(),
+    };
+    let provider = DnsProvider { follow_cname: false, ..DnsProvider::new(method) };
+    Publisher::new(&provider, Some(&SecretText::new(secret)), &context)
+}
+
+pub(crate) fn between<'a>(text: &'a str, start: &str, end: &str) -> Vec<&'a str> {
     text.split(start).skip(1).map(|rest| rest.split(end).next().unwrap()).collect()
 }
 

@@ -30,12 +30,28 @@ impl Knot {
 
     /// Starts a server at `server` whose zone has NS records for `all`.
     pub(crate) fn start_at(server: SocketAddr, all: &[SocketAddr], algorithm: &str) -> Knot {
+        Knot::launch(server, all, algorithm, "TXT", "")
+    }
+
+    /// Starts a server whose key may change these `types`, and whose zone has more `records`.
+    pub(crate) fn start_with(types: &str, records: &str) -> Knot {
+        let server = (loopback(), PORT).into();
+        Knot::launch(server, &[server], "hmac-sha256", types, records)
+    }
+
+    fn launch(
+        server: SocketAddr,
+        all: &[SocketAddr],
+        algorithm: &str,
+        types: &str,
+        records: &str,
+    ) -> Knot {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().display();
         let mut zone = format!(
             "$TTL 60\n@ SOA ns0.{ZONE}. admin.{ZONE}. 1 3600 600 86400 5\n\
              _acme-challenge.alias CNAME _acme-challenge.target\nshop A 192.0.2.1\n\
-             *.apps CNAME lb.other.test.\n*.local CNAME shop\n"
+             *.apps CNAME lb.other.test.\n*.local CNAME shop\n{records}"
         );
         for (index, other) in all.iter().enumerate() {
             zone.push_str(&format!("@ NS ns{index}\nns{index} A {}\n", other.ip()));
@@ -48,7 +64,7 @@ impl Knot {
              key:\n  - id: {KEY_NAME}\n    algorithm: {algorithm}\n    secret: {KEY}\n\
              acl:\n  - id: change\n    key: {KEY_NAME}\n    action: update\n    \
              update-owner: name\n    update-owner-match: sub-or-equal\n    \
-             update-owner-name: [{ZONE}.]\n    update-type: [TXT]\n\
+             update-owner-name: [{ZONE}.]\n    update-type: [{types}]\n\
              zone:\n  - domain: {ZONE}\n    storage: {path}\n    file: zone\n    acl: change\n    \
              zonefile-load: whole\n",
             server.ip(),

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 
 mod account_binding;
+mod address_records;
 mod cloud_providers;
 mod faults;
 mod hooks;
