@@ -2,6 +2,7 @@
 
 use crate::keys::{self, Key};
 use crate::{Loaded, parse};
+use jaco_model::spec::EntrySettings;
 use jaco_model::view::{SettingView, SettingsView};
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 pub type Settings = BTreeMap<String, String>;
 
 /// The cluster-wide keys. The flag is true if a change takes effect without a restart.
-const CLUSTER_KEYS: [(&str, bool); 17] = [
+const CLUSTER_KEYS: [(&str, bool); 21] = [
     ("acme_ca", false),
     ("acme_email", false),
     ("acme_enabled", false),
@@ -20,6 +21,10 @@ const CLUSTER_KEYS: [(&str, bool); 17] = [
     ("auto_feature_level", true),
     ("dashboard.domain", true),
     ("dashboard.enabled", true),
+    ("entry.address", true),
+    ("entry.dns", true),
+    ("entry.names", true),
+    ("entry.nodes", true),
     ("history_limit", true),
     ("ingress.access_log", false),
     ("ingress.header_timeout", false),
@@ -51,6 +56,9 @@ pub fn check_setting(path: &str, value: Option<&str>) -> Result<(), Fault> {
         let fault = invalid(format!("{path}: unknown key"), "unknown");
         return Err(fault.suggesting(path, CLUSTER_KEYS.map(|(key, _)| key)));
     };
+    if let Some(value) = value {
+        EntrySettings::parse(&Settings::from([(path.to_owned(), value.to_owned())]))?;
+    }
     let checked = value.map_or(Ok(()), |value| parse::text(key.kind, value).map(drop));
     checked.map_err(|message| invalid(format!("{path}: {message}"), "format"))
 }
@@ -109,6 +117,8 @@ mod tests {
         check_setting("acme_email", None).unwrap();
         let invalid = |key, value| check_setting(key, Some(value)).unwrap_err();
         assert!(invalid("raft_tick", "2h").message.starts_with("raft_tick: "));
+        assert!(invalid("entry.address", "192.0.2.5/24").message.contains("prefix length"));
+        assert!(invalid("entry.command", "/bin/true").message.contains("per-node setting"));
         assert!(invalid("data_dir", "/x").message.contains("per-node setting"));
         assert_eq!(invalid("acme_emial", "x").detail("suggestion"), Some("acme_email"));
     }

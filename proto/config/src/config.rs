@@ -5,7 +5,7 @@ use ipnet::Ipv4Net;
 use jaco_model::spec::DnsProvider;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 /// The effective configuration. Reserved keys have no field here.
@@ -50,6 +50,7 @@ pub struct Config {
     pub wireguard: WireGuard,
     pub dns: Dns,
     pub ingress: Ingress,
+    pub entry: Entry,
     pub metrics: Metrics,
     pub otlp: Otlp,
     pub dashboard: Dashboard,
@@ -177,6 +178,16 @@ pub struct Ingress {
     pub idle_timeout: u64,
     /// Grace period for open requests and connections at shutdown, in milliseconds.
     pub stop_timeout: u64,
+}
+
+/// This node's part of the entry. The state machine reads the other keys from the cluster settings.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Entry {
+    /// A program and its arguments, which assigns a provider's address to this host; empty for none.
+    pub command: Vec<String>,
+    /// This node's addresses for `entry.names`; empty means the public source addresses of the
+    /// default routes.
+    pub public: Vec<IpAddr>,
 }
 
 /// Settings of the API over TLS.

@@ -41,6 +41,12 @@ pub(crate) enum Kind {
     Ports,
     /// A list of absolute paths that are not system directories.
     BindPaths,
+    /// A list of addresses at which other hosts can reach this one.
+    HostAddresses,
+    /// The absolute path of a program, and its arguments.
+    Command,
+    /// One of the entry's cluster settings, which `EntrySettings` parses.
+    Entry,
     /// A list of strings.
     List,
     /// A map of strings.
@@ -57,8 +63,16 @@ pub(crate) enum Kind {
 
 impl Kind {
     pub(crate) const fn is_list(self) -> bool {
-        use Kind::{Addresses, BindPaths, Cidrs, List, Listeners, Ports};
-        matches!(self, Listeners | Cidrs | Addresses | Ports | BindPaths | List)
+        use Kind::{Addresses, BindPaths, Cidrs, Command, HostAddresses, List, Listeners, Ports};
+        matches!(
+            self,
+            Listeners | Cidrs | Addresses | Ports | BindPaths | HostAddresses | Command | List
+        )
+    }
+
+    /// Returns true if all nodes must agree on the value, so that only `cluster set` may set it.
+    pub(crate) const fn is_cluster_only(self) -> bool {
+        matches!(self, Kind::Domain | Kind::Entry)
     }
 }
 
@@ -115,6 +129,12 @@ const USED: &[Key] = &[
     key("dns.forwarders", Kind::Addresses, ""),
     key("dns.ttl", Kind::Duration(0, 5_000), "5s"),
     key("docker_host", Kind::UnixUrl, "unix:///var/run/docker.sock"),
+    key("entry.address", Kind::Entry, ""),
+    key("entry.command", Kind::Command, ""),
+    key("entry.dns", Kind::Entry, ""),
+    key("entry.names", Kind::Entry, ""),
+    key("entry.nodes", Kind::Entry, ""),
+    key("entry.public", Kind::HostAddresses, ""),
     key("history_limit", Kind::Int(1, 50), "10"),
     key("ingress.access_log", Kind::Enum(&["off", "errors", "all"]), "errors"),
     key("ingress.access_log_file", Kind::Path, ""),

@@ -21,7 +21,7 @@ mod sources;
 pub use channels::{Channel, Channels, Email, Hook, HookFormat, HookUrl, Mailbox, SmtpTls};
 pub use cluster_settings::{Settings, check_setting};
 pub use config::{
-    AccountBinding, Admission, Api, Backup, Config, Dashboard, Dns, Ingress, Isolation, Metrics,
-    Otlp, Reserved, WireGuard,
+    AccountBinding, Admission, Api, Backup, Config, Dashboard, Dns, Entry, Ingress, Isolation,
+    Metrics, Otlp, Reserved, WireGuard,
 };
 pub use sources::{Effective, Loaded, load_text, load_with};

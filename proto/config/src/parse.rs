@@ -5,6 +5,7 @@ use figment::value::{Dict, Value};
 use ipnet::IpNet;
 use jaco_manifest::parse_duration;
 use jaco_model::entity::Ipam;
+use jaco_model::spec::parse_host_address;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Parses a scalar, or the comma-separated form of a list or map that environment variables and
@@ -26,12 +27,14 @@ pub(crate) fn text(kind: Kind, text: &str) -> Result<Value, String> {
         Kind::HostPort => host_port(text),
         Kind::PrivatePort => private_port(text),
         Kind::Cidr(low, high) => cidr(text, low, high).and_then(|_| pool(text)),
-        Kind::Text => Ok(Value::from(text)),
+        Kind::Text | Kind::Entry => Ok(Value::from(text)),
         Kind::Listeners
         | Kind::Cidrs
         | Kind::Addresses
         | Kind::Ports
         | Kind::BindPaths
+        | Kind::HostAddresses
+        | Kind::Command
         | Kind::List => {
             let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
             list(kind, items)
@@ -44,12 +47,17 @@ pub(crate) fn text(kind: Kind, text: &str) -> Result<Value, String> {
 
 /// Parses the items of a list.
 pub(crate) fn list<'a>(kind: Kind, items: impl Iterator<Item = &'a str>) -> Result<Value, String> {
+    let mut items = items.peekable();
+    if kind == Kind::Command && items.peek().is_some_and(|program| !program.starts_with('/')) {
+        return Err("expected a list that begins with a program's absolute path".to_owned());
+    }
     let read = |item: &'a str| match kind {
         Kind::Listeners => listener(item),
         Kind::Cidrs => network(item),
         Kind::BindPaths => bind_path(item),
         Kind::Addresses => forwarder(item),
         Kind::Ports => port(item),
+        Kind::HostAddresses => parse_host_address(item).map(|_| Value::from(item)),
         _ => Ok(Value::from(item)),
     };
     items.map(read).collect::<Result<Vec<Value>, String>>().map(Value::from)
@@ -297,6 +305,9 @@ mod tests {
             (Kind::Cidr(8, 20), "10.0.0.1/16", "write 10.0.0.0/16"),
             (Kind::Cidr(8, 20), "127.0.0.0/8", "loopback"),
             (Kind::BindPaths, "/srv,/etc", "system directory"),
+            (Kind::Command, "assign-ip,--now", "absolute path"),
+            (Kind::HostAddresses, "203.0.113.7/32", "without a prefix length"),
+            (Kind::HostAddresses, "203.0.113.7,127.0.0.1", "loopback"),
             (Kind::Name, "Node_1", "lower-case"),
             (Kind::Domain, "https://jaco.example.com", "a domain in lower case"),
             (Kind::Domain, "*.example.com", "a domain in lower case"),

@@ -128,9 +128,12 @@ fn require_both(effective: &[Effective], pair: [&'static str; 2]) -> Result<(), 
 /// The default path; may be missing.
 const DEFAULT_FILE: &str = "/etc/jaco/jacod.yaml";
 
-/// The error for the domain of the dashboard in the file or in a variable.
-const CLUSTER_ONLY: &str =
-    "all nodes must agree on it; remove it here and run `jaco cluster set dashboard.domain=NAME`";
+/// Returns the error for a cluster-only key in the file or in a variable.
+fn cluster_only(key: &Key) -> String {
+    let value = if key.kind == Kind::Domain { "NAME" } else { "VALUE" };
+    let path = key.path;
+    format!("all nodes must agree on it; remove it here and run `jaco cluster set {path}={value}`")
+}
 
 impl Overrides {
     fn read_file(
@@ -198,7 +201,7 @@ impl Overrides {
             return;
         }
         let read = match (&node.value, key.kind) {
-            (_, Kind::Domain) => Err(CLUSTER_ONLY.to_owned()),
+            (_, kind) if kind.is_cluster_only() => Err(cluster_only(key)),
             (node::Value::Map(entries), Kind::Channels) => Ok(self.read_channels(entries)),
             _ => value(key.kind, node),
         };
@@ -264,8 +267,8 @@ impl Overrides {
                 continue;
             };
             let text = match (key.kind, text.as_str()) {
-                (Kind::Domain, _) => {
-                    faults.push(format!("{name}: {}: {CLUSTER_ONLY}", key.path));
+                (kind, _) if kind.is_cluster_only() => {
+                    faults.push(format!("{name}: {}: {}", key.path, cluster_only(key)));
                     continue;
                 }
                 (Kind::Bool, "1") => "true",

@@ -9,6 +9,7 @@
 mod acme;
 mod data;
 mod description;
+mod entry;
 mod incident;
 mod recovery;
 mod report;
@@ -21,6 +22,7 @@ pub use data::{
     DataChange, DataReport, DataStep, Maintenance, MoveReport, NewMove, NewPromotion, NewRestore,
 };
 pub use description::{Description, Proposer};
+pub use entry::EntryChange;
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
 pub use report::{InstanceReport, VolumeReport};
@@ -30,11 +32,12 @@ pub use standby::{FoundCopy, StandbyReport, StandbyStep};
 
 use crate::access::Rights;
 use crate::entity::{
-    AuditType, BackupSchedule, ClusterCaPem, Defects, Documents, Drain, ImagePin, Ipam, Leaving,
-    Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin, RevisionStatus, Rollout, Scope, Slot,
+    AuditType, BackupSchedule, ClusterCaPem, Defects, Documents, Drain, EntryReport, ImagePin,
+    Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin, RevisionStatus,
+    Rollout, Scope, Slot,
 };
 use crate::level::{self, Feature};
-use crate::spec::DeploymentSpec;
+use crate::spec::{DeploymentSpec, EntrySettings};
 use crate::{
     ClusterId, DeploymentName, Fault, Generation, Identity, InstanceId, Millis, NodeId, NodeName,
     ReplicaId, RequestId, Revision, RunId, ServiceName, TokenId, WallMs,
@@ -230,6 +233,10 @@ pub enum Command {
     Acme(Box<AcmeStep>),
     /// Opens and ends incidents, and records the delivery of their alerts.
     ChangeIncidents { changes: Vec<IncidentChange> },
+    /// Names the holder of the entry, or records the state of its names.
+    ChangeEntry { change: Box<EntryChange> },
+    /// Reports a node's fitness for the entry. It has no effect while no entry is set.
+    ReportEntry { node: NodeId, report: Box<EntryReport> },
     /// Cordons, uncordons, drains or labels a node.
     ManageNode { node: NodeId, action: NodeAction },
     /// Removes an unused volume.
@@ -346,6 +353,11 @@ impl Command {
                 user("adopt_volume").or_node(to).since(level::LOST_DATA, "adopting a volume")
             }
             Command::ChangeSettings { set, .. }
+                if set.keys().any(|key| EntrySettings::is_key(key)) =>
+            {
+                user("change_settings").since(level::ENTRY, "the entry")
+            }
+            Command::ChangeSettings { set, .. }
                 if set.contains_key(crate::entity::ClusterMeta::DASHBOARD_DOMAIN) =>
             {
                 user("change_settings").since(level::DASHBOARD, "a domain for the dashboard")
@@ -386,6 +398,7 @@ impl Command {
             Command::ChangeIncidents { .. } => {
                 leader("change_incidents").since(level::INCIDENTS, "an alert")
             }
+            Command::ChangeEntry { .. } => leader("change_entry").since(level::ENTRY, "the entry"),
             Command::SetClockBack { .. } => {
                 leader("set_clock_back").since(level::CLOCK_STEPS_BACK, "setting cluster time back")
             }
@@ -400,6 +413,9 @@ impl Command {
             }
             Command::Witness { node: id, sight, .. } => {
                 node("witness", id).needing(sight.feature())
+            }
+            Command::ReportEntry { node: id, .. } => {
+                node("report_entry", id).since(level::ENTRY, "the entry")
             }
             Command::ReportBackups { node: id, .. } => {
                 node("report_backups", id).since(level::RECOVERY, "recording a backup")

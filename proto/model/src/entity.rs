@@ -10,6 +10,7 @@ mod certificate;
 mod data;
 mod data_operation;
 mod defect;
+mod entry;
 mod event;
 mod flap_damping;
 mod image;
@@ -47,6 +48,10 @@ pub use data_operation::{
     RestoreOptions, RestoreWork,
 };
 pub use defect::{Defect, Defects};
+pub use entry::{
+    AddressReport, AddressStatus, Entry, EntryHost, EntryNode, EntryRecords, EntryReport,
+    LinkAddress,
+};
 pub use event::{ClusterEvent, EventId, EventType};
 pub use flap_damping::FlapDamping;
 pub use image::{Credential, CredentialKey, StoredImage};

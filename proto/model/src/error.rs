@@ -86,6 +86,7 @@ error_codes! {
     HostClaimed "host_claimed" 409 1 false,
     ReservedPort "reserved_port" 422 1 false,
     PortConflict "port_conflict" 409 1 false,
+    EntryConflict "entry_conflict" 409 1 false,
     ReplicasExceedPinnedHosts "replicas_exceed_pinned_hosts" 422 1 false,
     CannotSatisfyHostPlacement "cannot_satisfy_host_placement" 503 1 true,
     Unschedulable "unschedulable" 503 1 true,

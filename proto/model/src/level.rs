@@ -250,6 +250,9 @@ pub const MOVES: u32 = 7;
 /// Enables [`crate::spec::StandbySpec`], [`crate::entity::Standby`] and diverged copies.
 pub const STANDBYS: u32 = 7;
 
+/// Enables [`crate::spec::EntrySettings`] and [`crate::entity::Entry`].
+pub const ENTRY: u32 = 7;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 4] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];

@@ -56,6 +56,18 @@ pub fn repository(reference: &str) -> &str {
 /// The route domain that matches every host without a route of its own.
 pub const ANY_HOST: &str = "*";
 
+/// Returns true for a name that can have a certificate (RFC 1123, 2.1), as browsers send it.
+pub fn is_hostname(name: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(is_legal)
+            && label.trim_matches('-') == label
+    };
+    let is_word = |(_, last): (&str, &str)| !last.bytes().all(|byte| byte.is_ascii_digit());
+    name.len() <= 253 && name.split('.').all(is_label) && name.rsplit_once('.').is_some_and(is_word)
+}
+
 /// Returns true if a wildcard such as `*.example.com` covers `name`. The `*` matches exactly one
 /// label, which must not be `*` itself (RFC 9525, 6.3).
 pub fn is_under_wildcard(name: &str, wildcard: &str) -> bool {

@@ -37,7 +37,7 @@ macro_rules! listed_enum {
 }
 
 listed_enum! {
-    /// Something that runs on a node on behalf of a deployment.
+    /// Something that runs on a node on behalf of a deployment or of the cluster.
     pub enum WorkKind {
         /// An instance of a service that is neither a singleton nor a job.
         Replica = "replica",
@@ -59,6 +59,8 @@ listed_enum! {
         Move = "move",
         /// The refreshes of a standby, which are work on its node.
         Standby = "standby",
+        /// The entry on its holder, and the addresses of a node in its names.
+        Entry = "entry",
     }
 }
 
@@ -113,6 +115,8 @@ listed_enum! {
         Client = "its client's error",
         /// The operation fails with the cause, which raises an alert.
         Alert = "its error, and an alert",
+        /// The audit log has the move.
+        Audit = "`cluster status` and the audit log",
         Nothing = "no message",
     }
 }

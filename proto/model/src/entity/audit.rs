@@ -78,6 +78,7 @@ audit_types! {
     CronPause "cron_pause",
     CronResume "cron_resume",
     Delete "delete",
+    EntryMoved "entry_moved",
     ExecSession "exec_session",
     FeatureLevelRaised "feature_level_raised",
     ImagePrune "image_prune",

@@ -7,6 +7,7 @@ mod backup;
 mod container;
 mod deploy;
 mod dns_provider;
+mod entry;
 mod file;
 mod forward_auth;
 mod health;
@@ -29,6 +30,7 @@ pub use deploy::{
     RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateOrder, UpdatePolicy,
 };
 pub use dns_provider::{DnsMethod, DnsProvider, TsigAlgorithm};
+pub use entry::{DnsChoices, EntryAddress, EntrySettings, parse_host_address};
 pub use file::{FileMount, FileSource, IdShift, OBJECT_MAX, ObjectKind, ObjectRef};
 pub use forward_auth::{ForwardAuth, matches_header};
 pub use health::{

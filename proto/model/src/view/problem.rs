@@ -29,6 +29,8 @@ pub struct Problem {
 pub enum ProblemKind {
     /// The node that reports it has had no leader for a minute, or reaches no majority.
     NoLeader,
+    /// Visitors may not reach the entry: no node can hold it, or its address or names are not in place.
+    EntryDown,
     NodeLost,
     /// A node responds, but cannot write its disk, apply the log, start containers or pass their
     /// packets.
@@ -65,6 +67,7 @@ impl ProblemKind {
     pub const fn as_str(self) -> &'static str {
         match self {
             ProblemKind::NoLeader => "no_leader",
+            ProblemKind::EntryDown => "entry_down",
             ProblemKind::NodeLost => "node_lost",
             ProblemKind::NodeUnfit => "node_unfit",
             ProblemKind::EngineDown => "engine_down",

@@ -1,9 +1,9 @@
 //! The rules for the disruptions that a user asks for.
 
 use super::Outcome::{Awaited, Continues, Ended, Repeated};
-use super::Report::{Named, Nothing, Progress, Status};
+use super::Report::{Audit, Named, Nothing, Progress, Status};
 use super::WorkKind::{
-    Backup, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
+    Backup, Entry, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
     Singleton, Standby,
 };
 use super::{Rule, WorkKind};
@@ -11,6 +11,16 @@ use super::{Rule, WorkKind};
 const AWAITED_RESTORE: Rule = Awaited.rule(
     Named,
     "It runs to its end. The command is refused if the restored service needs the node.",
+);
+const UNTOUCHED_ENTRY: Rule = Continues.rule(Nothing, "It belongs to no deployment.");
+const AWAITED_ENTRY: Rule = Awaited.rule(
+    Progress,
+    "It moves, and stays while no other node can hold it. If the names had an address of the node, \
+     the command also waits for their TTL.",
+);
+const FORCED_ENTRY: Rule = Repeated.rule(
+    Audit,
+    "It moves, or is down until another node can hold it. Nothing waits for the names.",
 );
 
 /// An apply or a rollback, for the services that it changes or removes.
@@ -38,6 +48,7 @@ pub(super) const fn new_revision(kind: WorkKind) -> Rule {
         Standby => {
             Continues.rule(Status, "It is filled anew if the volumes of its services change.")
         }
+        Entry => UNTOUCHED_ENTRY,
     }
 }
 
@@ -62,6 +73,7 @@ pub(super) const fn stop(kind: WorkKind) -> Rule {
             Continues.rule(Named, "It goes on, and the services stay stopped after it.")
         }
         Standby => Continues.rule(Nothing, "It stays, and `auto` does not promote it."),
+        Entry => UNTOUCHED_ENTRY,
     }
 }
 
@@ -75,6 +87,7 @@ pub(super) const fn delete(kind: WorkKind) -> Rule {
         Move => Ended.rule(Named, "It fails, unless it has switched to the new node."),
         Standby => Ended
             .rule(Status, "It is removed. If the node of the data is down, it is retired instead."),
+        Entry => UNTOUCHED_ENTRY,
     }
 }
 
@@ -98,6 +111,7 @@ pub(super) const fn drain(kind: WorkKind) -> Rule {
             Awaited.rule(Named, "It runs to its end. Later backups still start at their times.")
         }
         Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed."),
+        Entry => AWAITED_ENTRY,
     }
 }
 
@@ -114,6 +128,7 @@ pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
         Restore => Awaited.rule(Named, "It runs to its end."),
         Move => Awaited.rule(Named, "It runs to its end, but fails if its new node is drained."),
         Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed."),
+        Entry => FORCED_ENTRY,
     }
 }
 
@@ -132,6 +147,7 @@ pub(super) const fn node_remove(kind: WorkKind) -> Rule {
         Session => Ended
             .rule(Named, "It ends with its replica. A `port-forward` switches to another replica."),
         Standby => Repeated.rule(Status, "A new one is filled on another node."),
+        Entry => AWAITED_ENTRY,
     }
 }
 
@@ -146,5 +162,6 @@ pub(super) const fn forced_remove(kind: WorkKind) -> Rule {
         Backup | Restore => Ended.rule(Named, "It fails."),
         Move => Ended.rule(Named, "It fails, unless it has already left the node."),
         Standby => Repeated.rule(Status, "A new one is filled on another node."),
+        Entry => FORCED_ENTRY,
     }
 }

@@ -1,9 +1,9 @@
 //! The rules for restarts and failures, and for the rescue of a cluster.
 
 use super::Outcome::{Awaited, Continues, Ended, Repeated};
-use super::Report::{Alert, Client, Nothing, Status};
+use super::Report::{Alert, Audit, Client, Nothing, Status};
 use super::WorkKind::{
-    Backup, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
+    Backup, Entry, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
     Singleton, Standby,
 };
 use super::{Rule, WorkKind};
@@ -34,6 +34,7 @@ pub(super) const fn daemon_restart(kind: WorkKind) -> Rule {
         Restore => FAILED_RESTORE,
         Move => RESUMED_MOVE,
         Standby => Continues.rule(Nothing, "It keeps its data, and its refreshes resume."),
+        Entry => Continues.rule(Nothing, "It stays, unless the node is declared down meanwhile."),
     }
 }
 
@@ -49,6 +50,7 @@ pub(super) const fn engine_restart(kind: WorkKind) -> Rule {
         Restore => FAILED_RESTORE,
         Move => RESUMED_MOVE,
         Standby => Continues.rule(Nothing, "It keeps its data, and its refreshes resume."),
+        Entry => Continues.rule(Nothing, "It needs no container."),
     }
 }
 
@@ -67,6 +69,7 @@ pub(super) const fn node_loss(kind: WorkKind) -> Rule {
              on the old node.",
         ),
         Standby => Repeated.rule(Status, "A new one is filled on another node after 15 minutes."),
+        Entry => Repeated.rule(Audit, "It moves to another node. Connections to it are cut."),
     }
 }
 
@@ -84,6 +87,7 @@ pub(super) const fn leader_loss(kind: WorkKind) -> Rule {
             "Its node reports to the next leader. Services that have stopped wait for that leader.",
         ),
         Standby => Continues.rule(Nothing, "Its refreshes need no leader."),
+        Entry => Continues.rule(Nothing, "It stays, and cannot move until there is a leader."),
     }
 }
 
@@ -101,5 +105,6 @@ pub(super) const fn rescue(kind: WorkKind) -> Rule {
         Move => Ended.rule(Status, "It fails, unless it has switched to the new node."),
         Standby => Continues
             .rule(Status, "It stays. `auto` does not answer a loss from before the rescue."),
+        Entry => Continues.rule(Nothing, "It stays, and its settings are kept."),
     }
 }
