@@ -5,6 +5,7 @@
 
 use crate::{State, routed_specs};
 use jaco_model::entity::ClusterMeta;
+use jaco_model::name::is_hostname;
 use jaco_model::spec::{
     Challenge, DeploymentSpec, RouteOptions, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol,
 };
@@ -110,16 +111,4 @@ pub(crate) fn check_routes(state: &State, spec: &DeploymentSpec) -> Result<(), F
 
 fn routes(spec: &DeploymentSpec, domain: &str) -> bool {
     spec.routes.iter().any(|route| route.domain == domain)
-}
-
-/// Returns true for a name that can have a certificate (RFC 1123, 2.1), as browsers send it.
-fn is_hostname(name: &str) -> bool {
-    let is_legal = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
-            && label.bytes().all(is_legal)
-            && label.trim_matches('-') == label
-    };
-    let is_word = |(_, last): (&str, &str)| !last.bytes().all(|byte| byte.is_ascii_digit());
-    name.len() <= 253 && name.split('.').all(is_label) && name.rsplit_once('.').is_some_and(is_word)
 }

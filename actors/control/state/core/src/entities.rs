@@ -15,8 +15,8 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
     ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation, Deployment,
-    EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object,
-    ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
+    Entry, EntryNode, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node,
+    Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
     ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, Standby, StoredImage, Token, Tombstone,
     Volume, VolumeCopy,
 };
@@ -114,6 +114,8 @@ entities! {
     DataOperation: 49, "data_operations", 8, data_operations[u64] = |operation| operation.id;
     VolumeCopy: 50, "volume_copies", 8, volume_copies[CopyKey] = |copy| copy.key.clone();
     Standby: 51, "standbys", 8, standbys[GroupKey] = |standby| standby.group.clone();
+    Entry: 52, "entry", 8, entries[()] = |_| ();
+    EntryNode: 53, "entry_nodes", 8, entry_nodes[NodeId] = |record| record.node.clone();
 }
 
 impl Entity for ScopeRecord {}
@@ -214,6 +216,19 @@ impl Entity for Incident {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.since);
         self.end.iter_mut().for_each(|(at, _)| visit(at));
+    }
+}
+
+impl Entity for Entry {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        visit(&mut self.since);
+        self.withdrawn.values_mut().for_each(visit);
+    }
+}
+
+impl Entity for EntryNode {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        self.serving_since.iter_mut().chain(&mut self.failed_at).for_each(visit);
     }
 }
 

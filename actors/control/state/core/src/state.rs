@@ -9,12 +9,12 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, BackupTarget, Block, Certificate,
     ChallengeToken, ClusterEvent, ClusterMeta, ClusterNetwork, CopyKey, Credential, CredentialKey,
-    DataOperation, Deployment, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken,
-    Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run,
-    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, Standby, StoredImage,
-    Token, Tombstone, Volume, VolumeCopy,
+    DataOperation, Deployment, Entry, EntryNode, EventId, GroupKey, GroupRecord, Incident,
+    Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica,
+    RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot,
+    SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
-use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
+use jaco_model::spec::{DeploymentSpec, EntrySettings, ServiceMode, ServiceSpec};
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId,
     ServiceName, TokenId, WallMs, level,
@@ -108,6 +108,10 @@ pub struct State {
     pub volume_copies: OrdMap<CopyKey, Arc<VolumeCopy>>,
     /// The data groups that want a standby.
     pub standbys: OrdMap<GroupKey, Arc<Standby>>,
+    /// The record of the entry; at most one.
+    pub entries: OrdMap<(), Arc<Entry>>,
+    /// The reports of the nodes while an entry is set.
+    pub entry_nodes: OrdMap<NodeId, Arc<EntryNode>>,
     /// Index: runs by service, oldest first.
     pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
     /// Index: the runs that have not ended, oldest first.
@@ -132,6 +136,8 @@ pub struct State {
     pub(crate) applies_by_age: OrdSet<(WallMs, RequestId)>,
     /// Index: the spec with the dashboard's route, from the cluster's settings.
     pub(crate) dashboard: Option<Arc<DeploymentSpec>>,
+    /// Index: the parsed settings of the entry, if they set one.
+    pub(crate) entry_settings: Option<Arc<EntrySettings>>,
     /// Total size of the audit log.
     pub(crate) audit_bytes: u64,
     /// Sum of the digests of all entities.

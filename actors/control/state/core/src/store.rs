@@ -120,8 +120,13 @@ impl State {
         self.sum.add(DigestSum::of(CLUSTER_TAG, &cluster));
         let is_same_ipam = self.cluster.as_ref().is_some_and(|old| old.ipam == cluster.ipam);
         let is_same_level = self.feature_level() == cluster.feature_level;
-        if self.cluster.as_ref().is_none_or(|old| old.settings != cluster.settings) {
+        let has_new_settings =
+            self.cluster.as_ref().is_none_or(|old| old.settings != cluster.settings);
+        if has_new_settings {
             self.dashboard = crate::dashboard::spec_of(&cluster.settings);
+        }
+        if has_new_settings || !is_same_level {
+            self.entry_settings = crate::query::entry_settings_of(&cluster);
         }
         self.cluster = Some(Arc::new(cluster));
         if !is_same_level {

@@ -82,6 +82,8 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::Schedule { .. }
         | Command::Acme(_)
         | Command::ChangeIncidents { .. }
+        | Command::ChangeEntry { .. }
+        | Command::ReportEntry { .. }
         | Command::SetClockBack { .. }
         | Command::ChangeKeyring { .. }
         | Command::Witness { .. }

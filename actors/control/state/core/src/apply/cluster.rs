@@ -1,7 +1,7 @@
 //! Cluster-wide commands: initialisation, settings and the feature level.
 
 use super::node::invalid;
-use super::{Tx, address, membership, slot_address, volume};
+use super::{Tx, address, entry, membership, slot_address, volume};
 use jaco_model::command::{InitCluster, Reply};
 use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, NodeStatus};
 use jaco_model::event::Event;
@@ -129,11 +129,14 @@ pub(super) fn change_settings(
         next.ipam = Some(tx.state.grown_ipam(&pool)?);
     }
     crate::dashboard::check_settings(tx.state, &next.settings)?;
+    tx.state.check_entry_settings(&next)?;
     if next == cluster {
         return Ok(Reply::Done);
     }
     let has_grown = next.ipam != cluster.ipam;
+    let entry_before = tx.state.entry_settings.clone();
     tx.state.put_cluster(next);
+    entry::follow_settings(tx, entry_before.as_deref());
     if has_grown {
         // Slots that were placed while the pool was exhausted have no address.
         slot_address::allocate_all(tx);

@@ -289,6 +289,7 @@ pub(super) fn forget(tx: &mut Tx<'_>, id: &NodeId) -> Result<Reply, Fault> {
         end_instance(tx, instance, from);
     }
     super::data::remove_node(tx, id);
+    super::entry::remove_node(tx, id);
     volume::remove_node(tx, id);
     address::release_node(tx, id);
     add_tombstone(tx, &member, false);

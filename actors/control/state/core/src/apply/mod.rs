@@ -23,6 +23,7 @@ mod data_placement;
 mod deploy;
 mod directories;
 mod domains;
+mod entry;
 mod events;
 mod idempotency;
 mod image;
@@ -176,6 +177,8 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::Schedule { based_on: _, steps } => Ok(schedule::schedule(tx, steps)),
         Command::Acme(step) => acme::step(tx, step),
         Command::ChangeIncidents { changes } => Ok(incidents::change(tx, changes)),
+        Command::ChangeEntry { change } => entry::change(tx, change),
+        Command::ReportEntry { node, report } => entry::report(tx, node, report),
         Command::SetClockBack { to } => clock::set_back(tx, *to),
         Command::Witness { node, sight, facts } => node::record_node_event(tx, node, *sight, facts),
         Command::ReportNode { node, status, facts } => node::report_node(tx, node, *status, facts),

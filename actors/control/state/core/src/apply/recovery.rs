@@ -1,7 +1,7 @@
 //! Rescues, restores and the records of backups.
 
 use super::node::unknown_node;
-use super::{Tx, address, cluster, membership};
+use super::{Tx, address, cluster, entry, membership};
 use crate::host_of;
 use jaco_model::command::{Reply, Rescue, Restore};
 use jaco_model::entity::{
@@ -37,6 +37,7 @@ pub(super) fn rescue(tx: &mut Tx<'_>, rescue: &Rescue) -> Result<Reply, Fault> {
 
 pub(super) fn restore(tx: &mut Tx<'_>, restore: &Restore) -> Result<Reply, Fault> {
     begin_lineage(tx, restore.recovery.clone())?;
+    entry::remove_settings(tx)?;
     let meta = ClusterMeta { paused: restore.paused, ..tx.cluster()? };
     tx.state.put_cluster(meta.clone());
     // Only the newest level records all data of the nodes that are removed next.

@@ -227,12 +227,16 @@ impl State {
 
 /// Returns the IPv4 addresses that a node has reported.
 fn host_addresses(facts: &NodeFacts) -> impl Iterator<Item = Ipv4Addr> {
-    let advertised =
-        [&facts.address, &facts.api_address].into_iter().flat_map(|address| address.parse());
-    let ipv4 = |socket: SocketAddr| match socket.ip() {
+    all_host_addresses(facts).filter_map(|address| match address {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
-    };
+    })
+}
+
+/// Returns the addresses of both families that a node has reported.
+pub(super) fn all_host_addresses(facts: &NodeFacts) -> impl Iterator<Item = IpAddr> {
+    let advertised = [&facts.address, &facts.api_address].into_iter();
+    let advertised = advertised.flat_map(|address| address.parse::<SocketAddr>());
     let sockets = advertised.chain(facts.endpoints.iter().copied());
-    sockets.filter_map(ipv4).chain(facts.other_addresses.iter().copied())
+    sockets.map(|socket| socket.ip()).chain(facts.other_addresses.iter().copied().map(IpAddr::V4))
 }

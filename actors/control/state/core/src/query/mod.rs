@@ -19,6 +19,11 @@ mod deleted;
 mod dependency;
 mod deployment_status;
 mod eligible;
+mod entry;
+mod entry_candidates;
+mod entry_plan;
+mod entry_problem;
+mod entry_settings;
 mod feature_level;
 mod file_time;
 mod finished;
@@ -90,6 +95,10 @@ pub use deployment_status::{
     DeploymentStatus, DeploymentStatusSummary, ServiceCount, deployment_status, last_failure,
 };
 pub use eligible::{eligible_nodes, misplaced_replicas, wanted_count};
+pub use entry::EntryWait;
+pub use entry_candidates::EntryObstacle;
+pub use entry_plan::EntryPlan;
+pub(crate) use entry_settings::entry_settings_of;
 pub use foreign_paths::{ForeignPath, PathOwner};
 pub use goal::Goal;
 pub use instances::{host_of, is_up_to_date, shown_instance, shown_state, target_hash};

@@ -6,12 +6,12 @@ use crate::store::Entity;
 use crate::{AuditLine, State};
 use jaco_model::access::Rights;
 use jaco_model::entity::{
-    AcmeOrder, AuditEvent, BackupTarget, Block, Certificate, ClusterNetwork, DataOperation,
-    Deployment, GroupRecord, Instance, Node, Object, Replica, RevisionRecord, Rollout, Run,
-    ScheduleRecord, Scope, ScopeRecord, SlotAddress, Standby, StoredImage, Tombstone, Volume,
-    VolumeCopy,
+    AcmeOrder, AddressStatus, AuditEvent, BackupTarget, Block, Certificate, ClusterNetwork,
+    DataOperation, Deployment, Entry, EntryNode, GroupRecord, Instance, Node, Object, Replica,
+    RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress, Standby,
+    StoredImage, Tombstone, Volume, VolumeCopy,
 };
-use jaco_model::{ContentId, DeploymentName};
+use jaco_model::{ContentId, DeploymentName, Fault};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -48,6 +48,7 @@ impl State {
         };
         let is_own = |name: &DeploymentName| rights.reads(name);
         view.copy_nodes(self, is_own);
+        view.copy_entry(self);
         view.copy(self, |deployment: &Deployment| is_own(&deployment.name));
         view.copy(self, |record: &RevisionRecord| is_own(&record.spec.name));
         view.copy(self, |replica: &Replica| is_own(&replica.deployment));
@@ -75,6 +76,26 @@ impl State {
             let mut tombstone = Tombstone::clone(tombstone);
             tombstone.directories.retain(|directory| is_own(&directory.deployment));
             self.tombstones.insert(*id, Arc::new(tombstone));
+        }
+    }
+
+    /// Adds the entry, without the output of its command and the answers of its provider.
+    fn copy_entry(&mut self, whole: &State) {
+        const HIDDEN: &str = "the cause is shown to tokens with the scope read";
+        self.entry_settings.clone_from(&whole.entry_settings);
+        if let Some(entry) = whole.entry() {
+            let message = format!("the records of the entry are not in place: {HIDDEN}");
+            let hide = |fault: &Fault| Fault::new(fault.code, message);
+            let names_problem = entry.names_problem.as_ref().map(hide);
+            self.entries.insert((), Arc::new(Entry { names_problem, ..entry.clone() }));
+        }
+        for (id, record) in &whole.entry_nodes {
+            let mut record = EntryNode::clone(record);
+            let status = record.report.address.as_mut().map(|report| &mut report.status);
+            if let Some(AddressStatus::Failed { cause }) = status {
+                HIDDEN.clone_into(cause);
+            }
+            self.entry_nodes.insert(id.clone(), Arc::new(record));
         }
     }
 

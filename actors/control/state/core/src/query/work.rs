@@ -143,9 +143,11 @@ impl State {
         self.nodes.get(node).is_some_and(|node| disruption_of(node).is_some())
     }
 
-    /// Returns true if a drain has left no work on the node.
+    /// Returns true if a drain has left no work on the node, and visitors no longer come to it.
     pub fn is_drained(&self, node: &Node) -> bool {
-        node.drain.is_some() && self.work_on(&node.id).next().is_none()
+        node.drain.is_some()
+            && self.work_on(&node.id).next().is_none()
+            && self.entry_wait(node).is_none()
     }
 
     /// Returns the reason why a replica does not leave its node, which is drained or removed.
