@@ -2,6 +2,7 @@
 
 mod address;
 mod data;
+mod entry;
 mod runs;
 
 use crate::{ServiceKey, State};
@@ -42,6 +43,7 @@ impl State {
         self.check_runs()?;
         self.check_data()?;
         self.check_addresses()?;
+        self.check_entry()?;
         self.check_bounds()?;
         ensure(self.sum == self.recomputed_sum(), STATE_HASH, || {
             "the incremental hash differs from the recomputed one".to_owned()

@@ -21,12 +21,13 @@ pub enum EntryWait {
     Caches(WallMs),
 }
 
+/// Formats the object of "waiting for … on node-1".
 impl fmt::Display for EntryWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             EntryWait::Handover => "the entry",
-            EntryWait::Records => "its address in the records of entry.names",
-            EntryWait::Caches(_) => "its address in the caches of name servers",
+            EntryWait::Records => "the records of entry.names for the address",
+            EntryWait::Caches(_) => "the TTL of the records for the address",
         })
     }
 }
@@ -135,12 +136,28 @@ impl State {
             let mut others = self.nodes.values().filter(|other| disruption_of(other).is_none());
             others.any(|other| self.public_addresses(&other.id).any(|theirs| theirs == address))
         };
-        let own = || self.public_addresses(&node.id).filter(|address| !is_shared(address));
+        let entry_address = self.entry_settings()?.address;
+        let is_entry = |address: &IpAddr| entry_address.is_some_and(|set| set.contains(*address));
+        let stays = |address: &IpAddr| is_shared(address) || is_entry(address);
+        let own = || self.public_addresses(&node.id).filter(|address| !stays(address));
         if own().any(|address| entry.listed.contains(address)) {
             return Some(EntryWait::Records);
         }
         let withdrawn_at = own().filter_map(|address| entry.withdrawn.get(address)).max()?;
         Some(EntryWait::Caches(withdrawn_at.after(EntrySettings::TTL)))
+    }
+
+    /// Returns the reason why a wait of [`State::entry_wait`] does not end by itself.
+    pub fn obstacle_to_entry_move(&self, wait: EntryWait) -> Option<String> {
+        let names_problem = self.entry()?.names_problem.as_ref();
+        match wait {
+            EntryWait::Caches(_) => None,
+            _ if self.entry_candidates(self.cluster_time()).is_empty() => {
+                Some("no other node can hold it".to_owned())
+            }
+            EntryWait::Handover => None,
+            EntryWait::Records => names_problem.map(|fault| fault.message.clone()),
+        }
     }
 
     /// Returns true while the address is on its way from a node that is up. With `entry.command`, its
