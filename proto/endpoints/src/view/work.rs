@@ -45,6 +45,8 @@ open_enum! {
         Restore = "restore",
         Move = "move",
         Standby = "standby",
+        /// It has neither a deployment nor a service.
+        Entry = "entry",
     }
 }
 
@@ -62,6 +64,7 @@ impl From<work::WorkKind> for WorkKind {
             work::WorkKind::Restore => WorkKind::Restore,
             work::WorkKind::Move => WorkKind::Move,
             work::WorkKind::Standby => WorkKind::Standby,
+            work::WorkKind::Entry => WorkKind::Entry,
         }
     }
 }

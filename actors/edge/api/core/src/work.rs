@@ -209,7 +209,22 @@ pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
         obstacle: state.obstacle_to_move(&work),
         ..view(state, &work, outcome_on_node(state, &work, disruption))
     })
+    .chain(remaining_entry(state, node, disruption))
     .collect()
+}
+
+fn remaining_entry(state: &State, node: &Node, disruption: Disruption) -> Option<WorkView> {
+    let wait = state.entry_wait(node)?;
+    let kind = WorkKind::Entry;
+    Some(WorkView {
+        kind: kind.into(),
+        name: kind.title().to_owned(),
+        description: wait.to_string(),
+        host: Some(node.name.to_string()),
+        outcome: kind.outcome(disruption).into(),
+        obstacle: state.obstacle_to_entry_move(wait),
+        ..WorkView::default()
+    })
 }
 
 /// Returns the outcome of the table. A node that is down is removed without a wait, and cannot be

@@ -77,13 +77,16 @@ impl EffectRouter {
         RosterMember { raft_id: node.raft_id, name, zone, status }
     }
 
-    /// Returns true if a leaving node has no instances to wait for.
+    /// Returns true if a leaving node has neither instances nor the entry to wait for.
     fn is_drained(&self, node: &Node) -> bool {
         match node.leaving {
             None => false,
             Some(Leaving::Force) => true,
             Some(Leaving::Drain) if node.status == NodeStatus::Down => true,
-            Some(Leaving::Drain) => self.state.has_only_global_replicas(&node.id),
+            Some(Leaving::Drain) => {
+                self.state.has_only_global_replicas(&node.id)
+                    && self.state.entry_wait(node).is_none()
+            }
         }
     }
 
