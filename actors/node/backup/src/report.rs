@@ -2,7 +2,7 @@
 
 use crate::unpack::Head;
 use jaco_model::WallMs;
-use jaco_model::spec::Challenge;
+use jaco_model::spec::{Challenge, EntrySettings};
 use jaco_state::{State, host_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -33,6 +33,9 @@ pub struct Report {
     /// After a restore, the command for each backup target that is only read until it is run.
     #[serde(default)]
     pub take_over: Vec<String>,
+    /// After a restore, the command that sets the entry again, if the backup has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry_command: Option<String>,
     /// After an extraction, the shell commands that bring the projects into a cluster.
     pub steps: Vec<String>,
 }
@@ -82,6 +85,7 @@ impl Report {
             tokens: tokens.map(|token| token.identity.to_string()).collect(),
             settings: Vec::from_iter(settings(head)),
             take_over: head.state.take_over_commands(),
+            entry_command: EntrySettings::command_for(&head.cluster.settings),
             ..Report::of(head)
         }
     }

@@ -219,6 +219,8 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
                 a copy, `jaco volume restore` a backup, and `jaco volume rm` starts empty";
     let take_over = "No backup is stored in these targets until this cluster takes them over. Unless \
                      this is a drill, run, with the new URL if a target has moved";
+    let entry = "The entry is not set, so that this cluster takes no traffic from the old one. Unless \
+                 this is a drill, run, once the hosts have joined";
     let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };
     let mut advice = String::new();
     if !report.tokens.is_empty() {
@@ -232,6 +234,7 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
         advice,
         list("The old hosts had these settings, which no backup restores", &report.settings),
         list(take_over, &report.take_over),
+        list(entry, &report.entry_command),
         format!("Start the daemon: systemctl start jaco\n{resume}"),
     ]
     .concat()
