@@ -1,0 +1,233 @@
+//! [`EntryCore`]: passes each input to the parts that it concerns, then lets each part advance.
+
+use crate::address::Address;
+use crate::command::Assignment;
+use crate::holder::{pending_successor, propose_change};
+use crate::report::Report;
+use crate::turn::{Proposer, Turn};
+use crate::{Binding, Effect, HostNetwork, Input, Interface, Leader, Settings};
+use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
+use jaco_model::NodeId;
+use jaco_model::entity::{AddressReport, AddressStatus};
+use jaco_model::spec::EntryAddress;
+use jaco_state::State;
+use std::sync::Arc;
+
+/// Plays one node's part in the entry.
+#[derive(Debug)]
+pub struct EntryCore {
+    me: NodeId,
+    ops: OpIds,
+    leader: Leader,
+    is_stalled: bool,
+    deadline: Option<Mono>,
+    parts: Parts,
+}
+
+/// The parts, and the facts from which they work.
+#[derive(Debug)]
+struct Parts {
+    settings: Settings,
+    state: Option<Arc<State>>,
+    host: Option<HostNetwork>,
+    address: Address,
+    assignment: Option<Assignment>,
+    report: Report,
+    holder: Proposer,
+}
+
+impl EntryCore {
+    pub fn new(me: NodeId, settings: Settings, seed: u64) -> EntryCore {
+        let parts = Parts {
+            address: Address::new(settings.has_command(), seed),
+            settings,
+            state: None,
+            host: None,
+            assignment: None,
+            report: Report::default(),
+            holder: Proposer::default(),
+        };
+        let ops = OpIds::default();
+        EntryCore { me, ops, leader: Leader::Unknown, is_stalled: false, deadline: None, parts }
+    }
+
+    /// Returns the leader as of the last input. Raft may be ahead of it.
+    pub fn leader(&self) -> Leader {
+        if self.is_stalled { Leader::Unknown } else { self.leader }
+    }
+
+    fn turn(&mut self, now: Now, input: Option<Input>) -> Vec<Effect> {
+        let mut turn = Turn {
+            now,
+            me: &self.me,
+            leader: self.leader(),
+            ops: &mut self.ops,
+            effects: Vec::new(),
+            deadline: None,
+        };
+        if let Some(input) = input {
+            self.parts.store(&mut turn, input);
+        }
+        self.parts.advance(&mut turn);
+        self.deadline = turn.deadline;
+        turn.effects
+    }
+}
+
+impl Parts {
+    fn store(&mut self, turn: &mut Turn<'_>, input: Input) {
+        let now = turn.now.mono;
+        match input {
+            Input::StateChanged(state) => {
+                self.state = Some(state);
+                self.address.state_changed();
+            }
+            // The turn has their outcome.
+            Input::LeaderChanged(_) | Input::Stalled(_) => {}
+            Input::ProxyChanged(is_serving) => self.report.proxy_changed(now, is_serving),
+            Input::HttpClosed(is_closed) => self.report.is_http_closed = is_closed,
+            Input::Stopping => self.report.is_stopping = true,
+            Input::HostChanged(host) => {
+                if self.host.is_none() {
+                    self.address.inherit(now, &host);
+                }
+                self.address.host_changed(turn, &host);
+                self.host = Some(host);
+            }
+            Input::Received(packet) => {
+                if self.host.as_ref().is_some_and(|host| !host.has_mac(packet.from)) {
+                    self.address.received(turn, packet);
+                }
+            }
+            Input::Proposed { op, result } => {
+                self.report.proposer.proposed(now, op, result.is_err());
+                self.holder.proposed(now, op, result.is_err());
+            }
+            Input::StateConfirmed { op, is_current } => {
+                self.address.state_confirmed(turn, op, is_current);
+                if let Some(assignment) = &mut self.assignment {
+                    assignment.state_confirmed(now, op, is_current);
+                }
+            }
+            Input::Finished { op, result } => {
+                self.address.finished(now, op, &result);
+                if let Some(assignment) = &mut self.assignment {
+                    assignment.finished(now, op, &result);
+                }
+            }
+        }
+    }
+
+    fn advance(&mut self, turn: &mut Turn<'_>) {
+        let state = self.state.clone();
+        if let Some(host) = self.host.clone() {
+            match &state {
+                Some(state) => self.advance_node(turn, state, &host),
+                // Without a leader, a new daemon gets its state later than the address would expire.
+                None => {
+                    let inherited = self.address.held(&host);
+                    self.address.advance(turn, &host, &inherited);
+                }
+            }
+        }
+        if let Some(state) = &state {
+            propose_change(turn, state, &mut self.holder);
+        }
+    }
+
+    fn advance_node(&mut self, turn: &mut Turn<'_>, state: &State, host: &HostNetwork) {
+        let is_routed = self.settings.has_command();
+        let own = own_address(state, turn.me);
+        let place = own.and_then(|own| Some((own, host.interface_for(own.ipv4, is_routed)?)));
+        let wanted = match place {
+            Some((address, interface)) => self.bindings(host, address, interface),
+            // The provider sends the packets here until the successor's command has ended.
+            None if is_routed && awaits_command(state, turn.me) => self.address.held(host),
+            None => Vec::new(),
+        };
+        self.address.advance(turn, host, &wanted);
+        self.follow_assignment(turn, state, place.map(|(address, _)| address));
+        let report = place.and_then(|(address, interface)| {
+            let stored = state.entry_address_status(turn.me);
+            let status = self.status(turn, interface).or_else(|| stored.cloned())?;
+            Some(AddressReport { address, status })
+        });
+        self.report.advance(turn, state, (&self.settings, host), report);
+    }
+
+    fn bindings(&self, host: &HostNetwork, address: EntryAddress, at: &Interface) -> Vec<Binding> {
+        let mut bindings =
+            Vec::from_iter(address.all().map(|address| Binding { address, interface: at.index }));
+        if self.settings.has_command() {
+            // Providers advise adding a floating address to each host for good.
+            bindings.retain(|binding| host.owner_of(binding.address).is_none());
+        }
+        bindings
+    }
+
+    fn follow_assignment(&mut self, turn: &mut Turn<'_>, state: &State, own: Option<EntryAddress>) {
+        self.assignment.take_if(|assignment| Some(assignment.address) != own);
+        let (Some(address), Some(me)) = (own, state.nodes.get(turn.me)) else { return };
+        // The provider's packets would be lost on a host that cannot add the address.
+        if self.settings.has_command() && (self.assignment.is_some() || self.address.is_assigned())
+        {
+            let begin = || Assignment::new(&self.settings.command, address, &me.name);
+            self.assignment.get_or_insert_with(begin).advance(turn);
+        }
+    }
+
+    /// Returns `None` while the attempt to take the address has no result.
+    fn status(&self, turn: &mut Turn<'_>, interface: &Interface) -> Option<AddressStatus> {
+        if !self.address.is_assigned() {
+            return self.address.obstacle(turn);
+        }
+        if let Some(assignment) = &self.assignment
+            && let Err(cause) = assignment.outcome.clone()?
+        {
+            return Some(AddressStatus::Failed { cause });
+        }
+        Some(AddressStatus::Held { interface: interface.name.clone() })
+    }
+}
+
+/// Returns the entry's address if the state names `node` as the holder.
+fn own_address(state: &State, node: &NodeId) -> Option<EntryAddress> {
+    let address = state.entry_settings()?.address?;
+    (state.entry_holder()?.id == *node).then_some(address)
+}
+
+/// Returns true while the holder that has followed `node` runs its first command.
+fn awaits_command(state: &State, node: &NodeId) -> bool {
+    let has_address = state.entry_settings().is_some_and(|settings| settings.address.is_some());
+    let successor = pending_successor(state, node).and_then(|holder| state.entry_report(holder));
+    has_address && successor.is_some_and(|report| report.host.has_command)
+}
+
+impl Core for EntryCore {
+    type Input = Input;
+    type Effect = Effect;
+
+    fn step(&mut self, now: Now, input: Input) -> Vec<Effect> {
+        match &input {
+            Input::LeaderChanged(leader) => self.leader = *leader,
+            Input::Stalled(is_stalled) => self.is_stalled = *is_stalled,
+            _ => {}
+        }
+        self.turn(now, Some(input))
+    }
+
+    fn wake(&mut self, now: Now) -> Vec<Effect> {
+        self.turn(now, None)
+    }
+
+    fn deadline(&self) -> Option<Mono> {
+        self.deadline
+    }
+}
+
+impl Restart for EntryCore {
+    fn resume(&mut self, _now: Now, epoch: u32) {
+        self.ops = OpIds::of_epoch(epoch);
+        self.parts.address.resume();
+    }
+}

@@ -1,0 +1,38 @@
+//! The effects of the core.
+
+use crate::Binding;
+use jaco_kit_core::OpId;
+use jaco_model::command::Command;
+use std::net::Ipv4Addr;
+
+/// An action that [`crate::EntryCore`] requests. The driver performs those with a [`Binding`] in
+/// their order, and replies to each of its operations with [`crate::Input::Finished`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Propose the command, then reply with [`crate::Input::Proposed`].
+    Propose { op: OpId, command: Box<Command> },
+    /// Wait until the core has a state with all that the cluster has committed by now, then reply
+    /// with [`crate::Input::StateConfirmed`].
+    ConfirmState { op: OpId },
+    /// Send [`crate::Input::Received`] for these addresses, and no longer for earlier ones.
+    Listen(Vec<Binding>),
+    /// Ask the link who has the address. Fails if an answer could not be received.
+    Ask {
+        op: OpId,
+        binding: Binding,
+        /// The sender's address in an ordinary ARP request. Without one, the request is a probe of
+        /// RFC 5227. An IPv6 address always gets an ordinary neighbour solicitation.
+        sender: Option<Ipv4Addr>,
+    },
+    /// Add the address with [`crate::LIFETIME`], or renew it.
+    Assign {
+        op: OpId,
+        binding: Binding,
+        /// Then announce it to the link.
+        announces: bool,
+    },
+    /// Remove the address. After a failure, its lifetime ends it.
+    Unassign(Binding),
+    /// Run this program with its arguments, for up to [`crate::COMMAND_TIMEOUT`].
+    RunCommand { op: OpId, command: Vec<String> },
+}

@@ -1,0 +1,32 @@
+//! Decides which node holds the entry, and when it takes and drops the address.
+//!
+//! On each node, `address.rs` holds the address if the state names the node, `command.rs` runs
+//! `entry.command`, and `report.rs` reports the outcome and the node's fitness. On the leader,
+//! `holder.rs` proposes the moves that the state's queries call for. The driver is `jaco-entry`.
+//!
+//! Tested by `tests/entry` and by the simulator.
+
+#![forbid(unsafe_code)]
+
+mod effect;
+mod host;
+mod input;
+mod settings;
+
+mod address;
+mod claim;
+mod command;
+mod core;
+mod holder;
+mod report;
+mod turn;
+
+pub mod arp;
+pub mod ndp;
+
+pub use crate::core::EntryCore;
+pub use effect::Effect;
+pub use holder::has_handed_over;
+pub use host::{Binding, HostNetwork, Interface, Mac};
+pub use input::{Input, Leader, Packet, PacketKind};
+pub use settings::{COMMAND_TIMEOUT, LIFETIME, Settings};

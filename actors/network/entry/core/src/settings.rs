@@ -1,0 +1,88 @@
+//! The configuration of a node's part in the entry, and the times of the core.
+
+use crate::HostNetwork;
+use jaco_model::entity::{EntryHost, LinkAddress};
+use jaco_model::spec::DnsChoices;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// The kernel removes an address that is not renewed for this long.
+pub const LIFETIME: Duration = Duration::from_secs(30);
+/// The interval between renewals, each with an announcement.
+pub(crate) const RENEW_EVERY: Duration = Duration::from_secs(3);
+
+/// The number of unanswered requests after which an address counts as free.
+pub(crate) const PROBES: u8 = 3;
+/// The wait for an answer to each of them.
+pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(100);
+/// The age from which the silence of the link proves nothing.
+pub(crate) const SILENCE_VALID: Duration = Duration::from_secs(1);
+/// An obstacle is reported after this long. The previous holder answers for a moment in most moves.
+pub(crate) const OBSTACLE_GRACE: Duration = Duration::from_secs(2);
+/// The pause after an answer from then on. With the probes it stays below [`YIELD_MIN`], so that
+/// the holder is faster than a node that has yielded to it.
+pub(crate) const CONFLICT_PAUSE: Duration = Duration::from_millis(500);
+
+/// The shortest and the longest wait of a node that has yielded the address.
+pub(crate) const YIELD_MIN: Duration = Duration::from_secs(1);
+pub(crate) const YIELD_MAX: Duration = Duration::from_secs(3);
+/// The time for the leader to confirm the state of a node whose address another host claims.
+pub(crate) const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
+/// The shortest interval between announcements against such a host.
+pub(crate) const DEFEND_EVERY: Duration = Duration::from_secs(1);
+
+/// The longest run of `entry.command`.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(2 * 60);
+/// The first repetition corrects a late command of the previous holder.
+pub(crate) const COMMAND_FIRST_REPEAT: Duration = COMMAND_TIMEOUT;
+pub(crate) const COMMAND_REPEAT: Duration = Duration::from_secs(10 * 60);
+pub(crate) const COMMAND_RETRY: Duration = Duration::from_secs(5);
+/// The number of consecutive failures that are reported.
+pub(crate) const COMMAND_FAILURES: u32 = 2;
+
+/// A proxy is reported as missing after this long. A restart or a replacement takes less.
+pub(crate) const PROXY_GRACE: Duration = Duration::from_secs(15);
+/// A proxy is reported as running after this long, in which it opens its ports.
+pub(crate) const PROXY_SETTLE: Duration = Duration::from_secs(1);
+
+/// The pause after a proposal or a confirmation has failed.
+pub(crate) const PROPOSAL_RETRY: Duration = Duration::from_millis(250);
+
+/// The part of `jacod.yaml` that concerns the entry.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// `entry.command`; empty for none.
+    pub command: Vec<String>,
+    /// `entry.public`.
+    pub public: Vec<IpAddr>,
+    pub dns_providers: DnsChoices,
+    /// True if the ingress is to listen for HTTP and HTTPS from other hosts.
+    pub offers_http: bool,
+}
+
+impl Settings {
+    /// Describes a host with these settings.
+    pub fn describe(&self, network: &HostNetwork) -> EntryHost {
+        let mut links = Vec::new();
+        for interface in network.interfaces.iter().filter(|interface| interface.has_carrier) {
+            // Without ARP, no other host would learn where an address of the subnet is.
+            let is_shared = interface.mac.is_some();
+            for &own in &interface.addresses {
+                let address = if is_shared { own } else { own.addr().into() };
+                links.push(LinkAddress { interface: interface.name.clone(), address });
+            }
+        }
+        links.sort();
+        let public = if self.public.is_empty() {
+            network.public_sources().collect()
+        } else {
+            self.public.iter().copied().collect()
+        };
+        let dns_providers = self.dns_providers.clone();
+        EntryHost { links, has_command: self.has_command(), public, dns_providers }
+    }
+
+    pub(crate) fn has_command(&self) -> bool {
+        !self.command.is_empty()
+    }
+}
