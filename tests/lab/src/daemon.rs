@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -131,6 +131,24 @@ impl Daemon {
         child.kill().context("cannot kill the daemon")?;
         child.wait().context("cannot wait for the daemon")?;
         Ok(())
+    }
+
+    /// Cuts the host's link and then its power, so that it sends nothing more. Returns the time at
+    /// which the link was gone.
+    #[expect(clippy::disallowed_methods, reason = "a loss happens in real time")]
+    pub fn pull_plug(&mut self) -> Result<SystemTime> {
+        self.host.link_down()?;
+        let lost_at = SystemTime::now();
+        self.kill()?;
+        self.host.power_off()?;
+        Ok(lost_at)
+    }
+
+    /// Boots the host after [`Daemon::pull_plug`].
+    pub fn plug_in(&mut self) -> Result<()> {
+        self.host.link_up()?;
+        self.host.power_on()?;
+        self.start_again()
     }
 
     /// Returns the exit code (-1 after a signal), or `None` while the daemon runs. Fails if it was

@@ -138,6 +138,19 @@ impl Lab {
         self.layout().bridge_address()
     }
 
+    /// Returns one of 50 addresses of the lab's subnet that no host has.
+    #[must_use]
+    pub fn spare_address(&self, index: u8) -> std::net::Ipv4Addr {
+        self.layout().spare_address(index)
+    }
+
+    /// Connects one more host to the bridge. It has no engine, and is not among [`Lab::hosts`].
+    pub fn add_outsider(&self) -> Result<Host> {
+        let layout = self.layout().host(HOSTS_MAX + 1);
+        network::create_host(self.layout(), &layout)?;
+        Ok(Host { layout })
+    }
+
     /// All hosts, `node-1` first.
     #[must_use]
     pub fn hosts(&self) -> &[Host] {

@@ -42,6 +42,11 @@ impl LabLayout {
         Ipv4Addr::new(10, 213, self.number, 254)
     }
 
+    /// Returns one of 50 addresses that neither a host nor the bridge has.
+    pub(crate) fn spare_address(&self, index: u8) -> Ipv4Addr {
+        Ipv4Addr::new(10, 213, self.number, 200 + index % 50)
+    }
+
     /// Parent of all control groups of the lab's containers.
     pub(crate) fn cgroup(&self) -> String {
         format!("jacolab{}", self.number)

@@ -14,6 +14,8 @@
 //! | `follow DIR HOST` | runs a streaming replica of a server; only PostgreSQL |
 //! | `saturate SECONDS` | commits as fast as it can to the server in this container; only PostgreSQL |
 //! | `chore NAME` | performs a [`Chore`] in the server in this container; only PostgreSQL |
+//!
+//! `python3 /ledger_site.py HOST` is a web application that commits for a [`Visitor`](crate::Visitor).
 
 mod entries;
 mod writer;
@@ -136,6 +138,7 @@ impl Database {
         let files = files.with_texts(&[
             ("ledger", script),
             ("ledger_writer.py", include_str!("ledger/ledger_writer.py")),
+            ("ledger_site.py", include_str!("ledger/ledger_site.py")),
             ("sqlite_ledger.py", include_str!("ledger/sqlite_ledger.py")),
             ("redis_ledger.py", include_str!("ledger/redis_ledger.py")),
             ("audit", include_str!("ledger/audit.sh")),

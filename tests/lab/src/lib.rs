@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 // A lab and its parts.
+mod addresses;
 mod host;
 mod inventory;
 mod lab;
@@ -61,6 +62,7 @@ pub mod site;
 mod tar;
 mod tmux;
 mod tools;
+mod visitor;
 
 mod port;
 mod process;
@@ -68,6 +70,7 @@ mod report;
 mod run;
 mod wait;
 
+pub use addresses::ipv6_of;
 pub use artifacts::{
     Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, build_release, cargo,
     probe_binary, release_command, static_flags,
@@ -104,4 +107,5 @@ pub use sftp_server::{SftpDisk, SftpServer};
 pub use ssh::SUDO_USER;
 pub use tmux::Tmux;
 pub use tools::{ensure_programs, ensure_ssh_tools, ensure_test_tools, ensure_tools};
+pub use visitor::{Visit, Visitor};
 pub use wait::{until, until_every};

@@ -69,6 +69,7 @@ impl Host {
             // Fails for a veth end whose other end was already deleted.
             let _gone = run(enter(&self.layout, "ip").args(["link", "delete", &link]));
         }
+        self.remove_dynamic_addresses()?;
         // Routes through a link were deleted with it. The connected route of `eth0` stays.
         let kept = "route flush proto 201\nroute flush type unreachable\n";
         run_with_input(enter(&self.layout, "ip").args(["-force", "-batch", "-"]), kept).ok();

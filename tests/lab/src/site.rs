@@ -9,10 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::{
-    Artifact, Daemon, Engine, Host, Lab, LabOptions, Pebble, PebbleOptions, build_binary,
-    ensure_tools, until,
-};
+use crate::{Daemon, Engine, Host, Lab, LabOptions, Pebble, PebbleOptions, ensure_tools, until};
 
 /// The image of the test workload, as the examples name it.
 pub const PROBE_IMAGE: &str = "jaco-probe:dev";
@@ -42,14 +39,6 @@ pub struct Binaries {
     pub jaco: PathBuf,
     /// The static test workload.
     pub probe: PathBuf,
-}
-
-impl Binaries {
-    pub fn build(is_release: bool) -> Result<Binaries> {
-        let jaco = build_binary(Artifact { package: "jaco", is_static: false, is_release })?;
-        let probe = Artifact { package: "jaco-probe", is_static: true, is_release: false };
-        Ok(Binaries { jaco, probe: build_binary(probe)? })
-    }
 }
 
 impl Site {
@@ -91,6 +80,11 @@ impl Site {
     /// Returns the ACME CA. Fails if the site was started without one.
     pub fn acme_ca(&self) -> Result<&Pebble> {
         self.ca.as_ref().context("the site has no ACME CA")
+    }
+
+    #[must_use]
+    pub fn lab(&self) -> &Lab {
+        &self.lab
     }
 
     #[must_use]
