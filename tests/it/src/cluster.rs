@@ -111,7 +111,21 @@ impl Cluster {
         Ok(Cluster { nodes, lab })
     }
 
-    fn form(&mut self, name: &str, members: usize) -> Result<()> {
+    /// Restarts each daemon with the `jacod.yaml` that `settings` returns for its index.
+    pub fn configure(&mut self, settings: impl Fn(usize) -> Value) -> Result<()> {
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            let file = node.host().data_dir().join("jacod.yaml");
+            std::fs::write(&file, settings(index).to_string())?;
+            let daemon = node.daemon();
+            daemon.stop()?;
+            daemon.set_env("JACO_CONFIG", &file.to_string_lossy());
+            daemon.start_again()?;
+        }
+        Ok(())
+    }
+
+    /// Makes a cluster of the first `members` hosts, and waits until it is healthy.
+    pub fn form(&mut self, name: &str, members: usize) -> Result<()> {
         if members == 0 {
             return Ok(());
         }

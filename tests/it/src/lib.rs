@@ -13,6 +13,7 @@ mod cluster;
 mod container;
 mod database;
 pub mod dns_watch;
+pub mod entry;
 pub mod flows;
 pub mod http;
 pub mod image_builds;

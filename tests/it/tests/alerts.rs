@@ -20,7 +20,8 @@ const SECRET: &str = "hush";
 fn each_incident_is_announced_once() -> Result<()> {
     with_cluster("alerts", 3, 0, |c| {
         let receivers = Receivers::start(c)?;
-        form_with_configuration_files(c)?;
+        c.configure(|_| json!({}))?;
+        c.form("prod", ALL.len())?;
         channels_are_tested(c, &receivers)?;
         let channels = json!({
             "hook": receivers.hook(&json!({})),
@@ -35,21 +36,6 @@ fn each_incident_is_announced_once() -> Result<()> {
         }
         Ok(())
     })
-}
-
-fn form_with_configuration_files(c: &mut Cluster) -> Result<()> {
-    for node in ALL {
-        let file = configuration_file(c, node);
-        fs::write(&file, "")?;
-        let daemon = c.node_mut(node).daemon();
-        daemon.stop()?;
-        daemon.set_env("JACO_CONFIG", &file.to_string_lossy());
-        daemon.start_again()?;
-    }
-    c.node(0).init("prod")?;
-    c.join(1, 0)?;
-    c.join(2, 0)?;
-    c.healthy(&ALL).map(drop)
 }
 
 fn configuration_file(c: &Cluster, node: usize) -> PathBuf {
