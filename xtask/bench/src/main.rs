@@ -14,6 +14,7 @@ mod access;
 mod bare;
 mod compare;
 mod dashboard;
+mod entry;
 mod images;
 mod ingress;
 mod inside;
@@ -55,6 +56,7 @@ enum Suite {
     Access(access::Access),
     Compare(compare::Compare),
     Dashboard(dashboard::Dashboard),
+    Entry(entry::Entry),
     Files(access::Files),
     Images(images::Images),
     Ingress(ingress::Ingress),
@@ -74,6 +76,7 @@ fn main() -> ExitCode {
         Suite::Access(suite) => suite.run(write),
         Suite::Compare(suite) => suite.run(write),
         Suite::Dashboard(suite) => suite.run(write),
+        Suite::Entry(suite) => suite.run(write),
         Suite::Files(suite) => suite.run(write),
         Suite::Images(suite) => suite.run(write),
         Suite::Ingress(suite) => suite.run(write),
