@@ -102,6 +102,64 @@ a_stop_leaves_no_proxy() {
     test -z "$(ss -Hnltu 'sport = 80 or sport = 8080 or sport = 9082')"
 }
 
+entry=192.168.7.50
+has_entry() { prints "inet $entry/32" ip "$@" address show dev eth0; }
+through_entry() { ip netns exec outside timeout 3 busybox wget -qO- "http://$entry:8080/page"; }
+on_second() { JACO_SOCKET=/run/second/jaco.sock jaco "$@"; }
+
+the_unit_adds_the_entry_address() {
+    systemctl start jaco
+    retry jaco cluster set entry.address=$entry entry.nodes=guest
+    retry through_entry
+    systemctl restart jaco
+    has_entry
+}
+
+# The second node is a daemon without Docker, on a link that the guest shares with the laptop.
+a_second_node_joins() {
+    ip netns add second
+    ip -n outside -batch - <<END
+link add lan up type bridge
+link add second up master lan type veth peer name eth0 netns second
+link set eth0 master lan
+address delete 192.168.7.9/24 dev eth0
+address add 192.168.7.9/24 dev lan
+END
+    ip -n second -batch - <<END
+link set lo up
+address add 192.168.7.2/24 dev eth0
+link set eth0 up
+END
+    ip neighbour flush dev eth0
+    systemd-run --unit second --property NetworkNamespacePath=/run/netns/second \
+        --property RuntimeDirectory=second --property StateDirectory=second \
+        --setenv JACO_DATA_DIR=/var/lib/second --setenv JACO_SOCKET=/run/second/jaco.sock \
+        --setenv JACO_DOCKER_HOST=unix:///run/second/docker.sock \
+        unshare --uts sh -c 'hostname second && exec /opt/jaco-new daemon'
+    retry on_second cluster status
+    local token=$(jaco -o json node issue-join-token | sed -n 's/.*"token": *"\([^"]*\)".*/\1/p')
+    on_second node join --peer 192.168.7.1:7000 --token "$token" --no-systemd-enable
+}
+
+# The laptop learns of each move from an announcement, for which the unit must allow packet sockets.
+the_entry_address_moves() {
+    retry jaco cluster set entry.nodes=second
+    retry has_entry -n second
+    if has_entry; then false; fi
+    retry through_entry
+    retry jaco cluster set entry.nodes=guest
+    retry has_entry
+    retry prints "$(cat /sys/class/net/eth0/address)" ip -n outside neighbour show $entry
+    retry through_entry
+}
+
+a_stop_hands_the_entry_address_over() {
+    jaco cluster set entry.nodes-
+    systemctl stop jaco
+    if has_entry; then false; fi
+    retry has_entry -n second
+}
+
 the_first_release_runs_a_service() {
     make_shop /root/shop
     /opt/jaco-old install
@@ -304,7 +362,8 @@ elif [[ $boot == ssh ]]; then
     run ssh the_host_has_a_network a_laptop_logs_in a_host_without_a_running_docker_is_untouched \
         init_over_ssh_starts_the_unit apply_over_ssh_runs_a_service a_second_run_changes_nothing \
         the_servers_of_streams_run the_daemon_never_crashed restarts_and_upgrades_cut_nothing \
-        a_stop_leaves_no_proxy
+        a_stop_leaves_no_proxy the_unit_adds_the_entry_address a_second_node_joins \
+        the_entry_address_moves a_stop_hands_the_entry_address_over
 elif [[ $boot == install ]]; then
     run install the_host_has_a_network the_first_release_runs_a_service \
         the_first_release_gets_its_ports_back \
