@@ -2,8 +2,8 @@
 
 mod cluster;
 mod ingress;
+mod plug;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,10 +14,10 @@ use argh::FromArgs;
 use jaco_lab::site::{Binaries, PROBE_IMAGE, Site};
 use serde_json::Value;
 
-use crate::workspace::root;
+use crate::workspace::example;
 
 /// Deploy an example on a lab host, update it without downtime and remove it. With three hosts:
-/// form a cluster, survive the loss of its leader, and serve an HTTPS route on every node.
+/// form a cluster, serve an HTTPS route on every node, and pull the plug under a site's database.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "demo")]
 pub(crate) struct Demo {
@@ -38,7 +38,7 @@ impl Demo {
         );
         println!("==> install missing tools and build");
         jaco_lab::ensure_tools()?;
-        let binaries = Binaries::build(false)?;
+        let binaries = Binaries { jaco: jaco_it::jaco_binary()?, probe: jaco_lab::probe_binary()? };
         let (site, outcome) = if self.nodes == 1 {
             println!("==> start a host with its own Docker Engine, and a daemon on it");
             let site = Site::up("demo", &binaries)?;
@@ -50,7 +50,7 @@ impl Demo {
                 self.nodes
             );
             let mut site = Site::with_acme_ca("demo", self.nodes, &binaries)?;
-            let outcome = cluster::run_demo(&mut site);
+            let outcome = cluster::run_demo(&mut site).and_then(|()| plug::run_demo(&mut site));
             (site, outcome)
         };
         println!("==> clean up");
@@ -61,17 +61,9 @@ impl Demo {
     }
 }
 
-/// Directory of an example.
-fn example(name: &str) -> Result<PathBuf> {
-    let directory = root()?.join("docs/examples").join(name);
-    ensure!(directory.is_dir(), "{} is not there", directory.display());
-    Ok(directory)
-}
-
 /// Applies, updates and deletes the example on one node.
 fn run_demo(site: &Site) -> Result<()> {
-    let hello = example("hello")?;
-    let path = hello.to_str().context("the path of the examples is not UTF-8")?;
+    let path = &example("hello")?;
     site.show(&["cluster", "status"])?;
     println!("==> apply {path}");
     site.show(&["apply", path])?;

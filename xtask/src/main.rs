@@ -22,6 +22,7 @@ mod kernel;
 mod lab;
 mod lines;
 mod phases;
+mod plug;
 mod releases;
 mod scripts;
 mod setup;

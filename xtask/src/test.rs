@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use argh::FromArgs;
 use jaco_lab::{
     Artifact, build_binary, build_jaco_and_tests, ensure_test_tools, ensure_tools, probe_binary,
@@ -27,6 +27,15 @@ pub(crate) struct Test {
     /// run the standbys of databases under load, and standbys under faults, instead
     #[argh(switch)]
     standby: bool,
+    /// run the tests of the entry with two nodes, a command and an upgrade instead
+    #[argh(switch)]
+    entry: bool,
+    /// cut the power of a host under a site with a database instead, 12 times or ROUNDS=N times
+    #[argh(switch)]
+    plug: bool,
+    /// with --plug: record the figures in docs/internals/measurements.md
+    #[argh(switch)]
+    write: bool,
     /// check backups of databases under load instead; the variable POINTS sets their number (50)
     #[argh(switch)]
     points: bool,
@@ -62,6 +71,9 @@ const MOVES: [&str; 3] = ["--workspace", "--test", "hard_moves"];
 const STANDBY: [&str; 5] =
     ["--workspace", "--test", "hard_standbys", "--test", "standby_databases"];
 
+/// Cargo arguments for the tests of the entry that take too long for every run.
+const ENTRY: [&str; 3] = ["--workspace", "--test", "hard_entry"];
+
 /// Cargo arguments for the tests that need an S3 server, which their manifests leave out of other runs.
 /// A selection of packages would change the features of dependencies, and rebuild them.
 const S3: [&str; 5] = ["--workspace", "--test", "s3", "--test", "remote_targets"];
@@ -76,6 +88,9 @@ impl Test {
             engines: false,
             moves: false,
             standby: false,
+            entry: false,
+            plug: false,
+            write: false,
             points: false,
             s3: false,
             releases: false,
@@ -96,6 +111,10 @@ impl Test {
         mut phases: Phases,
         compiler: Option<&Path>,
     ) -> Result<ExitCode> {
+        ensure!(self.plug || !self.write, "--write needs --plug");
+        if self.plug {
+            return crate::plug::test(self.write).map(|()| ExitCode::SUCCESS);
+        }
         if self.kernel {
             return crate::kernel::test(&self.filters);
         }
@@ -111,7 +130,7 @@ impl Test {
         let env = compiler.map(|compiler| ("RUSTC_WORKSPACE_WRAPPER", compiler));
         let (probe, jaco) = install_and_build(env.as_slice())?;
         phases.end("install tools and build");
-        let runs_own_targets = self.moves || self.standby || self.s3;
+        let runs_own_targets = self.moves || self.standby || self.entry || self.s3;
         if self.filters.is_empty() && !self.engines && !runs_own_targets {
             crate::client::test(env.as_slice())?;
             // Puts the full form back in the place that both share. Nothing is compiled.
@@ -123,6 +142,7 @@ impl Test {
             Self { engines: true, .. } => &ENGINES,
             Self { moves: true, .. } => &MOVES,
             Self { standby: true, .. } => &STANDBY,
+            Self { entry: true, .. } => &ENTRY,
             Self { s3: true, .. } => &S3,
             _ => &["--workspace"],
         };

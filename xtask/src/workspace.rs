@@ -12,6 +12,13 @@ pub(crate) fn root() -> Result<&'static Path> {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask is not inside the workspace")
 }
 
+/// Returns the directory of one of the manual's examples, as an argument for `jaco`.
+pub(crate) fn example(name: &str) -> Result<String> {
+    let directory = root()?.join("docs/examples").join(name);
+    ensure!(directory.is_dir(), "{} is not there", directory.display());
+    Ok(directory.to_str().context("the path of the examples is not UTF-8")?.to_owned())
+}
+
 /// A cargo command in the workspace, with the toolchain that runs this task.
 pub(crate) fn cargo<'a>(args: impl IntoIterator<Item = &'a str>) -> Result<Command> {
     let mut command = jaco_lab::cargo();

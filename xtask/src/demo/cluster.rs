@@ -8,7 +8,8 @@ use jaco_lab::site::{Member, Site};
 use jaco_lab::{until, until_every};
 use serde_json::{Value, json};
 
-use super::{example, ingress};
+use super::ingress;
+use crate::workspace::example;
 
 pub(super) const HOSTS: u8 = 3;
 
@@ -28,7 +29,6 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub(super) fn run_demo(site: &mut Site) -> Result<()> {
     form_cluster(site)?;
     let path = example(DEPLOYMENT)?;
-    let path = path.to_str().context("the path of the examples is not UTF-8")?.to_owned();
     apply_through_a_follower(site, &path)?;
     show_service_discovery(site)?;
     show_isolation(site)?;
@@ -110,7 +110,6 @@ fn show_service_discovery(site: &Site) -> Result<()> {
 fn show_isolation(site: &Site) -> Result<()> {
     println!("\n==> isolation: another deployment cannot reach the store by name or address");
     let path = example("stranger")?;
-    let path = path.to_str().context("the path of the examples is not UTF-8")?.to_owned();
     site.member(0).show(&["apply", &path])?;
     let (member, id) = container_of(site, "stranger", "visitor")?;
     let rows = site.member(0).json(&["ps", "hello/store"])?;
@@ -244,7 +243,7 @@ fn leave_and_join(site: &mut Site) -> Result<()> {
 
 /// Waits until all members are ready and agree on the leader and the applied index. Returns the
 /// leader.
-fn wait_until_healthy(site: &Site) -> Result<usize> {
+pub(super) fn wait_until_healthy(site: &Site) -> Result<usize> {
     let seen = || -> Option<usize> {
         let views = site.members().iter().map(|member| member.api().get("/v1/cluster").ok());
         let views = views.collect::<Option<Vec<Value>>>()?;

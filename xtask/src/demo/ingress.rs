@@ -4,11 +4,11 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use jaco_lab::site::{Member, Site, output};
 use jaco_lab::until_every;
 
-use super::example;
+use crate::workspace::example;
 
 /// The domain of the example.
 const DOMAIN: &str = "door.example.com";
@@ -29,7 +29,6 @@ pub(super) fn run_demo(site: &Site) -> Result<()> {
     let addresses: Vec<_> = site.members().iter().map(Member::address).collect();
     ca.names().resolve(DOMAIN, &addresses)?;
     let path = example(DEPLOYMENT)?;
-    let path = path.to_str().context("the path of the examples is not UTF-8")?.to_owned();
     site.member(0).show(&["apply", &path])?;
 
     let root = ca.server_root().with_file_name("issuing.crt");
