@@ -27,7 +27,7 @@ pub(crate) struct Test {
     /// run the standbys of databases under load, and standbys under faults, instead
     #[argh(switch)]
     standby: bool,
-    /// run the tests of the entry with two nodes, a command and an upgrade instead
+    /// run the tests of the entry with two nodes, a command, names and an upgrade instead
     #[argh(switch)]
     entry: bool,
     /// cut the power of a host under a site with a database instead, 12 times or ROUNDS=N times

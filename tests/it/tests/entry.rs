@@ -1,5 +1,5 @@
 //! The entry address follows a healthy node, as a client on the same link sees it. `hard_entry` has
-//! two nodes, `entry.command` and the upgrade.
+//! two nodes, `entry.command`, `entry.names` and the upgrade.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
