@@ -12,7 +12,8 @@ const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const MEASUREMENTS: &str = "docs/internals/measurements.md";
 
 /// The pages that may quote figures.
-const QUOTING_PAGES: [&str; 3] = ["README.md", "docs/benchmarks.md", "docs/guide/databases.md"];
+const QUOTING_PAGES: [&str; 4] =
+    ["README.md", "docs/benchmarks.md", "docs/guide/databases.md", "docs/guide/host-loss.md"];
 
 /// The figures of one benchmark, with the command and method that produced them.
 #[derive(Debug)]
