@@ -48,7 +48,8 @@ impl Inbox {
                 messages.iter().map(|message| (message["incident"].as_str(), message));
             let latest = BTreeMap::from_iter(by_incident).into_values();
             let open = latest.filter(|message| message["status"] == "firing");
-            Ok(open.filter_map(|message| message["kind"].as_str()).eq(kinds.to_vec()).then_some(()))
+            let open = Vec::from_iter(open.filter_map(|message| message["kind"].as_str()));
+            Ok((open == kinds).then_some(()))
         })
         .with_context(|| self.story())
     }
