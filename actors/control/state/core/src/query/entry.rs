@@ -3,7 +3,7 @@
 use super::disruption_of;
 use crate::State;
 use jaco_model::entity::{AddressStatus, Entry, EntryRecords, EntryReport, Node};
-use jaco_model::spec::EntrySettings;
+use jaco_model::spec::{EntryAddress, EntrySettings};
 use jaco_model::work::{Outcome, WorkKind};
 use jaco_model::{NodeId, WallMs};
 use std::collections::BTreeSet;
@@ -71,13 +71,22 @@ impl State {
     pub fn wanted_entry_records(&self, now: WallMs) -> Option<EntryRecords> {
         let settings = self.entry_settings()?;
         let addresses = match settings.address {
-            Some(address) => address.all().collect(),
+            Some(address) if self.can_publish(address) => address.all().collect(),
+            Some(_) => return None,
             None => self.public_entry_addresses(now),
         };
         if settings.names.is_empty() || addresses.is_empty() {
             return None;
         }
         Some(EntryRecords { names: settings.names.clone(), addresses })
+    }
+
+    /// A new address waits until a node holds it, so that the names never lead to a stranger.
+    fn can_publish(&self, address: EntryAddress) -> bool {
+        let Some(entry) = self.entry() else { return false };
+        let status = entry.holder.as_ref().and_then(|holder| self.entry_address_status(holder));
+        matches!(status, Some(AddressStatus::Held { .. }))
+            || address.all().all(|one| entry.listed.contains(&one))
     }
 
     fn public_entry_addresses(&self, now: WallMs) -> BTreeSet<IpAddr> {
