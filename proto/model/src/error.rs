@@ -87,6 +87,7 @@ error_codes! {
     ReservedPort "reserved_port" 422 1 false,
     PortConflict "port_conflict" 409 1 false,
     EntryConflict "entry_conflict" 409 1 false,
+    DnsProviderFailed "dns_provider_failed" 502 1 true,
     ReplicasExceedPinnedHosts "replicas_exceed_pinned_hosts" 422 1 false,
     CannotSatisfyHostPlacement "cannot_satisfy_host_placement" 503 1 true,
     Unschedulable "unschedulable" 503 1 true,

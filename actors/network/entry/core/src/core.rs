@@ -3,6 +3,7 @@
 use crate::address::Address;
 use crate::command::Assignment;
 use crate::holder::{pending_successor, propose_change};
+use crate::names::Names;
 use crate::report::Report;
 use crate::turn::{Proposer, Turn};
 use crate::{Binding, Effect, HostNetwork, Input, Interface, Leader, Settings};
@@ -34,6 +35,7 @@ struct Parts {
     assignment: Option<Assignment>,
     report: Report,
     holder: Proposer,
+    names: Names,
 }
 
 impl EntryCore {
@@ -46,6 +48,7 @@ impl EntryCore {
             assignment: None,
             report: Report::default(),
             holder: Proposer::default(),
+            names: Names::new(seed),
         };
         let ops = OpIds::default();
         EntryCore { me, ops, leader: Leader::Unknown, is_stalled: false, deadline: None, parts }
@@ -102,13 +105,16 @@ impl Parts {
             Input::Proposed { op, result } => {
                 self.report.proposer.proposed(now, op, result.is_err());
                 self.holder.proposed(now, op, result.is_err());
+                self.names.proposer.proposed(now, op, result.is_err());
             }
             Input::StateConfirmed { op, is_current } => {
                 self.address.state_confirmed(turn, op, is_current);
+                self.names.state_confirmed(now, op, is_current);
                 if let Some(assignment) = &mut self.assignment {
                     assignment.state_confirmed(now, op, is_current);
                 }
             }
+            Input::ProviderAnswered { op, result } => self.names.answered(op, result),
             Input::Finished { op, result } => {
                 self.address.finished(now, op, &result);
                 if let Some(assignment) = &mut self.assignment {
@@ -132,6 +138,7 @@ impl Parts {
         }
         if let Some(state) = &state {
             propose_change(turn, state, &mut self.holder);
+            self.names.advance(turn, state, &self.settings);
         }
     }
 

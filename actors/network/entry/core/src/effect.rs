@@ -3,7 +3,8 @@
 use crate::Binding;
 use jaco_kit_core::OpId;
 use jaco_model::command::Command;
-use std::net::Ipv4Addr;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// An action that [`crate::EntryCore`] requests. The driver performs those with a [`Binding`] in
 /// their order, and replies to each of its operations with [`crate::Input::Finished`].
@@ -35,4 +36,26 @@ pub enum Effect {
     Unassign(Binding),
     /// Run this program with its arguments, for up to [`crate::COMMAND_TIMEOUT`].
     RunCommand { op: OpId, command: Vec<String> },
+    /// Call the DNS provider, then reply with [`crate::Input::ProviderAnswered`].
+    CallProvider { op: OpId, call: ProviderCall },
+}
+
+/// A request about the A and AAAA records of one name or wildcard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProviderCall {
+    /// The provider's name in `acme_dns`.
+    pub provider: String,
+    pub name: String,
+    pub action: RecordAction,
+}
+
+/// The purpose of a [`ProviderCall`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecordAction {
+    Read,
+    /// Give the name the addresses `to` with JACO's TTL. Fails if it has other records than `from`.
+    Change {
+        from: BTreeSet<IpAddr>,
+        to: BTreeSet<IpAddr>,
+    },
 }

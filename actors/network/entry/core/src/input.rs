@@ -3,6 +3,7 @@
 use crate::{HostNetwork, Mac};
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::Fault;
+use jaco_model::address_records::AddressRecords;
 use jaco_state::State;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -35,6 +36,11 @@ pub enum Input {
     StateConfirmed {
         op: OpId,
         is_current: bool,
+    },
+    /// The result of [`crate::Effect::CallProvider`]: the records that the name has after the call.
+    ProviderAnswered {
+        op: OpId,
+        result: Result<AddressRecords, String>,
     },
     /// The result of an operation of the driver.
     Finished {
@@ -82,9 +88,10 @@ impl Queued for Input {
             // Its order among the results tells whether an address was removed or not added yet.
             Input::HostChanged(_) => Policy::Change("host"),
             Input::Received(_) => Policy::Drop,
-            Input::Proposed { .. } | Input::StateConfirmed { .. } | Input::Finished { .. } => {
-                Policy::Keep
-            }
+            Input::Proposed { .. }
+            | Input::StateConfirmed { .. }
+            | Input::ProviderAnswered { .. }
+            | Input::Finished { .. } => Policy::Keep,
         }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! On each node, `address.rs` holds the address if the state names the node, `command.rs` runs
 //! `entry.command`, and `report.rs` reports the outcome and the node's fitness. On the leader,
-//! `holder.rs` proposes the moves that the state's queries call for. The driver is `jaco-entry`.
+//! `holder.rs` proposes the moves that the state's queries call for, and `names.rs` keeps the
+//! records of `entry.names`. The driver is `jaco-entry`.
 //!
 //! Tested by `tests/entry` and by the simulator.
 
@@ -18,6 +19,7 @@ mod claim;
 mod command;
 mod core;
 mod holder;
+mod names;
 mod report;
 mod turn;
 
@@ -25,7 +27,7 @@ pub mod arp;
 pub mod ndp;
 
 pub use crate::core::EntryCore;
-pub use effect::Effect;
+pub use effect::{Effect, ProviderCall, RecordAction};
 pub use holder::has_handed_over;
 pub use host::{Binding, HostNetwork, Interface, Mac};
 pub use input::{Input, Leader, Packet, PacketKind};

@@ -40,6 +40,13 @@ pub(crate) const COMMAND_RETRY: Duration = Duration::from_secs(5);
 /// The number of consecutive failures that are reported.
 pub(crate) const COMMAND_FAILURES: u32 = 2;
 
+/// The first repeated comparison of a name corrects a late change of the previous leader.
+pub(crate) const NAMES_FIRST_REPEAT: Duration = Duration::from_secs(60);
+pub(crate) const NAMES_REPEAT: Duration = Duration::from_secs(10 * 60);
+/// The shortest and the longest pause after a name has failed or was foreign.
+pub(crate) const NAMES_RETRY_MIN: Duration = Duration::from_secs(5);
+pub(crate) const NAMES_RETRY_MAX: Duration = Duration::from_secs(5 * 60);
+
 /// A proxy is reported as missing after this long. A restart or a replacement takes less.
 pub(crate) const PROXY_GRACE: Duration = Duration::from_secs(15);
 /// A proxy is reported as running after this long, in which it opens its ports.
