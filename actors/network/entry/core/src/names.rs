@@ -101,7 +101,7 @@ impl Names {
             }
         };
         if let Some(change) = change.filter(|change| !is_recorded(entry, change)) {
-            self.proposer.propose(turn, Command::ChangeEntry { change });
+            self.proposer.propose(turn, Command::ChangeEntry { change: Box::new(change) });
         }
     }
 
