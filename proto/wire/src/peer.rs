@@ -154,6 +154,8 @@ numbers! {
         FeedStandby = 35,
         /// Get the age of a standby on the peer.
         StandbyStatus = 36,
+        /// Get the peer's subnets, and its settings for the entry.
+        EntryHost = 37,
     }
 }
 

@@ -57,6 +57,15 @@ impl State {
         self.entry_report(node)?.status_of(self.entry_settings()?.address?)
     }
 
+    /// Returns the interface on which the holder has the address, unless that node is down.
+    pub fn entry_interface(&self) -> Option<&str> {
+        let holder = self.entry_holder().filter(|holder| self.is_alive(&holder.id))?;
+        match self.entry_address_status(&holder.id)? {
+            AddressStatus::Held { interface } => Some(interface),
+            AddressStatus::Conflict { .. } | AddressStatus::Failed { .. } => None,
+        }
+    }
+
     /// Returns true if the inputs of all queries about the entry are unchanged. Compares pointers, so
     /// it may report a change where there is none.
     pub fn has_same_entry(&self, other: &State) -> bool {

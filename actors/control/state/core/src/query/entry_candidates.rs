@@ -57,6 +57,11 @@ impl EntryObstacle {
         self.row().2
     }
 
+    /// Returns true if the node cannot hold the entry even if there is no other.
+    pub const fn excludes(self) -> bool {
+        matches!(self.row().0, Rank::Excluded)
+    }
+
     const fn row(self) -> (Rank, &'static str, &'static str) {
         use Rank::{Excluded, Impaired};
         match self {
