@@ -17,6 +17,13 @@ groups:
           min without (instance) (
             jaco_node_up and on (cluster, instance) max_over_time(jaco_raft_has_leader[1m]) == 1
           )
+      - alert: JacoEntryDown
+        expr: cluster:jaco_alarm:max{code="entry_down"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Visitors may not reach the cluster at {{ $labels.subject }}.
+          command: jaco cluster status
       - alert: JacoNodeLost
         expr: cluster:jaco_alarm:max{code="node_lost"}
         for: 1m

@@ -111,6 +111,7 @@ impl Message {
 const fn label(kind: ProblemKind) -> &'static str {
     match kind {
         ProblemKind::NoLeader => "No leader",
+        ProblemKind::EntryDown => "Entry down",
         ProblemKind::NodeLost => "Node lost",
         ProblemKind::NodeUnfit => "Node unfit",
         ProblemKind::EngineDown => "Docker down",

@@ -47,7 +47,8 @@ impl Delays {
             // The defect itself has lasted before the state lists it.
             ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
             ProblemKind::ServiceDown | ProblemKind::ServiceDegraded => (20, 30),
-            ProblemKind::EngineDown
+            ProblemKind::EntryDown
+            | ProblemKind::EngineDown
             | ProblemKind::RestoreFailed
             | ProblemKind::JobFailed
             | ProblemKind::StandbyStale

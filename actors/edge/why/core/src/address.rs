@@ -184,12 +184,15 @@ fn node_target_link(
 /// Returns the node with this address. Several nodes may have the same private address; then `own`
 /// receives the packets.
 fn node_at<'a>(cx: Context<'a>, at: Ipv4Addr, own: Option<&NodeId>) -> Option<&'a Node> {
+    let entry = cx.state.entry_settings().and_then(|settings| settings.address);
+    let is_entry = entry.is_some_and(|entry| entry.ipv4 == at);
     let has = |node: &&Node| {
         let advertised = [&node.facts.address, &node.facts.api_address];
         let hosts =
             advertised.into_iter().filter_map(|text| text.rsplit_once(':').map(|(host, _)| host));
         hosts.into_iter().any(|host| host.parse::<Ipv4Addr>() == Ok(at))
             || node.facts.other_addresses.contains(&at)
+            || (is_entry && cx.state.entry_holder().is_some_and(|holder| holder.id == node.id))
     };
     cx.state.nodes.values().map(AsRef::as_ref).filter(has).min_by_key(|node| Some(&node.id) != own)
 }

@@ -1,7 +1,7 @@
 //! `jaco why cert`: explains the state of a host's certificate.
 //!
-//! dns → listener of each node → ACME enabled → certificate → last error → order → rate limits →
-//! loaded by each node.
+//! entry → dns → listener of each node → ACME enabled → certificate → last error → order →
+//! rate limits → loaded by each node.
 
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;

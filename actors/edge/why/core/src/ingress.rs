@@ -1,8 +1,9 @@
-//! Checks shared by route and certificate explanations: public DNS and the ingress listeners.
+//! Checks shared by route and certificate explanations: the entry, public DNS and the listeners.
 
 use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use crate::endpoint::is_down;
+use crate::entry;
 use crate::facts::{FactsRequest, IngressFacts, Resolved};
 use jaco_model::NodeId;
 use jaco_model::entity::Node;
@@ -12,14 +13,22 @@ use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+/// The owner of the entry's addresses. No node can have this name.
+const ENTRY: &str = "the entry";
+
 /// Queries all nodes, because every node serves every host.
 pub(crate) fn requests(state: &State, host: &str) -> BTreeMap<NodeId, FactsRequest> {
     let request = FactsRequest { host: Some(host.to_owned()), ..FactsRequest::default() };
     state.nodes.keys().map(|node| (node.clone(), request.clone())).collect()
 }
 
-/// Adds the addresses that `host` resolves to.
+/// Adds the entry, and the addresses that `host` resolves to.
 pub(crate) fn dns_link(cx: Context<'_>, chain: &mut Chain, host: &str) {
+    if !bypasses_entry(cx, host)
+        && let Some(link) = entry::domain_link(cx, host)
+    {
+        chain.add("entry", "state", link);
+    }
     if let Some(resolved) = &cx.observed.resolved {
         chain.add("dns", "dns", dns(cx, host, resolved));
     }
@@ -30,33 +39,76 @@ fn dns(cx: Context<'_>, host: &str, resolved: &Resolved) -> Link {
         Ok(all) if !all.is_empty() => all,
         other => {
             let why = other.as_ref().err().map(|why| format!(": {why}")).unwrap_or_default();
-            let nodes: BTreeSet<IpAddr> =
-                cx.state.nodes.values().filter_map(|n| advertised_address(n)).collect();
-            let detail = format!("{host} does not resolve{why}");
-            let mut fix = format!("give {host} an A record that points to the nodes");
-            if !nodes.is_empty() {
-                fix += &format!("; they advertise {}", list(nodes));
-            }
-            return broken("dns", detail, fix);
+            return broken("dns", format!("{host} does not resolve{why}"), dns_fix(cx.state, host));
         }
     };
-    let addresses = all.iter().map(|address| {
-        match cx.state.nodes.values().find(|n| advertised_address(n) == Some(*address)) {
-            Some(node) => format!("{address} ({})", node.name),
-            None => address.to_string(),
-        }
+    let owners = Vec::from_iter(all.iter().map(|address| owner_of(cx.state, *address)));
+    let addresses = all.iter().zip(&owners).map(|(address, owner)| match owner {
+        Some(owner) => format!("{address} ({owner})"),
+        None => address.to_string(),
     });
     let addresses = list(addresses);
-    let nodes = cx.state.nodes.values().filter(|node| resolves_to(cx, node));
-    Ok(match (nodes.count(), all.len()) {
+    Ok(match (owners.iter().flatten().count(), all.len()) {
         (0, _) => format!(
             "{host} resolves to {addresses}: not a node address, so NAT or a proxy must forward it"
         ),
         (matched, total) if matched < total => {
             format!("{host} resolves to {addresses}; not all of them are nodes of this cluster")
         }
+        _ if bypasses_entry(cx, host) => {
+            format!(
+                "{host} resolves to {addresses}: not the entry, so it does not avoid a dead node"
+            )
+        }
         _ => format!("{host} resolves to {addresses}"),
     })
+}
+
+fn dns_fix(state: &State, host: &str) -> String {
+    if entry::keeps_records_of(state, host) {
+        return "a resolver remembers for some minutes that a name was missing; if this lasts, check \
+                that the zone is delegated to the provider in `acme_dns`"
+            .to_owned();
+    }
+    if let Some(settings) = state.entry_settings() {
+        return match settings.address {
+            Some(address) => format!("give {host} an A record for the entry, {}", address.ipv4),
+            None => format!("add {host} to `entry.names`"),
+        };
+    }
+    let nodes: BTreeSet<IpAddr> =
+        state.nodes.values().filter_map(|node| advertised_address(node)).collect();
+    let mut fix = format!("give {host} an A record that points to the nodes");
+    if !nodes.is_empty() {
+        fix += &format!("; they advertise {}", list(nodes));
+    }
+    fix
+}
+
+/// Names the entry or the node that has an address.
+fn owner_of(state: &State, address: IpAddr) -> Option<&str> {
+    let entry = state.entry_settings().and_then(|settings| settings.address);
+    if entry.is_some_and(|entry| entry.contains(address)) {
+        return Some(ENTRY);
+    }
+    let owner = state.nodes.values().find(|node| has_address(state, node, address))?;
+    Some(owner.name.as_str())
+}
+
+fn has_address(state: &State, node: &Node, address: IpAddr) -> bool {
+    advertised_address(node) == Some(address)
+        || state.entry_report(&node.id).is_some_and(|report| report.host.has_address(address))
+}
+
+/// Returns true if the cluster has an entry, but the user's own records lead straight to nodes.
+fn bypasses_entry(cx: Context<'_>, host: &str) -> bool {
+    let Some(Ok(resolved)) = &cx.observed.resolved else { return false };
+    let is_of_node =
+        |address: &IpAddr| owner_of(cx.state, *address).is_some_and(|owner| owner != ENTRY);
+    cx.state.entry_settings().is_some()
+        && !entry::keeps_records_of(cx.state, host)
+        && !resolved.is_empty()
+        && resolved.iter().all(is_of_node)
 }
 
 /// Returns the address that a node advertises to its peers.
@@ -68,7 +120,7 @@ pub(crate) fn advertised_address(node: &Node) -> Option<IpAddr> {
 /// Returns true if the host resolves to `node`.
 fn resolves_to(cx: Context<'_>, node: &Node) -> bool {
     let resolved = cx.observed.resolved.as_ref().and_then(|resolved| resolved.as_ref().ok());
-    resolved.zip(advertised_address(node)).is_some_and(|(all, address)| all.contains(&address))
+    resolved.into_iter().flatten().any(|address| has_address(cx.state, node, *address))
 }
 
 /// Adds the listeners of each node. A node that is down is reported only if the host resolves to

@@ -29,6 +29,7 @@ mod cert;
 mod data_move;
 mod deployment;
 mod diverged;
+mod entry;
 mod ingress;
 mod job;
 mod name;

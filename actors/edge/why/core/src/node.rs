@@ -1,5 +1,5 @@
 //! `jaco why node`: checks a node's reachability, defects, disk, memory, engine, ingress, firewall,
-//! mesh, DNS responder and backups.
+//! mesh, DNS responder, part in the entry and backups.
 
 use crate::chain::{Chain, Link, broken};
 use crate::checks::{Context, check_responder, daemon_log_fix};
@@ -59,6 +59,9 @@ pub(crate) fn explain(cx: Context<'_>, id: &NodeId) -> WhyView {
             chain.add("mesh", &host, mesh(cx, id, facts));
         }
         chain.add("names", &host, dns_link(cx, id, facts));
+    }
+    if let Some(link) = crate::entry::node_link(cx, node) {
+        chain.add("entry", "state", link);
     }
     if let Some(link) = backup_link(cx, node) {
         chain.add("backups", "state", link);

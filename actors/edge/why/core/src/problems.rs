@@ -12,7 +12,7 @@ pub use workload::{Cause, cause_of};
 use crate::chain::{Chain, Link};
 use crate::checks::Context;
 use crate::facts::Observations;
-use crate::{cert, node};
+use crate::{cert, entry, node};
 use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::prose::list;
@@ -34,6 +34,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     for node in state.nodes.values().filter(|node| node.leaving != Some(Leaving::Force)) {
         search.node(node);
     }
+    search.entry();
     // A paused cluster starts and renews nothing, on purpose.
     if !state.is_paused() {
         for deployment in
@@ -135,6 +136,22 @@ impl Search<'_> {
                 if has_failed { ProblemKind::BackupFailed } else { ProblemKind::BackupOverdue };
             add(kind, conclude("", link));
         }
+    }
+
+    fn entry(&mut self) {
+        let state = self.cx.state;
+        let Some(fault) = state.entry_problem(self.cx.observed.now) else { return };
+        let Some(subject) = entry::subject(state) else { return };
+        let kind = ProblemKind::EntryDown;
+        let problem = Problem {
+            kind,
+            subject: subject.clone(),
+            deployment: None,
+            summary: publishable(&fault.message),
+            hint: Some(entry::broken_by(&fault).fix),
+            command: "jaco cluster status".to_owned(),
+        };
+        self.found.insert((kind, subject), problem);
     }
 
     fn automatic_certificates(&mut self) {

@@ -1,6 +1,6 @@
 //! `jaco why route`: explains how the ingress handles a request for a host and path.
 //!
-//! dns → listener of each node → route → replicas → upstreams of each node → certificate.
+//! entry → dns → listener of each node → route → replicas → upstreams of each node → certificate.
 
 use crate::cert;
 use crate::chain::{BrokenLink, Chain, Link, broken};

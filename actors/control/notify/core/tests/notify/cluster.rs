@@ -85,6 +85,10 @@ impl Cluster {
             ["accept", name] => _ = self.rejected.remove(name),
             ["up", ref names @ ..] => self.set_status(names, NodeStatus::Ready),
             ["down", ref names @ ..] => self.set_status(names, NodeStatus::Down),
+            ["set", key, ref value @ ..] => {
+                let set = [(key.to_owned(), value.concat())].into();
+                self.apply(Command::ChangeSettings { set, remove: [].into() });
+            }
             ["deploy"] => self.deploy(),
             ["apply", replicas] => self.apply_web(replicas.parse().unwrap()),
             ["rollout", "fails"] => self.roll_back(),

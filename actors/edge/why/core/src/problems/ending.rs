@@ -17,6 +17,7 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
     let deployment = deployment.filter(|deployment| deployment.deleting.is_none());
     let outcome = match (problem.kind, deployment) {
         (ProblemKind::NoLeader, _) => "has a leader again",
+        (ProblemKind::EntryDown, _) => of_entry(state, subject)?,
         (ProblemKind::CertificateExpiring, _) => of_certificate(state, subject)?,
         // These include the cluster's own backup, which a node takes.
         _ if problem.deployment.is_none() => of_node(state, problem)?,
@@ -74,6 +75,16 @@ fn of_node(state: &State, problem: &Problem) -> Option<&'static str> {
         (_, None) => Some("no longer has a backup schedule"),
         (_, Some(backups)) => backups.failure.is_none().then_some("takes its backups again"),
     }
+}
+
+fn of_entry(state: &State, subject: &str) -> Option<&'static str> {
+    if crate::entry::subject(state).as_deref() != Some(subject) {
+        return Some("is no longer the entry");
+    }
+    let now = state.cluster_time();
+    // Without candidates and without a problem, a drained holder goes on serving.
+    let is_served = state.is_entry_settled(now) || state.entry_candidates(now).is_empty();
+    is_served.then_some("leads to the cluster again")
 }
 
 fn of_certificate(state: &State, domain: &str) -> Option<&'static str> {

@@ -124,6 +124,7 @@ impl World {
                 self.overrides.push((id(node), words));
             }
             ["ports", ports @ ..] => self.set_ports(ports),
+            ["entry", words @ ..] => self.run_entry_command(words),
             ["standby", words @ ..] => self.run_standby_command(words),
             ["data", words @ ..] => self.run_data_command(words),
             ["jobs", words @ ..] => self.run_job_command(words),

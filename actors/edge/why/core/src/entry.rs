@@ -1,0 +1,102 @@
+//! The links about the entry, for a domain and for a node.
+
+use crate::chain::{BrokenLink, Link, broken};
+use crate::checks::Context;
+use jaco_model::entity::Node;
+use jaco_model::prose::list;
+use jaco_model::view::ProblemKind;
+use jaco_model::{ErrorCode, Fault};
+use jaco_state::State;
+
+/// Returns the link of the entry, if the cluster has one. Trouble with the records concerns `host`
+/// only if JACO keeps its records.
+pub(crate) fn domain_link(cx: Context<'_>, host: &str) -> Option<Link> {
+    let state = cx.state;
+    let settings = state.entry_settings()?;
+    let is_kept = keeps_records_of(state, host);
+    if !is_kept && settings.address.is_none() {
+        return None;
+    }
+    if let Some(fault) = state.entry_problem(cx.observed.now)
+        && (is_kept || !concerns_records(state, &fault))
+    {
+        return Some(Err(broken_by(&fault)));
+    }
+    let mut findings = Vec::new();
+    if let Some(address) = settings.address {
+        let Some((holder, interface)) = state.entry_holder().zip(state.entry_interface()) else {
+            return Some(pending(format!("no node has {address} yet")));
+        };
+        findings.push(format!("{} has {address} on {interface}", holder.name));
+    }
+    if is_kept {
+        let Some(records) = &state.entry()?.confirmed else {
+            return Some(pending(format!("JACO has not written the records of {host} yet")));
+        };
+        findings.push(format!("JACO keeps its records at {}", list(&records.addresses)));
+    }
+    Some(Ok(findings.join("; ")))
+}
+
+/// Says whether a node that is up holds the entry, or could do so.
+pub(crate) fn node_link(cx: Context<'_>, node: &Node) -> Option<Link> {
+    let state = cx.state;
+    let now = cx.observed.now;
+    let settings = state.entry_settings()?;
+    let host = &node.name;
+    let is_holder = state.entry_holder().is_some_and(|holder| holder.id == node.id);
+    if is_holder && let Some(address) = settings.address {
+        if let Some(fault) = state.entry_problem(now)
+            && !concerns_records(state, &fault)
+        {
+            return Some(Err(broken_by(&fault)));
+        }
+        return Some(match state.entry_interface() {
+            Some(interface) => Ok(format!("{host} has {address} on {interface}")),
+            None => pending(format!("{host} is about to take {address}")),
+        });
+    }
+    if let Some(obstacle) = state.entry_obstacle(node, now) {
+        let verdict = if obstacle.excludes() { "cannot hold" } else { "is a last resort for" };
+        return Some(Ok(format!("{host} {verdict} the entry: it {}", obstacle.phrase())));
+    }
+    if settings.address.is_some() {
+        return Some(Ok(format!("{host} could take over the entry")));
+    }
+    let listed = &state.entry()?.listed;
+    let public = &state.entry_report(&node.id)?.host.public;
+    let verb = if public.is_disjoint(listed) { "could have" } else { "have" };
+    Some(Ok(format!("the entry's names {verb} its address {}", list(public))))
+}
+
+/// Returns the subject of `entry_down`: the IPv4 address, or else the first name.
+pub(crate) fn subject(state: &State) -> Option<String> {
+    let settings = state.entry_settings()?;
+    let address = settings.address.map(|address| address.ipv4.to_string());
+    address.or_else(|| settings.names.first().cloned())
+}
+
+pub(crate) fn broken_by(fault: &Fault) -> BrokenLink {
+    let is_conflict = fault.code == ErrorCode::EntryConflict;
+    let code = if is_conflict { fault.code.as_str() } else { ProblemKind::EntryDown.as_str() };
+    // Only the errors of a DNS provider have no hint.
+    let fix = fault.detail("hint").unwrap_or("check the provider in `acme_dns`; JACO retries");
+    BrokenLink::new(code, &fault.message, fix)
+}
+
+/// Returns true if `entry.names` has the host, or a wildcard above it. Unlike that of a
+/// certificate, a wildcard in DNS covers any number of labels (RFC 4592).
+pub(crate) fn keeps_records_of(state: &State, host: &str) -> bool {
+    let covers = |name: &String| {
+        name == host || name.strip_prefix('*').is_some_and(|suffix| host.ends_with(suffix))
+    };
+    state.entry_settings().is_some_and(|settings| settings.names.iter().any(covers))
+}
+
+fn concerns_records(state: &State, fault: &Fault) -> bool {
+    state.entry().is_some_and(|entry| entry.names_problem.as_ref() == Some(fault))
+}
+
+fn pending(detail: String) -> Link {
+    broken("pending", detail, "try again in a few seconds; `jaco cluster status` shows the entry")
+}
