@@ -4,6 +4,7 @@
 /** @import { Resource } from "./live.js" */
 import { to } from "./address.js";
 import { h } from "./dom.js";
+import { entrySection } from "./entry.js";
 import { bytes, count, shell } from "./format.js";
 import { read } from "./live.js";
 import { moves } from "./moves.js";
@@ -54,6 +55,7 @@ export function nodesView(overview) {
     heading("Nodes", { below: `As seen by ${overview.node}` }),
     problems(overview.problems.filter((it) => !it.deployment && names.includes(it.subject))),
     h("div.panel", {}, list),
+    entrySection(overview),
     nodesCharts(usage),
     commands({
       "Quorum and leader": "jaco cluster status",

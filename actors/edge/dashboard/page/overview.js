@@ -6,6 +6,7 @@ import { filter, matches, to } from "./address.js";
 import { legend, replicaTone, rollout, services } from "./blocks.js";
 import { followCluster } from "./cluster.js";
 import { h } from "./dom.js";
+import { entrySection } from "./entry.js";
 import { latestEvents } from "./events.js";
 import { count } from "./format.js";
 import { moves } from "./moves.js";
@@ -39,7 +40,13 @@ export function overviewView(overview) {
       "div.board",
       {},
       h("div", {}, list, overview.deployments.length > 0 && legend()),
-      h("div", {}, overview.nodes.length > 0 && nodes(overview), latestEvents()),
+      h(
+        "div",
+        {},
+        overview.nodes.length > 0 && nodes(overview),
+        entrySection(overview),
+        latestEvents(),
+      ),
     ),
     commands({
       "The same as text": "jaco status",

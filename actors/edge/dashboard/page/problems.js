@@ -15,6 +15,7 @@ const UNFOLDED = 4;
 
 const OUTAGES = [
   "no_leader",
+  "entry_down",
   "node_lost",
   "node_unfit",
   "engine_down",
@@ -39,6 +40,7 @@ export function worstTone(problems) {
 /** @param {Problem} problem */
 function addressOf({ kind, subject, deployment }) {
   if (kind === "certificate_expiring") return to.routes(subject);
+  if (kind === "entry_down") return "#/nodes";
   if (!deployment) return to.node(subject);
   if (kind === "rollout_failed") return to.history(deployment);
   if (kind.startsWith("job_")) return to.jobs(deployment);
