@@ -18,6 +18,7 @@ mod cluster;
 mod data_move;
 mod deploy;
 mod deployment;
+mod entry;
 mod image;
 mod log;
 mod node;
@@ -57,6 +58,7 @@ pub use deployment::{
     DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,
     RevisionState, RevisionView, ServiceMode, ServiceSummary,
 };
+pub use entry::{EntryPortsView, EntryState, EntryView};
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{

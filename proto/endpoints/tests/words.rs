@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 /// Every open enum with its words. Scripts depend on them, so a word may be added but not changed.
 const WORDS: &[(&str, &str)] = &[
-    ("AdviceResult", "fine to_do not_checked"),
-    ("AdviceTopic", "voters alerts data_backups cluster_backup standbys"),
+    ("AdviceResult", "fine to_do not_checked notice"),
+    ("AdviceTopic", "voters alerts data_backups cluster_backup standbys entry"),
     ("CaEnvironment", "prod staging custom unknown"),
     ("CaptureMethod", "pause stop live tar dump"),
     ("CertificateState", "pending staging renewing active failed expired"),
@@ -29,6 +29,7 @@ const WORDS: &[(&str, &str)] = &[
         "pending active updating degraded paused stopping stopped deleting \
         deleted",
     ),
+    ("EntryState", "ready pending down"),
     ("EventKind", "replica rollout deployment node certificate run"),
     ("FailoverMode", "manual auto"),
     ("MeshKind", "kernel userspace"),

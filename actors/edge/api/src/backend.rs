@@ -13,7 +13,9 @@ use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
-use jaco_model::entity::{BackupSchedule, BackupTarget, DataOperation, GroupKey, Instance};
+use jaco_model::entity::{
+    BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, Instance,
+};
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
 use jaco_model::{DeploymentName, Fault, Millis, NodeId, RequestId, WallMs};
@@ -232,6 +234,9 @@ pub trait Backend: Send + Sync + 'static {
         node: &NodeId,
         request: &InventoryRequest,
     ) -> BoxFuture<Result<Inventory, Fault>>;
+
+    /// Asks `node` for its subnets and the settings that the entry depends on.
+    fn entry_host(&self, node: &NodeId) -> BoxFuture<Result<EntryHost, Fault>>;
 
     /// Answers a `jaco why` question from `state` and from live facts of the nodes involved.
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>>;

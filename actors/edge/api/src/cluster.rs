@@ -98,6 +98,7 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         paused: state.is_paused(),
         last_backup: state.cluster.as_ref().and_then(|cluster| cluster.backed_up_at).map(rfc3339),
         backups: crate::recovery::backup_rows(api, &state, caller),
+        entry: jaco_api_core::entry::view(&state, api.backend.cluster_time()),
         warnings: api.missing_leader().into_iter().collect(),
     }
 }

@@ -31,6 +31,7 @@ mod dashboard;
 mod delete;
 mod deployments;
 mod dispatch;
+mod entry;
 mod events;
 mod files;
 mod hangup;

@@ -176,6 +176,7 @@ async fn overview(api: &Api, state: Arc<State>) -> OverviewView {
         problems,
         deployments,
         nodes,
+        entry: jaco_api_core::entry::view(&state, api.backend.cluster_time()),
     }
 }
 

@@ -289,7 +289,7 @@ fn reason(fault: Option<&Fault>) -> (Option<String>, Option<String>, BTreeMap<St
 }
 
 /// Formats a published port as Docker does.
-fn port(port: &PortSpec) -> Option<String> {
+pub(crate) fn port(port: &PortSpec) -> Option<String> {
     let protocol = match port.protocol {
         Protocol::Tcp => "tcp",
         Protocol::Udp => "udp",

@@ -9,6 +9,7 @@ use jaco_endpoints::{ChangeSettings, GetSettings};
 use jaco_inspect::InventoryRequest;
 use jaco_model::command::Command;
 use jaco_model::entity::{ClusterMeta, Ipam, NodeStatus};
+use jaco_model::spec::EntrySettings;
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::State;
 use std::sync::Arc;
@@ -37,6 +38,9 @@ async fn prepare(api: &Api, params: ChangeSettingsRequest) -> ApiResult<(Command
     }
     let requested: Vec<String> = set.keys().chain(&remove).cloned().collect();
     let command = Command::ChangeSettings { set, remove };
+    if requested.iter().any(|key| EntrySettings::is_key(key)) {
+        crate::entry::check_change(api, &command).await?;
+    }
     let mut view = show(api, &api.preview(&command)?)?;
     view.settings.retain(|key, _| requested.contains(key));
     Ok((command, view))

@@ -138,6 +138,7 @@ fn status_view(
         warnings: warnings.into_iter().chain(problems).chain(port_warnings).collect(),
         schedules,
         closed_ports: crate::ports::rows(ports),
+        entry: crate::entry::ports(state, of.as_ref()),
     }
 }
 

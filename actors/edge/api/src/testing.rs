@@ -20,7 +20,8 @@ use jaco_model::access::Rights;
 use jaco_model::catalog::{Catalog, Notes};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{
-    Backup, BackupSchedule, BackupTarget, DataOperation, GroupKey, ImagePin, Instance, Node,
+    Backup, BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, ImagePin, Instance,
+    Node,
 };
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
@@ -41,6 +42,8 @@ pub(crate) struct TestDaemon {
     directory: tempfile::TempDir,
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
+    /// A node that is missing here does not answer.
+    pub(crate) entry_hosts: Mutex<BTreeMap<NodeId, EntryHost>>,
     pub(crate) sessions: Mutex<BTreeMap<NodeId, Vec<OpenSession>>>,
     /// The status of all listeners of each node. Those of a node without an entry are open.
     pub(crate) listeners: Mutex<BTreeMap<NodeId, ListenerStatus>>,
@@ -86,6 +89,7 @@ impl TestDaemon {
             },
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
+            entry_hosts: Mutex::default(),
             sessions: Mutex::default(),
             listeners: Mutex::default(),
             suspects: Mutex::default(),
@@ -338,6 +342,11 @@ impl Backend for TestDaemon {
         found.left_volumes.retain(|_| request.left_by.is_some());
         found.writers.retain(|_| request.writers_beside.is_some());
         Box::pin(ready(Ok(found)))
+    }
+
+    fn entry_host(&self, node: &NodeId) -> BoxFuture<Result<EntryHost, Fault>> {
+        let host = self.entry_hosts.lock().unwrap().get(node).cloned();
+        Box::pin(ready(host.ok_or_else(|| Fault::new(ErrorCode::NodeUnreachable, "no answer"))))
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {

@@ -5,6 +5,7 @@ mod dashboard;
 mod defects;
 mod deployments;
 mod drains_with_data;
+mod entry;
 mod events;
 mod every_endpoint;
 mod failed_rollouts;

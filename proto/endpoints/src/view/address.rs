@@ -30,7 +30,8 @@ pub struct AddressRow {
 }
 
 impl StatusView {
-    /// Returns the routes and ports that have a ready replica. Ports get the addresses of `nodes`.
+    /// Returns the routes and ports that have a ready replica. Ports get the entry's address, or
+    /// else those of `nodes`.
     pub fn addresses(&self, nodes: &[NodeView]) -> Vec<AddressRow> {
         // The proxy itself answers a route without a service.
         let routes =
@@ -89,13 +90,19 @@ fn of_port(
 ) -> Option<AddressRow> {
     let (outer, inner) = published.split_once("->")?;
     let (inner_port, transport) = inner.split_once('/')?;
-    let host = match closed_port(status, &format!("{outer}/{transport}")) {
+    let closed = closed_port(status, &format!("{outer}/{transport}"));
+    let entry = status.entry.as_ref().filter(|entry| {
+        entry.ports.iter().any(|port| port == published)
+            && closed.is_none_or(|row| row.open_on.contains(&entry.host))
+    });
+    let host = match closed {
         Some(row) if !row.open_on.contains(&replica.host) => row.open_on.first()?,
         Some(_) | None => &replica.host,
     };
-    let address = match outer.trim_start_matches("0.0.0.0:").parse() {
-        Ok(port) => on_node(host, port, nodes),
-        Err(_) => outer.to_owned(),
+    let address = match (outer.trim_start_matches("0.0.0.0:").parse::<u16>(), entry) {
+        (Ok(port), Some(entry)) => format!("{}:{port}", entry.address),
+        (Ok(port), None) => on_node(host, port, nodes),
+        (Err(_), _) => outer.to_owned(),
     };
     let mut row = AddressRow { address, service: replica.service.clone(), ..AddressRow::default() };
     let is_loopback = outer.starts_with("127.") || outer.starts_with("[::1]");
@@ -131,6 +138,37 @@ fn likely_scheme(port: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::view::EntryPortsView;
+
+    #[test]
+    fn a_port_has_the_address_of_the_entry_only_if_it_answers_there() {
+        let texts = |items: &[&str]| Vec::from_iter(items.iter().copied().map(str::to_owned));
+        let replica = ReplicaRow {
+            host: "a".to_owned(),
+            ready: true,
+            ports: texts(&["21->21/tcp", "22->22/tcp", "23->23/tcp"]),
+            ..ReplicaRow::default()
+        };
+        let closed_on_holder = ClosedPortRow {
+            port: "22/tcp".to_owned(),
+            open_on: texts(&["a"]),
+            closed_on: texts(&["b"]),
+            ..ClosedPortRow::default()
+        };
+        let entry = EntryPortsView {
+            address: "192.0.2.50".to_owned(),
+            host: "b".to_owned(),
+            ports: texts(&["21->21/tcp", "22->22/tcp"]),
+        };
+        let status = StatusView {
+            replicas: vec![replica],
+            closed_ports: vec![closed_on_holder],
+            entry: Some(entry),
+            ..StatusView::default()
+        };
+        let addresses = Vec::from_iter(status.addresses(&[]).into_iter().map(|row| row.address));
+        assert_eq!(addresses, ["192.0.2.50:21", "a:22", "a:23"]);
+    }
 
     #[test]
     fn only_an_address_that_a_browser_can_open_has_a_url() {

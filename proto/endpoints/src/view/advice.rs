@@ -33,6 +33,7 @@ open_enum! {
         DataBackups = "data_backups",
         ClusterBackup = "cluster_backup",
         Standbys = "standbys",
+        Entry = "entry",
     }
 }
 
@@ -43,6 +44,8 @@ open_enum! {
         Fine = "fine",
         ToDo = "to_do",
         NotChecked = "not_checked",
+        /// A gap that may be intended. It does not count against production.
+        Notice = "notice",
     }
 }
 
@@ -53,6 +56,10 @@ impl Advice {
 
     pub fn to_do(topic: AdviceTopic, message: impl Into<String>) -> Advice {
         Advice { result: AdviceResult::ToDo, ..Advice::fine(topic, message) }
+    }
+
+    pub fn notice(topic: AdviceTopic, message: impl Into<String>) -> Advice {
+        Advice { result: AdviceResult::Notice, ..Advice::fine(topic, message) }
     }
 
     pub fn not_checked(topic: AdviceTopic, message: impl Into<String>) -> Advice {

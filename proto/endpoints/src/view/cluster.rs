@@ -1,6 +1,6 @@
 //! Requests and responses for the cluster as a whole: its creation, joins, status and settings.
 
-use super::{BackupRow, NodeView, ProxyView, Warning};
+use super::{BackupRow, EntryView, NodeView, ProxyView, Warning};
 use ipnet::Ipv4Net;
 use jaco_model::open_enum;
 use schemars::JsonSchema;
@@ -160,6 +160,9 @@ pub struct ClusterView {
     /// The nodes that take backups on a schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<BackupRow>,
+    /// Omitted unless the entry has an address or a name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<EntryView>,
 }
 
 /// A supervised part of a daemon.

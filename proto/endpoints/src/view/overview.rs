@@ -1,8 +1,8 @@
 //! The cluster at a glance, as the dashboard shows it.
 
 use super::{
-    DeploymentRow, NodeCondition, NodeState, OperationKind, OperationPhase, Problem, ReplicaState,
-    ServiceMode, Warning,
+    DeploymentRow, EntryView, NodeCondition, NodeState, OperationKind, OperationPhase, Problem,
+    ReplicaState, ServiceMode, Warning,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ pub struct OverviewView {
     pub deployments: Vec<OverviewDeployment>,
     /// By name.
     pub nodes: Vec<OverviewNode>,
+    /// Omitted unless the entry has an address or a name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<EntryView>,
 }
 
 /// A deployment with its services.

@@ -1,8 +1,8 @@
 //! The response of `status`, with its row for each deployment.
 
 use super::{
-    BackupRow, CertificateView, DeploymentState, OperationView, OverrideView, Problem, ReplicaRow,
-    RouteRow, ScheduleView, StandbyView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentState, EntryPortsView, OperationView, OverrideView,
+    Problem, ReplicaRow, RouteRow, ScheduleView, StandbyView, Warning, WrittenFileRow,
 };
 use jaco_model::{entity, open_enum};
 use schemars::JsonSchema;
@@ -41,6 +41,9 @@ pub struct StatusView {
     /// The ports of the deployments that some node cannot open.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed_ports: Vec<ClosedPortRow>,
+    /// Omitted unless a node has the entry's address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<EntryPortsView>,
 }
 
 /// A port of a deployment that is not open on every node.

@@ -1,4 +1,4 @@
-//! Decides what a cluster lacks for production: voters, alert channels, backups and standbys.
+//! Decides what a cluster lacks for production: voters, alert channels, backups, standbys and an entry.
 //!
 //! A topic is fine only if the facts prove it. Facts that the caller may not read, or that a node
 //! has not sent, make it "not checked". Tested by the scripts in `testdata/advice`.
@@ -6,6 +6,7 @@
 mod alerts;
 mod cluster_backup;
 mod data_backups;
+mod entry;
 mod standbys;
 #[cfg(test)]
 mod tests;
@@ -46,6 +47,7 @@ pub fn advise(state: &State, observed: &Observed) -> Vec<Advice> {
     advice.extend(data_backups::advise(state, observed.now));
     advice.push(cluster_backup::advise(state, &observed.schedules, observed.now));
     advice.extend(standbys::advise(state));
+    advice.push(entry::advise(state, observed.now));
     advice
 }
 

@@ -5,7 +5,7 @@
 //! passes it to [`plan`], which runs the state machine and the scheduler on a copy of the state.
 //! [`rollback`] has the same two functions for a rollback, and [`work`] names the work that any
 //! command meets. [`moves`] plans the moves of data between nodes, and [`advice`] says what a cluster
-//! lacks for production. [`standbys`] describes the standbys of data groups.
+//! lacks for production. [`standbys`] describes the standbys of data groups, and [`entry`] the entry.
 //!
 //! Tested by `tests/previews`, and by the scripts in `actors/edge/api/testdata/apply`.
 
@@ -21,6 +21,7 @@ mod request;
 pub mod advice;
 mod compile;
 mod decide;
+pub mod entry;
 mod history;
 mod move_hints;
 pub mod moves;

@@ -6,9 +6,10 @@ use jaco_endpoints::view::{Advice, BackupRow};
 use jaco_fixtures::{self as fixtures, golden};
 use jaco_manifest::{Input, compile, parse_document};
 use jaco_model::access::{Rights, TokenScope};
+use jaco_model::command::Command;
 use jaco_model::entity::{
-    BackupTarget, ClusterMeta, Failures, GroupRecord, Node, NodeStatus, Standby, StandbyPhase,
-    StandbyPlace, Volume,
+    BackupTarget, ClusterMeta, EntryHost, EntryReport, Failures, GroupRecord, Node, NodeStatus,
+    Standby, StandbyPhase, StandbyPlace, Volume,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
@@ -77,6 +78,7 @@ impl World {
                 let channels = self.observed.channels.entry(NodeId::new(*host)).or_default();
                 channels.unreadable.insert((*name).to_owned());
             }
+            ["entry", address, hosts @ ..] => self.set_entry(address, hosts),
             ["standby", host, phase] => self.place_standby(host, phase),
             _ => self.change_backups(words),
         }
@@ -143,6 +145,18 @@ impl World {
         let key = fixtures::data::group_key("shop", "db", 0);
         let standby = Standby { place: Some(place), ..Standby::absent(key.clone(), WallMs(0)) };
         self.state.standbys.insert(key, Arc::new(standby));
+    }
+
+    /// Sets the address, for which only `hosts` have a command.
+    fn set_entry(&mut self, address: &str, hosts: &[&str]) {
+        let set = [("entry.address".to_owned(), address.to_owned())].into();
+        commit(&mut self.state, Command::ChangeSettings { set, remove: [].into() });
+        for node in Vec::from_iter(self.state.nodes.keys().cloned()) {
+            let has_command = hosts.contains(&node.as_str());
+            let host = EntryHost { has_command, ..EntryHost::default() };
+            let report = Box::new(EntryReport { host, has_proxy: true, ..EntryReport::default() });
+            commit(&mut self.state, Command::ReportEntry { node, report });
+        }
     }
 
     fn add_nodes(&mut self, names: &[&str], voter: bool) {

@@ -1,0 +1,42 @@
+//! Describes the entry for `cluster status` and the dashboard.
+//!
+//! Tested by `actors/edge/api/src/tests/entry.rs`.
+
+use jaco_endpoints::view::{EntryState, EntryView};
+use jaco_model::WallMs;
+use jaco_model::spec::{EntryAddress, PortMode, PortSpec};
+use jaco_state::State;
+
+/// Returns `None` unless the entry has an address or a name.
+pub fn view(state: &State, now: WallMs) -> Option<EntryView> {
+    let settings = state.entry_settings()?;
+    let entry = state.entry()?;
+    let error = state.entry_problem(now);
+    let entry_state = if error.is_some() {
+        EntryState::Down
+    } else if state.is_entry_settled(now) {
+        EntryState::Ready
+    } else {
+        EntryState::Pending
+    };
+    let addresses = settings.address.into_iter().flat_map(EntryAddress::all);
+    let records = entry.confirmed.iter().flat_map(|records| &records.addresses);
+    Some(EntryView {
+        state: entry_state,
+        addresses: addresses.map(|address| address.to_string()).collect(),
+        host: state.entry_holder().map(|holder| holder.name.to_string()),
+        interface: state.entry_interface().map(str::to_owned),
+        since: entry.since.to_string(),
+        names: settings.names.iter().cloned().collect(),
+        records: records.map(ToString::to_string).collect(),
+        error,
+        warning: state.entry_warning(now),
+    })
+}
+
+/// Returns true for a port that is published at every address of every node.
+pub fn answers_at_entry(port: &PortSpec) -> bool {
+    port.published.is_some()
+        && port.mode == PortMode::Ingress
+        && port.host_ip.is_none_or(|address| address.is_unspecified())
+}
