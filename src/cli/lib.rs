@@ -19,6 +19,7 @@ mod contexts;
 mod docker;
 mod docker_credentials;
 mod docker_proxies;
+mod entry;
 mod failed_revision;
 mod failure;
 mod globals;

@@ -69,12 +69,24 @@ pub(crate) struct Remaining {
 impl Remaining {
     /// Prints what is left, unless that has not changed.
     pub(crate) fn show(&mut self, globals: &Globals, node: &NodeView) {
-        let summary = summary(node);
-        if !summary.is_empty() && summary != self.last_printed {
-            notice(globals, &format!("  waiting for {summary} on {}", node.hostname));
+        let line = progress_line(node).unwrap_or_default();
+        if !line.is_empty() && line != self.last_printed {
+            notice(globals, &line);
         }
-        self.last_printed = summary;
+        self.last_printed = line;
     }
+}
+
+/// Gives the obstacle of the entry at once, because no wait removes it.
+fn progress_line(node: &NodeView) -> Option<String> {
+    let summary = summary(node);
+    if summary.is_empty() {
+        return None;
+    }
+    let entry = node.remaining.iter().find(|view| view.kind == WorkKind::Entry);
+    let obstacle = entry.and_then(|view| view.obstacle.as_ref());
+    let remark = obstacle.map(|obstacle| format!(" (entry: {obstacle})")).unwrap_or_default();
+    Some(format!("  waiting for {summary} on {}{remark}", node.hostname))
 }
 
 /// Counts the replicas that are left on a node, and names its other work.
@@ -190,6 +202,20 @@ mod tests {
         let node = NodeView { remaining, ..NodeView::default() };
         let fault = with_remaining(Fault::new(ErrorCode::DrainTimeout, "it continues"), &node);
         assert_eq!(fault.detail("cause"), Some("web-0, web-1: no room\napi-0: paused"));
+    }
+
+    #[test]
+    fn a_drain_says_at_once_why_the_entry_stays() {
+        let entry = WorkView {
+            kind: WorkKind::Entry,
+            description: "the entry".into(),
+            obstacle: Some("no other node can hold it".into()),
+            ..WorkView::default()
+        };
+        let node = NodeView { hostname: "a".into(), remaining: vec![entry], ..NodeView::default() };
+        let wanted = "  waiting for the entry on a (entry: no other node can hold it)";
+        assert_eq!(progress_line(&node).as_deref(), Some(wanted));
+        assert_eq!(progress_line(&NodeView::default()), None);
     }
 
     #[test]

@@ -15,7 +15,8 @@ pub(super) use init::TlsAccess;
 use crate::client::Client;
 use crate::cluster_view::way_back;
 use crate::output::{show, upper};
-use crate::{Globals, Outcome};
+use crate::time::now;
+use crate::{Globals, Outcome, entry};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ClusterView, NodeView, Suffrage};
 use jaco_endpoints::{GetCluster, RaiseLevel, ResumeCluster};
@@ -160,13 +161,14 @@ fn text(view: &ClusterView) -> String {
         way_back(view).map(|advice| format!("Upgrade:    {advice}\n")).unwrap_or_default();
     let backup =
         view.last_backup.as_ref().map(|at| format!("Backup:     {at}\n")).unwrap_or_default();
+    let entry = view.entry.as_ref().map(|view| entry::line(view, now())).unwrap_or_default();
     let status = match (&view.leader, view.paused) {
         (None, _) => "no leader",
         (Some(_), true) => "paused until jaco cluster resume",
         (Some(_), false) => "ready",
     };
     let mut text = format!(
-        "Status:     {}\nLeader:     {}\nRaft index: {}\nEpoch:      {}\n{pool}{upgrade}{backup}Nodes ({}):\n",
+        "Status:     {}\nLeader:     {}\nRaft index: {}\nEpoch:      {}\n{pool}{entry}{upgrade}{backup}Nodes ({}):\n",
         status,
         view.leader.as_deref().unwrap_or("-"),
         view.raft_index,
@@ -183,6 +185,7 @@ fn text(view: &ClusterView) -> String {
         let hint = fault.detail("hint").unwrap_or_default();
         text.push_str(&format!("Error: {} ({hint})\n", fault.message));
     }
+    text.extend(view.entry.iter().map(entry::remarks));
     let voters: Vec<_> =
         view.nodes.iter().filter(|node| node.suffrage == Suffrage::Voter).collect();
     // A two-node cluster has a single voter, so it cannot survive the loss of that node.

@@ -13,8 +13,8 @@ use crate::output::{notice, one_line, show, wrap_message};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    CertificateState, CertificateView, ClusterView, DefectView, NodeCondition, NodeState, NodeView,
-    ProxyView,
+    CertificateState, CertificateView, ClusterView, DefectView, EntryView, NodeCondition,
+    NodeState, NodeView, ProxyView,
 };
 use jaco_endpoints::{GetCluster, GetVersion, ListCertificates};
 use jaco_model::ErrorCode;
@@ -144,6 +144,7 @@ fn daemon(client: &Client, view: &ClusterView) -> Vec<Check> {
     }));
     checks.extend(children::checks(&view.children));
     checks.extend(view.proxy.iter().map(proxy));
+    checks.extend(view.entry.iter().map(entry));
     checks.extend(view.nodes.iter().flat_map(defects));
     checks.extend(view.nodes.iter().map(engine));
     checks.extend(view.nodes.iter().filter_map(ports));
@@ -253,6 +254,17 @@ fn proxy(view: &ProxyView) -> Check {
         check.hint = Some(hint.to_owned());
     }
     check
+}
+
+fn entry(view: &EntryView) -> Check {
+    let details = "jaco cluster status";
+    match (&view.error, &view.warning) {
+        (Some(fault), _) => {
+            Check::fail("entry", &fault.message, fault.detail("hint").unwrap_or(details))
+        }
+        (None, Some(warning)) => Check::warn("entry", warning, details),
+        (None, None) => Check::ok("entry", crate::entry::summary(view, crate::time::now())),
+    }
 }
 
 /// Warns if another process uses an ingress port of the node.

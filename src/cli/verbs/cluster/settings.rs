@@ -2,10 +2,11 @@
 
 use crate::client::Client;
 use crate::output::{Table, notice, show};
-use crate::{Failure, Globals, Outcome};
+use crate::{Failure, Globals, Outcome, entry};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ChangeSettingsRequest, SettingsView};
 use jaco_endpoints::{ChangeSettings, GetSettings};
+use jaco_model::spec::EntrySettings;
 
 /// show the settings of the cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -40,6 +41,7 @@ pub(super) fn get(globals: &Globals, client: &Client, verb: Get) -> Outcome {
 
 pub(super) fn set(globals: &Globals, client: &Client, verb: Set) -> Outcome {
     let body = changes(&verb.changes)?;
+    let changes_entry = body.set.keys().chain(&body.remove).any(|key| EntrySettings::is_key(key));
     let view = client.call(ChangeSettings { body })?;
     print(globals, &view);
     let need_restart = view.settings.iter().filter(|(_, setting)| setting.at_restart);
@@ -52,6 +54,9 @@ pub(super) fn set(globals: &Globals, client: &Client, verb: Set) -> Outcome {
                 "{need_restart}: takes effect when each daemon restarts (systemctl restart jaco)"
             ),
         );
+    }
+    if changes_entry {
+        entry::await_settled(globals, client)?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(super) struct Production {
-    /// True if no check has failed, and every topic was checked and is fine.
+    /// True if no check has failed, and every topic was checked and has nothing to do.
     ready: bool,
     advice: Vec<Advice>,
 }
@@ -38,7 +38,9 @@ pub(super) fn unchecked(cause: &str) -> Vec<Advice> {
 
 impl Production {
     pub(super) fn new(advice: Vec<Advice>, checks: &[Check]) -> Production {
-        let is_fine = advice.iter().all(|finding| finding.result == AdviceResult::Fine);
+        let is_fine = advice
+            .iter()
+            .all(|finding| matches!(finding.result, AdviceResult::Fine | AdviceResult::Notice));
         Production { ready: is_fine && !checks.iter().any(Check::has_failed), advice }
     }
 
@@ -75,7 +77,8 @@ fn rank(result: &AdviceResult) -> u8 {
     match result {
         AdviceResult::ToDo => 0,
         AdviceResult::NotChecked | AdviceResult::Other(_) => 1,
-        AdviceResult::Fine => 2,
+        AdviceResult::Notice => 2,
+        AdviceResult::Fine => 3,
     }
 }
 
@@ -84,6 +87,7 @@ fn paragraph(advice: &Advice, width: Option<usize>) -> String {
     let label = match advice.result {
         AdviceResult::ToDo => "To do",
         AdviceResult::NotChecked | AdviceResult::Other(_) => "Not checked",
+        AdviceResult::Notice => "Note",
         AdviceResult::Fine => "Fine",
     };
     let mut text = fit(&format!("{label}: {}", advice.message), width);
@@ -137,6 +141,7 @@ This cluster is not ready for
             "The voters, alerts and backups of this cluster are ready for production.".to_owned(),
         );
         assert_eq!(last_line(vec![fine()], &[Check::ok("disk", "room")]), ready);
+        assert_eq!(last_line(vec![Advice::notice(AdviceTopic::Entry, "None.")], &[]), ready);
 
         let (is_ready, line) = last_line(vec![fine()], &[Check::warn("disk", "low", "free")]);
         assert!(is_ready && line.ends_with("apart from the warnings above."), "{line}");
@@ -154,7 +159,7 @@ This cluster is not ready for
     #[test]
     fn one_cause_for_all_topics_is_printed_once() {
         let production = Production::new(unchecked("the daemon is too old"), &[]);
-        assert_eq!(production.advice.len(), 5);
+        assert_eq!(production.advice.len(), 6);
         assert_eq!(production.text(&[], None).matches("Not checked: ").count(), 1);
     }
 }
