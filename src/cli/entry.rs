@@ -15,11 +15,6 @@ use tokio::time::Instant;
 const WAIT_MAX: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Formats the entry as `Entry:      192.168.1.50 on node-2 (eth0) since 3d`.
-pub(crate) fn line(entry: &EntryView, now: u64) -> String {
-    format!("Entry:      {}\n", summary(entry, now))
-}
-
 /// Says where the address is, and which addresses the names have.
 pub(crate) fn summary(entry: &EntryView, now: u64) -> String {
     let mut parts = Vec::new();
@@ -68,7 +63,7 @@ pub(crate) fn await_settled(globals: &Globals, client: &Client) -> Outcome {
         client.pause(POLL_INTERVAL);
     };
     if globals.output == Format::Table {
-        print(&line(&entry, now()));
+        print(&format!("Entry: {}\n", summary(&entry, now())));
     }
     if let Some(fault) = conflict(&entry) {
         let stored = "the setting is stored, and takes effect once the conflict has ended";
@@ -112,10 +107,7 @@ mod tests {
     #[test]
     fn the_line_claims_only_what_is_in_place() {
         let text = |entry: EntryView| summary(&entry, THREE_DAYS_MS);
-        assert_eq!(
-            line(&held(), THREE_DAYS_MS),
-            "Entry:      192.168.1.50 on node-2 (eth0) since 3d\n"
-        );
+        assert_eq!(text(held()), "192.168.1.50 on node-2 (eth0) since 3d");
         assert_eq!(
             text(EntryView { interface: None, ..held() }),
             "192.168.1.50, not on node-2 yet"

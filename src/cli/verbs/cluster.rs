@@ -161,7 +161,8 @@ fn text(view: &ClusterView) -> String {
         way_back(view).map(|advice| format!("Upgrade:    {advice}\n")).unwrap_or_default();
     let backup =
         view.last_backup.as_ref().map(|at| format!("Backup:     {at}\n")).unwrap_or_default();
-    let entry = view.entry.as_ref().map(|view| entry::line(view, now())).unwrap_or_default();
+    let entry = view.entry.as_ref().map(|view| entry::summary(view, now()));
+    let entry = entry.map(|summary| format!("Entry:      {summary}\n")).unwrap_or_default();
     let status = match (&view.leader, view.paused) {
         (None, _) => "no leader",
         (Some(_), true) => "paused until jaco cluster resume",
