@@ -1,5 +1,6 @@
 //! The tree of supervisors and its children, which are shells, tasks and threads; and process-wide
-//! utilities: clock, randomness, file descriptors, real paths, atomic file writes and the TLS certificate verifier.
+//! utilities: clock, randomness, file descriptors, real paths, atomic file writes, users'
+//! programs and the TLS certificate verifier.
 //!
 //! A [`Shell`] reads the clock, steps its core, performs the effects in order and arms one timer.
 //! Retries, timeouts and all decisions on domain data belong in the core.
@@ -14,6 +15,7 @@ mod driver_queue;
 mod entropy;
 mod error_chain;
 mod mailbox;
+mod program;
 mod real_path;
 mod recorder;
 mod shell;
@@ -29,6 +31,7 @@ pub use entropy::{Entropy, boot_id, host_id};
 pub use error_chain::error_chain;
 pub use jaco_kit_core::shell_quote;
 pub use mailbox::Mailbox;
+pub use program::{KeptOutput, ProgramError, run_program};
 pub use real_path::real_path;
 pub use shell::{DriverFailed, EffectDriver, Shell};
 pub use supervisor::Supervisor;
