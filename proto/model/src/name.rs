@@ -9,6 +9,10 @@ pub const MESH_INTERFACE: &str = "wg-jaco";
 /// Name prefix reserved for the Linux bridges of JACO networks.
 pub const BRIDGE_PREFIX: &str = "jaco-";
 
+/// End of the label of the entry's IPv4 address, as in `eth0:jaco`. The label tells it from the host's
+/// own addresses, and is the interface's name in `getifaddrs`.
+pub const ENTRY_LABEL_SUFFIX: &str = ":jaco";
+
 /// `<deployment>-<service>-<index>`.
 pub fn replica_id(deployment: &DeploymentName, service: &ServiceName, index: u32) -> ReplicaId {
     ReplicaId::new(format!("{deployment}-{service}-{index}"))

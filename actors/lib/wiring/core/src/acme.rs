@@ -64,12 +64,13 @@ impl EffectRouter {
     /// Records the log index of the table that this node's proxy has, or 0 if it has none.
     pub fn proxy_confirmed(&mut self, index: u64) -> Vec<Step> {
         let before = self.certificates.proxy_index.replace(index);
+        let mut steps = Vec::from_iter(self.send_entry_proxy(index > 0));
         let has_advanced = before.is_some_and(|before| before <= index);
         // Tables change often. Only a token can make a later one matter to the core.
-        if has_advanced && self.state.challenge_tokens.is_empty() {
-            return Vec::new();
+        if !has_advanced || !self.state.challenge_tokens.is_empty() {
+            steps.push(deliver(Delivery::Acme(Input::ProxyConfirmed(index))));
         }
-        vec![deliver(Delivery::Acme(Input::ProxyConfirmed(index)))]
+        steps
     }
 
     /// Returns the index of the proxy's table, if that lacks an HTTP-01 token.

@@ -59,6 +59,7 @@ cores! {
     Firewall(jaco_firewall_core::FirewallCore): "firewall", Time::Host, from_firewall;
     Dns(jaco_dns_core::DnsCore): "dns", Time::Host, from_dns;
     Ingress(jaco_ingress_core::IngressCore): "ingress", Time::Host, from_ingress;
+    Entry(jaco_entry_core::EntryCore): "entry", Time::Cluster, from_entry;
 }
 
 impl EffectRouter {
@@ -74,7 +75,7 @@ impl EffectRouter {
             Delivery::Notify(jaco_notify_core::Input::StateChanged(state.clone())),
         ];
         let steps = always.map(deliver).into_iter().chain(self.send_network_state(state, events));
-        steps.chain(self.send_acme_leadership()).collect()
+        steps.chain(self.send_acme_leadership()).chain(self.send_entry_state(state)).collect()
     }
 
     /// Makes the runtime of a removed node stop all containers, whatever is applied afterwards.

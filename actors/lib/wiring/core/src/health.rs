@@ -153,6 +153,8 @@ impl EffectRouter {
         if status.stall != self.health.status.stall {
             let input = jaco_notify_core::Input::Stalled(status.stall.clone());
             steps.push(deliver(Delivery::Notify(input)));
+            let input = jaco_entry_core::Input::Stalled(status.stall.is_some());
+            steps.push(deliver(Delivery::Entry(input)));
         }
         self.health.status = status.clone();
         steps.push(Step::Io(Io::PublishHealth(status)));

@@ -19,6 +19,7 @@ mod authorize;
 mod borrowed_state;
 mod cluster_time;
 mod divergence;
+mod entry_core;
 mod health;
 mod heartbeat;
 mod member_keys;

@@ -131,6 +131,7 @@ impl EffectRouter {
         if let jaco_ingress_core::Effect::ReportListenErrors(closed) = &effect {
             let is_taken = closed.values().any(|fault| fault.is_address_in_use);
             steps.push(set_condition(Condition::PortInUse, is_taken));
+            steps.extend(self.send_entry_ports(closed.keys()));
         }
         steps.push(Step::Io(Io::Ingress(effect)));
         steps

@@ -17,6 +17,8 @@ pub(crate) enum Reader {
     CatchUp,
     /// The runtime, which renews the node's lease.
     Lease(OpId),
+    /// The entry core, which must not act on an old state.
+    Entry(OpId),
 }
 
 impl Reader {
@@ -27,6 +29,11 @@ impl Reader {
                 let input =
                     jaco_runtime_core::Input::LeaseRenewed { op, is_current: result.is_ok() };
                 Some(deliver(Delivery::Runtime(input)))
+            }
+            Reader::Entry(op) => {
+                let input =
+                    jaco_entry_core::Input::StateConfirmed { op, is_current: result.is_ok() };
+                Some(deliver(Delivery::Entry(input)))
             }
             Reader::CatchUp => None,
         }

@@ -6,6 +6,7 @@ use crate::borrowed_state::BorrowedState;
 use crate::cluster_time::{ClockSettings, ClusterClock};
 use crate::divergence::Checkpoints;
 use crate::entry::decode;
+use crate::entry_core::EntryState;
 use crate::health::{HealthState, reports_failed_start};
 use crate::network::NetworkState;
 use crate::propose::Origin;
@@ -90,6 +91,7 @@ pub struct EffectRouter {
     pub(crate) checkpoints: Checkpoints,
     pub(crate) certificates: AcmeState,
     pub(crate) network: NetworkState,
+    pub(crate) entry: EntryState,
     pub(crate) health: HealthState,
     pub(crate) borrowed: BorrowedState,
     pub(crate) clock: ClusterClock,
@@ -139,6 +141,7 @@ impl EffectRouter {
             checkpoints: Checkpoints::default(),
             certificates: AcmeState::default(),
             network: NetworkState::default(),
+            entry: EntryState::default(),
             health: HealthState::default(),
             borrowed: BorrowedState::default(),
             clock,
@@ -319,6 +322,7 @@ impl EffectRouter {
         }
         steps.extend(self.set_leader_term(leads.then_some(status.term)));
         steps.push(crate::notify::send_leader(&status));
+        steps.push(crate::entry_core::send_leader(&status));
         if status.leader != self.leader {
             self.leader = status.leader;
             self.leaderless_since = status.leader.is_none().then_some(now.mono);

@@ -52,6 +52,8 @@ pub enum Io {
     Firewall(jaco_firewall_core::Effect),
     Dns(jaco_dns_core::Effect),
     Ingress(jaco_ingress_core::Effect),
+    /// Any effect but a proposal or a confirmation.
+    Entry(jaco_entry_core::Effect),
     /// Call an ACME CA, name server or DNS provider, then reply to the ACME core.
     Acme {
         op: OpId,

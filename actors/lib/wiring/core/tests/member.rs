@@ -174,6 +174,7 @@ impl World {
             | Delivery::Firewall(_)
             | Delivery::Dns(_)
             | Delivery::Ingress(_)
+            | Delivery::Entry(_)
             | Delivery::Notify(_)
             | Delivery::Acme(_) => {}
         }

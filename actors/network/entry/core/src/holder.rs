@@ -15,7 +15,7 @@ pub(crate) fn propose_change(turn: &mut Turn<'_>, state: &State, proposer: &mut 
     let now = WallMs(turn.now.wall.0);
     let plan = state.plan_entry(now);
     if let Some(change) = plan.change {
-        proposer.propose(turn, Command::ChangeEntry { change });
+        proposer.propose(turn, Command::ChangeEntry { change: Box::new(change) });
     }
     if let Some(revisit) = plan.revisit {
         turn.wake_at(turn.now.mono.plus(Duration::from_millis(revisit.0.saturating_sub(now.0))));

@@ -55,7 +55,7 @@ impl Report {
         let report = EntryReport { host, is_stopping, has_proxy, serves_http, address };
         if stored != Some(&report) {
             let node = turn.me.clone();
-            self.proposer.propose(turn, Command::ReportEntry { node, report });
+            self.proposer.propose(turn, Command::ReportEntry { node, report: Box::new(report) });
         }
     }
 

@@ -1,0 +1,82 @@
+//! Adds, recognises and removes the entry's addresses.
+//!
+//! An IPv4 address is known by its label. IPv6 has no labels, so there it is a deprecated /128 with a
+//! short lifetime and without duplicate detection, which no other program is known to add.
+
+use crate::Error;
+use crate::host::{connect, read_host};
+use jaco_entry_core::{Binding, LIFETIME};
+use jaco_model::name::ENTRY_LABEL_SUFFIX;
+use rtnetlink::packet_route::address::{
+    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, CacheInfo,
+};
+use rtnetlink::{AddressMessageBuilder, Handle};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+const LIFETIME_S: u32 = LIFETIME.as_secs() as u32;
+
+/// `IFNAMSIZ` without the terminator.
+const LABEL_MAX: usize = 15;
+
+/// Adds an address to the interface with this name, or renews it.
+pub(crate) async fn assign(netlink: &Handle, binding: Binding, name: &str) -> Result<(), Error> {
+    let Binding { address, interface } = binding;
+    let prefix_len = if address.is_ipv4() { 32 } else { 128 };
+    let mut request = netlink.address().add(interface, address, prefix_len).replace();
+    // The preferred lifetime stays 0, so that the host does not choose the address as a source.
+    let mut lifetimes = CacheInfo::default();
+    lifetimes.ifa_valid = LIFETIME_S;
+    let mark = match address {
+        IpAddr::V4(_) => AddressAttribute::Label(label(name)),
+        // The core has asked the link already, and the kernel would take another second.
+        IpAddr::V6(_) => AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute),
+    };
+    request.message_mut().attributes.extend([AddressAttribute::CacheInfo(lifetimes), mark]);
+    request.execute().await.map_err(Error::netlink("add the address"))
+}
+
+fn label(interface: &str) -> String {
+    let end = interface.floor_char_boundary(LABEL_MAX - ENTRY_LABEL_SUFFIX.len());
+    format!("{}{ENTRY_LABEL_SUFFIX}", &interface[..end])
+}
+
+/// Returns true for an address that [`assign`] has added.
+pub(crate) fn is_assigned(message: &AddressMessage) -> bool {
+    let marks = AddressHeaderFlags::Nodad | AddressHeaderFlags::Deprecated;
+    let is_marked = message.header.prefix_len == 128 && message.header.flags.contains(marks);
+    message.attributes.iter().any(|attribute| match attribute {
+        AddressAttribute::Label(label) => label.ends_with(ENTRY_LABEL_SUFFIX),
+        AddressAttribute::CacheInfo(lifetimes) => is_marked && lifetimes.ifa_valid <= LIFETIME_S,
+        _ => false,
+    })
+}
+
+/// Removes an address if it exists.
+pub(crate) async fn unassign(netlink: &Handle, binding: Binding) -> Result<(), Error> {
+    let index = binding.interface;
+    let message = match binding.address {
+        IpAddr::V4(address) => {
+            AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(address, 32).build()
+        }
+        IpAddr::V6(address) => {
+            AddressMessageBuilder::<Ipv6Addr>::new().index(index).address(address, 128).build()
+        }
+    };
+    let removed = netlink.address().del(message).execute().await;
+    match removed.map_err(Error::netlink("remove the address")) {
+        Err(error) if error.is_gone() => Ok(()),
+        other => other,
+    }
+}
+
+/// Removes all addresses of the entry from this host. No driver may be running.
+///
+/// # Errors
+/// Fails if a netlink request fails.
+pub async fn remove_addresses() -> Result<(), Error> {
+    let netlink = connect()?;
+    for binding in Vec::from_iter(read_host().await?.bindings()) {
+        unassign(&netlink, binding).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,17 @@
+//! The driver of the entry core: addresses over rtnetlink, ARP and NDP, and `entry.command`.
+//!
+//! It works in the network namespace in which it was started. Tested by `tests/netns`.
+
+#![forbid(unsafe_code)]
+
+mod addresses;
+mod command;
+mod driver;
+mod error;
+mod host;
+mod link_socket;
+
+pub use addresses::remove_addresses;
+pub use driver::EntryDriver;
+pub use error::Error;
+pub use host::read_host;
