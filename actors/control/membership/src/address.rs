@@ -3,6 +3,7 @@
 //! An unspecified host (0.0.0.0) in the configuration selects one private address of this machine,
 //! so that cluster ports are never exposed to the Internet by default.
 
+use jaco_model::name::ENTRY_LABEL_SUFFIX;
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;
@@ -184,33 +185,44 @@ fn listen_address(
     Ok(SocketAddr::from((ip, at.port())))
 }
 
-/// Names and addresses of the interfaces.
+/// `IFA_F_TEMPORARY`, and `IFA_F_NODAD | IFA_F_DEPRECATED`, which the entry's IPv6 address has.
+const TEMPORARY_FLAGS: u32 = 0x01;
+const ENTRY_FLAGS: u32 = 0x22;
+
+/// Names and addresses of the interfaces, without those of the entry, which move.
 fn interfaces() -> Vec<(String, IpAddr)> {
     let Ok(found) = getifaddrs() else { return Vec::new() };
+    let entry = ipv6_addresses_with(ENTRY_FLAGS);
     found
+        .filter(|interface| !interface.interface_name.ends_with(ENTRY_LABEL_SUFFIX))
         .filter_map(|interface| {
             let address = interface.address?;
             let v4 = address.as_sockaddr_in().map(|at| IpAddr::V4(at.ip()));
             let ip = v4.or_else(|| Some(IpAddr::V6(address.as_sockaddr_in6()?.ip())))?;
             Some((interface.interface_name, ip))
         })
+        .filter(|(_, ip)| !entry.contains(ip))
         .collect()
 }
 
 /// Like [`interfaces`], without the temporary IPv6 addresses of RFC 8981, which expire within days.
 fn lasting_interfaces() -> Vec<(String, IpAddr)> {
-    let table = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
-    let temporary = Vec::from_iter(table.lines().filter_map(temporary_address));
+    let temporary = ipv6_addresses_with(TEMPORARY_FLAGS);
     interfaces().into_iter().filter(|(_, ip)| !temporary.contains(ip)).collect()
 }
 
-/// Returns the address in a line of `/proc/net/if_inet6`, if it has the flag `IFA_F_TEMPORARY`.
-fn temporary_address(line: &str) -> Option<IpAddr> {
+fn ipv6_addresses_with(flags: u32) -> Vec<IpAddr> {
+    let table = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    table.lines().filter_map(|line| address_with(flags, line)).collect()
+}
+
+/// Returns the address in a line of `/proc/net/if_inet6`, if it has all the `wanted` flags.
+fn address_with(wanted: u32, line: &str) -> Option<IpAddr> {
     let columns: Vec<&str> = line.split_whitespace().collect();
     let [address, _, _, _, flags, ..] = columns[..] else { return None };
-    let is_temporary = u32::from_str_radix(flags, 16).ok()? & 1 != 0;
+    let has_flags = u32::from_str_radix(flags, 16).ok()? & wanted == wanted;
     let address = Ipv6Addr::from(u128::from_str_radix(address, 16).ok()?);
-    is_temporary.then_some(address.into())
+    has_flags.then_some(address.into())
 }
 
 /// Name prefixes of host-internal interfaces, such as those of container engines and JACO.
@@ -320,9 +332,11 @@ mod tests {
     }
 
     #[test]
-    fn a_temporary_address_is_known_by_its_flag() {
+    fn a_temporary_address_and_the_entry_are_known_by_their_flags() {
         let line = |flags| format!("fd000000000000000000000000000007 02 40 00 {flags}     eth0");
-        assert_eq!(temporary_address(&line("01")), "fd00::7".parse().ok());
-        assert_eq!(temporary_address(&line("80")), None);
+        assert_eq!(address_with(TEMPORARY_FLAGS, &line("01")), "fd00::7".parse().ok());
+        assert_eq!(address_with(TEMPORARY_FLAGS, &line("80")), None);
+        assert_eq!(address_with(ENTRY_FLAGS, &line("22")), "fd00::7".parse().ok());
+        assert_eq!(address_with(ENTRY_FLAGS, &line("82")), None, "an own address without DAD");
     }
 }

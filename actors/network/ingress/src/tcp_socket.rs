@@ -10,7 +10,11 @@ const BACKLOG: i32 = 1_024;
 
 /// Opens a non-blocking listener. An IPv6 listener is IPv6 only, because IPv4 has its own.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    listen_with(Socket::new(Domain::for_address(address), Type::STREAM, None)?, address)
+}
+
+/// Like [`listen`], with a new socket that the caller has prepared.
+pub(crate) fn listen_with(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_nonblocking(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;

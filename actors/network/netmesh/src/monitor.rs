@@ -5,9 +5,11 @@
 
 use futures_util::StreamExt;
 use jaco_kit::task;
+use jaco_model::name::ENTRY_LABEL_SUFFIX;
 use jaco_netmesh_core::ROUTE_PROTOCOL;
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::RouteNetlinkMessage;
+use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 use rtnetlink::packet_route::route::RouteProtocol;
 use rtnetlink::{MulticastGroup, new_multicast_connection};
@@ -67,12 +69,19 @@ fn is_relevant(message: &NetlinkMessage<RouteNetlinkMessage>, interface: &str) -
         RouteNetlinkMessage::NewLink(link) | RouteNetlinkMessage::DelLink(link) => {
             is_named(link, interface)
         }
-        RouteNetlinkMessage::NewAddress(_) | RouteNetlinkMessage::DelAddress(_) => true,
+        RouteNetlinkMessage::NewAddress(address) | RouteNetlinkMessage::DelAddress(address) => {
+            !address.attributes.iter().any(is_entry_label)
+        }
         RouteNetlinkMessage::NewRoute(route) | RouteNetlinkMessage::DelRoute(route) => {
             is_stable(route.header.protocol)
         }
         _ => false,
     }
+}
+
+/// The entry's address is renewed every few seconds.
+fn is_entry_label(attribute: &AddressAttribute) -> bool {
+    matches!(attribute, AddressAttribute::Label(label) if label.ends_with(ENTRY_LABEL_SUFFIX))
 }
 
 /// Returns true for our own, static and DHCP routes. Those of routing daemons change too often.

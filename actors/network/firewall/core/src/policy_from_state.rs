@@ -62,6 +62,7 @@ pub(crate) fn policy(
             .nodes
             .values()
             .flat_map(|node| addresses(node).chain(node.facts.other_addresses.iter().copied()))
+            .chain(entry_address(state))
             .collect(),
         published_tcp: &published(Protocol::Tcp) | &options.ingress_ports,
         published_udp: published(Protocol::Udp),
@@ -72,10 +73,17 @@ pub(crate) fn policy(
     })
 }
 
-/// Returns the ports that services publish on this node's address. Ports published elsewhere stay
-/// closed, because a process of this host may listen on the same number.
+fn entry_address(state: &State) -> Option<Ipv4Addr> {
+    Some(state.entry_address()?.ipv4)
+}
+
+/// Returns the ports that services publish on this node's address or the entry's. Ports published
+/// elsewhere stay closed, because a process of this host may listen on the same number.
 fn published(state: &State, me: &NodeId, protocol: Protocol) -> BTreeSet<u16> {
-    let is_own = |ip| state.nodes.get(me).is_some_and(|node| addresses(node).any(|own| own == ip));
+    let is_own = |ip| {
+        entry_address(state) == Some(ip)
+            || state.nodes.get(me).is_some_and(|node| addresses(node).any(|own| own == ip))
+    };
     let is_open = |port: &&PortSpec| {
         port.protocol == protocol
             && !port.is_fallback()

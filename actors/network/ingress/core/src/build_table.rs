@@ -46,6 +46,7 @@ impl Table {
                 .collect(),
             services: BTreeMap::new(),
             given_up: BTreeSet::new(),
+            entry: state.entry_address(),
             ticket_secret: ticket_secret(state),
             custom_certificates: certificates.own,
         };
@@ -96,6 +97,7 @@ impl Table {
             && maps_ptr_eq(&self.services, &other.services)
             && maps_ptr_eq(&self.ports, &other.ports)
             && self.given_up == other.given_up
+            && self.entry == other.entry
             && self.tokens == other.tokens
             && self.ticket_secret == other.ticket_secret
     }

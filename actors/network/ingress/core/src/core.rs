@@ -153,6 +153,7 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && have_same_node_status(before, now)
         && before.feature_level() == now.feature_level()
         && before.dashboard_domain() == now.dashboard_domain()
+        && before.entry_address() == now.entry_address()
         && cluster_ca(before) == cluster_ca(now);
     if !is_same {
         return None;

@@ -29,6 +29,8 @@ pub struct Table {
     /// The former replicas behind `ports` that the cluster has given up. Their connections get no
     /// time to finish.
     pub given_up: BTreeSet<InstanceId>,
+    /// The entry's address, at which ports are bound before the host has it.
+    pub entry: Option<EntryAddress>,
     /// Responses to HTTP-01 challenges by (domain, token).
     pub tokens: BTreeMap<(String, String), String>,
     pub ticket_secret: Option<TicketSecret>,

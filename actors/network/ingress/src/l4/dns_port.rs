@@ -1,10 +1,10 @@
-//! A published port 53, bound on each address of the host. The wildcard address would collide with
-//! the responders on the bridges, and with a stub resolver such as that of systemd.
+//! A published port 53, bound on each address of the host and of the entry. The wildcard address would
+//! collide with the responders on the bridges, and with a stub resolver such as that of systemd.
 
 use super::listener::Listener;
 use jaco_kit::task::AbortOnDrop;
 use jaco_model::name::BRIDGE_PREFIX;
-use jaco_model::spec::{PortSpec, Protocol};
+use jaco_model::spec::{EntryAddress, PortSpec, Protocol};
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeMap;
 use std::io;
@@ -34,7 +34,8 @@ pub(super) fn serve(listener: Rc<Listener>, protocol: Protocol) -> io::Result<Jo
     Ok(super::spawn_listener(async move {
         loop {
             let is_held = listener.held_address.get().is_some();
-            tokio::time::sleep(if is_held { RETRY } else { RESCAN }).await;
+            let pause = if is_held { RETRY } else { RESCAN };
+            let _ = tokio::time::timeout(pause, listener.entry_changed.notified()).await;
             if let Err(error) = bind_all(&listener, protocol, &mut bound) {
                 tracing::debug!(%error, "port 53 is not open on every address");
             }
@@ -49,6 +50,9 @@ fn bind_all(
     bound: &mut BTreeMap<IpAddr, AbortOnDrop>,
 ) -> io::Result<()> {
     let mut missing = own_addresses()?;
+    for address in listener.entry().into_iter().flat_map(EntryAddress::all) {
+        missing.entry(address).or_default();
+    }
     listener.release_sockets(|address| !missing.contains_key(&address));
     // Closes the sockets of removed addresses and leaves only unbound addresses in `missing`.
     bound.retain(|address, _| missing.remove(address).is_some());

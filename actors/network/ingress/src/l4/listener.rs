@@ -5,8 +5,8 @@ use super::node::NodePorts;
 use jaco_ingress_core::{Endpoint, ListenKey, PortTarget, Service, Table, choose_for_port};
 use jaco_kit_core::Mono;
 use jaco_model::InstanceId;
-use jaco_model::spec::Protocol;
-use socket2::Socket;
+use jaco_model::spec::{EntryAddress, Protocol};
+use socket2::{Domain, Socket, Type};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// Minimum time between two log lines about drops on one port.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -28,6 +28,8 @@ pub(super) struct Listener {
     pub(super) node: Rc<NodePorts>,
     /// An address that other hosts reach, at which another process holds port 53.
     pub(super) held_address: Cell<Option<SocketAddr>>,
+    /// Notified when a table has another entry.
+    pub(super) entry_changed: Notify,
     /// The sockets that the store holds for this port.
     stored: RefCell<BTreeSet<(Protocol, SocketAddr)>>,
     table: RefCell<Arc<Table>>,
@@ -64,6 +66,7 @@ impl Listener {
             counters: Arc::default(),
             node,
             held_address: Cell::default(),
+            entry_changed: Notify::new(),
             stored: RefCell::default(),
             table: RefCell::new(table),
             replicas: RefCell::default(),
@@ -71,6 +74,21 @@ impl Listener {
             drain: Cell::new(Duration::from_secs(30)),
             next_log: Cell::default(),
         }
+    }
+
+    pub(super) fn entry(&self) -> Option<EntryAddress> {
+        self.table.borrow().entry
+    }
+
+    /// Creates a socket for `address`. That of the entry can be bound while another node holds it,
+    /// so that the port answers as soon as the address arrives.
+    pub(super) fn new_socket(&self, kind: Type, address: SocketAddr) -> io::Result<Socket> {
+        let socket = Socket::new(Domain::for_address(address), kind, None)?;
+        if self.entry().is_some_and(|entry| entry.contains(address.ip())) {
+            // Linux applies this option to IPv6 sockets too.
+            socket.set_freebind_v4(true)?;
+        }
+        Ok(socket)
     }
 
     /// Opens a socket of this port, through the store if there is one.
@@ -136,6 +154,9 @@ impl Listener {
     /// Replaces the table and starts draining the connections to removed replicas.
     pub(super) fn serve(&self, table: Arc<Table>) {
         let drain = self.drain.get();
+        if self.entry() != table.entry {
+            self.entry_changed.notify_one();
+        }
         *self.table.borrow_mut() = table;
         let endpoints = self.target().map(|(_, service)| service);
         let stays = |instance: &InstanceId| {

@@ -35,7 +35,10 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 /// # Errors
 /// Fails if the address is not local or is in use.
 pub(super) fn open(listener: &Listener, address: SocketAddr) -> io::Result<TcpListener> {
-    let bind = || tcp_socket::listen(address).map(Into::into);
+    let bind = || {
+        let socket = listener.new_socket(socket2::Type::STREAM, address)?;
+        tcp_socket::listen_with(socket, address).map(Into::into)
+    };
     TcpListener::from_std(listener.open_socket((Protocol::Tcp, address), &bind)?.into())
 }
 

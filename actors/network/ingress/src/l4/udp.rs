@@ -44,11 +44,11 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 /// # Errors
 /// Fails if the address is not local or is in use.
 pub(super) fn open(listener: &Listener, address: SocketAddr) -> io::Result<UdpSocket> {
-    UdpSocket::from_std(listener.open_socket((Protocol::Udp, address), &|| bind(address))?.into())
+    let bind_new = || bind(listener.new_socket(Type::DGRAM, address)?, address);
+    UdpSocket::from_std(listener.open_socket((Protocol::Udp, address), &bind_new)?.into())
 }
 
-fn bind(address: SocketAddr) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+fn bind(socket: Socket, address: SocketAddr) -> io::Result<Socket> {
     socket.set_nonblocking(true)?;
     if address.is_ipv6() {
         // IPv4 has a socket of its own.
