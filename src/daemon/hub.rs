@@ -7,6 +7,7 @@
 mod borrowed_state;
 mod clocks;
 mod cores;
+mod entry;
 mod fatal_error;
 mod handle;
 mod health;
@@ -27,6 +28,7 @@ mod why_facts;
 
 pub(crate) use borrowed_state::LendState;
 pub(crate) use cores::{Cores, Mailboxes};
+pub(crate) use entry::remove_entry_address;
 pub(crate) use handle::{HubHandle, HubTask};
 use network_drivers::NetworkDrivers;
 pub(crate) use notify::DigestChannels;
@@ -143,6 +145,7 @@ impl Inner {
                 }
             }
             Io::Ingress(effect) => self.ingress(effect),
+            Io::Entry(effect) => self.entry(effect),
             Io::Acme { op, at, call } => {
                 if let Some(driver) = &self.drivers.acme {
                     driver.start_call(op, at, call);

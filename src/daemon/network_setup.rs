@@ -1,5 +1,5 @@
 //! Starts the drivers of the cluster network from the configuration, and derives the settings of
-//! their cores: firewall, DNS, ingress, ACME and mesh.
+//! their cores: firewall, DNS, ingress, ACME, mesh and entry.
 
 use crate::config::{AccountBinding, Config, files};
 use crate::hub::{Cores, Hub};
@@ -9,7 +9,7 @@ use jaco_ingress::ListenHost;
 use jaco_kit::{Branch, Clock, Entropy, error_chain, task};
 use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
-use jaco_model::spec::{DnsProvider, SecretText};
+use jaco_model::spec::{DnsProvider, EntrySettings, SecretText};
 use jaco_model::{ClusterId, NodeId};
 use jaco_proxy::{Launch, Proxies, ProxyHandle};
 use std::error::Error;
@@ -41,6 +41,7 @@ pub(crate) struct NetworkSettings {
     pub(crate) firewall: jaco_firewall_core::Options,
     pub(crate) ingress: jaco_ingress_core::Settings,
     pub(crate) acme: jaco_acme_core::Settings,
+    pub(crate) entry: jaco_entry_core::Settings,
 }
 
 impl NetworkSetup<'_> {
@@ -60,7 +61,14 @@ impl NetworkSetup<'_> {
         actix::spawn(task::restarting(Branch::Network, "host-watch", watch));
         actix::spawn(task::restarting(Branch::Network, "drop-log", jaco_firewall::log_drops));
         let acme = self.certificates(Entropy.seed()?);
-        Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(), acme })
+        let entry = self.entry();
+        Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(), acme, entry })
+    }
+
+    fn entry(&self) -> jaco_entry_core::Settings {
+        let driver = jaco_entry::EntryDriver::spawn(self.hub.mailboxes().entry.sender());
+        self.hub.update_drivers(|drivers| drivers.entry = started("entry", driver));
+        entry_settings(self.config)
     }
 
     fn firewall(&self) -> jaco_firewall_core::Options {
@@ -188,6 +196,17 @@ impl NetworkSetup<'_> {
                 }
             }
         }));
+    }
+}
+
+pub(crate) fn entry_settings(config: &Config) -> jaco_entry_core::Settings {
+    let ingress = &config.ingress;
+    let is_open = |addresses: &[SocketAddr]| addresses.iter().any(|at| at.ip().is_unspecified());
+    jaco_entry_core::Settings {
+        command: config.entry.command.clone(),
+        public: config.entry.public.clone(),
+        dns_providers: EntrySettings::dns_choices(&config.acme_dns),
+        offers_http: ingress.enabled && is_open(&ingress.http_addr) && is_open(&ingress.https_addr),
     }
 }
 

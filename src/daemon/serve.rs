@@ -262,6 +262,7 @@ impl Daemon {
         };
         let Signals { terminate, interrupt, hangup } = signals;
         let stopped = until_stop(leases, handles_signals.then_some((terminate, interrupt)), stop);
+        let stopped = shutdown::after_entry_hand_over(stopped, self.peer_requests.clone());
         tokio::pin!(stopped);
         let mut fatal: Pin<Box<dyn Future<Output = u8>>> = Box::pin(self.supervisor.ended());
         let mut exit = self.channels.exit.subscribe();

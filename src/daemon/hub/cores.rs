@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::network_setup::NetworkSettings;
 use jaco_acme_core::AcmeCore;
 use jaco_dns_core::DnsCore;
+use jaco_entry_core::EntryCore;
 use jaco_firewall_core::FirewallCore;
 use jaco_ingress_core::IngressCore;
 use jaco_kit::{Branch, Clock, DriverFailed, EffectDriver, Entropy, Mailbox, Shell, Supervisor};
@@ -35,6 +36,7 @@ pub(crate) struct Mailboxes {
     pub(crate) firewall: Mailbox<jaco_firewall_core::Input>,
     pub(crate) dns: Mailbox<jaco_dns_core::Input>,
     pub(crate) ingress: Mailbox<jaco_ingress_core::Input>,
+    pub(crate) entry: Mailbox<jaco_entry_core::Input>,
 }
 
 impl Mailboxes {
@@ -56,6 +58,7 @@ impl Mailboxes {
             Delivery::Firewall(input) => self.firewall.send(input),
             Delivery::Dns(input) => self.dns.send(input),
             Delivery::Ingress(input) => self.ingress.send(input),
+            Delivery::Entry(input) => self.entry.send(input),
         }
         None
     }
@@ -85,7 +88,7 @@ impl Cores {
         raft: RaftCore,
         raft_id: u64,
         host: Host,
-        NetworkSettings { firewall, ingress, acme }: NetworkSettings,
+        NetworkSettings { firewall, ingress, acme, entry }: NetworkSettings,
     ) -> io::Result<()> {
         use Branch::{Control, Network, Node};
         let to = self.hub.mailboxes();
@@ -109,6 +112,8 @@ impl Cores {
         let dns = self.dns.clone();
         self.start(Network, &to.dns, move || DnsCore::new(me.clone(), dns.clone()));
         self.start(Network, &to.ingress, move || IngressCore::new(ingress.clone()));
+        let me = host.node.clone();
+        self.start(Network, &to.entry, move || EntryCore::new(me.clone(), entry.clone(), seed));
         self.start(Node, &to.runtime, move || {
             let settings = jaco_runtime_core::Settings {
                 needs_isolation: true,

@@ -16,6 +16,8 @@ pub(crate) struct NetworkDrivers {
     pub(crate) firewall: Option<jaco_firewall::DriverHandle>,
     /// The DNS responder.
     pub(crate) dns: Option<jaco_dns::DriverHandle>,
+    /// The address of the entry.
+    pub(crate) entry: Option<jaco_entry::EntryDriver>,
     /// The ACME client.
     pub(crate) acme: Option<jaco_acme::AcmeDriver>,
     /// True if this node orders certificates while it is the leader.

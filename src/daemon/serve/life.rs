@@ -4,6 +4,7 @@ use super::Daemon;
 use crate::api_backend::Request;
 use crate::boot::{self, StartOptions};
 use crate::host_lock::HostLock;
+use crate::hub::remove_entry_address;
 use jaco_api::Membership;
 use jaco_endpoints::view::{InitView, JoinRequest, JoinView};
 use jaco_kit::{Branch, error_chain, task};
@@ -62,10 +63,14 @@ impl Daemon {
     }
 
     /// Closes the inherited sockets of bridges that are gone. Without a member, closes all, and stops
-    /// the proxies of an earlier daemon.
+    /// the proxies of an earlier daemon. A fenced node also drops the entry's address.
     pub(super) async fn release_unused_ports(&self) {
         if self.member().is_none() {
             self.sockets.release_unused();
+            // Without the lock, the address is that of another daemon's member.
+            if matches!(self.life, Life::Failed(_)) && HostLock::acquire().is_ok() {
+                remove_entry_address().await;
+            }
             let proxies = Proxies::below(self.host.config.run_dir());
             return jaco_proxy::stop_proxies(proxies, Stop::default()).await;
         }
@@ -233,6 +238,7 @@ impl Daemon {
             .with("hint", "the daemon exits and restarts");
         let Life::Member(member) = self.fail(fault) else { return None };
         member.hub.stop_all_instances();
+        member.hub.drop_entry_address().await;
         // A daemon may learn of its removal before it has connected to the engine.
         let connected = async {
             loop {

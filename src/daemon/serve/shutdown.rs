@@ -1,6 +1,8 @@
-//! Graceful shutdown: notifies peers, transfers leadership, and stops the proxies if no daemon follows.
+//! Graceful shutdown: notifies peers and transfers leadership. If no daemon follows, it also hands over
+//! the entry and stops the proxies.
 
 use super::{Daemon, EXIT_RESTART};
+use crate::hub::{Hub, HubHandle};
 use crate::sd_notify::{self, StopCause};
 use actix_web::dev::ServerHandle;
 use jaco_api::Membership;
@@ -47,6 +49,24 @@ impl End {
     }
 }
 
+/// Returns the outcome of `stopped`, for a stop only after the entry's hand-over. It runs beside the
+/// main loop, which serves the next holder if this node leads.
+pub(super) async fn after_entry_hand_over(
+    stopped: impl Future<Output = End>,
+    hub: HubHandle,
+) -> End {
+    let end = stopped.await;
+    if end == End::Stop {
+        let hand_over = |hub: Hub| async move {
+            hub.hand_over_entry().await;
+            Ok(())
+        };
+        // It fails on a node that is no member.
+        let _ = hub.run(hand_over).await;
+    }
+    end
+}
+
 impl Daemon {
     /// Stops the API, and after a clean end of the main loop also DNS.
     pub(super) async fn stop_serving(&mut self, end: End, api: &ServerHandle) {
@@ -55,6 +75,12 @@ impl Daemon {
         let dns = member.and_then(|member| member.hub.dns());
         let volumes = self.content.volumes.close();
         tokio::join!(self.hand_over(code), self.stop_proxies(end), volumes);
+        // A holder without a successor has needed the address for the last requests.
+        if end == End::Stop
+            && let Some(member) = member
+        {
+            member.hub.drop_entry_address().await;
+        }
         // `jaco up` exits right after its containers and must not leave secrets on disk.
         if member.is_some()
             && let Err(error) = self.content.store.remove_unused_mounts().await

@@ -27,8 +27,13 @@ pub enum ProgramError {
     NotStarted(io::Error),
     /// Its end could not be awaited.
     Lost(io::Error),
-    Failed { status: ExitStatus, output: String },
-    TimedOut { output: String },
+    Failed {
+        status: ExitStatus,
+        output: String,
+    },
+    TimedOut {
+        output: String,
+    },
 }
 
 /// Runs a program to its end. Its children are killed with it, also if the future is dropped.

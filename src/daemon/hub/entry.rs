@@ -1,0 +1,48 @@
+//! Passes effects to the driver of the entry, and ends this node's part in the entry.
+
+use super::{Hub, Inner};
+use jaco_entry_core::{Effect, Input, has_handed_over};
+use jaco_kit::error_chain;
+use jaco_model::WallMs;
+use std::time::Duration;
+
+/// The longest wait of a stop for the next holder.
+const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
+
+impl Inner {
+    pub(super) fn entry(&self, effect: Effect) {
+        if let Some(driver) = &self.drivers.entry {
+            driver.run(effect);
+        }
+    }
+}
+
+impl Hub {
+    /// Reports that this node stops for good, and waits until the entry no longer depends on it.
+    pub(crate) async fn hand_over_entry(&self) {
+        self.inner.borrow().shells.entry.send(Input::Stopping);
+        let mut states = self.inner.borrow().channels.state.subscribe();
+        let me = self.node_id();
+        let now = WallMs(self.cluster_now().wall.0);
+        let handed_over = states.wait_for(|state| has_handed_over(state, &me, now));
+        if tokio::time::timeout(HAND_OVER_WITHIN, handed_over).await.is_err() {
+            tracing::warn!("the hand-over of the entry has not ended in time");
+        }
+    }
+
+    /// Ends the driver and removes the address, whatever the state says.
+    pub(crate) async fn drop_entry_address(&self) {
+        let driver = self.inner.borrow_mut().drivers.entry.take();
+        if let Some(driver) = driver {
+            driver.stop().await;
+            remove_entry_address().await;
+        }
+    }
+}
+
+/// Removes the address from a host on which no driver runs.
+pub(crate) async fn remove_entry_address() {
+    if let Err(error) = jaco_entry::remove_addresses().await {
+        tracing::warn!(error = error_chain(&error), "cannot remove the entry's address");
+    }
+}
