@@ -3,7 +3,7 @@
 
 use crate::config;
 use crate::content::{ClusterHandle, Content};
-use crate::hub::{DigestChannels, StatusChannels, overloaded};
+use crate::hub::{DescribeEntryHost, DigestChannels, StatusChannels, overloaded};
 use crate::network_setup::forwarders;
 use futures_util::future::join_all;
 use jaco_acme::Resolvers;
@@ -30,7 +30,7 @@ use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{
-    BackupSchedule, BackupTarget, ClusterMeta, DataOperation, GroupKey, Instance,
+    BackupSchedule, BackupTarget, ClusterMeta, DataOperation, EntryHost, GroupKey, Instance,
 };
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
@@ -344,6 +344,10 @@ impl Backend for DaemonBackend {
         request: &InventoryRequest,
     ) -> BoxFuture<Result<Inventory, Fault>> {
         Box::pin(self.channels.rpc.call(node, TakeInventory(request.clone())))
+    }
+
+    fn entry_host(&self, node: &NodeId) -> BoxFuture<Result<EntryHost, Fault>> {
+        Box::pin(self.channels.rpc.call(node, DescribeEntryHost {}))
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {

@@ -1,7 +1,9 @@
 //! The table of all calls and streams that this node serves, to its peers and to itself.
 
 use crate::content::Content;
-use crate::hub::{DigestChannels, Hub, HubHandle, LendState, ReachContainers, StatusChannels};
+use crate::hub::{
+    DescribeEntryHost, DigestChannels, Hub, HubHandle, LendState, ReachContainers, StatusChannels,
+};
 use jaco_inspect::{
     CheckListeners, CollectFacts, MeasureUsage, ReadLogs, RecallUsage, TakeInventory, VolumeNames,
 };
@@ -17,6 +19,7 @@ pub(crate) fn table(
     engine: &DriverHandle,
     content: &Content,
     channels: &StatusChannels,
+    entry: jaco_entry_core::Settings,
 ) -> Handlers {
     let mut table = Table { handlers: Handlers::default(), hub };
     table.on_hub(async |hub, from, Ping(beat)| Ok(Ping(hub.handle_probe(from, beat))));
@@ -51,6 +54,7 @@ pub(crate) fn table(
     handlers.call(channels.usage.clone(), |usage, _, RecallUsage(request)| async move {
         Ok(usage.excerpt(&request))
     });
+    handlers.call(entry, |settings, _, call: DescribeEntryHost| call.serve(settings));
     handlers.call(channels.notify.subscribe(), |own, _, call: DigestChannels| call.serve(own));
     handlers.call(channels.state.subscribe(), |states, from, call: ReachContainers| {
         let state = states.borrow().clone();

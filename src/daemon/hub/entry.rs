@@ -1,9 +1,13 @@
-//! Passes effects to the driver of the entry, and ends this node's part in the entry.
+//! Passes effects to the driver of the entry, describes this host for it, and ends this node's part
+//! in the entry.
 
 use super::{Hub, Inner};
-use jaco_entry_core::{Effect, Input, has_handed_over};
+use jaco_entry_core::{Effect, Input, Settings, has_handed_over};
 use jaco_kit::error_chain;
-use jaco_model::WallMs;
+use jaco_model::entity::EntryHost;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_peers::rpc::{Call, Method};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The longest wait of a stop for the next holder.
@@ -44,5 +48,24 @@ impl Hub {
 pub(crate) async fn remove_entry_address() {
     if let Err(error) = jaco_entry::remove_addresses().await {
         tracing::warn!(error = error_chain(&error), "cannot remove the entry's address");
+    }
+}
+
+/// Asks a node whether it could provide an entry, before one is set.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DescribeEntryHost {}
+
+impl Call for DescribeEntryHost {
+    const METHOD: Method = Method::EntryHost;
+    const TIMEOUT: Duration = Duration::from_secs(3);
+    type Reply = EntryHost;
+}
+
+impl DescribeEntryHost {
+    pub(crate) async fn serve(self, settings: Settings) -> Result<EntryHost, Fault> {
+        match jaco_entry::read_host().await {
+            Ok(network) => Ok(settings.describe(&network)),
+            Err(error) => Err(Fault::new(ErrorCode::Internal, error_chain(&error))),
+        }
     }
 }
