@@ -60,13 +60,16 @@ impl NetworkSetup<'_> {
         let watch = move || hub.clone().watch_host();
         actix::spawn(task::restarting(Branch::Network, "host-watch", watch));
         actix::spawn(task::restarting(Branch::Network, "drop-log", jaco_firewall::log_drops));
-        let acme = self.certificates(Entropy.seed()?);
-        let entry = self.entry();
+        let acme_config = self.acme_config();
+        let entry = self.entry(&acme_config);
+        let acme = self.certificates(acme_config, Entropy.seed()?);
         Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(), acme, entry })
     }
 
-    fn entry(&self) -> jaco_entry_core::Settings {
-        let driver = jaco_entry::EntryDriver::spawn(self.hub.mailboxes().entry.sender());
+    fn entry(&self, acme: &jaco_acme::Config) -> jaco_entry_core::Settings {
+        let providers = acme.providers.clone();
+        let dns = jaco_entry::DnsProviders { providers, context: acme.publisher_context() };
+        let driver = jaco_entry::EntryDriver::spawn(dns, self.hub.mailboxes().entry.sender());
         self.hub.update_drivers(|drivers| drivers.entry = started("entry", driver));
         entry_settings(self.config)
     }
@@ -121,24 +124,28 @@ impl NetworkSetup<'_> {
         for_core
     }
 
-    fn certificates(&self, seed: u64) -> jaco_acme_core::Settings {
-        use jaco_acme_core::{Input, Settings};
-        let results = self.hub.mailboxes().acme;
+    fn acme_config(&self) -> jaco_acme::Config {
         let config = self.config;
         let roots = Some(config.acme_ca_root.clone()).filter(|path| !path.as_os_str().is_empty());
-        let deliver = move |op, result| {
-            if let Err(failure) = &result {
-                tracing::warn!(target: "ingress", ?failure, "a request to the ACME CA failed");
-            }
-            results.send(Input::CallFinished { op, result });
-        };
         let forwarders = forwarders(&config.dns.forwarders);
-        let driver = jaco_acme::Config {
+        jaco_acme::Config {
             roots,
             resolvers: jaco_acme::Resolvers::configured_or_system(forwarders),
             providers: config.acme_dns.iter().map(with_secret).collect(),
             binding: binding(&config.acme_eab),
             clock: self.clock,
+        }
+    }
+
+    fn certificates(&self, driver: jaco_acme::Config, seed: u64) -> jaco_acme_core::Settings {
+        use jaco_acme_core::{Input, Settings};
+        let results = self.hub.mailboxes().acme;
+        let config = self.config;
+        let deliver = move |op, result| {
+            if let Err(failure) = &result {
+                tracing::warn!(target: "ingress", ?failure, "a request to the ACME CA failed");
+            }
+            results.send(Input::CallFinished { op, result });
         };
         let driver = jaco_acme::AcmeDriver::spawn(driver, deliver);
         self.hub.update_drivers(|drivers| drivers.acme = started("ACME client", driver));

@@ -53,6 +53,12 @@ impl Config {
         let resolvers = Resolvers::configured_or_system(Vec::new());
         Config { roots: None, resolvers, providers: BTreeMap::new(), binding: None, clock }
     }
+
+    /// Returns the settings that all DNS providers share.
+    pub fn publisher_context(&self) -> PublisherContext {
+        let resolvers = self.resolvers.clone();
+        PublisherContext { resolvers, roots: None, api_origin: None, clock: self.clock }
+    }
 }
 
 /// The state that all calls share.
@@ -135,22 +141,13 @@ fn transport_error(detail: String) -> CallFailure {
     CallFailure::Transport { detail, retry_after: None }
 }
 
-fn publisher_context(config: &Config) -> PublisherContext {
-    PublisherContext {
-        resolvers: config.resolvers.clone(),
-        roots: None,
-        api_origin: None,
-        clock: config.clock,
-    }
-}
-
 fn provider_error(error: &DnsError) -> CallFailure {
     CallFailure::Provider { detail: error.to_string() }
 }
 
 impl Client {
     fn new(config: Config) -> Client {
-        let context = publisher_context(&config);
+        let context = config.publisher_context();
         let publisher =
             |(name, (provider, secret)): (&String, &(DnsProvider, Option<SecretText>))| {
                 let made = Publisher::new(provider, secret.as_ref(), &context);
@@ -222,7 +219,7 @@ impl Client {
     fn publisher(&self, record: &Record) -> Result<Arc<Publisher>, CallFailure> {
         let name = &record.provider;
         if let Some(own) = &record.own {
-            let made = Publisher::new(&own.0, own.1.as_ref(), &publisher_context(&self.config));
+            let made = Publisher::new(&own.0, own.1.as_ref(), &self.config.publisher_context());
             return made.map(Arc::new).map_err(|error| provider_error(&error));
         }
         let unknown = || CallFailure::Provider { detail: format!("unknown DNS provider {name}") };

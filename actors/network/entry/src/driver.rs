@@ -4,7 +4,7 @@
 
 use crate::host::{connect, is_outdated_by, read_host};
 use crate::link_socket::LinkSocket;
-use crate::{Error, addresses, command};
+use crate::{DnsProviders, Error, addresses, command};
 use futures_util::{FutureExt, StreamExt};
 use jaco_entry_core::{Binding, Effect, HostNetwork, Input, Interface, Mac};
 use jaco_kit::{Branch, error_chain, task};
@@ -34,12 +34,19 @@ impl EntryDriver {
     ///
     /// # Errors
     /// Fails if the thread cannot be created.
-    pub fn spawn(deliver: impl Fn(Input) + Send + 'static) -> io::Result<EntryDriver> {
+    pub fn spawn(
+        dns: DnsProviders,
+        deliver: impl Fn(Input) + Send + 'static,
+    ) -> io::Result<EntryDriver> {
         let (effects, mut inbox) = mpsc::unbounded_channel();
         let (end, ended) = oneshot::channel::<()>();
         task::event_loop(Branch::Network, "entry-driver", move || async move {
-            let mut worker =
-                Worker { deliver: Rc::new(deliver), host: None, sockets: BTreeMap::new() };
+            let mut worker = Worker {
+                deliver: Rc::new(deliver),
+                host: None,
+                sockets: BTreeMap::new(),
+                dns: Rc::new(dns),
+            };
             while let Err(error) = worker.run(&mut inbox).await {
                 tracing::warn!(error = error_chain(&error), "cannot watch the host's network");
                 tokio::time::sleep(RETRY).await;
@@ -69,6 +76,7 @@ struct Worker {
     /// The network that the core has received.
     host: Option<HostNetwork>,
     sockets: BTreeMap<Binding, LinkSocket>,
+    dns: Rc<DnsProviders>,
 }
 
 impl Worker {
@@ -128,6 +136,14 @@ impl Worker {
                 self.finish(op, binding, assigned);
             }
             Effect::Unassign(binding) => unassign(binding).await,
+            Effect::CallProvider { op, call } => {
+                let deliver = self.deliver.clone();
+                let dns = self.dns.clone();
+                tokio::task::spawn_local(task::operation(async move {
+                    let result = dns.call(call).await;
+                    deliver(Input::ProviderAnswered { op, result });
+                }));
+            }
             Effect::RunCommand { op, command } => {
                 let deliver = self.deliver.clone();
                 tokio::task::spawn_local(task::operation(async move {

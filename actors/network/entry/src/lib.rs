@@ -1,4 +1,5 @@
-//! The driver of the entry core: addresses over rtnetlink, ARP and NDP, and `entry.command`.
+//! The driver of the entry core: addresses over rtnetlink, ARP and NDP, `entry.command`, and the
+//! calls to DNS providers.
 //!
 //! It works in the network namespace in which it was started. Tested by `tests/netns`.
 
@@ -6,12 +7,14 @@
 
 mod addresses;
 mod command;
+mod dns;
 mod driver;
 mod error;
 mod host;
 mod link_socket;
 
 pub use addresses::remove_addresses;
+pub use dns::DnsProviders;
 pub use driver::EntryDriver;
 pub use error::Error;
 pub use host::read_host;
