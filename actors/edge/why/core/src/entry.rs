@@ -79,8 +79,8 @@ pub(crate) fn subject(state: &State) -> Option<String> {
 pub(crate) fn broken_by(fault: &Fault) -> BrokenLink {
     let is_conflict = fault.code == ErrorCode::EntryConflict;
     let code = if is_conflict { fault.code.as_str() } else { ProblemKind::EntryDown.as_str() };
-    // Only the errors of a DNS provider have no hint.
-    let fix = fault.detail("hint").unwrap_or("check the provider in `acme_dns`; JACO retries");
+    // A token for one deployment gets the provider's error without its details.
+    let fix = fault.detail("hint").unwrap_or("run `jaco cluster status` with the scope read");
     BrokenLink::new(code, &fault.message, fix)
 }
 

@@ -33,7 +33,8 @@ impl World {
                 self.change_entry(EntryChange::Confirm { records, conflict: None });
             }
             ["provider", ref error @ ..] => {
-                let fault = Fault::new(ErrorCode::TargetUnavailable, error.join(" "));
+                let fault = Fault::new(ErrorCode::DnsProviderFailed, error.join(" "))
+                    .with("hint", "check the provider");
                 self.change_entry(EntryChange::Fail { fault });
             }
             _ => panic!("unknown command: entry {words:?}"),
