@@ -18,7 +18,7 @@ export function entrySection({ entry }) {
     Names: codes(names),
     Records: codes(records),
   });
-  return section("Entry", details);
+  return section("Entry", h("div", { "data-entry": state }, details));
 }
 
 /** @param {string[] | undefined} words */

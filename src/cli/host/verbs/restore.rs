@@ -121,7 +121,8 @@ fn perform(
     } else {
         let host = host(verb.name.as_deref())?;
         let report = jaco_backup::restore(input, identities, &host, &options(verb))?;
-        let text = restored(&report, &host, verb.paused);
+        let text =
+            restored(&report, jaco_membership::node_name(&host.config).as_str(), verb.paused);
         (report, text)
     };
     show(globals, &report, || describe(&report) + &outcome);
@@ -209,8 +210,7 @@ fn describe(report: &Report) -> String {
     )
 }
 
-fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
-    let name = jaco_membership::node_name(&host.config);
+fn restored(report: &Report, name: &str, is_paused: bool) -> String {
     let waiting = report
         .waiting
         .iter()
@@ -243,6 +243,14 @@ fn restored(report: &Report, host: &Host, is_paused: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_command_for_the_entry_is_printed_only_if_there_was_one() {
+        assert!(!restored(&Report::default(), "a", false).contains("entry"));
+        let command = "jaco cluster set 'entry.address=192.0.2.50'";
+        let report = Report { entry_command: Some(command.to_owned()), ..Report::default() };
+        assert!(restored(&report, "a", false).contains(&format!(":\n  {command}\n")));
+    }
 
     #[test]
     fn the_key_is_found_in_each_saved_form() {

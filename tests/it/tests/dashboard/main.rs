@@ -38,6 +38,9 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         browser.call("showsStandby", json!(["api/cache"]))?;
         browser.call("drawsStandbys", json!([]))?;
         browser.call("linksAddresses", json!([]))?;
+        let entry = c.lab().spare_address(0).to_string();
+        c.node(0).ok(&["cluster", "set", &format!("entry.address={entry}")])?;
+        browser.call("showsEntry", json!([entry]))?;
         browser.call("drawsTheLastHour", json!([]))?;
         browser.call("everyViewIsAccessible", json!([]))?;
         browser.call("worksByKeyboard", json!([]))?;

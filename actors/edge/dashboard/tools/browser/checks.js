@@ -119,6 +119,13 @@ export async function showsNode(name, state) {
   await tab.page.locator(`[data-node=${name}][data-state=${state}]`).waitFor();
 }
 
+/** @param {string} address */
+export async function showsEntry(address) {
+  await tab.show("#/", "overview");
+  for (const text of [address, "ready", "eth0"]) await tab.shows("[data-entry]", text);
+  await tab.keepScreenshot("entry");
+}
+
 /** For pictures, `CHART_MINUTES` lets the charts fill first. */
 export async function sitsForThePicture() {
   await sleep(Number(process.env.CHART_MINUTES ?? 0) * 60_000);

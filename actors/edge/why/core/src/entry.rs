@@ -77,8 +77,10 @@ pub(crate) fn subject(state: &State) -> Option<String> {
 }
 
 pub(crate) fn broken_by(fault: &Fault) -> BrokenLink {
-    let is_conflict = fault.code == ErrorCode::EntryConflict;
-    let code = if is_conflict { fault.code.as_str() } else { ProblemKind::EntryDown.as_str() };
+    let code = match fault.code {
+        ErrorCode::EntryConflict | ErrorCode::DnsProviderFailed => fault.code.as_str(),
+        _ => ProblemKind::EntryDown.as_str(),
+    };
     // A token for one deployment gets the provider's error without its details.
     let fix = fault.detail("hint").unwrap_or("run `jaco cluster status` with the scope read");
     BrokenLink::new(code, &fault.message, fix)
