@@ -34,6 +34,7 @@ fn run(harness: &mut Harness, line: &Line<'_>) -> String {
         "state" => summary(&harness.state),
         "members" => crate::members::summary(&harness.state),
         "certificates" => crate::acme::summary(&harness.state),
+        "entry" => crate::entry::run(harness, line),
         "voters" => {
             let raft_ids: Vec<u64> =
                 line.word(1).split(',').map(|id| id.parse().expect("a number")).collect();

@@ -11,6 +11,8 @@ mod data;
 mod data_copies;
 mod data_groups;
 mod defects;
+mod entry;
+mod entry_properties;
 mod events;
 mod feature_level;
 mod fixture;
