@@ -343,7 +343,7 @@ fn the_names_have_at_most_eight_nodes_and_keep_those_that_they_have() {
 #[test]
 fn a_token_of_one_deployment_sees_the_entry_without_the_output_of_its_failures() {
     let mut harness = cluster(1);
-    play(&mut harness, &[BOTH, "report n1", "lead", "report n1 failed", "fail"]);
+    play(&mut harness, &[BOTH, "report n1", "lead", "report n1 held", "fail", "report n1 failed"]);
     let whole = Arc::new(harness.state);
     let scopes = [TokenScope::DeployOne("shop".into())].into();
     let view = whole.visible_to(&Rights { scopes, ..Rights::default() });
