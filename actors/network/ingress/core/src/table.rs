@@ -7,7 +7,7 @@ use crate::request::canonical_route_path;
 use crate::routes::HostRoutes;
 use jaco_model::client_address::ClientOption;
 use jaco_model::spec::{
-    PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol,
+    EntryAddress, PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol,
 };
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
 use jaco_state::TicketSecret;

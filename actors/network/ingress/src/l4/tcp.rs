@@ -11,7 +11,7 @@ use jaco_ingress_core::{ConnectionAddrs, PortTarget, Service, idle_timeout};
 use jaco_kit::descriptors::Purpose;
 use jaco_kit::task;
 use jaco_model::spec::Protocol;
-use socket2::{SockRef, TcpKeepalive};
+use socket2::{SockRef, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -36,7 +36,7 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 /// Fails if the address is not local or is in use.
 pub(super) fn open(listener: &Listener, address: SocketAddr) -> io::Result<TcpListener> {
     let bind = || {
-        let socket = listener.new_socket(socket2::Type::STREAM, address)?;
+        let socket = listener.new_socket(Type::STREAM, address)?;
         tcp_socket::listen_with(socket, address).map(Into::into)
     };
     TcpListener::from_std(listener.open_socket((Protocol::Tcp, address), &bind)?.into())

@@ -38,6 +38,10 @@ impl State {
         self.entry_settings.as_deref()
     }
 
+    pub fn entry_address(&self) -> Option<EntryAddress> {
+        self.entry_settings()?.address
+    }
+
     /// Returns the record of the entry. It exists at least while [`State::entry_settings`] do.
     pub fn entry(&self) -> Option<&Entry> {
         self.entries.get(&()).map(AsRef::as_ref)
