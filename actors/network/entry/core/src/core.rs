@@ -199,15 +199,14 @@ impl Parts {
 
 /// Returns the entry's address if the state names `node` as the holder.
 fn own_address(state: &State, node: &NodeId) -> Option<EntryAddress> {
-    let address = state.entry_settings()?.address?;
+    let address = state.entry_address()?;
     (state.entry_holder()?.id == *node).then_some(address)
 }
 
 /// Returns true while the holder that has followed `node` runs its first command.
 fn awaits_command(state: &State, node: &NodeId) -> bool {
-    let has_address = state.entry_settings().is_some_and(|settings| settings.address.is_some());
     let successor = pending_successor(state, node).and_then(|holder| state.entry_report(holder));
-    has_address && successor.is_some_and(|report| report.host.has_command)
+    state.entry_address().is_some() && successor.is_some_and(|report| report.host.has_command)
 }
 
 impl Core for EntryCore {
