@@ -1,5 +1,6 @@
 //! Published ports over real loopback sockets. Each backend has its own address.
 
+mod entry;
 mod given_up;
 mod retirement;
 mod shutdown;

@@ -236,3 +236,23 @@ fn no_client_is_reset_if_its_server_closes_the_connection_or_has_inherited_the_a
     after.instances.insert(heir.id.clone(), Arc::new(heir));
     assert_eq!(resets_during(&[&before, &after]), []);
 }
+
+#[test]
+fn the_entry_counts_as_an_address_of_each_node() {
+    let at_entry = |number| PortSpec {
+        host_ip: Some(ip("192.168.7.50")),
+        ..fixtures::port(number, Some(number))
+    };
+    let Command::Apply(mut apply) = apply_command() else { panic!("not an apply") };
+    apply.spec.services.values_mut().for_each(|service| service.ports = vec![at_entry(8080)]);
+    let mut state = state(vec![init(Some(Ipam::default())), Command::Apply(apply)]);
+    assert!(policy_of(state.clone()).unwrap().published_tcp.is_empty());
+    Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = jaco_model::level::ENTRY;
+    let set = [("entry.address".to_owned(), "192.168.7.50".to_owned())].into();
+    let command = Command::ChangeSettings { set, remove: [].into() };
+    let envelope = fixtures::envelope(3, fixtures::START + 3, "local", command);
+    jaco_state::apply(&mut state, 3, &envelope).result.unwrap();
+    let policy = policy_of(state).unwrap();
+    assert!(policy.node_addresses.contains(&ip("192.168.7.50")), "control ports are closed there");
+    assert_eq!(policy.published_tcp, [8080].into());
+}
