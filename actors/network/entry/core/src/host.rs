@@ -58,7 +58,7 @@ impl HostNetwork {
     /// Returns the interface for `address`: one in its subnet, or for a provider's address that of
     /// the default route. An interface that has the address keeps it.
     pub(crate) fn interface_for(&self, address: Ipv4Addr, is_routed: bool) -> Option<&Interface> {
-        let has_address = |interface: &Interface| interface.assigned.contains(&address.into());
+        let has_address = |interface: &Interface| interface.assigned.contains(&IpAddr::V4(address));
         let fits = |interface: &&Interface| {
             if is_routed {
                 interface.has_default_route || has_address(interface)
