@@ -46,6 +46,9 @@ pub(crate) struct Sim {
     /// run the scenario of standbys, whose primaries are lost and replaced
     #[argh(switch)]
     standby: bool,
+    /// run the scenario of the entry, whose address and names follow the nodes
+    #[argh(switch)]
+    entry: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -81,6 +84,7 @@ impl Sim {
             ("--work", self.work),
             ("--moves", self.moves),
             ("--standby", self.standby),
+            ("--entry", self.entry),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -108,6 +112,7 @@ mod tests {
             work: false,
             moves: false,
             standby: false,
+            entry: false,
             trace: true,
             twice: false,
             keep_going: false,

@@ -16,7 +16,7 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 8] = [
+const SCENARIOS: [&[&str]; 9] = [
     &[],
     &["--rescue"],
     &["--schedules"],
@@ -25,6 +25,7 @@ const SCENARIOS: [&[&str]; 8] = [
     &["--work"],
     &["--moves"],
     &["--standby"],
+    &["--entry"],
 ];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.

@@ -4,6 +4,7 @@ use crate::backups::Backups;
 use crate::client::routes;
 use crate::clock::{Clock, START};
 use crate::disk::Disk;
+use crate::entry::EntryScenario;
 use crate::event::HostId;
 use crate::host::{Host, Membership};
 use crate::moves::Moves;
@@ -76,8 +77,9 @@ impl World {
         let moves = self.moves.as_ref().map(Moves::commands);
         let standbys = self.standbys.as_ref().map(Standbys::commands);
         let work = self.work.as_ref().map(Workload::first_commands);
+        let entry = self.entry.as_ref().map(EntryScenario::first_command);
         let pair = jobs.or(backups).or(moves).or(standbys);
-        for command in pair.into_iter().flatten().chain(work.into_iter().flatten()) {
+        for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(entry) {
             self.apply_directly(&mut state, command)?;
         }
         let ids = nodes.iter().map(|node| node.raft_id);
@@ -139,9 +141,9 @@ impl World {
             commands.push(Command::JoinNode(Box::new(join)));
         }
         // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
-        // restores move data.
+        // restores move data. The entry needs none.
         let moves_data = self.switches_copies() || self.work.is_some();
-        if self.rescue.is_some() || self.schedules.is_some() || moves_data {
+        if self.rescue.is_some() || self.schedules.is_some() || moves_data || self.entry.is_some() {
             return commands;
         }
         // The oldest format has no routes.

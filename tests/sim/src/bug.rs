@@ -67,9 +67,19 @@ pub enum Bug {
     UnretiredProxy,
     /// A new daemon waits neither for a leader nor until it has reached the table of its proxy.
     EarlyTable,
+    /// A node adds the entry's address although its requests never reached the link.
+    UnaskedAddress,
+    /// A node that has the entry's address ignores the announcements of another.
+    DeafHolder,
+    /// The entry's address has no lifetime.
+    EndlessAddress,
+    /// A node runs `entry.command` on the strength of its last leader.
+    LeaderlessCommand,
+    /// The client of the DNS provider overlooks foreign records.
+    BlindRecords,
 }
 
-const ALL: [(Bug, &str); 29] = [
+const ALL: [(Bug, &str); 34] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -99,6 +109,11 @@ const ALL: [(Bug, &str); 29] = [
     (Bug::EndlessProxy, "endless-proxy"),
     (Bug::UnretiredProxy, "unretired-proxy"),
     (Bug::EarlyTable, "early-table"),
+    (Bug::UnaskedAddress, "unasked-address"),
+    (Bug::DeafHolder, "deaf-holder"),
+    (Bug::EndlessAddress, "endless-address"),
+    (Bug::LeaderlessCommand, "leaderless-command"),
+    (Bug::BlindRecords, "blind-records"),
 ];
 
 impl Bug {
@@ -108,6 +123,17 @@ impl Bug {
 
     pub fn from_name(name: &str) -> Option<Bug> {
         ALL.iter().find(|(_, of)| *of == name).map(|(bug, _)| *bug)
+    }
+
+    pub(crate) fn is_of_entry(self) -> bool {
+        matches!(
+            self,
+            Bug::UnaskedAddress
+                | Bug::DeafHolder
+                | Bug::EndlessAddress
+                | Bug::LeaderlessCommand
+                | Bug::BlindRecords
+        )
     }
 
     /// Narrows a plan to the faults and the cluster that expose the bug, so that a few seeds find it.
@@ -167,6 +193,11 @@ impl Bug {
             | Bug::NoHistoryGuard
             | Bug::UnwatchedData
             | Bug::EarlyHandover
+            | Bug::UnaskedAddress
+            | Bug::DeafHolder
+            | Bug::EndlessAddress
+            | Bug::LeaderlessCommand
+            | Bug::BlindRecords
             | Bug::LostInstancesKept => {}
         }
         plan
@@ -197,6 +228,12 @@ impl Bug {
             | Bug::EarlyHandover
             | Bug::UnrecordedData => &[Fault::ContainerEnds],
             Bug::NoWatchdog | Bug::LostInstancesKept | Bug::EndlessProxy => &[Fault::DaemonOutage],
+            // Their scenario has its own faults.
+            Bug::UnaskedAddress
+            | Bug::DeafHolder
+            | Bug::EndlessAddress
+            | Bug::LeaderlessCommand
+            | Bug::BlindRecords => &[],
         }
     }
 

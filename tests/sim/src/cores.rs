@@ -1,10 +1,12 @@
 //! The cores of one simulated daemon.
 
 use crate::acme_ca::DIRECTORY;
+use crate::entry::EntrySetup;
 use crate::shell::{AnyShell, Shell};
 use crate::world::{CHANNELS, WIREGUARD_PORT};
 use jaco_acme_core::AcmeCore;
 use jaco_dns_core::DnsCore;
+use jaco_entry_core::EntryCore;
 use jaco_firewall_core::FirewallCore;
 use jaco_ingress_core::IngressCore;
 use jaco_kit_core::Restart;
@@ -24,6 +26,8 @@ use std::time::Duration;
 pub(crate) const RAFT: usize = 0;
 /// The same for the ACME core.
 pub(crate) const ACME: usize = 4;
+/// The same for the entry's core, which is the last.
+pub(crate) const ENTRY: usize = 11;
 
 /// One shell per core.
 #[derive(Debug)]
@@ -39,6 +43,9 @@ pub(crate) struct Cores {
     dns: Shell<DnsCore>,
     pub(crate) ingress: Shell<IngressCore>,
     pub(crate) notify: Shell<NotifyCore>,
+    pub(crate) entry: Shell<EntryCore>,
+    /// See [`EntrySetup::admit`].
+    admit_to_entry: fn(jaco_entry_core::Input) -> Option<jaco_entry_core::Input>,
 }
 
 impl Cores {
@@ -47,6 +54,7 @@ impl Cores {
         raft_id: u64,
         host: Host,
         runtime: jaco_runtime_core::Settings,
+        entry: EntrySetup,
         seed: u64,
     ) -> Cores {
         let node = host.node.clone();
@@ -72,6 +80,8 @@ impl Cores {
             }),
             dns: shell(me(), |me| DnsCore::new(me, Default::default())),
             ingress: shell(me(), |me| IngressCore::new(ingress(me))),
+            admit_to_entry: entry.admit,
+            entry: shell(me(), move |me| EntryCore::new(me, entry.settings.clone(), seed)),
         }
     }
 
@@ -88,10 +98,15 @@ impl Cores {
             Delivery::Dns(input) => self.dns.push(input),
             Delivery::Ingress(input) => self.ingress.push(input),
             Delivery::Notify(input) => self.notify.push(input),
+            Delivery::Entry(input) => {
+                if let Some(input) = (self.admit_to_entry)(input) {
+                    self.entry.push(input);
+                }
+            }
         }
     }
 
-    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 11] {
+    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 12] {
         [
             &mut self.raft,
             &mut self.scheduler,
@@ -104,6 +119,7 @@ impl Cores {
             &mut self.dns,
             &mut self.ingress,
             &mut self.notify,
+            &mut self.entry,
         ]
     }
 }

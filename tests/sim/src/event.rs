@@ -1,7 +1,9 @@
 //! The events of the simulation.
 
+use crate::entry::CommandRun;
 use crate::queue::Key;
 use crate::world::AcmeRequest;
+use jaco_entry_core::ProviderCall;
 use jaco_kit_core::OpId;
 use jaco_liveness_core::Heartbeat;
 use jaco_membership_core::messages::MemberList;
@@ -135,6 +137,10 @@ pub(crate) enum Event {
     AcmeRequest(Incarnation, Box<AcmeRequest>),
     /// A daemon takes the next step with its proxy.
     ProxyStep(Incarnation),
+    /// A run of `entry.command` ends.
+    EntryCommand(CommandRun),
+    /// A daemon's call arrives at the DNS provider.
+    ProviderCall(Incarnation, OpId, Box<ProviderCall>),
     /// The next fault.
     Fault,
     /// A temporary fault of a host ends.
@@ -194,6 +200,8 @@ impl Event {
             | Event::RequestExpires(_)
             | Event::Client(_)
             | Event::AcmeRequest(..)
+            | Event::EntryCommand(_)
+            | Event::ProviderCall(..)
             | Event::Fault
             | Event::Recover(..)
             | Event::Unpause(..)

@@ -1,6 +1,7 @@
 //! Injects faults according to the plan's weights.
 
 use crate::check::voter_count;
+use crate::cores::ENTRY;
 use crate::event::{Event, HostId, Recovery};
 use crate::host::{Host, Membership};
 use crate::phase::Phase;
@@ -162,9 +163,10 @@ impl World {
     }
 
     fn break_cores(&mut self, host: HostId) {
+        let n_cores = ENTRY + usize::from(self.entry.is_some());
         let World { hosts, random, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref_mut() else { return };
-        for shell in process.cores.all() {
+        for shell in process.cores.all().into_iter().take(n_cores) {
             if random.chance(400) {
                 shell.panic_at_next_step();
             }
@@ -185,7 +187,7 @@ impl World {
         self.manage(node.id.clone(), action);
     }
 
-    fn all(&self) -> Vec<HostId> {
+    pub(crate) fn all(&self) -> Vec<HostId> {
         self.hosts.iter().map(|host| host.id).collect()
     }
 

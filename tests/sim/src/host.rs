@@ -5,6 +5,7 @@ use crate::clock::Clock;
 use crate::cores::Cores;
 use crate::disk::Disk;
 use crate::engine::Engine;
+use crate::entry::{Port, Standing, Stopping};
 use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
 use crate::proxies::Proxies;
@@ -61,6 +62,10 @@ pub(crate) struct Host {
     pub(crate) engine: Engine,
     pub(crate) kernel: Kernel,
     pub(crate) proxies: Proxies,
+    pub(crate) port: Port,
+    pub(crate) standing: Standing,
+    /// Set while the daemon stops for good.
+    pub(crate) stopping: Option<Stopping>,
     /// Counts restarts and hangs of the engine.
     pub(crate) engine_serial: u64,
     /// Counts connections to the engine.
@@ -98,6 +103,9 @@ impl Host {
             engine: Engine::new(id),
             kernel: Kernel::new(),
             proxies: Proxies::default(),
+            port: Port::default(),
+            standing: Standing::default(),
+            stopping: None,
             engine_serial: 0,
             connection: 0,
             is_disconnected: false,

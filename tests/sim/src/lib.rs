@@ -34,6 +34,7 @@ mod backups;
 mod bootstrap;
 mod client;
 mod decisions;
+mod entry;
 mod faults;
 mod hopeless;
 mod moves;
@@ -54,6 +55,7 @@ mod sweep;
 
 pub use backups::BACKUP_SEEDS;
 pub use bug::Bug;
+pub use entry::{ENTRY_SEEDS, EntryStory, EntryTally, play_entry_story};
 pub use moves::{MOVE_SEEDS, MoveTally};
 pub use rescue::RESCUE_SEEDS;
 pub use run::{Failure, Outcome, run, run_twice};

@@ -24,6 +24,8 @@ const STRANDED_AFTER: Micros = 25 * SECOND;
 const HEAL_MAX: Micros = 120 * SECOND;
 /// Further time for each schedule to succeed again.
 const NEXT_TIME_MAX: Micros = 70 * SECOND;
+/// Further time until the leader next tries a name of the entry that has failed or was foreign.
+const NAMES_RETRY_MAX: Micros = 300 * SECOND;
 
 /// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,9 +96,11 @@ impl World {
         self.advance_work();
         self.advance_moves();
         self.advance_standbys();
+        self.advance_entry();
         self.check_words();
         let has_writers = self.moves.is_some() || self.standbys.is_some();
-        if self.schedules.is_none() && self.work.is_none() && !has_writers {
+        let has_own_work = self.schedules.is_some() || self.work.is_some() || self.entry.is_some();
+        if !has_own_work && !has_writers {
             self.move_data();
             self.end_hopeless_processes();
             self.check_truth();
@@ -181,11 +185,19 @@ impl World {
                 self.check_writes_listed();
                 self.phase = Phase::Over;
             }
-            Err(what) if time > HEAL_MAX + self.schedules.as_ref().map_or(0, |_| NEXT_TIME_MAX) => {
+            Err(what) if time > self.heal_max() => {
                 let seconds = time / SECOND;
                 self.violate(format!("invariant 26: {seconds} s after the last fault, {what}"));
             }
             Err(_) => {}
+        }
+    }
+
+    fn heal_max(&self) -> Micros {
+        match (&self.schedules, &self.entry) {
+            (Some(_), _) => HEAL_MAX + NEXT_TIME_MAX,
+            (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
+            (None, None) => HEAL_MAX,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::backups::{BACKUP_SEEDS, Backups};
 use crate::bug::Bug;
+use crate::entry::{ENTRY_SEEDS, EntryScenario, EntryTally};
 use crate::moves::{MOVE_SEEDS, MoveTally, Moves};
 use crate::plan::Plan;
 use crate::random::Random;
@@ -45,6 +46,7 @@ pub struct Outcome {
     pub restores: usize,
     pub promotions: usize,
     pub moves: MoveTally,
+    pub entry: EntryTally,
     /// The events of the scenario of standbys, each with its number.
     pub milestones: BTreeMap<Milestone, u64>,
     /// The drains, stops and deletions that were asked for while work of a kind went on.
@@ -107,6 +109,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         restores,
         promotions: world.backups.as_ref().map_or(0, |scenario| scenario.promotions.len()),
         moves,
+        entry: world.entry.map(|scenario| scenario.tally).unwrap_or_default(),
         milestones: world.standbys.map(|scenario| scenario.milestones).unwrap_or_default(),
         met: world.work.map(|workload| workload.met).unwrap_or_default(),
         failure: violation.map(|what| Failure { what, lines }),
@@ -139,6 +142,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         restores: 0,
         promotions: 0,
         moves: MoveTally::default(),
+        entry: EntryTally::default(),
         milestones: BTreeMap::new(),
         met: BTreeSet::new(),
         failure,
@@ -175,8 +179,12 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     };
     let rescues_standbys = standbys.as_ref().is_some_and(Standbys::has_rescue);
     let rescue = if rescues_standbys { Some(Rescue::on_demand(&mut random)) } else { rescue };
+    let has_entry = ENTRY_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_entry);
+    let entry = has_entry.then(|| EntryScenario::draw(bug, &mut random));
+    let plan = if has_entry { plan.with_entry(&mut random) } else { plan };
     // These scenarios use commands of the newest level.
-    let is_newest = has_backups || has_work || has_moves || has_standbys || unfit.is_some();
+    let is_newest =
+        has_backups || has_work || has_moves || has_standbys || has_entry || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
@@ -191,11 +199,15 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         work,
         moves,
         standbys,
+        entry,
         ..World::new(plan, random, detail)
     };
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));
     if let Some(scenario) = &world.standbys {
         world.trace.note(0, &[], || scenario.describe());
+    }
+    if let Some(scenario) = &world.entry {
+        world.trace.note(0, &[], || format!("{scenario:?}"));
     }
     world.bootstrap()?;
     world.begin();

@@ -24,7 +24,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 15] = [
+const INVARIANTS: [(Bug, &str); 20] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -40,6 +40,11 @@ const INVARIANTS: [(Bug, &str); 15] = [
     (Bug::EndlessProxy, "invariant 125"),
     (Bug::UnretiredProxy, "invariant 126"),
     (Bug::EarlyTable, "invariant 128"),
+    (Bug::UnaskedAddress, "invariant 296"),
+    (Bug::DeafHolder, "invariant 296"),
+    (Bug::EndlessAddress, "invariant 297"),
+    (Bug::LeaderlessCommand, "invariant 298"),
+    (Bug::BlindRecords, "invariant 298"),
 ];
 
 #[test]

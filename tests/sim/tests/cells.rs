@@ -32,6 +32,7 @@ fn coverage(kind: WorkKind, disruption: Disruption) -> Coverage {
         | WorkKind::Backup
         | WorkKind::Restore
         | WorkKind::Move
+        | WorkKind::Entry
         | WorkKind::Standby => Coverage::Simulated,
     }
 }

@@ -59,6 +59,7 @@ impl World {
         self.check_backups_ended().map_err(|what| format!("invariant 247: {what}"))?;
         self.check_moves_ended().map_err(|what| format!("invariant 258: {what}"))?;
         self.check_standbys_current().map_err(|what| format!("invariant 258: {what}"))?;
+        self.check_entry_settled()?;
         check_deployments(state)?;
         self.check_data_moved()?;
         self.check_work_deleted()?;

@@ -10,6 +10,7 @@
 //! are checked all the while.
 
 mod disruptions;
+mod entry;
 
 use super::Workload;
 use super::office::{self, Office, Service};
@@ -50,8 +51,12 @@ const REFRESHED_WITHIN_MS: u64 = 7_000;
 /// the end. The error says what did not happen.
 pub fn observe_cell(kind: WorkKind, disruption: Disruption) -> (Result<Outcome, String>, String) {
     let mut world = quiet_world(kind);
+    world.entry = (kind == WorkKind::Entry).then(|| entry::scenario(disruption));
     let observed = world.bootstrap().and_then(|()| {
         world.begin();
+        if kind == WorkKind::Entry {
+            return world.observe_entry(disruption);
+        }
         let subject = world.set_up(kind)?;
         world.observe(&subject, disruption)
     });
@@ -267,7 +272,7 @@ impl World {
 
     /// Runs the cluster for `time`, but only until `is_done`. Returns true in that case, and fails
     /// with the violation of an invariant.
-    fn pass_time(
+    pub(crate) fn pass_time(
         &mut self,
         time: Micros,
         is_done: impl Fn(&World) -> bool,
@@ -339,6 +344,7 @@ fn repeat_time(kind: WorkKind) -> Micros {
         | WorkKind::Session
         | WorkKind::Restore
         | WorkKind::Move
+        | WorkKind::Entry
         | WorkKind::Standby => 20 * SECOND,
     }
 }

@@ -52,6 +52,7 @@ impl Service {
             WorkKind::Replica
             | WorkKind::OneOffRun
             | WorkKind::ReplicaCommand
+            | WorkKind::Entry
             | WorkKind::Session => Service::Web,
             WorkKind::Singleton => Service::Singleton,
             WorkKind::Job => Service::Job,
@@ -209,6 +210,7 @@ pub(super) fn start(kind: WorkKind, state: &State, group: Option<&DataGroup>) ->
         | WorkKind::Job
         | WorkKind::Session
         | WorkKind::Move
+        | WorkKind::Entry
         | WorkKind::Standby => return None,
         WorkKind::ScheduledRun => run_schedule(""),
         WorkKind::ReplicaCommand => run_schedule(CRON_ENTRY),

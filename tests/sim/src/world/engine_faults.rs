@@ -103,6 +103,7 @@ impl World {
         this.engine.booted_at_ms = START + now / 1_000 + 1;
         this.kernel = Kernel::new();
         this.proxies.running.clear();
+        this.port.addresses.clear();
         this.kill_list.clear();
         this.hold_notes.clear();
         this.engine.notes.ages.clear();

@@ -53,6 +53,7 @@ impl World {
         self.update_clock(host);
         self.open_ports(host);
         self.start_proxy_driver(host);
+        self.start_entry_driver(host);
         self.state_changed(host);
         let Some(process) = self.process_mut(host) else { return };
         process.member.expect_mesh();
@@ -96,6 +97,7 @@ impl World {
                 disk.raft_id,
                 self.runtime_host(&node),
                 self.runtime_settings(),
+                self.entry_setup(self.host_of(&node)),
                 self.random.next(),
             ),
             volumes: Driver::new(),
@@ -159,6 +161,11 @@ impl World {
                 | Bug::EndlessProxy
                 | Bug::UnretiredProxy
                 | Bug::EarlyTable
+                | Bug::UnaskedAddress
+                | Bug::DeafHolder
+                | Bug::EndlessAddress
+                | Bug::LeaderlessCommand
+                | Bug::BlindRecords
                 | Bug::NoWatchdog,
             )
             | None => None,
@@ -208,6 +215,7 @@ impl World {
         let alarm = this.process.take().and_then(|process| process.alarm);
         this.incarnation += 1;
         this.paused_until = None;
+        this.stopping = None;
         // The senders of these events will time out.
         this.parked.clear();
         if let Some(alarm) = alarm {
@@ -266,6 +274,7 @@ impl World {
         this.hold_notes.clear();
         this.kernel = Kernel::new();
         this.proxies.running.clear();
+        this.port.addresses.clear();
         this.known_peers.clear();
         self.forgive_loss();
         self.cancel_requests_of(host);

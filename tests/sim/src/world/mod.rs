@@ -34,6 +34,7 @@ use crate::backups::Backups;
 use crate::bootstrap;
 use crate::check::{Doubts, Ledger, OneShot, Words};
 use crate::client::Clients;
+use crate::entry::{Commands, EntryScenario, Link, Zone};
 use crate::event::{Event, HostId, Incarnation, Recovery};
 use crate::host::{Host, Process};
 use crate::moves::Moves;
@@ -85,6 +86,11 @@ pub(crate) struct World {
     pub(crate) moves: Option<Moves>,
     /// Set in the scenario of standbys.
     pub(crate) standbys: Option<Standbys>,
+    /// Set in the scenario of the entry, and for its cells of the table of work.
+    pub(crate) entry: Option<EntryScenario>,
+    pub(crate) link: Link,
+    pub(crate) commands: Commands,
+    pub(crate) zone: Zone,
     pub(crate) doubts: Doubts,
     pub(crate) words: Words,
     pub(crate) requests: Requests,
@@ -131,6 +137,10 @@ impl World {
             work: None,
             moves: None,
             standbys: None,
+            entry: None,
+            link: Link::default(),
+            commands: Commands::default(),
+            zone: Zone::default(),
             doubts: Doubts::default(),
             words: Words::default(),
             requests: Requests::default(),
@@ -222,6 +232,8 @@ impl World {
                 self.acme_request_arrives(incarnation, *request)
             }
             Event::ProxyStep(incarnation) => self.step_proxy_driver(incarnation.host),
+            Event::EntryCommand(run) => self.entry_command_ends(&run),
+            Event::ProviderCall(from, op, call) => self.provider_call_arrives(from, op, &call),
             Event::Fault => self.next_fault(),
             Event::Recover(host, Recovery::Space) => self.free_space(host),
             Event::Recover(host, Recovery::Speed) => self.host_mut(host).is_slow = false,

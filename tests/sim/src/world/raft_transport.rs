@@ -14,7 +14,11 @@ impl World {
     /// Decides whether a message survives partitions and random loss.
     pub(crate) fn passes(&mut self, from: HostId, to: HostId) -> bool {
         let loss = self.network.loss;
-        !self.cuts.contains(&(from, to)) && !self.random.chance(loss)
+        self.reaches(from, to) && !self.random.chance(loss)
+    }
+
+    pub(crate) fn reaches(&self, from: HostId, to: HostId) -> bool {
+        !self.cuts.contains(&(from, to)) && !self.is_parted_by_link(from, to)
     }
 
     /// Draws a message's latency.

@@ -113,7 +113,7 @@ impl World {
     }
 
     /// Makes another node the leader if `host` is.
-    pub(super) fn pass_leadership_from(&mut self, host: HostId) -> Result<(), String> {
+    pub(crate) fn pass_leadership_from(&mut self, host: HostId) -> Result<(), String> {
         if self.leader() == Some(host) {
             self.deliver(host, Delivery::Raft(Input::TransferLeadership));
         }
