@@ -59,10 +59,11 @@ pub fn play_entry_story(
 }
 
 impl World {
-    /// Returns the holder once all is at rest, and begins a new tally.
+    /// Returns the holder once the entry is at rest, and begins a new tally.
     pub(crate) fn settle_entry(&mut self) -> Result<HostId, String> {
         self.pass_time(5 * SECOND, |_| false)?;
-        self.wait_for_rest()?;
+        self.pass_time(LONG_ENOUGH, |world| world.check_entry_settled().is_ok())?;
+        self.check_entry_settled()?;
         let pause = SECOND + self.random.below(3 * SECOND);
         self.pass_time(pause, |_| false)?;
         self.tally_entry(|tally| *tally = EntryTally::default());

@@ -60,7 +60,10 @@ impl World {
         let now = self.clock(host);
         let Some(process) = self.process_mut(host) else { return };
         let steps = process.member.proxy_confirmed(index);
-        let is_for_acme = |step: &Step| matches!(step, Step::Deliver(delivery) if matches!(**delivery, Delivery::Acme(_)));
+        let is_for_acme = |step: &Step| match step {
+            Step::Deliver(delivery) => matches!(**delivery, Delivery::Acme(_)),
+            Step::Io(_) => false,
+        };
         let concerns_acme = steps.iter().any(is_for_acme);
         self.run_steps(host, now, steps);
         if concerns_acme {

@@ -39,9 +39,7 @@ impl World {
             }
             Io::Runtime(effect) => self.send_engine_op(incarnation, effect),
             Io::SetKillList(list) => self.set_kill_list(host, now, list),
-            Io::Reply { call_id, index, result: answer } => {
-                self.answer(host, call_id, index, answer)
-            }
+            Io::Reply { call_id, index, result } => self.answer(host, call_id, index, result),
             Io::ReplyToRead { call_id, result } => self.answer_read(host, call_id, result),
             Io::Forward { op, to, data } => self.call(incarnation, op, &to, Call::Forward(data)),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
