@@ -16,14 +16,16 @@ use crate::settings::{
 };
 use crate::turn::Turn;
 use jaco_kit_core::{Mono, OpId};
-use jaco_model::NodeName;
 use jaco_model::spec::EntryAddress;
+use jaco_model::{NodeName, WallMs};
 use std::net::IpAddr;
 
 /// The runs of `entry.command` for one address while this node holds it.
 #[derive(Debug)]
 pub(crate) struct Assignment {
     pub(crate) address: EntryAddress,
+    /// The time at which the state named this node.
+    pub(crate) since: WallMs,
     /// The command line for each address. A round runs them in turn.
     commands: Vec<Vec<String>>,
     next: usize,
@@ -43,10 +45,16 @@ enum Phase {
 }
 
 impl Assignment {
-    pub(crate) fn new(command: &[String], address: EntryAddress, host: &NodeName) -> Assignment {
+    pub(crate) fn new(
+        command: &[String],
+        address: EntryAddress,
+        host: &NodeName,
+        since: WallMs,
+    ) -> Assignment {
         let with_arguments = |one: IpAddr| [command, &[one.to_string(), host.to_string()]].concat();
         Assignment {
             address,
+            since,
             commands: address.all().map(with_arguments).collect(),
             next: 0,
             phase: Phase::Waiting(Mono::default()),

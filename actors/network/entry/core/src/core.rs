@@ -2,7 +2,7 @@
 
 use crate::address::Address;
 use crate::command::Assignment;
-use crate::holder::{pending_successor, propose_change};
+use crate::holder::propose_change;
 use crate::names::Names;
 use crate::report::Report;
 use crate::turn::{Proposer, Turn};
@@ -148,8 +148,8 @@ impl Parts {
         let place = own.and_then(|own| Some((own, host.interface_for(own.ipv4, is_routed)?)));
         let wanted = match place {
             Some((address, interface)) => self.bindings(host, address, interface),
-            // The provider sends the packets here until the successor's command has ended.
-            None if is_routed && awaits_command(state, turn.me) => self.address.held(host),
+            // The provider sends the packets here until a successor's command has succeeded.
+            None if is_routed && awaits_command(state) => self.address.held(host),
             None => Vec::new(),
         };
         self.address.advance(turn, host, &wanted);
@@ -173,12 +173,15 @@ impl Parts {
     }
 
     fn follow_assignment(&mut self, turn: &mut Turn<'_>, state: &State, own: Option<EntryAddress>) {
-        self.assignment.take_if(|assignment| Some(assignment.address) != own);
+        // Another node may have held the entry between two states that name this one.
+        let since = state.entry().map(|entry| entry.since).unwrap_or_default();
+        self.assignment
+            .take_if(|assignment| Some(assignment.address) != own || assignment.since != since);
         let (Some(address), Some(me)) = (own, state.nodes.get(turn.me)) else { return };
         // The provider's packets would be lost on a host that cannot add the address.
         if self.settings.has_command() && (self.assignment.is_some() || self.address.is_assigned())
         {
-            let begin = || Assignment::new(&self.settings.command, address, &me.name);
+            let begin = || Assignment::new(&self.settings.command, address, &me.name, since);
             self.assignment.get_or_insert_with(begin).advance(turn);
         }
     }
@@ -203,10 +206,13 @@ fn own_address(state: &State, node: &NodeId) -> Option<EntryAddress> {
     (state.entry_holder()?.id == *node).then_some(address)
 }
 
-/// Returns true while the holder that has followed `node` runs its first command.
-fn awaits_command(state: &State, node: &NodeId) -> bool {
-    let successor = pending_successor(state, node).and_then(|holder| state.entry_report(holder));
-    state.entry_address().is_some() && successor.is_some_and(|report| report.host.has_command)
+/// Returns true while the holder has a command that has not succeeded. If the provider refuses all
+/// commands, the entry passes through all nodes and the packets stay with the first.
+fn awaits_command(state: &State) -> bool {
+    let report = state.entry_holder().and_then(|holder| state.entry_report(&holder.id));
+    let (Some(address), Some(report)) = (state.entry_address(), report) else { return false };
+    report.host.has_command
+        && !matches!(report.status_of(address), Some(AddressStatus::Held { .. }))
 }
 
 impl Core for EntryCore {
