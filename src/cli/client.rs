@@ -131,9 +131,21 @@ impl Client {
         })
     }
 
+    /// Lets SIGTERM act as Ctrl-C from now on, for a command that cleans up at its end.
+    #[cfg(feature = "host")]
+    pub(crate) fn take_sigterm_as_interrupt(&self) {
+        let terminations = self.block_on(async { signal(SignalKind::terminate()) });
+        self.session.terminations.replace(terminations.ok());
+    }
+
     /// Completes on Ctrl-C, including one that was pressed since the previous call.
     async fn interrupted(&self) {
         poll_fn(|cx| {
+            if let Some(terminations) = &mut *self.session.terminations.borrow_mut()
+                && terminations.poll_recv(cx).is_ready()
+            {
+                return Poll::Ready(());
+            }
             let mut interrupts = self.session.interrupts.borrow_mut();
             // Without a listener, Ctrl-C keeps its default action.
             *interrupts = interrupts.take().or_else(|| signal(SignalKind::interrupt()).ok());

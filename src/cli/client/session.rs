@@ -23,6 +23,8 @@ pub(crate) struct Session {
     pub(super) cluster: RefCell<Option<ClusterView>>,
     /// Kept between waits: once it exists, Ctrl-C no longer ends the process and would be lost.
     pub(super) interrupts: RefCell<Option<Signal>>,
+    /// SIGTERM, if the command takes it as Ctrl-C.
+    pub(super) terminations: RefCell<Option<Signal>>,
     /// The server that is tried first.
     current: Cell<usize>,
     /// The server that holds this command's uploads, which the changes refer to.
@@ -42,6 +44,7 @@ impl Session {
             pool: Pool::new(target, may_prompt),
             cluster: RefCell::default(),
             interrupts: RefCell::default(),
+            terminations: RefCell::default(),
             current: Cell::new(0),
             uploaded_to: Cell::new(None),
             first_contact: RefCell::default(),

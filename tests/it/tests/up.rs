@@ -47,9 +47,13 @@ impl Up {
     }
 
     /// Sends SIGINT and returns the exit code.
-    fn interrupt(mut self) -> Result<Option<i32>> {
+    fn interrupt(self) -> Result<Option<i32>> {
+        self.end_with("-INT")
+    }
+
+    fn end_with(mut self, signal: &str) -> Result<Option<i32>> {
         let pid = self.child.id().to_string();
-        ensure!(Command::new("kill").args(["-INT", &pid]).status()?.success());
+        ensure!(Command::new("kill").args([signal, &pid]).status()?.success());
         let status = until("jaco up to end", TIMEOUT, || Ok(self.child.try_wait()?))?;
         Ok(status.code())
     }
@@ -103,7 +107,7 @@ fn containers_live_as_long_as_the_command() -> Result<()> {
                 let refused = c.fails(1, &["cluster", "init"])?;
                 ensure!(refused["code"] == "already_exists", "{refused}");
             }
-            ensure!(up.interrupt()? == Some(0));
+            ensure!(up.end_with("-TERM")? == Some(0));
             ensure!(containers()?.is_empty(), "adopted containers stay");
         }
         cluster.node(1).wait_until_no_proxy_runs()?;

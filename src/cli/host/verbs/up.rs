@@ -102,6 +102,7 @@ impl Session<'_> {
         notice(globals, "One node: no mesh; the firewall isolates the networks.");
         let globals = globals.with_server(Server::Socket(socket));
         let client = Client::new(&globals)?;
+        client.take_sigterm_as_interrupt();
         let run = || {
             wait_for_engine(&client)?;
             let applied = self.apply(&globals, &client)?;
@@ -131,6 +132,7 @@ impl Session<'_> {
             }
         }
         notice(globals, &format!("Runs in this host's cluster, through {}", client.server()));
+        client.take_sigterm_as_interrupt();
         let run = || {
             let applied = self.apply(globals, client)?;
             if let Some(applied_at) = last_applied_at(client, name)? {
