@@ -21,12 +21,12 @@ type Told = BTreeMap<Pid, Arc<Table>>;
 pub(super) async fn follow(shared: Arc<Shared>) {
     let mut told = Told::new();
     loop {
-        tokio::time::sleep(INTERVAL).await;
         let shared = shared.clone();
         told = task::blocking(move || visit(&shared, &told)).await.unwrap_or_else(|error| {
             tracing::warn!(error = error_chain(&error), "cannot reach the retired proxies");
             Told::new()
         });
+        tokio::time::sleep(INTERVAL).await;
     }
 }
 
@@ -51,10 +51,12 @@ fn visit(shared: &Shared, told_before: &Told) -> Result<Told, Error> {
     shared.exchange().retired.clone_from(&retired);
     let Some(table) = shared.exchange().served_table.clone() else { return Ok(Told::new()) };
     let mut told = Told::new();
+    let mut remaining = None;
     for RetiredProxy { pid, .. } in retired {
         if told_before.get(&pid).is_none_or(|before| !Arc::ptr_eq(before, &table)) {
-            let request = Request::Remaining(Remaining::of(&table));
-            unless_ended(proxies.call::<()>(pid, &request, Vec::new()))?;
+            let request =
+                remaining.get_or_insert_with(|| Request::Remaining(Remaining::of(&table)));
+            unless_ended(proxies.call::<()>(pid, request, Vec::new()))?;
         }
         told.insert(pid, table.clone());
     }

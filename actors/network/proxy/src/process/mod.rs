@@ -153,7 +153,8 @@ impl Proxy {
     async fn answer_own(&mut self, request: OwnRequest, sockets: Vec<Socket>) -> io::Result<Frame> {
         let now = self.clock.mono();
         if self.life.retired_for(now).is_some() {
-            return Frame::new(&Err::<(), _>("it is retired"), Vec::new());
+            let refusal = "it has retired, as it does after 30 s without its daemon";
+            return Frame::new(&Err::<(), _>(refusal), Vec::new());
         }
         match request {
             OwnRequest::Ping { has_table, log_levels } => {
