@@ -132,7 +132,7 @@ impl Client {
     }
 
     /// Lets SIGTERM act as Ctrl-C from now on, for a command that cleans up at its end.
-    #[cfg(feature = "host")]
+    #[cfg(all(feature = "host", target_os = "linux"))]
     pub(crate) fn take_sigterm_as_interrupt(&self) {
         let terminations = self.block_on(async { signal(SignalKind::terminate()) });
         self.session.terminations.replace(terminations.ok());
