@@ -75,7 +75,10 @@ impl EffectRouter {
             Delivery::Notify(jaco_notify_core::Input::StateChanged(state.clone())),
         ];
         let steps = always.map(deliver).into_iter().chain(self.send_network_state(state, events));
-        steps.chain(self.send_acme_leadership()).chain(self.send_entry_state(state)).collect()
+        steps
+            .chain(self.send_acme_leadership())
+            .chain(self.send_entry_state(state, events))
+            .collect()
     }
 
     /// Makes the runtime of a removed node stop all containers, whatever is applied afterwards.

@@ -7,6 +7,7 @@ use crate::step::{Delivery, Io, Step};
 use jaco_entry_core::{Effect, Input, Leader};
 use jaco_ingress_core::{ListenKey, ListenKind};
 use jaco_kit_core::Now;
+use jaco_model::event::Event;
 use jaco_raft_core::{Role, Status};
 use jaco_state::State;
 use std::sync::Arc;
@@ -14,8 +15,7 @@ use std::sync::Arc;
 /// The values last sent to the entry core.
 #[derive(Debug, Default)]
 pub(crate) struct EntryState {
-    has_sent_state: bool,
-    /// `None` if that state had no entry.
+    /// `None` if the last state had no entry.
     state: Option<Arc<State>>,
     has_proxy: bool,
     is_http_closed: bool,
@@ -34,17 +34,21 @@ impl EffectRouter {
         }
     }
 
-    /// Sends the state if the entry may have changed. The first state is sent even without an entry,
-    /// because the host may still have the address of one.
-    pub(crate) fn send_entry_state(&mut self, state: &Arc<State>) -> Option<Step> {
+    /// Sends the state if the entry may have changed. A change of the cluster, which the first state
+    /// is, counts even without an entry, because the host may still have the address of one.
+    pub(crate) fn send_entry_state(
+        &mut self,
+        state: &Arc<State>,
+        events: &[Event],
+    ) -> Option<Step> {
         let is_set = state.entry_settings().is_some();
         let is_same = match &self.entry.state {
             Some(sent) => sent.has_same_entry(state),
-            None => self.entry.has_sent_state && !is_set,
+            None => !is_set,
         };
-        self.entry.has_sent_state = true;
+        let is_new = events.iter().any(|event| matches!(event, Event::ClusterChanged));
         self.entry.state = is_set.then(|| state.clone());
-        (!is_same).then(|| send(Input::StateChanged(state.clone())))
+        (is_new || !is_same).then(|| send(Input::StateChanged(state.clone())))
     }
 
     pub(crate) fn send_entry_proxy(&mut self, has_proxy: bool) -> Option<Step> {
