@@ -88,7 +88,7 @@ fn the_dashboard_is_a_switch_or_a_map() {
     assert!(!read("dashboard: {enabled: false}", &[]));
     let in_file = load_text("dashboard: {domain: a.example}", &[]);
     for local in [in_file, load_text("", &[("JACO_DASHBOARD_DOMAIN", "a.example")])] {
-        assert!(local.unwrap_err()[0].ends_with(CLUSTER_ONLY));
+        assert!(local.unwrap_err()[0].ends_with("`jaco cluster set dashboard.domain=NAME`"));
     }
     assert!(load_text("dashboard: 7", &[]).is_err());
 }
