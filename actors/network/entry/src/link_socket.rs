@@ -4,12 +4,12 @@ use crate::Error;
 use jaco_entry_core::{Interface, Mac, Packet, arp, ndp};
 use jaco_kit::task::{self, AbortOnDrop};
 use nix::ifaddrs::getifaddrs;
-use socket2::{Domain, Protocol, SockFilter, Socket, Type};
-use std::io::{self, Read};
+use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV6};
 use std::os::fd::AsRawFd;
 use std::rc::Rc;
-use tokio::io::unix::AsyncFd;
+use tokio::net::UdpSocket;
 
 /// Enough for an advertisement with several options.
 const READ_MAX: usize = 256;
@@ -22,7 +22,8 @@ const RETURN: u16 = 0x06;
 /// A socket that reports the claims to an address until it is dropped.
 #[derive(Debug)]
 pub(crate) struct LinkSocket {
-    socket: Rc<AsyncFd<Socket>>,
+    /// The type only polls it, as it can any socket for datagrams.
+    socket: Rc<UdpSocket>,
     address: IpAddr,
     interface: u32,
     _receiver: AbortOnDrop,
@@ -38,7 +39,8 @@ impl LinkSocket {
             IpAddr::V4(_) => open_arp(interface.index).map_err(Error::io("open a socket for ARP")),
             IpAddr::V6(_) => open_ndp(&interface.name).map_err(Error::io("open a socket for NDP")),
         };
-        let socket = Rc::new(AsyncFd::new(socket?).map_err(Error::io("poll a socket"))?);
+        let socket = UdpSocket::from_std(socket?.into()).map_err(Error::io("poll a socket"))?;
+        let socket = Rc::new(socket);
         let receiver = receive(socket.clone(), address, report);
         let receiver = tokio::task::spawn_local(task::operation(receiver));
         let _receiver = AbortOnDrop::of(&receiver);
@@ -48,7 +50,7 @@ impl LinkSocket {
     /// Asks who has the address. `sender` is that of [`arp::request`].
     pub(crate) fn ask(&self, from: Mac, sender: Option<Ipv4Addr>) -> Result<(), Error> {
         let sent = match self.address {
-            IpAddr::V4(address) => self.socket.get_ref().send(&arp::request(from, sender, address)),
+            IpAddr::V4(address) => self.send_arp(&arp::request(from, sender, address)),
             IpAddr::V6(address) => self.send_ndp(ndp::solicitation(from, address)),
         };
         sent.map(drop).map_err(Error::io("ask the link for the address"))
@@ -56,15 +58,19 @@ impl LinkSocket {
 
     pub(crate) fn announce(&self, from: Mac) -> Result<(), Error> {
         let sent = match self.address {
-            IpAddr::V4(address) => self.socket.get_ref().send(&arp::announcement(from, address)),
+            IpAddr::V4(address) => self.send_arp(&arp::announcement(from, address)),
             IpAddr::V6(address) => self.send_ndp(ndp::announcement(from, address)),
         };
         sent.map(drop).map_err(Error::io("announce the address"))
     }
 
+    fn send_arp(&self, frame: &[u8]) -> io::Result<usize> {
+        SockRef::from(&*self.socket).send(frame)
+    }
+
     fn send_ndp(&self, (group, message): (Ipv6Addr, Vec<u8>)) -> io::Result<usize> {
         let to = SocketAddrV6::new(group, 0, 0, self.interface);
-        self.socket.get_ref().send_to(&message, &to.into())
+        SockRef::from(&*self.socket).send_to(&message, &to.into())
     }
 }
 
@@ -97,13 +103,11 @@ fn open_ndp(interface: &str) -> io::Result<Socket> {
     Ok(socket)
 }
 
-async fn receive(socket: Rc<AsyncFd<Socket>>, address: IpAddr, report: impl Fn(Packet)) {
+async fn receive(socket: Rc<UdpSocket>, address: IpAddr, report: impl Fn(Packet)) {
     let mut buffer = [0; READ_MAX];
-    while let Ok(mut ready) = socket.readable().await {
+    loop {
         // An interface that goes down fails one read.
-        let Ok(Ok(length)) = ready.try_io(|socket| socket.get_ref().read(&mut buffer)) else {
-            continue;
-        };
+        let Ok(length) = socket.recv(&mut buffer).await else { continue };
         let packet = match address {
             IpAddr::V4(address) => arp::parse(&buffer[..length], address),
             IpAddr::V6(address) => ndp::parse(&buffer[..length], address),
@@ -111,7 +115,5 @@ async fn receive(socket: Rc<AsyncFd<Socket>>, address: IpAddr, report: impl Fn(P
         if let Some(packet) = packet {
             report(packet);
         }
-        // A storm on the link must not hold up the renewals.
-        tokio::task::yield_now().await;
     }
 }
