@@ -94,6 +94,16 @@ fn the_dashboard_is_a_switch_or_a_map() {
 }
 
 #[test]
+fn the_file_has_only_the_keys_of_the_entry_that_differ_between_nodes() {
+    let text = "entry: {command: [/bin/assign, 'a,b'], public: [203.0.113.7, '2001:db8::7']}";
+    let entry = load_text(text, &[]).unwrap().config.entry;
+    assert_eq!(entry.command, ["/bin/assign", "a,b"]);
+    assert_eq!(format!("{:?}", entry.public), "[203.0.113.7, 2001:db8::7]");
+    let errors = load_text("entry: {address: 192.0.2.5}", &[]).unwrap_err();
+    assert!(errors[0].ends_with("`jaco cluster set entry.address=VALUE`"), "{errors:?}");
+}
+
+#[test]
 fn variables_switch_with_1_and_0() {
     let variables = [("JACO_OTLP_METRICS", "1"), ("JACO_METRICS_ENABLED", "0")];
     let config = load_text("", &variables).unwrap().config;
