@@ -94,10 +94,11 @@ impl Claim {
             Phase::Asking { .. } if terms.is_routed => self.assign(turn, terms, false),
             Phase::Asking { unanswered } => match terms.owner {
                 Some(owner) => self.meet(now, self.conflict_with(owner)),
-                None if unanswered < PROBES => self.ask(turn, terms, unanswered),
+                // The last request waits too, so that it directly precedes the addition.
+                None if unanswered >= PROBES - 1 && !terms.may_add => {}
                 None if now.since(self.due) > SILENCE_VALID => self.ask(turn, terms, 0),
-                None if terms.may_add => self.assign(turn, terms, false),
-                None => {}
+                None if unanswered < PROBES => self.ask(turn, terms, unanswered),
+                None => self.assign(turn, terms, false),
             },
         }
     }

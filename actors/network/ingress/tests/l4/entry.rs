@@ -7,6 +7,7 @@ use jaco_kit::Stopwatch;
 use jaco_model::Millis;
 use jaco_model::spec::{EntryAddress, PortOptions, Protocol};
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::process::Command;
 use std::sync::Arc;
 
 const ENTRY: EntryAddress = EntryAddress {
@@ -17,6 +18,9 @@ const ENTRY: EntryAddress = EntryAddress {
 /// Moves this thread into an empty network namespace, and starts a balancer there.
 fn isolated(protocol: Protocol, address: &str) -> Fixture {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root");
+    // Without any local address, the kernel lets a socket bind to every one.
+    let raised = Command::new("ip").args(["link", "set", "lo", "up"]).status();
+    assert!(raised.expect("ip").success());
     let address = address.parse().expect("an address");
     let key = ListenKey { kind: ListenKind::Port(protocol), address };
     let l4 = L4::start().expect("a balancer");
@@ -45,12 +49,12 @@ fn port_53_is_bound_at_a_new_entry_before_the_next_scan() {
     let fixture = isolated(Protocol::Udp, "0.0.0.0:53");
     fixture.open();
     set_entry(&fixture);
-    let has_socket = |table: &str| {
+    let has_socket = |table: &str, local: &str| {
         let path = format!("/proc/thread-self/net/{table}");
-        std::fs::read_to_string(path).expect("a table").contains(":0035 ")
+        std::fs::read_to_string(path).expect("a table").contains(local)
     };
     let waited = Stopwatch::start();
-    while !(has_socket("udp") && has_socket("udp6")) {
+    while !(has_socket("udp", "3201A8C0:0035 ") && has_socket("udp6", "50000000:0035 ")) {
         assert!(waited.elapsed() < TIMEOUT, "the port is not bound");
         std::thread::park_timeout(RESEND_DELAY);
     }
