@@ -41,7 +41,7 @@ pub(super) enum Disturbance {
     Freeze,
     /// The host reaches no other node, but stays on the link.
     CutOff,
-    /// The host and some others are on the second side of the link.
+    /// The host and some others are on the second side of the link. Often it is cut off too.
     Split,
     /// The link is whole again, and all hosts have their carrier.
     LinkRepair,
@@ -81,8 +81,8 @@ const DISTURBANCES: [(Disturbance, u64); 31] = [
     (Disturbance::Hang, 3),
     (Disturbance::Freeze, 4),
     (Disturbance::CutOff, 6),
-    (Disturbance::Split, 6),
-    (Disturbance::LinkRepair, 6),
+    (Disturbance::Split, 10),
+    (Disturbance::LinkRepair, 2),
     (Disturbance::CarrierLoss, 4),
     (Disturbance::Flush, 3),
     (Disturbance::Stranger, 3),
@@ -93,7 +93,7 @@ const DISTURBANCES: [(Disturbance, u64); 31] = [
     (Disturbance::NewAddress, 3),
     (Disturbance::NewNames, 2),
     (Disturbance::NewNodes, 4),
-    (Disturbance::Recovery, 8),
+    (Disturbance::Recovery, 12),
 ];
 
 /// The draws of one seed.
@@ -103,6 +103,8 @@ pub(super) struct Disturber {
     n_left: u64,
     /// The time of the next disturbance, at the latest.
     next_at: Micros,
+    /// The next disturbance, if it is not drawn.
+    sequel: Option<Disturbance>,
 }
 
 impl Disturber {
@@ -111,14 +113,32 @@ impl Disturber {
             Some(bug) => weight * u64::from(exposing(bug).contains(&disturbance)),
             None => weight * u64::from(disturbance == Disturbance::Recovery || random.chance(600)),
         });
-        Disturber { weights, n_left: random.between(6, 14), next_at: random.between(1, 8) * SECOND }
+        let n_left = random.between(8, 16);
+        Disturber { weights, n_left, next_at: random.between(1, 8) * SECOND, sequel: None }
+    }
+
+    /// Returns the next disturbance, and true if calm follows it.
+    fn draw(&mut self, now: Micros, random: &mut Random) -> (Disturbance, bool) {
+        self.n_left -= 1;
+        let (drawn, _) = DISTURBANCES[random.weighted(&self.weights)];
+        let disturbance = self.sequel.take().unwrap_or(drawn);
+        // Two holders meet only if the link heals after the move and before the other faults.
+        if disturbance == Disturbance::Split && random.chance(700) {
+            self.sequel = Some(Disturbance::LinkRepair);
+            self.next_at = now + random.between(4 * SECOND, 10 * SECOND);
+            return (disturbance, false);
+        }
+        let is_calm = random.chance(130);
+        let longest = if random.chance(650) { 3 * SECOND } else { 12 * SECOND };
+        self.next_at = now + if is_calm { 120 * SECOND } else { random.below(longest) };
+        (disturbance, is_calm)
     }
 }
 
 fn exposing(bug: Bug) -> &'static [Disturbance] {
-    use Disturbance::{CutOff, ForeignRecord, Kill, LinkRepair, NewAddress, RefusedCommand, Split};
+    use Disturbance::{CutOff, ForeignRecord, Kill, NewAddress, RefusedCommand, Split};
     match bug {
-        Bug::DeafHolder => &[CutOff, Split, LinkRepair],
+        Bug::DeafHolder => &[Split],
         Bug::LeaderlessCommand => &[CutOff, RefusedCommand, NewAddress],
         Bug::BlindRecords => &[ForeignRecord, NewAddress],
         _ => &[Kill],
@@ -143,14 +163,9 @@ impl World {
         if disturber.n_left == 0 {
             return self.end_disturbances();
         }
-        disturber.n_left -= 1;
-        let (disturbance, _) = DISTURBANCES[random.weighted(&disturber.weights)];
-        let waits_for_calm = random.chance(130);
-        let longest = if random.chance(650) { 3 * SECOND } else { 12 * SECOND };
-        let pause = if waits_for_calm { 120 * SECOND } else { random.below(longest) };
-        disturber.next_at = self.now + pause;
+        let (disturbance, is_calm) = disturber.draw(self.now, random);
         self.network =
-            if waits_for_calm { NetworkConditions::healthy() } else { self.plan.network.clone() };
+            if is_calm { NetworkConditions::healthy() } else { self.plan.network.clone() };
         let victim = self.entry_victim();
         self.disturb(disturbance, victim);
     }
@@ -186,10 +201,7 @@ impl World {
                 self.pause(host, time);
             }
             Disturbance::Freeze => self.freeze(host),
-            Disturbance::CutOff => {
-                let others = self.all().into_iter().filter(|other| *other != host);
-                self.cuts = others.flat_map(|other| [(host, other), (other, host)]).collect();
-            }
+            Disturbance::CutOff => self.cut_off(host),
             Disturbance::Split => self.split_link(host),
             Disturbance::LinkRepair => self.repair_link(),
             Disturbance::CarrierLoss => self.unplug(host),
@@ -275,6 +287,11 @@ impl World {
         self.pause(host, time);
     }
 
+    fn cut_off(&mut self, host: HostId) {
+        let others = self.all().into_iter().filter(|other| *other != host);
+        self.cuts = others.flat_map(|other| [(host, other), (other, host)]).collect();
+    }
+
     /// A provider's network has no link that could split.
     fn split_link(&mut self, host: HostId) {
         if self.is_entry_routed() {
@@ -283,6 +300,9 @@ impl World {
         for other in self.all() {
             let is_split_off = other == host || self.random.chance(200);
             self.set_split_off(other, is_split_off);
+        }
+        if self.random.chance(600) {
+            self.cut_off(host);
         }
     }
 

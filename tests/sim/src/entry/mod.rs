@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Lets the kernels expire addresses, checks the promises, and causes the fault that is due.
+    /// Lets the kernels expire addresses, causes the fault that is due, and checks the promises.
     pub(crate) fn advance_entry(&mut self) {
         if self.entry.is_none() {
             return;
@@ -197,8 +197,8 @@ impl World {
             self.advance_stop(host);
         }
         self.note_silence();
-        self.watch_entry();
         self.advance_disturber();
+        self.watch_entry();
     }
 
     pub(crate) fn entry_holder(&self) -> Option<HostId> {
