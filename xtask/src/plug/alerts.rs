@@ -62,7 +62,7 @@ impl Inbox {
         let expected = [
             ("node_lost", host, [host, "down"]),
             ("service_down", GROUP, [host, "standby"]),
-            ("data_diverged", GROUP, [host, "jaco volume rm"]),
+            ("data_diverged", GROUP, [host, "only in that copy"]),
         ];
         for (kind, subject, words) in expected {
             let is_told = alerts.iter().any(|alert| {
