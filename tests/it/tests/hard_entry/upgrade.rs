@@ -22,7 +22,8 @@ fn upgrade_with_a_visitor(lab: &Lab, site: &Site<'_>) -> Result<()> {
         Ok((site.ok("cluster status")?["quorum"]["healthy"] == 3).then_some(()))
     })?;
     let address = entry::address(lab);
-    site.ok(&format!("apply {}", entry::site()?.path()))?;
+    let shop = entry::site()?;
+    site.ok(&format!("apply {}", shop.path()))?;
     site.ok(&format!("cluster set entry.address={address}"))?;
     let holder = entry::await_holder(lab, address, |_| true)?;
     let visitor = entry::visit(site.laptop.host(), address)?;
