@@ -1,10 +1,11 @@
 //! Debian's keepalived with its default timers, which moves an address of its own by VRRP.
 
+use std::env::{self, consts::ARCH};
 use std::fs;
 use std::net::IpAddr;
 use std::process::Stdio;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use jaco_it::entry::{self, TIMEOUT};
 use jaco_lab::{Host, Lab, Program, Server, until};
 
@@ -52,7 +53,10 @@ fn spawn(host: &Host, address: IpAddr, round: u8, priority: usize) -> Result<Ser
     fs::write(file("conf"), config)?;
     let program = Program::fetch("keepalived", "keepalived")?;
     let mut command = host.command(program.path());
-    command.envs(program.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
+    // The program is ROOT/usr/sbin/keepalived. Unlike most libraries, libnl is below ROOT/lib.
+    let root = program.path().ancestors().nth(3).context("keepalived's directory")?;
+    let libraries = ["usr/lib", "lib"].map(|name| root.join(format!("{name}/{ARCH}-linux-gnu")));
+    command.env("LD_LIBRARY_PATH", env::join_paths(libraries)?);
     command.args(["--vrrp", "--dont-fork", "--dont-respawn", "--no-syslog"]);
     command.arg("--use-file").arg(file("conf")).arg("--pid").arg(file("pid"));
     command.arg("--vrrp_pid").arg(file("vrrp"));
