@@ -74,7 +74,7 @@ const WORDS: &[(&str, &str)] = &[
     (
         "WorkKind",
         "replica singleton job scheduled_run one_off_run replica_command session \
-        backup restore move standby",
+        backup restore move standby entry",
     ),
     ("WorkOutcome", "continues awaited ended repeated"),
 ];
