@@ -132,8 +132,9 @@ impl World {
     }
 
     fn check_state(&mut self, host: HostId) {
-        // In the scenario of schedules all clocks jump at once, and cluster time follows them.
-        let now = self.schedules.is_none().then(|| self.true_time());
+        // In the scenario of schedules all clocks jump at once, and cluster time follows them. In that
+        // of the entry, a command may wait for a majority for many minutes after it got its time.
+        let now = (self.schedules.is_none() && self.entry.is_none()).then(|| self.true_time());
         let World { hosts, ledger, trace, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref() else { return };
         let state = process.member.state();
