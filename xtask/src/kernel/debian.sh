@@ -14,7 +14,7 @@ retry() {
 prints() { grep -- "$1" <<<"$("${@:2}" 2>&1 | tee /tmp/output)"; }
 container() { docker ps --quiet --filter "label=jaco.service=$1"; }
 inside() { docker exec "$(container "$1")" /busybox "${@:2}"; }
-proxies() { pgrep --full ' proxy /run/jaco/proxy$' || true; }
+proxies() { pgrep --full ' proxy /var/run/jaco/proxy$' || true; }
 has_proxies() { test "$(proxies | wc -l)" = "$1"; }
 from_outside() { ip netns exec outside timeout 3 busybox wget -qO- http://192.168.7.1:8080/page; }
 
