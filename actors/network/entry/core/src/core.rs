@@ -159,6 +159,9 @@ impl Parts {
             let status = self.status(turn, interface).or_else(|| stored.cloned())?;
             Some(AddressReport { address, status })
         });
+        let is_connected = host.interfaces.iter().any(|interface| interface.has_carrier);
+        let lacks_route = is_routed && is_connected && place.is_none();
+        let report = if lacks_route { own.map(missing_route) } else { report };
         self.report.advance(turn, state, (&self.settings, host), report);
     }
 
@@ -204,6 +207,11 @@ impl Parts {
 fn own_address(state: &State, node: &NodeId) -> Option<EntryAddress> {
     let address = state.entry_address()?;
     (state.entry_holder()?.id == *node).then_some(address)
+}
+
+fn missing_route(address: EntryAddress) -> AddressReport {
+    let cause = "entry.command needs an interface with an IPv4 default route".to_owned();
+    AddressReport { address, status: AddressStatus::Failed { cause } }
 }
 
 /// Returns true while the holder has a command that has not succeeded. If the provider refuses all

@@ -31,6 +31,7 @@ pub(crate) struct Host {
     pub(crate) contact: Contact,
     pub(crate) is_frozen: bool,
     pub(crate) has_carrier: bool,
+    pub(crate) has_default_route: bool,
     /// It has carrier, but no other host gets its packets.
     pub(crate) is_split: bool,
     pub(crate) can_ask: bool,
@@ -51,6 +52,7 @@ impl Host {
             contact: Contact::Whole,
             is_frozen: false,
             has_carrier: true,
+            has_default_route: true,
             is_split: false,
             can_ask: true,
             command_result: Some(Ok(())),
@@ -73,7 +75,7 @@ impl Host {
             name: "eth0".to_owned(),
             mac: Some(self.mac),
             has_carrier: self.has_carrier,
-            has_default_route: true,
+            has_default_route: self.has_default_route,
             addresses: self.own_addresses.iter().map(|own| own.parse().unwrap()).collect(),
             assigned: self.assigned.keys().copied().collect(),
         };

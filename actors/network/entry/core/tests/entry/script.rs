@@ -43,6 +43,10 @@ fn act(lan: &mut Lan, at: usize, action: &[&str]) {
             host.has_carrier = action == ["plugged"];
             host.report_network();
         }
+        ["unrouted"] => {
+            host.has_default_route = false;
+            host.report_network();
+        }
         ["flushed"] => {
             host.assigned.clear();
             host.report_network();
