@@ -142,6 +142,16 @@ async fn the_only_voter_as_the_only_holder_gets_a_warning_and_holds_up_its_drain
 }
 
 #[actix_web::test]
+async fn a_list_of_only_drained_nodes_is_refused() {
+    let server = pair("192.0.2.2/24").await;
+    choose_holder(&server).await;
+    server.call(DrainNode { name: "a".into(), body: DrainNodeRequest::default() }).await.unwrap();
+    let fault = set(&server, "entry.nodes", "a").await.unwrap_err();
+    assert!(fault.message.ends_with("drained: a"), "{fault}");
+    set(&server, "entry.nodes", "a,b").await.unwrap();
+}
+
+#[actix_web::test]
 async fn a_token_for_one_deployment_does_not_see_the_output_of_the_command() {
     let server = pair("192.0.2.2/24").await;
     choose_holder(&server).await;
