@@ -138,7 +138,8 @@ END
         unshare --uts sh -c 'hostname second && exec /opt/jaco-new daemon'
     retry on_second cluster status
     local token=$(jaco -o json node issue-join-token | sed -n 's/.*"token": *"\([^"]*\)".*/\1/p')
-    on_second node join --peer 192.168.7.1:7000 --token "$token" --no-systemd-enable
+    # Without Docker it never becomes ready, so the command fails after the join.
+    prints '^Joined' on_second node join --peer 192.168.7.1:7000 --token "$token" --no-systemd-enable
 }
 
 # The laptop learns of each move from an announcement, for which the unit must allow packet sockets.
