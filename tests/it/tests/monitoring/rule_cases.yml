@@ -2,6 +2,17 @@
 rule_files: [../../../../dist/monitoring/rules.yml]
 tests:
   # The consequences of a lost node raise no alerts of their own.
+  - name: JacoEntryDown
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="entry_down",subject="192.0.2.50",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="entry_down",subject="192.0.2.50",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoEntryDown",alertstate="firing",severity="critical",code="entry_down",subject="192.0.2.50"}', value: 1}
   - name: JacoNodeLost
     interval: 1m
     input_series:
@@ -196,17 +207,6 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoRestoreFailed",alertstate="firing",severity="critical",code="restore_failed",subject="shop/db",deployment="shop"}', value: 1}
-  - name: JacoEntryDown
-    interval: 1m
-    input_series:
-      - {series: 'jaco_alarm{code="entry_down",subject="192.0.2.50",instance="a"}', values: '1x30'}
-      - {series: 'jaco_alarm{code="entry_down",subject="192.0.2.50",instance="b"}', values: '1x30'}
-      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
-    promql_expr_test:
-      - expr: ALERTS{alertstate="firing"} * 1
-        eval_time: 18m
-        exp_samples:
-          - {labels: '{alertname="JacoEntryDown",alertstate="firing",severity="critical",code="entry_down",subject="192.0.2.50"}', value: 1}
   - name: JacoStandbyStale
     interval: 1m
     input_series:
