@@ -162,7 +162,8 @@ fn text(view: &ClusterView) -> String {
     let backup =
         view.last_backup.as_ref().map(|at| format!("Backup:     {at}\n")).unwrap_or_default();
     let entry = view.entry.as_ref().map(|view| entry::summary(view, now()));
-    let entry = entry.map(|summary| format!("Entry:      {summary}\n")).unwrap_or_default();
+    let caveat = if view.warnings.is_empty() { "" } else { "last known: " };
+    let entry = entry.map(|summary| format!("Entry:      {caveat}{summary}\n")).unwrap_or_default();
     let status = match (&view.leader, view.paused) {
         (None, _) => "no leader",
         (Some(_), true) => "paused until jaco cluster resume",

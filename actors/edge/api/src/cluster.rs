@@ -72,6 +72,7 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let voters = count(voting().count());
     let healthy = count(voting().filter(is_healthy).count());
+    let stale = api.missing_leader();
     ClusterView {
         initialized: true,
         leader: leader.map(|node| jaco_state::host_of(&state, node)),
@@ -98,8 +99,8 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         paused: state.is_paused(),
         last_backup: state.cluster.as_ref().and_then(|cluster| cluster.backed_up_at).map(rfc3339),
         backups: crate::recovery::backup_rows(api, &state, caller),
-        entry: jaco_api_core::entry::view(&state, api.backend.cluster_time()),
-        warnings: api.missing_leader().into_iter().collect(),
+        entry: jaco_api_core::entry::view(&state, api.backend.cluster_time(), stale.is_some()),
+        warnings: Vec::from_iter(stale),
     }
 }
 

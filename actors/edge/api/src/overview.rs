@@ -169,6 +169,7 @@ async fn overview(api: &Api, state: Arc<State>) -> OverviewView {
     add_progress_of_moves(api, &state, rows).await;
     let rows = deployments.iter_mut().map(|deployment| &mut deployment.status);
     standbys::complete_rows(api, &state, rows).await;
+    let entry = jaco_api_core::entry::view(&state, api.backend.cluster_time(), stale.is_some());
     OverviewView {
         cluster: state.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),
         node: host,
@@ -176,7 +177,7 @@ async fn overview(api: &Api, state: Arc<State>) -> OverviewView {
         problems,
         deployments,
         nodes,
-        entry: jaco_api_core::entry::view(&state, api.backend.cluster_time()),
+        entry,
     }
 }
 

@@ -28,7 +28,7 @@ pub struct EntryView {
     /// The reason for the state `down`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<Fault>,
-    /// Set while the voter of two nodes is the holder.
+    /// Set while the voter of two nodes is the holder, or while this node follows no leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

@@ -50,7 +50,8 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome 
         let best = &view.best;
         let name = &view.name;
         let next = format!(
-            "If the absent hosts are off for good, run on {best}:\n  jaco cluster recover --confirm {name}\n"
+            "First try `jaco cluster status` on the absent hosts: they may still have a leader.\n\
+             If the absent hosts are off for good, run on {best}:\n  jaco cluster recover --confirm {name}\n"
         );
         show(globals, &view, || text(globals, &view) + &next);
         return Ok(());

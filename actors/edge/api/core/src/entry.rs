@@ -7,8 +7,9 @@ use jaco_model::WallMs;
 use jaco_model::spec::{EntryAddress, PortMode, PortSpec};
 use jaco_state::State;
 
-/// Returns `None` unless the entry has an address or a name.
-pub fn view(state: &State, now: WallMs) -> Option<EntryView> {
+/// Returns `None` unless the entry has an address or a name. `is_stale` is true on a node that
+/// follows no leader.
+pub fn view(state: &State, now: WallMs, is_stale: bool) -> Option<EntryView> {
     let settings = state.entry_settings()?;
     let entry = state.entry()?;
     let error = state.entry_problem(now);
@@ -30,8 +31,17 @@ pub fn view(state: &State, now: WallMs) -> Option<EntryView> {
         names: settings.names.iter().cloned().collect(),
         records: records.map(ToString::to_string).collect(),
         error,
-        warning: state.entry_warning(now),
+        warning: if is_stale { Some(last_known(state)) } else { state.entry_warning(now) },
     })
+}
+
+/// Describes the entry on a node that follows no leader, whose state lacks any later move.
+pub fn last_known(state: &State) -> String {
+    let caveat = "the entry may have moved, so ask a node that has a leader";
+    match state.entry_holder() {
+        Some(holder) => format!("{} is only the last known holder; {caveat}", holder.name),
+        None => format!("no holder is known; {caveat}"),
+    }
 }
 
 /// Returns true for a port that is published at every address of every node.

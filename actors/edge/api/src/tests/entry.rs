@@ -2,6 +2,7 @@
 
 use super::Server;
 use super::runs::shop;
+use crate::backend::Membership;
 use jaco_endpoints::view::{ChangeSettingsRequest, DrainNodeRequest, EntryState, EntryView};
 use jaco_endpoints::{ChangeSettings, DrainNode, GetCluster, GetStatus, StatusQuery};
 use jaco_model::command::Command;
@@ -125,6 +126,17 @@ async fn the_address_is_shown_for_ports_only_once_its_holder_has_it() {
     let ports = ports().await.unwrap();
     assert_eq!((ports.address.as_str(), ports.host.as_str()), ("192.0.2.50", "b"));
     assert_eq!(ports.ports, ["8080->80/tcp"]);
+}
+
+#[actix_web::test]
+async fn a_node_without_a_leader_names_only_the_last_known_holder() {
+    let server = pair("192.0.2.2/24").await;
+    choose_holder(&server).await;
+    report(&server, "b", Some(held()));
+    server.daemon.set_membership(Membership::Member { node: "b".into(), leader: None });
+    let warning = entry(&server).await.unwrap().warning.unwrap();
+    let expected = "b is only the last known holder; the entry may have moved";
+    assert!(warning.starts_with(expected), "{warning}");
 }
 
 #[actix_web::test]
