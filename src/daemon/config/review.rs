@@ -6,6 +6,7 @@
 use super::{Config, Loaded, files};
 use jaco_traces::Collector;
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
 
 /// A key, and the outcome of a check of its value.
 type Checked = (&'static str, Result<(), String>);
@@ -66,7 +67,23 @@ fn check_files(config: &Config) -> Vec<Checked> {
         let outcome = jaco_notify::check_files(channel);
         checks.push(("notify", outcome.map_err(|reason| format!("channel {name}: {reason}"))));
     }
+    if let Some(program) = config.entry.command.first() {
+        checks.push(("entry.command", executable(program)));
+    }
     checks
+}
+
+/// Accepts any execute bit, because the daemon runs as another user than this check.
+fn executable(program: &str) -> Result<(), String> {
+    let metadata =
+        std::fs::metadata(program).map_err(|error| format!("cannot run {program}: {error}"))?;
+    if !metadata.is_file() {
+        return Err(format!("{program} is not a file"));
+    }
+    if metadata.permissions().mode() & 0o111 == 0 {
+        return Err(format!("{program} is not executable; run `chmod +x` on it"));
+    }
+    Ok(())
 }
 
 fn schedule(text: &str) -> Result<(), String> {
@@ -135,6 +152,22 @@ mod tests {
             assert!(found.starts_with(&format!("f:2: {key}: ")), "{invalid}: {found}");
             assert!(!found.contains("HUSH"), "{found}");
         }
+    }
+
+    #[test]
+    fn the_program_of_the_entry_must_be_an_executable_file() {
+        let review = |program: &std::path::Path| {
+            let text = format!("entry: {{command: ['{}', argument]}}", program.display());
+            unusable_files(&load_text(&text, "f").unwrap()).concat()
+        };
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("assign");
+        assert!(review(directory.path()).ends_with("is not a file"));
+        assert!(review(&program).starts_with("f:1: entry.command: cannot run "));
+        std::fs::write(&program, "").unwrap();
+        assert!(review(&program).contains("is not executable"));
+        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+        assert_eq!(review(&program), "");
     }
 
     #[test]
