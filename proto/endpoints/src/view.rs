@@ -58,7 +58,7 @@ pub use deployment::{
     DeploymentState, DeploymentSummary, DeploymentView, DiffFile, DiffView, PlacementPolicy,
     RevisionState, RevisionView, ServiceMode, ServiceSummary,
 };
-pub use entry::{EntryPortsView, EntryState, EntryView};
+pub use entry::{EntryPortsView, EntryState, EntryView, PlannedEntry};
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{

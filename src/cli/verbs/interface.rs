@@ -170,7 +170,12 @@ fn list_commands(list: &mut List) {
 }
 
 fn preview(fill: Fill) -> PreviewView {
-    PreviewView { plan: fill.make(), objections: fill.make(), work: fill.make() }
+    PreviewView {
+        plan: fill.make(),
+        objections: fill.make(),
+        work: fill.make(),
+        entry: fill.make(),
+    }
 }
 
 fn list_resources_and_hosts(list: &mut List) {

@@ -9,8 +9,8 @@ use crate::output::{list, notice, show};
 use crate::{Failure, Globals, Outcome, guards, overrides, standbys, upload, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    ChangeView, PlanRequest, PlanView, PreviewView, ReplicaAction, RouteAction, RouteChange,
-    ScheduleView,
+    ChangeView, PlanRequest, PlanView, PlannedEntry, PreviewView, ReplicaAction, RouteAction,
+    RouteChange, ScheduleView,
 };
 use jaco_model::{ErrorCode, Fault};
 
@@ -191,9 +191,15 @@ pub(super) fn text(preview: &PreviewView) -> String {
         + &list("Routes", plan.routes.iter().map(route_line))
         + &without_backup(&plan.without_backup)
         + &list("Standbys", plan.promotions.iter().map(standbys::promotion_line))
+        + &list("Entry", preview.entry.iter().map(entry_line))
         + &replica_changes(plan)
         + &work::preview(&preview.work)
         + &objections.iter().map(objection_line).collect::<String>()
+}
+
+fn entry_line(entry: &PlannedEntry) -> String {
+    let sign = if entry.survives { "" } else { "! " };
+    format!("{sign}{}", entry.message)
 }
 
 fn objection_line(objection: &Fault) -> String {
@@ -336,6 +342,16 @@ fn downtime(seconds: Option<f64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_entry_that_would_not_survive_is_marked() {
+        let shown = |survives| {
+            let entry = Some(PlannedEntry { survives, message: "outcome".to_owned() });
+            text(&PreviewView { entry, ..PreviewView::default() })
+        };
+        assert_eq!(shown(true), "Entry:\n  outcome\nNo changes\n");
+        assert_eq!(shown(false), "Entry:\n  ! outcome\nNo changes\n");
+    }
 
     #[test]
     fn data_without_a_backup_takes_one_line() {

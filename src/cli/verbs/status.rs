@@ -89,9 +89,10 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     }
     text += &paragraphs(globals, &crate::moves::status::section(&view.deployments));
     text += &paragraphs(globals, &crate::standbys::section(&view.deployments));
+    text += &paragraphs(globals, &problem_section("Diverged copies", &view.diverged_copies));
     text += &paragraphs(globals, &written_files(&view.written_files));
     text += &backups(globals, &view.backups);
-    text += &paragraphs(globals, &backup_problems(&view.backup_problems));
+    text += &paragraphs(globals, &problem_section("Backups of volumes", &view.backup_problems));
     text += &paragraphs(globals, &crate::overrides::section(&view.deployments));
     text += &paragraphs(globals, &problems(globals, view));
     let failures: String =
@@ -212,13 +213,13 @@ fn backups(globals: &Globals, rows: &[BackupRow]) -> String {
     }
 }
 
-fn backup_problems(problems: &[Problem]) -> String {
+fn problem_section(title: &str, problems: &[Problem]) -> String {
     let lines = problems.iter().map(|problem| {
         let hint = problem.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
         format!("{}: {}{hint}\n", problem.kind.as_str(), problem.summary)
     });
-    let title = if problems.is_empty() { "" } else { "\nBackups of volumes:\n" };
-    title.to_owned() + &lines.collect::<String>()
+    let lines = String::from_iter(lines);
+    if lines.is_empty() { lines } else { format!("\n{title}:\n{lines}") }
 }
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> String {

@@ -101,9 +101,11 @@ fn status_view(
     let (state, stale) = api.shown(state);
     let of = target.and_then(|target| target.deployment(&state));
     let mut backup_problems = jaco_why::backup_problems(&state, api.backend.cluster_time());
+    let mut diverged_copies = jaco_why::diverged_copies(&state, api.backend.cluster_time());
     if target.is_some() {
         let own = of.as_ref().map(ToString::to_string);
         backup_problems.retain(|problem| problem.deployment == own);
+        diverged_copies.retain(|problem| problem.deployment == own);
     }
     let state = &*state;
     let deployments = state
@@ -135,6 +137,7 @@ fn status_view(
         certs: certificates::visible_rows(api, of.as_ref()),
         backups: crate::recovery::backup_rows(api, state, caller),
         backup_problems,
+        diverged_copies,
         warnings: warnings.into_iter().chain(problems).chain(port_warnings).collect(),
         schedules,
         closed_ports: crate::ports::rows(ports),

@@ -1,8 +1,8 @@
 //! Requests and responses for changing deployments: apply, plan, rollback, scale, restart, delete.
 
 use super::{
-    DeploymentState, OperationView, OverrideView, PlanView, ProjectFiles, RevisionView, VolumeView,
-    Warning, WorkView,
+    DeploymentState, OperationView, OverrideView, PlanView, PlannedEntry, ProjectFiles,
+    RevisionView, VolumeView, Warning, WorkView,
 };
 use jaco_model::Fault;
 use jaco_model::entity::Origin;
@@ -114,6 +114,9 @@ pub struct PreviewView {
     /// The work other than replicas that the change would end or leave going.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub work: Vec<WorkView>,
+    /// Omitted unless the cluster has an entry and the request has `without_nodes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entry: Option<PlannedEntry>,
 }
 
 /// Response to `rollback --dry-run`.

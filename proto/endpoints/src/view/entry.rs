@@ -53,3 +53,12 @@ pub struct EntryPortsView {
     /// As in the rows of replicas. Ports with `mode: host` or with a `host_ip` are left out.
     pub ports: Vec<String>,
 }
+
+/// The entry after the loss of the nodes that a plan assumes to be down.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedEntry {
+    /// True if it would lead only to nodes that are up.
+    pub survives: bool,
+    /// A sentence with the nodes that it would lead to, or with the reason why it could not move.
+    pub message: String,
+}

@@ -1,13 +1,21 @@
-//! Names the deployments that do not run as they should. The checks cover only the cluster itself.
+//! Names the deployments that do not run as they should, and their diverged copies.
+//!
+//! The checks cover only the cluster itself.
 
 use crate::client::Client;
-use jaco_endpoints::view::{DeploymentRow, DeploymentState};
+use jaco_endpoints::view::{DeploymentRow, DeploymentState, Problem};
 use jaco_endpoints::{GetStatus, StatusQuery};
 
-/// Returns a line for each such deployment. A daemon that does not answer has failed a check.
+/// Returns a line for each such deployment or copy. A daemon that does not answer has failed a check.
 pub(super) fn warnings(client: &Client) -> Vec<String> {
     let status = client.call_once(GetStatus { query: StatusQuery::default() }).unwrap_or_default();
-    status.deployments.iter().filter_map(warning).collect()
+    let copies = status.diverged_copies.iter().map(diverged_warning);
+    status.deployments.iter().filter_map(warning).chain(copies).collect()
+}
+
+fn diverged_warning(problem: &Problem) -> String {
+    let remedy = problem.hint.as_ref().unwrap_or(&problem.command);
+    format!("warning: {} has a diverged copy: {} ({remedy})", problem.subject, problem.summary)
 }
 
 fn warning(row: &DeploymentRow) -> Option<String> {
@@ -31,6 +39,7 @@ fn warning(row: &DeploymentRow) -> Option<String> {
 mod tests {
     use super::*;
     use jaco_endpoints::view::OperationView;
+    use jaco_model::view::ProblemKind;
     use jaco_model::{ErrorCode, Fault};
 
     fn warning_for(status: DeploymentState) -> Option<String> {
@@ -44,6 +53,20 @@ mod tests {
         assert!(warning_for(DeploymentState::Paused).is_some());
         assert_eq!(warning_for(DeploymentState::Active), None);
         assert_eq!(warning_for(DeploymentState::Stopped), None);
+    }
+
+    #[test]
+    fn a_diverged_copy_is_named_with_its_remedy() {
+        let problem = Problem {
+            kind: ProblemKind::DataDiverged,
+            subject: "shop/db".to_owned(),
+            deployment: None,
+            summary: "copy 0 is on b".to_owned(),
+            hint: Some("bring b back".to_owned()),
+            command: "jaco why shop".to_owned(),
+        };
+        let expected = "warning: shop/db has a diverged copy: copy 0 is on b (bring b back)";
+        assert_eq!(diverged_warning(&problem), expected);
     }
 
     #[test]

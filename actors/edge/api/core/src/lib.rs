@@ -26,6 +26,7 @@ mod history;
 mod move_hints;
 pub mod moves;
 mod plan;
+mod planned_entry;
 pub mod rollback;
 pub mod standbys;
 pub mod work;

@@ -1,7 +1,7 @@
 //! [`plan`]: shows a decision, by running the state machine and the scheduler on a copy of the state.
 
 use crate::decision::Decision;
-use crate::{backups, files, move_hints};
+use crate::{backups, files, move_hints, planned_entry};
 use jaco_endpoints::view::{ChangeView, PlanView, PreviewView, ReplicaAction};
 use jaco_model::command::{Command, RestartTarget};
 use jaco_model::spec::DeploymentSpec;
@@ -35,7 +35,8 @@ pub fn plan(state: &State, decision: &Decision, scenario: &Scenario) -> Result<P
     plan.warnings.extend(decision.warnings.iter().cloned());
     plan.warnings.extend(decision.pins.availability_warnings(state, spec));
     plan.warnings.extend(backups::renamed_volume_warnings(state, spec));
-    Ok(PreviewView { plan, objections: decision.objections.to_vec(), work: Vec::new() })
+    let entry = planned_entry::without(state, &scenario.without_nodes);
+    Ok(PreviewView { plan, objections: decision.objections.to_vec(), work: Vec::new(), entry })
 }
 
 /// Returns the changes that follow from `commands`, which make `spec` the current one.

@@ -89,7 +89,7 @@ pub fn plan(
     plan.started.clear();
     plan.warnings.extend(decision.warnings.iter().cloned());
     let objections = decision.objections.to_vec();
-    Ok((restored.clone(), PreviewView { plan, objections, work: Vec::new() }))
+    Ok((restored.clone(), PreviewView { plan, objections, work: Vec::new(), entry: None }))
 }
 
 /// Warns of each external secret and config that the current revision has taken back to an earlier

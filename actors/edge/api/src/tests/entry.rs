@@ -3,8 +3,10 @@
 use super::Server;
 use super::runs::shop;
 use crate::backend::Membership;
-use jaco_endpoints::view::{ChangeSettingsRequest, DrainNodeRequest, EntryState, EntryView};
-use jaco_endpoints::{ChangeSettings, DrainNode, GetCluster, GetStatus, StatusQuery};
+use jaco_endpoints::view::{
+    ChangeSettingsRequest, DocumentsRequest, DrainNodeRequest, EntryState, EntryView, PlanRequest,
+};
+use jaco_endpoints::{ChangeSettings, DrainNode, GetCluster, GetStatus, Plan, StatusQuery};
 use jaco_model::command::Command;
 use jaco_model::entity::{AddressReport, AddressStatus, EntryHost, EntryReport, LinkAddress};
 use jaco_model::{ErrorCode, Fault};
@@ -172,4 +174,39 @@ async fn a_token_for_one_deployment_does_not_see_the_output_of_the_command() {
         let error = entry(&server.with_token(scope)).await.unwrap().error.unwrap();
         assert_eq!(error.message.contains("hunter2"), is_shown, "{scope}");
     }
+}
+
+async fn planned_without(server: &Server, absent: &[&str]) -> Option<(bool, String)> {
+    let documents =
+        DocumentsRequest { name: "shop".into(), compose: SHOP.into(), ..Default::default() };
+    let without_nodes = Vec::from_iter(absent.iter().map(ToString::to_string));
+    let body = PlanRequest { documents, without_nodes, ..PlanRequest::default() };
+    let planned = server.call(Plan { body }).await.unwrap().entry?;
+    Some((planned.survives, planned.message))
+}
+
+#[actix_web::test]
+async fn a_plan_without_a_node_says_where_the_entry_would_be() {
+    let server = pair("192.0.2.2/24").await;
+    assert_eq!(planned_without(&server, &["b"]).await, None);
+    choose_holder(&server).await;
+    assert_eq!(planned_without(&server, &[]).await, None);
+    for (absent, phrase) in [("a", "would stay on b"), ("b", "would move to a")] {
+        let expected = (true, format!("192.0.2.50 {phrase}"));
+        assert_eq!(planned_without(&server, &[absent]).await, Some(expected));
+    }
+}
+
+#[actix_web::test]
+async fn a_plan_moves_the_entry_only_with_a_candidate_and_a_majority() {
+    let server = pair("192.0.2.2/24").await;
+    choose_holder(&server).await;
+    set(&server, "entry.nodes", "b").await.unwrap();
+    let (survives, message) = planned_without(&server, &["b"]).await.unwrap();
+    assert!(!survives && message.ends_with("(a is not in entry.nodes; b is down)"), "{message}");
+
+    set(&server, "entry.nodes", "a,b").await.unwrap();
+    server.daemon.change(|state| Arc::make_mut(state.nodes.get_mut("b").unwrap()).voter = true);
+    let (survives, message) = planned_without(&server, &["b"]).await.unwrap();
+    assert!(!survives && message.ends_with("no majority"), "{message}");
 }

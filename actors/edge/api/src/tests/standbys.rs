@@ -353,6 +353,17 @@ async fn an_apply_says_that_it_gives_up_a_standby() {
 }
 
 #[actix_web::test]
+async fn the_status_names_a_diverged_copy_and_its_remedy() {
+    let server = whole().await;
+    let before = server.call(GetStatus { query: StatusQuery::default() }).await.unwrap();
+    assert!(before.diverged_copies.is_empty());
+    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1) });
+    let after = server.call(GetStatus { query: StatusQuery::default() }).await.unwrap();
+    let hint = after.diverged_copies[0].hint.as_deref().unwrap();
+    assert!(hint.contains("`jaco volume rm shopdata --copy 1 --node b`"), "{hint}");
+}
+
+#[actix_web::test]
 async fn a_deletion_names_the_diverged_copy_that_it_keeps() {
     let server = whole().await;
     report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1) });

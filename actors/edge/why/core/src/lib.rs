@@ -54,7 +54,8 @@ pub use facts::{
 pub use listener::{BindFailure, ClosedSocket, Listener, ListenerAnswers, ListenerStatus};
 pub use ports::{PortCheck, PortProblem, PortReport};
 pub use problems::{
-    Cause, backup_problems, cause_of, ended_at, ending, no_leader, problems, stalled,
+    Cause, backup_problems, cause_of, diverged_copies, ended_at, ending, no_leader, problems,
+    stalled,
 };
 
 use chain::{BrokenLink, Chain};

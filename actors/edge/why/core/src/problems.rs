@@ -64,6 +64,17 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     search.found.into_values().collect()
 }
 
+/// Returns the problems of the kind `data_diverged`, even if the cluster is paused.
+pub fn diverged_copies(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
+    let observed = Observations { now, ..Observations::default() };
+    let cx = Context { state, observed: &observed };
+    let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
+    for name in state.deployments.keys() {
+        search.diverged_copies(name);
+    }
+    search.found.into_values().collect()
+}
+
 /// Returns the problem of a node without a leader, which is not in the state. `suspects` are the
 /// nodes that it is known not to reach.
 pub fn no_leader(state: &State, host: &str, suspects: &BTreeSet<NodeId>) -> Problem {

@@ -48,7 +48,11 @@ impl Search<'_> {
                 self.add_for_group(ProblemKind::StandbyStale, &group.key, Err(link));
             }
         }
-        for (group, link) in diverged::findings(cx, name) {
+        self.diverged_copies(name);
+    }
+
+    pub(super) fn diverged_copies(&mut self, name: &DeploymentName) {
+        for (group, link) in diverged::findings(self.cx, name) {
             self.add_for_group(ProblemKind::DataDiverged, &group, Err(link));
         }
     }
