@@ -3,14 +3,14 @@
 use crate::error::Error;
 use crate::frame::{self, Frame};
 use crate::own_messages::Request;
+use jaco_kit::with_short_path;
 use jaco_proxy_core::{FlowRecord, Hello, Pid, Status, Stop};
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Signal, kill_process};
 use serde::de::DeserializeOwned;
 use socket2::Socket;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind, Read};
-use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -101,17 +101,6 @@ impl Proxies {
         self.0.join(socket_name(pid))
     }
 
-    /// Calls `action` with a short path of the file `name` in the directory. The address of a socket
-    /// has at most 107 bytes, which the API's socket may already use up.
-    pub(crate) fn with_short_path<T>(
-        &self,
-        name: &str,
-        action: impl FnOnce(&Path) -> io::Result<T>,
-    ) -> io::Result<T> {
-        let directory = File::open(&self.0)?;
-        action(Path::new(&format!("/proc/self/fd/{}/{name}", directory.as_raw_fd())))
-    }
-
     fn list(&self) -> Result<Vec<Pid>, Error> {
         let entries = match fs::read_dir(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -123,7 +112,7 @@ impl Proxies {
     }
 
     pub(crate) fn connect(&self, pid: Pid, timeout: Duration) -> Result<Connection, Error> {
-        match self.with_short_path(&socket_name(pid), |path| Connection::open(path, timeout)) {
+        match with_short_path(&self.0, &socket_name(pid), |path| Connection::open(path, timeout)) {
             // Process ids are reused, so only the process that listens may be killed.
             Ok(connection) if connection.peer.as_raw_pid().cast_unsigned() == pid.0 => {
                 Ok(connection)

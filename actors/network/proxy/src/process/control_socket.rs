@@ -3,7 +3,7 @@
 use crate::client::Proxies;
 use crate::frame::{self, Frame};
 use crate::own_messages::Request;
-use jaco_kit::task;
+use jaco_kit::{task, with_short_path};
 use jaco_proxy_core::Pid;
 use socket2::Socket;
 use std::fs::{self, DirBuilder, Permissions};
@@ -38,7 +38,8 @@ impl ControlSocket {
         let unlisted_name = format!("{pid}.new");
         let unlisted = proxies.0.join(&unlisted_name);
         let _ = fs::remove_file(&unlisted);
-        let listener = proxies.with_short_path(&unlisted_name, |path| UnixListener::bind(path))?;
+        let listener =
+            with_short_path(&proxies.0, &unlisted_name, |path| UnixListener::bind(path))?;
         fs::set_permissions(&unlisted, Permissions::from_mode(0o600))?;
         fs::rename(&unlisted, &path)?;
         Ok(ControlSocket { listener, path })

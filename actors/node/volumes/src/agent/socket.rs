@@ -2,11 +2,10 @@
 
 use super::Connection;
 use crate::notes::{create_private, unusable};
-use jaco_kit::Clock;
+use jaco_kit::{Clock, with_short_path};
 use jaco_model::{ErrorCode, Fault};
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -47,10 +46,7 @@ impl Sockets {
 
     fn bind(&self, name: String) -> io::Result<Socket> {
         create_private(&self.directory)?;
-        // The address of a socket has at most 107 bytes, whereas the data directory has no limit.
-        let directory = File::open(&self.directory)?;
-        let listener =
-            UnixListener::bind(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()))?;
+        let listener = with_short_path(&self.directory, &name, |path| UnixListener::bind(path))?;
         let socket = Socket { listener, path: self.directory.join(&name), name };
         // An agent that only reads cannot override permissions, and is not the daemon's user.
         fs::set_permissions(&socket.path, Permissions::from_mode(0o666))?;
