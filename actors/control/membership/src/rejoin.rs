@@ -194,7 +194,9 @@ async fn request_rejoin(
         }
         tokio::time::sleep(PAUSE).await;
     }
-    Err(last.with("hint", "if the majority is lost for good: jaco cluster recover --inspect"))
+    let hint = "first run `jaco cluster status` on another node; only if the majority is lost for \
+                good: jaco cluster recover --inspect";
+    Err(last.with("hint", hint))
 }
 
 /// Adds the members that `peer` lists, because the leader may have joined while this node was away.

@@ -23,7 +23,7 @@ impl State {
                     their hostnames in DNS or /etc/hosts; if they are lost for good, run `jaco \
                     cluster recover --inspect` on a node. Running containers are not affected, \
                     except singletons and services with `partition: stop` or `standby: auto`";
-        // An alert cuts a long hint short, so the commands come first.
+        // An alert cuts a long hint short, so the commands come early.
         let hint = match self.host_with_standbys_among(suspects) {
             Some(host) => format!(
                 "if {host} is off, run `sudo jaco cluster recover`, and then `jaco promote --lost \
@@ -31,6 +31,11 @@ impl State {
             ),
             None => hint.to_owned(),
         };
+        // A node that is cut off cannot tell whether the others are gone.
+        let hint = format!(
+            "first run `jaco cluster status` on another node: if it has a leader, only repair the \
+             network. If none has: {hint}"
+        );
         Fault::new(ErrorCode::QuorumLost, message)
             .with("reachable", reachable)
             .with("needed", needed)

@@ -81,6 +81,10 @@ fn the_alert_of_a_lost_majority_has_the_commands_that_reach_a_standby() {
     world.run("standby whole");
     let commands = "`sudo jaco cluster recover`, and then `jaco promote --lost n2`";
     assert!(hint(&world, ["n1", "n2"]).contains(commands));
+    for missing in [["n1", "n2"], ["n2", "n3"]] {
+        let check = "first run `jaco cluster status` on another node";
+        assert!(hint(&world, missing).starts_with(check));
+    }
     assert!(!hint(&world, ["n2", "n3"]).contains("promote"), "the standby is lost too");
 
     world.change("n1", |node| node.voter = false);
