@@ -1,7 +1,7 @@
 //! Open-loop load on a service through its route, its published port and its DNS name.
 
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::io::{Read, Write};
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::Program;
@@ -79,13 +79,14 @@ pub fn without_failed_requests(
         probe.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map(|load| (url, load))
     };
     let inside = || host.docker(["exec", "-i", &client.id, "/probe"]);
-    let loads = [
+    let mut loads = [
         start(host.command(c.probe()), "http://127.0.0.1/".to_owned())?,
         start(host.command(c.probe()), format!("http://127.0.0.1:{PORT}/"))?,
         start(inside(), "http://web:8080/".to_owned())?,
         start(inside(), "http://127.0.0.1/?nginx".to_owned())?,
     ];
-    let worked = work(c);
+    let started = loads.iter_mut().try_for_each(|(_, load)| await_start(load));
+    let worked = started.and_then(|()| work(c));
     let tallies = loads.map(|(url, mut load)| {
         load.stdin.take().context("no stdin")?.write_all(b"stop\n")?;
         let output = load.wait_with_output()?;
@@ -94,4 +95,11 @@ pub fn without_failed_requests(
         Ok(())
     });
     worked.and(tallies.into_iter().collect()).with_context(|| format!("during {what}"))
+}
+
+/// `docker exec` can take longer than the work that the load is to observe.
+fn await_start(load: &mut Child) -> Result<()> {
+    load.stdin.as_mut().context("no stdin")?.write_all(b"ping\n")?;
+    let mut answer = *b"pong\n";
+    load.stdout.as_mut().context("no stdout")?.read_exact(&mut answer).context("a load has ended")
 }

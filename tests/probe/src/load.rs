@@ -89,8 +89,14 @@ impl Plan {
         let tally: Arc<Mutex<Tally>> = Arc::default();
         let begin = Stopwatch::now();
         thread::spawn(|| {
-            let is_stopped = io::stdin().lines().map_while(Result::ok).any(|line| line == "stop");
-            IS_STOPPED.store(is_stopped, Ordering::Relaxed);
+            for line in io::stdin().lines().map_while(Result::ok) {
+                match line.as_str() {
+                    // Lets a test wait until the load runs.
+                    "ping" => println!("pong"),
+                    "stop" => return IS_STOPPED.store(true, Ordering::Relaxed),
+                    _ => {}
+                }
+            }
         });
         let period = Duration::from_secs(1) * self.connections / self.per_second;
         let each = u64::from(self.per_second) * u64::from(self.seconds);
