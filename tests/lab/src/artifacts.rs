@@ -79,7 +79,13 @@ pub fn build_jaco_and_tests(env: &[(&str, &Path)]) -> Result<PathBuf> {
     build(&["--tests"])?;
     // Only flags of `cargo xtask test` run these, but each build must compile and lint them. Beside
     // `--tests`, cargo ignores their names.
-    build(&["--test=points", "--test=remote_targets", "--test=s3"])
+    build(&[
+        "--test=hard_*",
+        "--test=points",
+        "--test=remote_targets",
+        "--test=s3",
+        "--test=standby_databases",
+    ])
 }
 
 fn build_command(workspace: &Path) -> Command {
