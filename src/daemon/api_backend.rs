@@ -3,7 +3,7 @@
 
 use crate::config;
 use crate::content::{ClusterHandle, Content};
-use crate::hub::{DescribeEntryHost, DigestChannels, StatusChannels, overloaded};
+use crate::hub::{DescribeEntryHost, DigestChannels, FindStranger, StatusChannels, overloaded};
 use crate::network_setup::forwarders;
 use futures_util::future::join_all;
 use jaco_acme::Resolvers;
@@ -42,6 +42,7 @@ use jaco_state::State;
 use jaco_volumes::{MeasuredPart, MoveProgress, Volumes};
 use jaco_why::{Listener, ListenerAnswers};
 use jaco_wiring::HealthStatus;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -348,6 +349,14 @@ impl Backend for DaemonBackend {
 
     fn entry_host(&self, node: &NodeId) -> BoxFuture<Result<EntryHost, Fault>> {
         Box::pin(self.channels.rpc.call(node, DescribeEntryHost {}))
+    }
+
+    fn find_stranger(
+        &self,
+        node: &NodeId,
+        address: IpAddr,
+    ) -> BoxFuture<Result<Option<String>, Fault>> {
+        Box::pin(self.channels.rpc.call(node, FindStranger { address }))
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {

@@ -2,7 +2,8 @@
 
 use crate::content::Content;
 use crate::hub::{
-    DescribeEntryHost, DigestChannels, Hub, HubHandle, LendState, ReachContainers, StatusChannels,
+    DescribeEntryHost, DigestChannels, FindStranger, Hub, HubHandle, LendState, ReachContainers,
+    StatusChannels,
 };
 use jaco_inspect::{
     CheckListeners, CollectFacts, MeasureUsage, ReadLogs, RecallUsage, TakeInventory, VolumeNames,
@@ -55,6 +56,7 @@ pub(crate) fn table(
         Ok(usage.excerpt(&request))
     });
     handlers.call(entry, |settings, _, call: DescribeEntryHost| call.serve(settings));
+    handlers.call((), |(), _, call: FindStranger| call.serve());
     handlers.call(channels.notify.subscribe(), |own, _, call: DigestChannels| call.serve(own));
     handlers.call(channels.state.subscribe(), |states, from, call: ReachContainers| {
         let state = states.borrow().clone();

@@ -28,7 +28,7 @@ mod why_facts;
 
 pub(crate) use borrowed_state::LendState;
 pub(crate) use cores::{Cores, Mailboxes};
-pub(crate) use entry::{DescribeEntryHost, remove_entry_address};
+pub(crate) use entry::{DescribeEntryHost, FindStranger, remove_entry_address};
 pub(crate) use handle::{HubHandle, HubTask};
 use network_drivers::NetworkDrivers;
 pub(crate) use notify::DigestChannels;

@@ -156,6 +156,8 @@ numbers! {
         StandbyStatus = 36,
         /// Get the peer's subnets, and its settings for the entry.
         EntryHost = 37,
+        /// Ask the peer's link who has an address.
+        FindStranger = 38,
     }
 }
 

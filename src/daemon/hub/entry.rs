@@ -8,6 +8,7 @@ use jaco_model::entity::EntryHost;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use jaco_peers::rpc::{Call, Method};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// The longest wait of a stop for the next holder.
@@ -65,6 +66,27 @@ impl DescribeEntryHost {
     pub(crate) async fn serve(self, settings: Settings) -> Result<EntryHost, Fault> {
         match jaco_entry::read_host().await {
             Ok(network) => Ok(settings.describe(&network)),
+            Err(error) => Err(Fault::new(ErrorCode::Internal, error_chain(&error))),
+        }
+    }
+}
+
+/// Asks a node for the MAC address that answers for `address` on its link.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FindStranger {
+    pub(crate) address: IpAddr,
+}
+
+impl Call for FindStranger {
+    const METHOD: Method = Method::FindStranger;
+    const TIMEOUT: Duration = Duration::from_secs(5);
+    type Reply = Option<String>;
+}
+
+impl FindStranger {
+    pub(crate) async fn serve(self) -> Result<Option<String>, Fault> {
+        match jaco_entry::find_stranger(self.address).await {
+            Ok(stranger) => Ok(stranger.map(|mac| mac.to_string())),
             Err(error) => Err(Fault::new(ErrorCode::Internal, error_chain(&error))),
         }
     }

@@ -34,6 +34,7 @@ fn the_address_follows_a_healthy_node() -> Result<()> {
         a_stranger_keeps_the_address(c, &client, addresses).context("the stranger")?;
         let [ipv4, ipv6] = addresses.map(|address| entry::visit(&client, address));
         let entry = Entry { addresses, visitors: [ipv4?, ipv6?] };
+        a_taken_address_replaces_nothing(c, &client, &entry).context("the taken address")?;
         a_removed_address_returns(c, &entry).context("the removed address")?;
         restarts_move_nothing(c, &entry).context("the restarts")?;
         a_drain_hands_over(c, &entry).context("the drain")?;
@@ -64,6 +65,16 @@ fn a_stranger_keeps_the_address(c: &Cluster, stranger: &Host, both: [IpAddr; 2])
         ensure!(holders.is_empty(), "the hosts {holders:?} have taken {address}");
     }
     stranger.ip(&format!("address delete {ipv4}/32 dev eth0"))
+}
+
+fn a_taken_address_replaces_nothing(c: &Cluster, stranger: &Host, entry: &Entry) -> Result<()> {
+    let holder = entry.await_holder(c, |_| true)?;
+    let began = now();
+    let taken = c.lab().spare_address(1);
+    stranger.ip(&format!("address add {taken}/32 dev eth0"))?;
+    let error = c.node(holder).fails(1, &["cluster", "set", &format!("entry.address={taken}")])?;
+    ensure!(error["details"]["mac"] == stranger.mac_address()?, "{error:#}");
+    entry.has_stayed(c, holder, began)
 }
 
 /// A restart of a host's network service removes the addresses that it has not added.

@@ -24,6 +24,7 @@ use jaco_state::State;
 use jaco_why::{Listener, ListenerAnswers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -237,6 +238,13 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Asks `node` for its subnets and the settings that the entry depends on.
     fn entry_host(&self, node: &NodeId) -> BoxFuture<Result<EntryHost, Fault>>;
+
+    /// Returns the MAC address of the host that answers for `address` on a link of `node`.
+    fn find_stranger(
+        &self,
+        node: &NodeId,
+        address: IpAddr,
+    ) -> BoxFuture<Result<Option<String>, Fault>>;
 
     /// Answers a `jaco why` question from `state` and from live facts of the nodes involved.
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>>;

@@ -7,19 +7,16 @@ use futures_util::future::join_all;
 use jaco_api_core::entry::answers_at_entry;
 use jaco_endpoints::view::EntryPortsView;
 use jaco_model::command::Command;
-use jaco_model::spec::EntrySettings;
-use jaco_model::{DeploymentName, Fault, prose};
-use jaco_state::{EntryObstacle, State};
+use jaco_model::entity::EntryHost;
+use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, prose};
+use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Rejects a change of settings after which the nodes could not provide the entry. A node that does
 /// not answer is left out, because its failure may be the reason for the change.
 pub(crate) async fn check_change(api: &Api, command: &Command) -> ApiResult<()> {
     let state = api.checked_preview(command)?;
-    if state.entry_settings().is_none() {
-        return Ok(());
-    }
-    check_not_only_drained(&state, command)?;
+    let Command::ChangeSettings { set, .. } = command else { return Ok(()) };
     let nodes = Vec::from_iter(state.nodes.values().filter(|node| state.is_alive(&node.id)));
     let replies = join_all(nodes.iter().map(|node| api.backend.entry_host(&node.id))).await;
     let mut hosts = BTreeMap::new();
@@ -30,35 +27,41 @@ pub(crate) async fn check_change(api: &Api, command: &Command) -> ApiResult<()> 
             Err(_) => _ = silent.insert(&node.name),
         }
     }
-    let Err(fault) = state.check_entry_hosts(&hosts) else { return Ok(()) };
+    let Err(fault) = state.check_entry_hosts(set, &hosts) else {
+        return check_new_address_is_free(api, &state, &hosts).await;
+    };
     if silent.is_empty() {
         return Err(fault.into());
     }
     Err(fault.with("unanswered", prose::list(silent)).into())
 }
 
-/// Rejects a list of nodes that would take the entry from its holder and leave it to nobody.
-fn check_not_only_drained(state: &State, command: &Command) -> Result<(), Fault> {
-    let Command::ChangeSettings { set, .. } = command else { return Ok(()) };
-    let now = state.cluster_time();
-    if !set.contains_key(EntrySettings::NODES) || !state.entry_candidates(now).is_empty() {
+/// Rejects the change of a working address to one that a stranger answers for. The holder would
+/// drop the first and never take the second.
+async fn check_new_address_is_free(
+    api: &Api,
+    preview: &State,
+    hosts: &BTreeMap<NodeId, EntryHost>,
+) -> ApiResult<()> {
+    let state = api.state()?;
+    let is_working = state.entry_interface().is_some();
+    if !is_working {
         return Ok(());
     }
-    let mut drained = BTreeSet::new();
-    for node in state.nodes.values() {
-        match state.entry_obstacle(node, now) {
-            Some(EntryObstacle::Drained) => _ = drained.insert(&node.name),
-            // It may turn out to be a candidate.
-            Some(EntryObstacle::Unreported) => return Ok(()),
-            _ => {}
+    let Some((old, new)) = state.entry_address().zip(preview.entry_address()) else {
+        return Ok(());
+    };
+    for address in new.all().filter(|address| !old.contains(*address)) {
+        let is_on_link = |host: &EntryHost| !host.has_command && host.link_of(address).is_some();
+        let Some((node, _)) = hosts.iter().find(|(_, host)| is_on_link(host)) else { continue };
+        if let Some(mac) = api.backend.find_stranger(node, address).await? {
+            let message = format!("{mac} answers for {address}, so the entry stays at {old}");
+            let hint = "choose a free address, or remove this one from the other host first";
+            let fault = Fault::new(ErrorCode::EntryConflict, message);
+            return Err(fault.with("mac", mac).with("hint", hint).into());
         }
     }
-    if drained.is_empty() {
-        return Ok(());
-    }
-    let message = format!("no node could hold the entry; drained: {}", prose::list(drained));
-    let fault = EntrySettings::invalid(EntrySettings::NODES, "conflict", &message);
-    Err(fault.with("hint", "end the drain with `jaco node uncordon`, or list another node"))
+    Ok(())
 }
 
 /// Returns the ports of all deployments or of one, while a node has the entry's address.

@@ -31,6 +31,7 @@ use jaco_state::State;
 use jaco_why::{Listener, ListenerAnswers, ListenerStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -347,6 +348,15 @@ impl Backend for TestDaemon {
     fn entry_host(&self, node: &NodeId) -> BoxFuture<Result<EntryHost, Fault>> {
         let host = self.entry_hosts.lock().unwrap().get(node).cloned();
         Box::pin(ready(host.ok_or_else(|| Fault::new(ErrorCode::NodeUnreachable, "no answer"))))
+    }
+
+    fn find_stranger(
+        &self,
+        _: &NodeId,
+        address: IpAddr,
+    ) -> BoxFuture<Result<Option<String>, Fault>> {
+        let is_taken = address == IpAddr::from([192, 0, 2, 99]);
+        Box::pin(ready(Ok(is_taken.then(|| "02:00:00:00:00:99".to_owned()))))
     }
 
     fn why(&self, state: Arc<State>, question: WhyQuestion) -> BoxFuture<Result<WhyView, Fault>> {

@@ -5,6 +5,7 @@
 
 use crate::Error;
 use crate::host::{connect, read_host};
+use futures_util::TryStreamExt;
 use jaco_entry_core::{Binding, LIFETIME};
 use jaco_model::name::ENTRY_LABEL_SUFFIX;
 use rtnetlink::packet_route::address::{
@@ -33,6 +34,12 @@ pub(crate) async fn assign(netlink: &Handle, binding: Binding, name: &str) -> Re
     };
     request.message_mut().attributes.extend([AddressAttribute::CacheInfo(lifetimes), mark]);
     request.execute().await.map_err(Error::netlink("add the address"))
+}
+
+pub(crate) async fn exists(netlink: &Handle, binding: Binding) -> Result<bool, Error> {
+    let request = netlink.address().get().set_link_index_filter(binding.interface);
+    let found = request.set_address_filter(binding.address).execute().try_collect::<Vec<_>>();
+    Ok(!found.await.map_err(Error::netlink("list the addresses"))?.is_empty())
 }
 
 fn label(interface: &str) -> String {

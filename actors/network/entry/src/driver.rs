@@ -75,7 +75,7 @@ struct Worker {
     deliver: Rc<dyn Fn(Input)>,
     /// The network that the core has received.
     host: Option<HostNetwork>,
-    sockets: BTreeMap<Binding, LinkSocket>,
+    sockets: BTreeMap<Binding, Listener>,
     dns: Rc<DnsProviders>,
 }
 
@@ -131,8 +131,12 @@ impl Worker {
                 let asked = self.ask(binding, sender);
                 self.finish(op, binding, asked);
             }
-            Effect::Assign { op, binding, announces } => {
-                let assigned = self.assign(binding, announces).await;
+            Effect::Assign { op, binding, announces, is_renewal } => {
+                let assigned = if is_renewal {
+                    self.renew(binding, announces).await
+                } else {
+                    self.assign(binding, announces).await
+                };
                 self.finish(op, binding, assigned);
             }
             Effect::Unassign(binding) => unassign(binding).await,
@@ -168,6 +172,18 @@ impl Worker {
         socket.ask(mac, sender)
     }
 
+    /// The kernel has no request that only renews. If the address was removed while this daemon was
+    /// frozen, another node may have it by now.
+    async fn renew(&mut self, binding: Binding, announces: bool) -> Result<(), Error> {
+        if addresses::exists(&connect()?, binding).await? {
+            return self.assign(binding, announces).await;
+        }
+        // The core needs a report even if no scan has seen the address.
+        self.host = None;
+        self.scan().await?;
+        Err(Error::io("renew the address")(io::ErrorKind::NotFound.into()))
+    }
+
     async fn assign(&mut self, binding: Binding, announces: bool) -> Result<(), Error> {
         let interface = interface_of(self.host.as_ref(), binding)?;
         addresses::assign(&connect()?, binding, &interface.name).await?;
@@ -189,15 +205,33 @@ impl Worker {
         let interface = interface_of(self.host.as_ref(), binding)?;
         let no_arp = || Error::io("use ARP on the interface")(io::ErrorKind::Unsupported.into());
         let mac = interface.mac.ok_or_else(no_arp)?;
-        let socket: &LinkSocket = match self.sockets.entry(binding) {
+        let listener = match self.sockets.entry(binding) {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(vacant) => {
-                let deliver = self.deliver.clone();
-                let report = move |packet| deliver(Input::Received(packet));
-                vacant.insert(LinkSocket::open(interface, binding.address, report)?)
+                let socket = LinkSocket::open(interface, binding.address)?;
+                vacant.insert(Listener::start(socket, self.deliver.clone()))
             }
         };
-        Ok((socket, mac))
+        Ok((&listener.socket, mac))
+    }
+}
+
+/// A socket whose packets are delivered until it is dropped.
+struct Listener {
+    socket: Rc<LinkSocket>,
+    _receiver: task::AbortOnDrop,
+}
+
+impl Listener {
+    fn start(socket: LinkSocket, deliver: Rc<dyn Fn(Input)>) -> Listener {
+        let socket = Rc::new(socket);
+        let packets = socket.clone();
+        let receiver = tokio::task::spawn_local(task::operation(async move {
+            loop {
+                deliver(Input::Received(packets.receive().await));
+            }
+        }));
+        Listener { socket, _receiver: task::AbortOnDrop::of(&receiver) }
     }
 }
 

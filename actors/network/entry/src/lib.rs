@@ -12,9 +12,11 @@ mod driver;
 mod error;
 mod host;
 mod link_socket;
+mod stranger;
 
 pub use addresses::remove_addresses;
 pub use dns::DnsProviders;
 pub use driver::EntryDriver;
 pub use error::Error;
 pub use host::read_host;
+pub use stranger::find_stranger;

@@ -2,13 +2,11 @@
 
 use crate::Error;
 use jaco_entry_core::{Interface, Mac, Packet, arp, ndp};
-use jaco_kit::task::{self, AbortOnDrop};
 use nix::ifaddrs::getifaddrs;
 use socket2::{Domain, Protocol, SockFilter, SockRef, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddrV6};
 use std::os::fd::AsRawFd;
-use std::rc::Rc;
 use tokio::net::UdpSocket;
 
 /// Enough for an advertisement with several options.
@@ -19,32 +17,39 @@ const LOAD_BYTE: u16 = 0x30;
 const JUMP_IF_EQUAL: u16 = 0x15;
 const RETURN: u16 = 0x06;
 
-/// A socket that reports the claims to an address until it is dropped.
+/// A socket for the packets about one address.
 #[derive(Debug)]
 pub(crate) struct LinkSocket {
     /// The type only polls it, as it can any socket for datagrams.
-    socket: Rc<UdpSocket>,
+    socket: UdpSocket,
     address: IpAddr,
     interface: u32,
-    _receiver: AbortOnDrop,
 }
 
 impl LinkSocket {
-    pub(crate) fn open(
-        interface: &Interface,
-        address: IpAddr,
-        report: impl Fn(Packet) + 'static,
-    ) -> Result<LinkSocket, Error> {
+    pub(crate) fn open(interface: &Interface, address: IpAddr) -> Result<LinkSocket, Error> {
         let socket = match address {
             IpAddr::V4(_) => open_arp(interface.index).map_err(Error::io("open a socket for ARP")),
             IpAddr::V6(_) => open_ndp(&interface.name).map_err(Error::io("open a socket for NDP")),
         };
         let socket = UdpSocket::from_std(socket?.into()).map_err(Error::io("poll a socket"))?;
-        let socket = Rc::new(socket);
-        let receiver = receive(socket.clone(), address, report);
-        let receiver = tokio::task::spawn_local(task::operation(receiver));
-        let _receiver = AbortOnDrop::of(&receiver);
-        Ok(LinkSocket { socket, address, interface: interface.index, _receiver })
+        Ok(LinkSocket { socket, address, interface: interface.index })
+    }
+
+    /// Waits for the next claim to the address.
+    pub(crate) async fn receive(&self) -> Packet {
+        let mut buffer = [0; READ_MAX];
+        loop {
+            // An interface that goes down fails one read.
+            let Ok(length) = self.socket.recv(&mut buffer).await else { continue };
+            let packet = match self.address {
+                IpAddr::V4(address) => arp::parse(&buffer[..length], address),
+                IpAddr::V6(address) => ndp::parse(&buffer[..length], address),
+            };
+            if let Some(packet) = packet {
+                return packet;
+            }
+        }
     }
 
     /// Asks who has the address. `sender` is that of [`arp::request`].
@@ -65,12 +70,12 @@ impl LinkSocket {
     }
 
     fn send_arp(&self, frame: &[u8]) -> io::Result<usize> {
-        SockRef::from(&*self.socket).send(frame)
+        SockRef::from(&self.socket).send(frame)
     }
 
     fn send_ndp(&self, (group, message): (Ipv6Addr, Vec<u8>)) -> io::Result<usize> {
         let to = SocketAddrV6::new(group, 0, 0, self.interface);
-        SockRef::from(&*self.socket).send_to(&message, &to.into())
+        SockRef::from(&self.socket).send_to(&message, &to.into())
     }
 }
 
@@ -101,19 +106,4 @@ fn open_ndp(interface: &str) -> io::Result<Socket> {
     socket.set_multicast_loop_v6(false)?;
     socket.set_nonblocking(true)?;
     Ok(socket)
-}
-
-async fn receive(socket: Rc<UdpSocket>, address: IpAddr, report: impl Fn(Packet)) {
-    let mut buffer = [0; READ_MAX];
-    loop {
-        // An interface that goes down fails one read.
-        let Ok(length) = socket.recv(&mut buffer).await else { continue };
-        let packet = match address {
-            IpAddr::V4(address) => arp::parse(&buffer[..length], address),
-            IpAddr::V6(address) => ndp::parse(&buffer[..length], address),
-        };
-        if let Some(packet) = packet {
-            report(packet);
-        }
-    }
 }

@@ -205,12 +205,7 @@ impl World {
             Disturbance::Split => self.split_link(host),
             Disturbance::LinkRepair => self.repair_link(),
             Disturbance::CarrierLoss => self.unplug(host),
-            Disturbance::Flush => {
-                // A daemon that wakes would renew the address before it learns that it is gone.
-                if self.host(host).paused_until.is_none() {
-                    self.remove_addresses(host, |_| true);
-                }
-            }
+            Disturbance::Flush => self.remove_addresses(host, |_| true),
             Disturbance::Stranger => self.toggle_stranger(),
             Disturbance::RefusedCommand => {
                 self.commands.refused =

@@ -172,7 +172,14 @@ impl World {
                 self.tell_entry(host, Input::Finished { op, result: Ok(()) });
                 self.ask_link(host, binding.address, sender);
             }
-            Effect::Assign { op, binding, announces } => {
+            Effect::Assign { op, binding, is_renewal: true, .. }
+                if !self.has_address(host, binding.address) =>
+            {
+                let result = Err("the address is gone".to_owned());
+                self.report_host(host);
+                self.tell_entry(host, Input::Finished { op, result });
+            }
+            Effect::Assign { op, binding, announces, .. } => {
                 self.tell_entry(host, Input::Finished { op, result: Ok(()) });
                 self.assign_address(host, binding.address, announces);
             }

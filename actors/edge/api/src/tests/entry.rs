@@ -156,6 +156,20 @@ async fn the_only_voter_as_the_only_holder_gets_a_warning_and_holds_up_its_drain
 }
 
 #[actix_web::test]
+async fn a_working_address_is_not_given_up_for_a_taken_one() {
+    let server = pair("192.0.2.2/24").await;
+    // Without a working address, there is nothing to lose.
+    set(&server, "entry.address", "192.0.2.99").await.unwrap();
+    choose_holder(&server).await;
+    report(&server, "b", Some(held()));
+    let fault = set(&server, "entry.address", "192.0.2.99").await.unwrap_err();
+    assert_eq!(fault.code, ErrorCode::EntryConflict);
+    assert_eq!(fault.detail("mac"), Some("02:00:00:00:00:99"));
+    assert_eq!(entry(&server).await.unwrap().addresses, ["192.0.2.50"]);
+    set(&server, "entry.address", "192.0.2.51").await.unwrap();
+}
+
+#[actix_web::test]
 async fn a_list_of_only_drained_nodes_is_refused() {
     let server = pair("192.0.2.2/24").await;
     choose_holder(&server).await;

@@ -114,7 +114,8 @@ impl Claim {
         let announces = !terms.is_routed;
         self.phase = Phase::Holding { renewed_at: turn.now.mono, is_assigned };
         self.due = turn.now.mono.plus(RENEW_EVERY);
-        self.pending = Some(turn.start(|op| Effect::Assign { op, binding, announces }));
+        let assign = |op| Effect::Assign { op, binding, announces, is_renewal: is_assigned };
+        self.pending = Some(turn.start(assign));
     }
 
     pub(crate) fn finished(&mut self, now: Mono, op: OpId, result: &Result<(), String>) {

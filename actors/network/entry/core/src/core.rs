@@ -154,14 +154,16 @@ impl Parts {
         };
         self.address.advance(turn, host, &wanted);
         self.follow_assignment(turn, state, place.map(|(address, _)| address));
-        let report = place.and_then(|(address, interface)| {
-            let stored = state.entry_address_status(turn.me);
-            let status = self.status(turn, interface).or_else(|| stored.cloned())?;
-            Some(AddressReport { address, status })
-        });
         let is_connected = host.interfaces.iter().any(|interface| interface.has_carrier);
-        let lacks_route = is_routed && is_connected && place.is_none();
-        let report = if lacks_route { own.map(missing_route) } else { report };
+        let report = match place {
+            Some((address, interface)) => {
+                let stored = state.entry_address_status(turn.me);
+                let status = self.status(turn, interface).or_else(|| stored.cloned());
+                status.map(|status| AddressReport { address, status })
+            }
+            None if is_routed && is_connected => own.map(missing_route),
+            None => None,
+        };
         self.report.advance(turn, state, (&self.settings, host), report);
     }
 

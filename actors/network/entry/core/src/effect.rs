@@ -31,6 +31,8 @@ pub enum Effect {
         binding: Binding,
         /// Then announce it to the link.
         announces: bool,
+        /// Fail if the host has lost the address, and send [`crate::Input::HostChanged`].
+        is_renewal: bool,
     },
     /// Remove the address. After a failure, its lifetime ends it.
     Unassign(Binding),

@@ -31,4 +31,4 @@ pub use effect::{Effect, ProviderCall, RecordAction};
 pub use holder::has_handed_over;
 pub use host::{Binding, HostNetwork, Interface, Mac};
 pub use input::{Input, Leader, Packet, PacketKind};
-pub use settings::{COMMAND_TIMEOUT, LIFETIME, Settings};
+pub use settings::{COMMAND_TIMEOUT, LIFETIME, PROBE_WAIT, PROBES, Settings};

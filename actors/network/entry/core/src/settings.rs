@@ -12,9 +12,9 @@ pub const LIFETIME: Duration = Duration::from_secs(30);
 pub(crate) const RENEW_EVERY: Duration = Duration::from_secs(3);
 
 /// The number of unanswered requests after which an address counts as free.
-pub(crate) const PROBES: u8 = 3;
+pub const PROBES: u8 = 3;
 /// The wait for an answer to each of them.
-pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(100);
+pub const PROBE_WAIT: Duration = Duration::from_millis(100);
 /// The age from which the silence of the link proves nothing.
 pub(crate) const SILENCE_VALID: Duration = Duration::from_secs(1);
 /// An obstacle is reported after this long. The previous holder answers for a moment in most moves.

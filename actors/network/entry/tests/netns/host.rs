@@ -127,7 +127,7 @@ impl Daemon {
 
     pub(crate) fn assign(&mut self, address: &str, announces: bool) {
         let binding = self.binding(address);
-        self.perform(|op| Effect::Assign { op, binding, announces }).unwrap();
+        self.perform(|op| Effect::Assign { op, binding, announces, is_renewal: false }).unwrap();
     }
 
     pub(crate) fn wait_until(&mut self, condition: impl Fn(&Daemon) -> bool) {

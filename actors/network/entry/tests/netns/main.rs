@@ -120,6 +120,35 @@ fn changes_of_the_host_are_reported_without_the_bridges_of_containers() {
 }
 
 #[test]
+fn a_renewal_does_not_add_an_address_that_is_gone() {
+    let [host, _peer] = pair();
+    let mut daemon = host.start();
+    for address in [IPV4, IPV6] {
+        let binding = daemon.binding(address);
+        let renew = |op| Effect::Assign { op, binding, announces: true, is_renewal: true };
+        daemon.assign(address, true);
+        daemon.perform(renew).unwrap();
+        host.ip(&format!("address flush to {address}"));
+        daemon.perform(renew).unwrap_err();
+        assert!(daemon.link().assigned.is_empty());
+        assert_eq!(host.ip(&format!("-oneline address show to {address}")), "");
+    }
+}
+
+#[test]
+fn a_stranger_is_found_in_both_families() {
+    let [host, _peer] = pair();
+    let found = host.run(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        ["192.168.1.2", "fd00::2", IPV4, IPV6].map(|address| {
+            runtime.block_on(jaco_entry::find_stranger(address.parse().unwrap())).unwrap()
+        })
+    });
+    let peer = Some(Mac([2, 0, 0, 0, 0, 2]));
+    assert_eq!(found, [peer, peer, None, None]);
+}
+
+#[test]
 fn a_request_that_cannot_be_sent_fails() {
     let [host, _peer] = pair();
     let mut daemon = host.start();

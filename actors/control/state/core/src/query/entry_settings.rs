@@ -1,6 +1,7 @@
 //! The checks of new settings for the entry, against the state and against the hosts.
 
 use super::address::all_host_addresses;
+use super::disruption_of;
 use crate::State;
 use jaco_model::entity::{ClusterMeta, EntryHost, Node};
 use jaco_model::spec::{EntryAddress, EntrySettings};
@@ -51,21 +52,33 @@ impl State {
         Ok(())
     }
 
-    /// Checks that the hosts can provide the entry. Call it on the preview of a change of its
-    /// settings, with the answers of the nodes that are up.
+    /// Checks that the hosts can provide the entry. Call it on the preview of a change that sets
+    /// `changed`, with the answers of the nodes that are up.
     ///
     /// # Errors
     /// `validation_failed`, with each node's subnets or with the choices.
-    pub fn check_entry_hosts(&self, hosts: &BTreeMap<NodeId, EntryHost>) -> Result<(), Fault> {
-        let Some(settings) = self.entry_settings() else { return Ok(()) };
+    pub fn check_entry_hosts(
+        &self,
+        changed: &BTreeMap<String, String>,
+        hosts: &BTreeMap<NodeId, EntryHost>,
+    ) -> Result<(), Fault> {
+        let changed = EntrySettings::parse(changed)?;
         let with_node = hosts.iter().filter_map(|(id, host)| Some((&**self.nodes.get(id)?, host)));
         let mut all: Vec<(&Node, &EntryHost)> = with_node.collect();
         all.sort_by(|(left, _), (right, _)| left.name.cmp(&right.name));
+        if changed.dns.is_some() {
+            check_provider(&changed, &all)?;
+        }
+        let Some(settings) = self.entry_settings() else { return Ok(()) };
         let mut listed = all.clone();
         listed.retain(|(node, _)| settings.lists(&node.name));
         if listed.is_empty() {
             let message = "none of these nodes is up";
             return Err(EntrySettings::invalid(EntrySettings::NODES, "conflict", message));
+        }
+        // A drained holder goes on serving, but a new list would take the entry from it.
+        if !changed.nodes.is_empty() {
+            remove_drained(&mut listed)?;
         }
         match settings.address {
             Some(address) => {
@@ -75,13 +88,30 @@ impl State {
             None => check_public_address(&listed)?,
         }
         if !settings.names.is_empty() {
-            // Each node may become the leader, which writes the records.
-            for (node, host) in all {
-                settings.dns_provider(node.name.as_str(), &host.dns_providers)?;
-            }
+            check_provider(settings, &all)?;
         }
         Ok(())
     }
+}
+
+/// Each node may become the leader, which writes the records.
+fn check_provider(settings: &EntrySettings, hosts: &[(&Node, &EntryHost)]) -> Result<(), Fault> {
+    for (node, host) in hosts {
+        settings.dns_provider(node.name.as_str(), &host.dns_providers)?;
+    }
+    Ok(())
+}
+
+/// Fails if no host is left.
+fn remove_drained(hosts: &mut Vec<(&Node, &EntryHost)>) -> Result<(), Fault> {
+    let drained = hosts.extract_if(.., |(node, _)| disruption_of(node).is_some());
+    let drained = Vec::from_iter(drained.map(|(node, _)| &node.name));
+    if !hosts.is_empty() {
+        return Ok(());
+    }
+    let message = format!("no node could hold the entry; drained: {}", prose::list(drained));
+    let fault = EntrySettings::invalid(EntrySettings::NODES, "conflict", &message);
+    Err(fault.with("hint", "end the drain with `jaco node uncordon`, or list another node"))
 }
 
 fn check_unused(address: EntryAddress, hosts: &[(&Node, &EntryHost)]) -> Result<(), Fault> {

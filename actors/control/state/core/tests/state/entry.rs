@@ -168,7 +168,8 @@ fn check_hosts(harness: &Harness, line: &Line<'_>) -> Result<(), Fault> {
     jaco_state::apply(&mut preview, index, &envelope).result?;
     let up = preview.nodes.keys().filter(|id| preview.is_alive(id));
     let hosts = BTreeMap::from_iter(up.map(|id| (id.clone(), report(&preview, id, line).host)));
-    preview.check_entry_hosts(&hosts)
+    let Command::ChangeSettings { set, .. } = settings(line) else { unreachable!() };
+    preview.check_entry_hosts(&set, &hosts)
 }
 
 fn names_step(harness: &Harness, line: &Line<'_>) -> Option<EntryChange> {

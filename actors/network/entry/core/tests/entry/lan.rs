@@ -166,9 +166,15 @@ impl Lan {
                 let is_probe = binding.address.is_ipv4() && sender.is_none();
                 Some(Input::Finished { op, result: self.ask(at, binding, is_probe) })
             }
-            Effect::Assign { op, binding, announces } => {
-                self.assign(at, binding, announces);
-                self.hosts[at].tell(Input::Finished { op, result: Ok(()) });
+            Effect::Assign { op, binding, announces, is_renewal } => {
+                let result =
+                    if is_renewal && !self.hosts[at].assigned.contains_key(&binding.address) {
+                        Err("the address is gone".to_owned())
+                    } else {
+                        self.assign(at, binding, announces);
+                        Ok(())
+                    };
+                self.hosts[at].tell(Input::Finished { op, result });
                 return self.hosts[at].report_network();
             }
             Effect::Unassign(Binding { address, .. }) => {

@@ -55,7 +55,7 @@ fn play(lan: &mut Lan, faults: &[(usize, &str, &str)]) {
 
 fn act(lan: &mut Lan, host: usize, action: &str) {
     // A host can appear after another's last probe. Two then have the address for a moment.
-    if matches!(action, "healed" | "plugged" | "thawed") {
+    if matches!(action, "healed" | "plugged") {
         lan.tolerate_doubles();
     }
     run(lan, &format!("n{host} {action}"));
