@@ -67,7 +67,7 @@ impl Publisher {
         fs::copy(stripped, &copy)?;
         let (symbols, copy_path) = (jaco_binary()?, copy.display());
         let numbers = self.run(&format!(
-            "nm {} | awk '/{symbol}(17h[0-9a-f]*E)?$/ {{ print $1 }}'
+            "nm --no-sort {} | awk '/{symbol}(17h[0-9a-f]*E)?$/ {{ print $1 }}'
             objdump -h {copy_path} | awk '$2 == \".text\" {{ print $4, $6 }}'",
             symbols.display()
         ))?;

@@ -96,10 +96,12 @@ impl Host {
     }
 }
 
+/// The default cipher has no support in the processor, and tests send large binaries.
 fn configuration(sshd: &Program) -> String {
     format!(
         "HostKey {HOST_KEY}\n\
          PidFile {PID_FILE}\n\
+         Ciphers aes128-gcm@openssh.com\n\
          Subsystem sftp internal-sftp\n\
          AuthorizedKeysFile /etc/ssh/authorized_keys/%u\n\
          AuthenticationMethods publickey\n{}",
