@@ -5,18 +5,23 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
+    inputs:
+      command:
+        type: string
+        required: true
 
 permissions:
   contents: read
 
 concurrency:
-  group: checks-${{ github.ref }}
+  group: checks-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: ${{ inputs.command && 240 || 120 }}
     # The labs make namespaces and control groups, and keep their engines outside the overlay.
     container:
       image: rust:1.95-bookworm
@@ -39,4 +44,4 @@ jobs:
             target/releases/*/jaco
           key: tools-${{ hashFiles('tests/lab/src/release.rs', '.config/nextest.toml') }}
       - run: command -v cargo-nextest || cargo install --locked cargo-nextest
-      - run: bash .ci/run
+      - run: ${{ inputs.command || 'bash .ci/run' }}

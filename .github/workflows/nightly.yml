@@ -1,4 +1,5 @@
-# Tries new seeds of the simulator and of the property tests, and fuzzes. See CONTRIBUTING.md.
+# Runs the slow tests, tries new seeds of the simulator and of the property tests, and fuzzes.
+# See CONTRIBUTING.md.
 name: nightly
 
 on:
@@ -10,6 +11,11 @@ permissions:
   contents: read
 
 jobs:
+  slow-tests:
+    uses: ./.github/workflows/checks.yml
+    with:
+      command: CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo xtask test --all
+
   sweep:
     runs-on: ubuntu-24.04
     timeout-minutes: 300

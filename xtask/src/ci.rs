@@ -10,7 +10,7 @@ use crate::test::Test;
 use crate::workspace::{cargo, root};
 use crate::{scripts, tidy};
 
-/// Check the format, lints, layering and documentation, and run all tests.
+/// Check the format, lints, layering and documentation, and run all but the slow tests.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "ci")]
 pub(crate) struct Ci {}
@@ -25,6 +25,6 @@ impl Ci {
         phases.end("tidy");
         scripts::check()?;
         phases.end("scripts");
-        Test::all().run_after(phases, Some(&root()?.join("xtask/lint-and-compile.sh")))
+        Test::default().run_after(phases, Some(&root()?.join("xtask/lint-and-compile.sh")))
     }
 }

@@ -27,6 +27,7 @@ mod releases;
 mod scripts;
 mod setup;
 mod sim;
+mod slow_tests;
 mod soak;
 mod sweep;
 mod test;

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: builds and runs all tests.
+//! `cargo xtask test`: builds and runs the tests.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -12,12 +12,16 @@ use jaco_lab::{
 
 use crate::phases::Phases;
 use crate::releases::Releases;
+use crate::slow_tests;
 use crate::workspace::{cargo, exit_code};
 
-/// Install missing tools, then build and run all tests of the workspace.
-#[derive(Debug, FromArgs)]
+/// Install missing tools, then build and run the tests of the workspace.
+#[derive(Debug, Default, FromArgs)]
 #[argh(subcommand, name = "test")]
 pub(crate) struct Test {
+    /// also run the slow tests that tests/slow.txt lists
+    #[argh(switch)]
+    all: bool,
     /// run the tests with other Docker Engine releases instead; downloads them on first use
     #[argh(switch)]
     engines: bool,
@@ -82,24 +86,6 @@ const S3: [&str; 5] = ["--workspace", "--test", "s3", "--test", "remote_targets"
 const RELEASES: &str = "release";
 
 impl Test {
-    /// Returns the options that select all tests.
-    pub(crate) fn all() -> Self {
-        Self {
-            engines: false,
-            moves: false,
-            standby: false,
-            entry: false,
-            plug: false,
-            write: false,
-            points: false,
-            s3: false,
-            releases: false,
-            api: false,
-            filters: Vec::new(),
-            kernel: false,
-        }
-    }
-
     pub(crate) fn run(self) -> Result<ExitCode> {
         self.run_after(Phases::begin(), None)
     }
@@ -131,7 +117,8 @@ impl Test {
         let (probe, jaco) = install_and_build(env.as_slice())?;
         phases.end("install tools and build");
         let runs_own_targets = self.moves || self.standby || self.entry || self.s3;
-        if self.filters.is_empty() && !self.engines && !runs_own_targets {
+        let runs_workspace = self.filters.is_empty() && !self.engines && !runs_own_targets;
+        if runs_workspace {
             crate::client::test(env.as_slice())?;
             // Puts the full form back in the place that both share. Nothing is compiled.
             build_jaco_and_tests(env.as_slice())?;
@@ -147,7 +134,13 @@ impl Test {
             _ => &["--workspace"],
         };
         let releases = Releases::choose(self.releases || std::env::var_os("CI").is_some())?;
-        let mut runner = runner(has_nextest, tests, &self.filters, &releases.skipped_tests())?;
+        let mut skipped = releases.skipped_tests();
+        let slow = slow_tests::names()?;
+        if runs_workspace && !self.all {
+            println!("skipping {} slow tests; `cargo xtask test --all` runs them", slow.len());
+            skipped.extend(slow.iter().map(String::as_str));
+        }
+        let mut runner = runner(has_nextest, tests, &self.filters, &skipped)?;
         runner.envs(env).env("JACO_TEST_PROBE", probe).env("JACO_TEST_BIN", jaco);
         // Docker starts thousands of short Go processes, which need not collect their garbage.
         runner.env("GOGC", "800");

@@ -37,6 +37,7 @@ pub(crate) fn check() -> Result<()> {
     let workspace = layers::Workspace::from_metadata(&metadata()?, root)?;
     let mut violations = workspace.violations();
     violations.extend(crate::client::violations()?);
+    violations.extend(crate::slow_tests::violations()?);
     violations.extend(check_manifests(root, &workspace)?);
     violations.extend(check_links(root)?);
     for path in source_files(root, &["rs", "js", "css", "py"])? {
