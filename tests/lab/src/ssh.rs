@@ -101,7 +101,7 @@ fn configuration(sshd: &Program) -> String {
     format!(
         "HostKey {HOST_KEY}\n\
          PidFile {PID_FILE}\n\
-         Ciphers aes128-gcm@openssh.com\n\
+         Ciphers aes256-gcm@openssh.com\n\
          Subsystem sftp internal-sftp\n\
          AuthorizedKeysFile /etc/ssh/authorized_keys/%u\n\
          AuthenticationMethods publickey\n{}",
