@@ -1,7 +1,7 @@
 //! A holder that is removed or fenced gives the address up.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{entry, with_cluster};
+use jaco_it::{Runbook, entry, with_cluster};
 
 #[test]
 fn a_removed_holder_hands_the_address_over() -> Result<()> {
@@ -26,9 +26,10 @@ fn a_holder_that_a_rescue_has_fenced_drops_the_address() -> Result<()> {
         entry::serve_at(c.node(0), address)?;
         entry::move_to(c, address, 2)?;
         let visitor = entry::visit(&c.lab().add_outsider()?, address)?;
+        c.caught_up(&[0, 1, 2])?;
         c.lab().isolate("node-1")?;
         c.leader(&[1, 2])?;
-        c.node(0).ok(&["cluster", "recover", "--confirm", "home"])?;
+        Runbook::new()?.shell(c, 0, "jaco cluster recover --confirm home")?.exits(0)?;
         // With a change that the survivor lacks, the others do not join it by themselves.
         c.node(1).ok(&["network", "create", "on-the-old-side"])?;
         c.lab().heal()?;
