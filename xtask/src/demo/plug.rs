@@ -55,7 +55,8 @@ fn deploy(site: &Site) -> Result<usize> {
     first.show(&["apply", &example(shop::EXAMPLE)?])?;
     let (primary, database) = shop::database(lab)?;
     database.fill(shop::MEGABYTES).context("the database")?;
-    shop::await_standby(lab, &first.api())?;
+    // The checkpoint of the filling can reuse log that the standby lacks.
+    shop::await_standby_since(lab, &first.api(), now())?;
     first.show(&["status", DEPLOYMENT])?;
 
     println!("\n==> one address for all nodes; for the worst case, it begins beside the database");
