@@ -17,6 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) async fn check_change(api: &Api, command: &Command) -> ApiResult<()> {
     let state = api.checked_preview(command)?;
     let Command::ChangeSettings { set, .. } = command else { return Ok(()) };
+    let removes_entry = set.is_empty() && state.entry_settings().is_none();
+    if removes_entry {
+        return Ok(());
+    }
     let nodes = Vec::from_iter(state.nodes.values().filter(|node| state.is_alive(&node.id)));
     let replies = join_all(nodes.iter().map(|node| api.backend.entry_host(&node.id))).await;
     let mut hosts = BTreeMap::new();
