@@ -47,7 +47,7 @@ fn outcome(before: &State, after: &State) -> Result<String, String> {
     let now = after.cluster_time();
     let candidates = after.entry_candidates(now);
     if candidates.is_empty() {
-        return Err(format!("no node could hold the entry ({})", obstacles(after)));
+        return Err(format!("no node could hold the entry ({})", after.entry_obstacles(now)));
     }
     if after.entry_address().is_some()
         && let Some(EntryChange::Move { to: Some(next), .. }) = after.plan_entry(now).change
@@ -75,15 +75,4 @@ fn dialled_nodes(state: &State) -> Vec<&Node> {
 
 fn names(nodes: &[&Node]) -> String {
     list(nodes.iter().map(|node| &node.name))
-}
-
-fn obstacles(state: &State) -> String {
-    let mut clauses = Vec::new();
-    for node in state.nodes.values() {
-        if let Some(obstacle) = state.entry_obstacle(node, state.cluster_time()) {
-            clauses.push(format!("{} {}", node.name, obstacle.phrase()));
-        }
-    }
-    clauses.sort();
-    clauses.join("; ")
 }

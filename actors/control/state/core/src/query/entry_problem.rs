@@ -60,14 +60,21 @@ impl State {
         {
             return None;
         }
-        let reason = |node: &Node| {
-            Some(format!("{} {}", node.name, self.entry_obstacle(node, now)?.phrase()))
-        };
-        let mut reasons = Vec::from_iter(self.nodes.values().filter_map(|node| reason(node)));
-        reasons.sort();
-        let message = format!("no node can hold the entry: {}", reasons.join("; "));
+        let message = format!("no node can hold the entry: {}", self.entry_obstacles(now));
         let hint = "bring one of these nodes back, or change the entry with `jaco cluster set`";
         Some(Fault::new(ErrorCode::Unschedulable, message).with("hint", hint))
+    }
+
+    /// Says for each node that is no candidate why it is none.
+    pub fn entry_obstacles(&self, now: WallMs) -> String {
+        let mut clauses = Vec::new();
+        for node in self.nodes.values() {
+            if let Some(obstacle) = self.entry_obstacle(node, now) {
+                clauses.push(format!("{} {}", node.name, obstacle.phrase()));
+            }
+        }
+        clauses.sort();
+        clauses.join("; ")
     }
 
     fn can_serve_entry(&self, node: &Node) -> bool {
