@@ -36,10 +36,11 @@ pub(crate) async fn assign(netlink: &Handle, binding: Binding, name: &str) -> Re
     request.execute().await.map_err(Error::netlink("add the address"))
 }
 
+/// Returns true if the interface has the address from [`assign`].
 pub(crate) async fn exists(netlink: &Handle, binding: Binding) -> Result<bool, Error> {
     let request = netlink.address().get().set_link_index_filter(binding.interface);
     let found = request.set_address_filter(binding.address).execute().try_collect::<Vec<_>>();
-    Ok(!found.await.map_err(Error::netlink("list the addresses"))?.is_empty())
+    Ok(found.await.map_err(Error::netlink("list the addresses"))?.iter().any(is_assigned))
 }
 
 fn label(interface: &str) -> String {
