@@ -129,6 +129,12 @@ fn remove_tree(dir: &Path) -> Result<bool, Error> {
     match removed {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        // A mount point can only be emptied.
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy && is_empty(dir) => Ok(true),
         Err(error) => Err(Error::file(dir, error)),
     }
+}
+
+fn is_empty(dir: &Path) -> bool {
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none())
 }
