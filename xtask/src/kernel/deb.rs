@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use jaco_lab::Release;
 
-use super::debian::Debian;
+use super::debian::{Base, Debian};
 use super::packages::System;
 use crate::dist::{Binary, Contents, Format, SigningKey};
 
@@ -21,7 +21,8 @@ const CRASH: [&[u8; 19]; 2] = [b"LimitNOFILE=1048576", b"LimitSTACK=00016384"];
 /// Boots the guest twice and returns true if all steps passed.
 pub(super) fn test(cache: &Path, system: &System) -> Result<bool> {
     jaco_lab::ensure_programs(&[("minisign", "minisign")])?;
-    let guest = Debian::stage(cache, system, Release::SECOND, include_str!("deb.sh"))?;
+    let guest =
+        Debian::stage(cache, system, &Base::PLAIN, Release::SECOND, include_str!("deb.sh"))?;
     make_releases(&guest.root.join("opt"))?;
     guest.boot(&["deb", "deb-reboot"])
 }

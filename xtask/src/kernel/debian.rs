@@ -23,6 +23,16 @@ ExecStart=/bin/bash /opt/test.sh
 StandardOutput=tty
 ";
 
+/// An installation of Debian, which is cached under its name.
+pub(super) struct Base {
+    pub(super) name: &'static str,
+    pub(super) extra_packages: &'static [&'static str],
+}
+
+impl Base {
+    pub(super) const PLAIN: Self = Self { name: "debian", extra_packages: &[] };
+}
+
 /// The files of a guest. Those of Debian are hard links into the cache.
 pub(super) struct Debian<'a> {
     pub(super) root: PathBuf,
@@ -35,13 +45,15 @@ impl<'a> Debian<'a> {
     pub(super) fn stage(
         cache: &Path,
         system: &'a System,
+        base: &Base,
         old: Release,
         script: &str,
     ) -> Result<Self> {
         println!("==> make a disk with Debian and JACO");
-        let (base, root) = (bootstrap(cache, system)?, cache.join("staged"));
+        let installed = bootstrap(cache, system, base)?;
+        let root = cache.join("staged");
         output(Command::new("rm").arg("-rf").arg(&root))?;
-        output(Command::new("cp").arg("-al").args([&base, &root]))?;
+        output(Command::new("cp").arg("-al").args([&installed, &root]))?;
         populate_root(&root, system, old)?;
         fs::write(root.join("opt/test.sh"), [include_str!("debian.sh"), script].concat())?;
         Ok(Self { root, system })
@@ -63,19 +75,21 @@ impl<'a> Debian<'a> {
 }
 
 /// Installs Debian into a directory, unless it is there with these packages.
-fn bootstrap(cache: &Path, system: &System) -> Result<PathBuf> {
-    let (root, marker) = (cache.join("debian"), cache.join("debian.complete"));
-    if !fs::read_to_string(&marker).is_ok_and(|packages| packages == PACKAGES) {
+fn bootstrap(cache: &Path, system: &System, base: &Base) -> Result<PathBuf> {
+    let root = cache.join(base.name);
+    let marker = root.with_extension("complete");
+    let packages = [&[PACKAGES], base.extra_packages].concat().join(",");
+    if !fs::read_to_string(&marker).is_ok_and(|installed| installed == packages) {
         output(Command::new("rm").arg("-rf").arg(&root))?;
         let mut unpack = Command::new(system.file("usr/sbin/debootstrap")?);
         unpack.env("DEBOOTSTRAP_DIR", system.directory("usr/share/debootstrap"));
-        unpack.args(["--foreign", "--variant=minbase", &format!("--include={PACKAGES}")]);
+        unpack.args(["--foreign", "--variant=minbase", &format!("--include={packages}")]);
         output(unpack.arg("bookworm").arg(&root))?;
         // Package scripts must not touch the host's firewall, mounts or processes.
         let mut configure = Command::new("unshare");
         configure.args(["--net", "--mount", "--pid", "--fork", "chroot"]).arg(&root);
         output(configure.args(["/debootstrap/debootstrap", "--second-stage"]))?;
-        fs::write(marker, PACKAGES)?;
+        fs::write(marker, packages)?;
     }
     Ok(root)
 }

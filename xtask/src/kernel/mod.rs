@@ -2,14 +2,15 @@
 //!
 //! A guest boots Debian's kernel in qemu without hardware virtualisation, so it runs anywhere. Its
 //! only file system is an initramfs with the ordinary test binaries. Packages are unpacked below
-//! the target directory, not installed. A second guest, a full Debian, tests the systemd unit
-//! and the deb. A third one cuts the power of a standby.
+//! the target directory, not installed. A second guest, a full Debian, tests the systemd unit,
+//! the deb and the recipe for an encrypted disk. A third one cuts the power of a standby.
 
 mod cpio;
 mod deb;
 mod debian;
 mod guest;
 mod initramfs;
+mod luks;
 mod packages;
 mod plan;
 mod power_cut;
@@ -32,7 +33,7 @@ pub(crate) fn test(filters: &[String]) -> Result<ExitCode> {
     let cache = target_dir()?.join("kernel");
     println!("==> unpack qemu and a kernel");
     let system = packages::fetch(&cache)?;
-    let own_guests = [systemd::RUN, systemd::STOPS_RUN, deb::RUN, power_cut::RUN];
+    let own_guests = [systemd::RUN, systemd::STOPS_RUN, deb::RUN, luks::RUN, power_cut::RUN];
     let is_other = |filter: &&String| !own_guests.contains(&filter.as_str());
     let others: Vec<String> = filters.iter().filter(is_other).cloned().collect();
     let is_selected = |run| filters.is_empty() || filters.iter().any(|filter| filter == run);
@@ -48,6 +49,9 @@ pub(crate) fn test(filters: &[String]) -> Result<ExitCode> {
     }
     if is_selected(deb::RUN) {
         is_success &= deb::test(&cache, &system)?;
+    }
+    if is_selected(luks::RUN) {
+        is_success &= luks::test(&cache, &system)?;
     }
     if is_selected(power_cut::RUN) {
         power_cut::test(&cache, &system)?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use jaco_lab::{ImageFiles, Release};
 
-use super::debian::Debian;
+use super::debian::{Base, Debian};
 use super::packages::System;
 
 /// The filter that selects this run.
@@ -42,5 +42,5 @@ fn add_streams(directory: &Path) -> Result<()> {
 }
 
 fn stage<'a>(cache: &Path, system: &'a System) -> Result<Debian<'a>> {
-    Debian::stage(cache, system, Release::FIRST, include_str!("systemd.sh"))
+    Debian::stage(cache, system, &Base::PLAIN, Release::FIRST, include_str!("systemd.sh"))
 }
