@@ -55,7 +55,8 @@
 #  to: ""
 #  command: []
 
-# Channels for alerts by name, of type webhook, slack, discord, ntfy or email; the same on all nodes.
+# Channels for alerts by name, of type webhook, slack, discord, ntfy or email, for this node only.
+# `jaco cluster set` adds a channel to all nodes.
 # An example is {ops: {type: slack, url_file: /etc/jaco/slack.url}}. Reload the daemon and run
 # `jaco notify test`.
 #notify: {}

@@ -24,13 +24,14 @@ use jaco_inspect::{
     Usages,
 };
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
-use jaco_kit::{Branch, Clock, Supervisor};
+use jaco_kit::{Branch, Clock, Supervisor, task};
 use jaco_membership::Host;
 use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{
     BackupSchedule, BackupTarget, ClusterMeta, DataOperation, EntryHost, GroupKey, Instance,
+    SettingText,
 };
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
@@ -431,6 +432,19 @@ impl Backend for DaemonBackend {
 
     fn settings(&self, shared: &config::Settings) -> Result<SettingsView, Fault> {
         config::view(self.file.as_deref(), shared)
+    }
+
+    fn unopened_settings(&self) -> Vec<String> {
+        self.channels.secret_settings.borrow().errors()
+    }
+
+    fn check_secret_setting(
+        &self,
+        key: String,
+        text: SettingText,
+    ) -> BoxFuture<Result<&'static str, Fault>> {
+        let clock = self.clock;
+        Box::pin(task::blocking(move || crate::secret_settings::check(&key, &text, clock)))
     }
 
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault> {

@@ -1,5 +1,6 @@
 //! Starts a member from its data directory. Storage, cores and drivers are assembled here.
 
+use crate::acme_setup::AcmeSetup;
 use crate::config::Config;
 use crate::host_lock::HostLocked;
 use crate::hub::{Cores, Hub, HubParts, Mailboxes, StatusChannels, start_encoder};
@@ -157,14 +158,24 @@ pub(crate) fn start(
     start_samplers(&hub, config, cluster.clone(), addresses);
     let cores = Cores::new(&hub, supervisor, config);
     let clock = supervisor.clock();
+    let acme = AcmeSetup::load(config, clock, node.clone(), Entropy.seed()?);
     let network =
         NetworkSetup { config, clock, hub: &hub, sockets, program, node, cluster, opens_ports };
-    cores.start_all(raft, running.marker.raft_id, host, network.start(&cores)?)?;
-    hub.set_scheduling(scheduling(config));
-    hub.announce_channels();
+    cores.start_all(raft, running.marker.raft_id, host, network.start(&cores, &acme)?)?;
+    start_settings(&hub, options, acme);
     hub.publish_state();
     start_watches(hub, supervisor);
     Ok(running)
+}
+
+/// Passes this node's settings to the cores, and starts the task that follows those of the cluster.
+fn start_settings(hub: &Hub, options: &StartOptions<'_>, acme: AcmeSetup) {
+    hub.set_scheduling(scheduling(&options.host.config));
+    hub.announce_channels();
+    let hub = hub.clone();
+    let store = options.content.store.clone();
+    let follow = move || hub.clone().follow_secret_settings(store.clone(), acme.clone());
+    actix::spawn(task::restarting(Branch::Control, "settings", follow));
 }
 
 /// Starts the tasks that notice a host or a runtime that cannot do its work.

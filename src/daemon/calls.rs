@@ -57,7 +57,7 @@ pub(crate) fn table(
     });
     handlers.call(entry, |settings, _, call: DescribeEntryHost| call.serve(settings));
     handlers.call((), |(), _, call: FindStranger| call.serve());
-    handlers.call(channels.notify.subscribe(), |own, _, call: DigestChannels| call.serve(own));
+    handlers.call(channels.clone(), |own, _, call: DigestChannels| call.serve(own));
     handlers.call(channels.state.subscribe(), |states, from, call: ReachContainers| {
         let state = states.borrow().clone();
         call.serve(state, from)

@@ -41,5 +41,5 @@ pub(crate) fn view(file: Option<&Path>, settings: &Settings) -> Result<SettingsV
     let loaded = load_with(file, &super::variables(), settings).map_err(|faults| {
         Fault::new(ErrorCode::ValidationFailed, faults.join("; ")).with("field", "jacod.yaml")
     })?;
-    Ok(loaded.into_settings_view())
+    Ok(loaded.into_settings_view(settings))
 }

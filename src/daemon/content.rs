@@ -3,6 +3,7 @@
 use crate::api_backend::{Request, send_request};
 use crate::hub::{HubHandle, StatusChannels};
 use futures_util::future::BoxFuture;
+use jaco_api::Membership;
 use jaco_backup::{Backups, Source};
 use jaco_content::{Cluster, Store};
 use jaco_images::Images;
@@ -96,6 +97,14 @@ impl Cluster for ClusterHandle {
 impl jaco_backup::Member for ClusterHandle {
     fn source(&self) -> BoxFuture<'static, Result<Source, Fault>> {
         self.hub.run(async |hub| Ok(hub.backup_source().await))
+    }
+
+    fn time_as_leader(&self) -> Option<WallMs> {
+        let is_leader = matches!(
+            &*self.channels.membership.borrow(),
+            Membership::Member { node, leader: Some(leader) } if node == leader
+        );
+        if is_leader { self.channels.cluster_time(self.clock) } else { None }
     }
 }
 

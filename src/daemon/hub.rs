@@ -21,6 +21,7 @@ mod peer_calls;
 mod publish;
 mod recovery;
 mod runtime_watch;
+mod settings;
 mod snapshot_encoder;
 mod status_channels;
 mod traces;

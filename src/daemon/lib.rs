@@ -2,6 +2,7 @@
 
 #![deny(unsafe_code)]
 
+mod acme_setup;
 mod api_backend;
 mod api_listeners;
 mod api_socket;
@@ -22,6 +23,7 @@ mod proxy_process;
 #[cfg(test)]
 mod releases;
 mod sd_notify;
+mod secret_settings;
 mod serve;
 mod socket_activation;
 mod socket_store;

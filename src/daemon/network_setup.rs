@@ -1,7 +1,8 @@
 //! Starts the drivers of the cluster network from the configuration, and derives the settings of
 //! their cores: firewall, DNS, ingress, ACME, mesh and entry.
 
-use crate::config::{AccountBinding, Config, files};
+use crate::acme_setup::AcmeSetup;
+use crate::config::Config;
 use crate::hub::{Cores, Hub};
 use crate::proxy_process;
 use crate::socket_store::SocketStore;
@@ -9,7 +10,7 @@ use jaco_ingress::ListenHost;
 use jaco_kit::{Branch, Clock, Entropy, error_chain, task};
 use jaco_model::entity::MeshKind;
 use jaco_model::name::MESH_INTERFACE;
-use jaco_model::spec::{DnsProvider, EntrySettings, SecretText};
+use jaco_model::spec::EntrySettings;
 use jaco_model::{ClusterId, NodeId};
 use jaco_proxy::{Launch, Proxies, ProxyHandle};
 use std::error::Error;
@@ -50,7 +51,7 @@ impl NetworkSetup<'_> {
     ///
     /// # Errors
     /// Fails if random bytes cannot be read from the kernel.
-    pub(crate) fn start(&self, cores: &Cores) -> io::Result<NetworkSettings> {
+    pub(crate) fn start(&self, cores: &Cores, acme: &AcmeSetup) -> io::Result<NetworkSettings> {
         self.dns();
         if self.opens_ports {
             self.hub.expect_mesh();
@@ -60,15 +61,13 @@ impl NetworkSetup<'_> {
         let watch = move || hub.clone().watch_host();
         actix::spawn(task::restarting(Branch::Network, "host-watch", watch));
         actix::spawn(task::restarting(Branch::Network, "drop-log", jaco_firewall::log_drops));
-        let acme_config = self.acme_config();
-        let entry = self.entry(&acme_config);
-        let acme = self.certificates(acme_config, Entropy.seed()?);
+        let entry = self.entry(&acme.driver);
+        let acme = self.certificates(acme);
         Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(), acme, entry })
     }
 
     fn entry(&self, acme: &jaco_acme::Config) -> jaco_entry_core::Settings {
-        let providers = acme.providers.clone();
-        let dns = jaco_entry::DnsProviders { providers, context: acme.publisher_context() };
+        let dns = jaco_entry::DnsProviders(acme.clone());
         let driver = jaco_entry::EntryDriver::spawn(dns, self.hub.mailboxes().entry.sender());
         self.hub.update_drivers(|drivers| drivers.entry = started("entry", driver));
         entry_settings(self.config)
@@ -124,21 +123,8 @@ impl NetworkSetup<'_> {
         for_core
     }
 
-    fn acme_config(&self) -> jaco_acme::Config {
-        let config = self.config;
-        let roots = Some(config.acme_ca_root.clone()).filter(|path| !path.as_os_str().is_empty());
-        let forwarders = forwarders(&config.dns.forwarders);
-        jaco_acme::Config {
-            roots,
-            resolvers: jaco_acme::Resolvers::configured_or_system(forwarders),
-            providers: config.acme_dns.iter().map(with_secret).collect(),
-            binding: binding(&config.acme_eab),
-            clock: self.clock,
-        }
-    }
-
-    fn certificates(&self, driver: jaco_acme::Config, seed: u64) -> jaco_acme_core::Settings {
-        use jaco_acme_core::{Input, Settings};
+    fn certificates(&self, setup: &AcmeSetup) -> jaco_acme_core::Settings {
+        use jaco_acme_core::Input;
         let results = self.hub.mailboxes().acme;
         let config = self.config;
         let deliver = move |op, result| {
@@ -147,24 +133,10 @@ impl NetworkSetup<'_> {
             }
             results.send(Input::CallFinished { op, result });
         };
-        let driver = jaco_acme::AcmeDriver::spawn(driver, deliver);
+        let driver = jaco_acme::AcmeDriver::spawn(setup.driver.clone(), deliver);
         self.hub.update_drivers(|drivers| drivers.acme = started("ACME client", driver));
         self.hub.update_drivers(|drivers| drivers.orders = Some(config.acme_enabled));
-        let directory = Some(config.acme_ca.clone()).filter(|url| !url.is_empty());
-        Settings {
-            me: self.node.clone(),
-            enabled: config.acme_enabled,
-            directory: directory.unwrap_or_else(|| Settings::PRODUCTION.to_owned()),
-            contact: config.acme_email.clone(),
-            skip_staging: config.acme_skip_staging,
-            has_binding: !config.acme_eab.key_id.is_empty(),
-            providers: config
-                .acme_dns
-                .iter()
-                .map(|(name, one)| (name.clone(), Duration::from_millis(one.propagation.0)))
-                .collect(),
-            seed,
-        }
+        setup.core()
     }
 
     /// Starts the mesh in a task, because its driver must first probe the kernel for WireGuard.
@@ -223,23 +195,6 @@ fn started<T>(driver: &str, result: Result<T, impl Error>) -> Option<T> {
             tracing::error!(driver, error = error_chain(error), "cannot start a driver");
         })
         .ok()
-}
-
-/// Loads the external account binding. An unreadable key fails only when it is used.
-fn binding(configured: &AccountBinding) -> Option<jaco_acme::AccountBinding> {
-    let key = files::binding_key(configured)?
-        .inspect_err(|error| tracing::error!(%error, "cannot read the account binding key"));
-    Some(jaco_acme::AccountBinding { key_id: configured.key_id.clone(), key: key.ok() })
-}
-
-/// Loads a provider's secret file. An unreadable secret fails only when it is used.
-fn with_secret(
-    (name, provider): (&String, &DnsProvider),
-) -> (String, (DnsProvider, Option<SecretText>)) {
-    let secret = files::provider_secret(provider).transpose().inspect_err(|error| {
-        tracing::error!(provider = %name, %error, "cannot read the secret of a DNS provider");
-    });
-    (name.clone(), (provider.clone(), secret.ok().flatten()))
 }
 
 /// Parses resolver addresses that the configuration has already validated. The default port is 53.

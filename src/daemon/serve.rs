@@ -321,11 +321,12 @@ impl Daemon {
     fn follow_settings(&mut self) {
         let is_member = matches!(*self.channels.membership.borrow(), Membership::Member { .. });
         let (Life::Member(member), true) = (&self.life, is_member) else { return };
-        let Some(cluster) = member.hub.state().cluster.clone() else { return };
-        if cluster.settings == self.settings {
+        let state = member.hub.state();
+        let settings = state.shown_settings();
+        if state.cluster.is_none() || settings == self.settings {
             return;
         }
-        self.settings.clone_from(&cluster.settings);
+        self.settings = settings;
         self.host.node_dir().store_settings(&self.settings);
         match config::load(self.options.file.as_deref(), &super::variables()) {
             Ok(loaded) => {

@@ -3,13 +3,13 @@
 //! The URL of a webhook is a secret, so no error quotes it. The files that a channel names are read
 //! when it sends.
 
+use crate::named_file::{Files, NamedFile};
 use crate::parse;
 use jaco_manifest::node::{Entry, Node, Position, Value};
 use jaco_model::spec::SecretText;
 use jaco_model::suggest::closest;
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
-use std::path::PathBuf;
 
 /// Channels by name.
 pub type Channels = BTreeMap<String, Channel>;
@@ -27,9 +27,9 @@ pub struct Hook {
     pub format: HookFormat,
     pub url: HookUrl,
     /// A file with one `Name: value` header a line.
-    pub headers_file: Option<PathBuf>,
+    pub headers_file: Option<NamedFile>,
     /// Root certificates to trust instead of the host's.
-    pub ca_file: Option<PathBuf>,
+    pub ca_file: Option<NamedFile>,
 }
 
 /// The form of a hook's request.
@@ -45,7 +45,7 @@ pub enum HookFormat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HookUrl {
     Inline(SecretText),
-    File(PathBuf),
+    File(NamedFile),
 }
 
 /// An SMTP server and the addresses of a message.
@@ -56,9 +56,9 @@ pub struct Email {
     pub port: u16,
     pub tls: SmtpTls,
     /// The user and the file with the password.
-    pub login: Option<(String, PathBuf)>,
+    pub login: Option<(String, NamedFile)>,
     /// Root certificates to trust instead of the host's.
-    pub ca_file: Option<PathBuf>,
+    pub ca_file: Option<NamedFile>,
     pub from: Mailbox,
     /// Not empty.
     pub to: Vec<Mailbox>,
@@ -118,7 +118,11 @@ pub(crate) fn channel(entry: &Entry) -> Result<Channel, Invalid> {
     if !is_name(&entry.key) {
         return Err((entry.key_at, "a name has 1 to 63 letters, digits, - and _".to_owned()));
     }
-    let node = &entry.value;
+    channel_with(&entry.value, Files::OnHost)
+}
+
+/// Parses the value of a channel.
+pub(crate) fn channel_with(node: &Node, files: Files<'_>) -> Result<Channel, Invalid> {
     if !matches!(node.value, Value::Map(_)) {
         return Err((node.at, "expected a map such as {type: slack, url: URL}".to_owned()));
     }
@@ -135,11 +139,11 @@ pub(crate) fn channel(entry: &Entry) -> Result<Channel, Invalid> {
         return Err((unknown.key_at, format!("{key} is not a key of type {kind}{hint}")));
     }
     match *kind {
-        "email" => email(node).map(Channel::Email),
-        "slack" => hook(node, HookFormat::Slack),
-        "discord" => hook(node, HookFormat::Discord),
-        "ntfy" => hook(node, HookFormat::Ntfy),
-        _ => hook(node, HookFormat::Json),
+        "email" => email(node, files).map(Channel::Email),
+        "slack" => hook(node, files, HookFormat::Slack),
+        "discord" => hook(node, files, HookFormat::Discord),
+        "ntfy" => hook(node, files, HookFormat::Ntfy),
+        _ => hook(node, files, HookFormat::Json),
     }
 }
 
@@ -149,8 +153,8 @@ pub(crate) fn is_name(text: &str) -> bool {
     (1..=63).contains(&text.len()) && text.chars().all(is_legal)
 }
 
-fn hook(node: &Node, format: HookFormat) -> Result<Channel, Invalid> {
-    let url = match (text(node, "url")?, file(node, "url_file")?) {
+fn hook(node: &Node, files: Files<'_>, format: HookFormat) -> Result<Channel, Invalid> {
+    let url = match (text(node, "url")?, file(node, files, "url_file")?) {
         (Some(url), None) if authority(url).is_some_and(|authority| authority.contains('@')) => {
             let message = "has a user name; put an Authorization header in headers_file instead";
             return Err(invalid(node, "url", message));
@@ -160,8 +164,8 @@ fn hook(node: &Node, format: HookFormat) -> Result<Channel, Invalid> {
         (None, Some(path)) => HookUrl::File(path),
         _ => return Err((node.at, "either url or url_file is required".to_owned())),
     };
-    let headers_file = file(node, "headers_file")?;
-    let ca_file = file(node, "ca_file")?;
+    let headers_file = file(node, files, "headers_file")?;
+    let ca_file = file(node, files, "ca_file")?;
     Ok(Channel::Hook(Hook { format, url, headers_file, ca_file }))
 }
 
@@ -172,7 +176,7 @@ fn authority(url: &str) -> Option<&str> {
     rest.split(['/', '?', '#']).next().filter(|authority| is_legal && !authority.is_empty())
 }
 
-fn email(node: &Node) -> Result<Email, Invalid> {
+fn email(node: &Node, files: Files<'_>) -> Result<Email, Invalid> {
     let server = text(node, "server")?.and_then(host_and_port);
     let (host, port) = server.ok_or_else(|| invalid(node, "server", "expected HOST[:PORT]"))?;
     let (tls, usual_port) = match text(node, "tls")? {
@@ -183,7 +187,7 @@ fn email(node: &Node) -> Result<Email, Invalid> {
         Some("none") => (SmtpTls::None, 25),
         Some(_) => return Err(invalid(node, "tls", "expected one of starttls, implicit, none")),
     };
-    let login = match (text(node, "user")?, file(node, "password_file")?) {
+    let login = match (text(node, "user")?, file(node, files, "password_file")?) {
         (None, None) => None,
         (Some(_), Some(_)) if tls == SmtpTls::None => {
             return Err(invalid(node, "tls", "none would send the password unencrypted"));
@@ -201,7 +205,7 @@ fn email(node: &Node) -> Result<Email, Invalid> {
     };
     let host = host.to_owned();
     let port = port.unwrap_or(usual_port);
-    Ok(Email { host, port, tls, login, ca_file: file(node, "ca_file")?, from, to })
+    Ok(Email { host, port, tls, login, ca_file: file(node, files, "ca_file")?, from, to })
 }
 
 /// Splits `host`, `host:port` or `[IPv6]:port`.
@@ -263,13 +267,9 @@ fn text<'a>(node: &'a Node, key: &str) -> Result<Option<&'a str>, Invalid> {
     }
 }
 
-fn file(node: &Node, key: &str) -> Result<Option<PathBuf>, Invalid> {
-    match text(node, key)? {
-        Some(path) if !path.starts_with('/') => {
-            Err(invalid(node, key, "expected an absolute path"))
-        }
-        found => Ok(found.map(PathBuf::from)),
-    }
+fn file(node: &Node, files: Files<'_>, key: &str) -> Result<Option<NamedFile>, Invalid> {
+    let Some(path) = text(node, key)? else { return Ok(None) };
+    files.find(key, path).map(Some).map_err(|message| invalid(node, key, message))
 }
 
 /// Reports an error at the value of `key`, or at the channel if the key is missing.

@@ -1,8 +1,11 @@
 //! Cluster-wide settings: the configuration keys that `jaco cluster set` sets for all nodes.
 
 use crate::keys::{self, Key};
-use crate::{Loaded, parse};
+use crate::secret_settings::{SecretValue, parse_key};
+use crate::{Config, Loaded, parse};
+use jaco_model::entity::{ClusterBackup, SecretKey};
 use jaco_model::spec::EntrySettings;
+use jaco_model::timetable::Timetable;
 use jaco_model::view::{SettingView, SettingsView};
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeMap;
@@ -10,12 +13,13 @@ use std::collections::BTreeMap;
 /// Values by key, in their text form.
 pub type Settings = BTreeMap<String, String>;
 
-/// The cluster-wide keys. The flag is true if a change takes effect without a restart.
+/// The plain keys that override those of a node. The flag is true if a change takes effect without
+/// a restart.
 const CLUSTER_KEYS: [(&str, bool); 21] = [
-    ("acme_ca", false),
-    ("acme_email", false),
-    ("acme_enabled", false),
-    ("acme_skip_staging", false),
+    ("acme_ca", true),
+    ("acme_email", true),
+    ("acme_enabled", true),
+    ("acme_skip_staging", true),
     ("admission.bind_paths", false),
     ("admission.require_label", false),
     ("auto_feature_level", true),
@@ -35,43 +39,126 @@ const CLUSTER_KEYS: [(&str, bool); 21] = [
     ("reschedule_grace", true),
 ];
 
-/// Returns the key if it can be set cluster-wide.
+/// Returns the key if the cluster's value overrides that of a node.
 pub(crate) fn find(path: &str) -> Option<&'static Key> {
     CLUSTER_KEYS.iter().find(|(key, _)| *key == path).and_then(|(key, _)| keys::find(key))
 }
 
-/// Validates a cluster-wide key and, if given, its value.
+/// Like [`find`], with the keys of the cluster's backup schedule, which is separate from a node's.
+pub(crate) fn find_settable(path: &str) -> Option<&'static Key> {
+    if ClusterBackup::KEYS.contains(&path) { keys::find(path) } else { find(path) }
+}
+
+/// Validates a cluster-wide key and, if given, its plain value.
 pub fn check_setting(path: &str, value: Option<&str>) -> Result<(), Fault> {
-    let invalid = |message: String, reason| {
-        let fault = Fault::new(ErrorCode::ValidationFailed, message);
-        fault.with("field", path).with("reason", reason)
-    };
-    let Some(key) = find(path) else {
-        if keys::find(path).is_some() {
-            return Err(invalid(
-                format!("{path}: per-node setting; set it in jacod.yaml"),
-                "unknown",
-            ));
+    if SecretKey::parse(path).is_some() {
+        parse_key(path)?;
+        if value.is_none() {
+            return Ok(());
         }
-        let fault = invalid(format!("{path}: unknown key"), "unknown");
-        return Err(fault.suggesting(path, CLUSTER_KEYS.map(|(key, _)| key)));
-    };
-    if let Some(value) = value {
-        EntrySettings::parse(&Settings::from([(path.to_owned(), value.to_owned())]))?;
+        let fault =
+            invalid(path, "format", "was sent as a plain setting, which is not kept secret");
+        return Err(fault.with("hint", "use jaco 0.7.0 or newer, or `secrets` in the API"));
     }
-    let checked = value.map_or(Ok(()), |value| parse::text(key.kind, value).map(drop));
-    checked.map_err(|message| invalid(format!("{path}: {message}"), "format"))
+    let key = find_settable(path).ok_or_else(|| not_settable(path))?;
+    let Some(value) = value else { return Ok(()) };
+    EntrySettings::parse(&Settings::from([(path.to_owned(), value.to_owned())]))?;
+    let checked = match path {
+        ClusterBackup::SCHEDULE if !value.is_empty() => Timetable::parse(value, "UTC").map(drop),
+        ClusterBackup::TARGET if value.contains('/') => {
+            Err("expected the name of a target from `jaco volume target ls`".to_owned())
+        }
+        _ => parse::text(key.kind, value).map(drop),
+    };
+    checked.map_err(|message| invalid(path, "format", &message))
+}
+
+fn not_settable(path: &str) -> Fault {
+    let refusal = |message: &str| invalid(path, "unknown", message);
+    if matches!(path, "notify" | "acme_dns") {
+        refusal(&format!("each is set by its name, as in '{path}.NAME={{type: …}}'"))
+    } else if path.starts_with("acme_eab.") {
+        refusal("the binding is set whole, as in 'acme_eab={key_id: ID, hmac_key_file: FILE}'")
+    } else if keys::find(path).is_some() {
+        refusal("per-node setting; set it in jacod.yaml")
+    } else {
+        let plain = CLUSTER_KEYS.iter().map(|(key, _)| *key).chain(ClusterBackup::KEYS);
+        let secret = [SecretKey::Binding, SecretKey::Root].map(SecretKey::section);
+        refusal("unknown key").suggesting(path, plain.chain(secret))
+    }
+}
+
+/// Builds the `validation_failed` error for a key.
+pub(crate) fn invalid(key: &str, reason: &str, message: &str) -> Fault {
+    let fault = Fault::new(ErrorCode::ValidationFailed, format!("{key}: {message}"));
+    fault.with("field", key).with("reason", reason)
+}
+
+impl Config {
+    /// Applies the plain `acme_*` keys of the cluster. A key that `settings` lacks gets the value
+    /// that this node had for it at its start.
+    pub fn apply_acme_settings(&mut self, settings: &Settings) {
+        for (key, value) in self.overridden.iter().chain(settings) {
+            match key.as_str() {
+                "acme_ca" => self.acme_ca.clone_from(value),
+                "acme_email" => self.acme_email.clone_from(value),
+                "acme_enabled" => self.acme_enabled = value == "true",
+                "acme_skip_staging" => self.acme_skip_staging = value == "true",
+                _ => {}
+            }
+        }
+    }
 }
 
 impl Loaded {
-    /// Returns the effective values of the cluster-wide keys.
-    pub fn into_settings_view(self) -> SettingsView {
-        let shown = self.effective.into_iter().filter_map(|one| {
-            let (key, is_live) = CLUSTER_KEYS.iter().find(|(key, _)| *key == one.key)?;
-            let view = SettingView { value: one.value, source: one.origin, at_restart: !is_live };
-            Some(((*key).to_owned(), view))
-        });
-        SettingsView { settings: shown.collect() }
+    /// Returns the effective values of the cluster-wide keys, with this node's own secret settings.
+    pub fn into_settings_view(self, shared: &Settings) -> SettingsView {
+        let mut settings = self.own_secret_settings();
+        for one in self.effective {
+            if let Some((key, is_live)) = CLUSTER_KEYS.iter().find(|(key, _)| *key == one.key) {
+                let view = SettingView::live(one.value, &one.origin);
+                settings.insert((*key).to_owned(), SettingView { at_restart: !is_live, ..view });
+            }
+        }
+        for key in ClusterBackup::KEYS.into_iter().filter_map(keys::find) {
+            let view = match shared.get(key.path) {
+                Some(value) => SettingView::live(value, "cluster"),
+                None => SettingView::live(key.default, "default"),
+            };
+            settings.insert(key.path.to_owned(), view);
+        }
+        SettingsView { settings, warnings: Vec::new() }
+    }
+
+    /// Warns of each secret setting of this node in whose place the cluster has one.
+    pub(crate) fn warn_of_overridden_secrets(&mut self, shared: &Settings) {
+        for (key, own) in self.own_secret_settings() {
+            if shared.contains_key(&key) && !own.value.is_empty() {
+                self.warnings.push(format!("{key}: the cluster's value overrides {}", own.source));
+            }
+        }
+    }
+
+    /// Returns the type and the origin of each. A binding or root that is not set has no type.
+    fn own_secret_settings(&self) -> BTreeMap<String, SettingView> {
+        let Config { notify, acme_dns, acme_eab, acme_ca_root, .. } = &self.config;
+        let mut settings = BTreeMap::new();
+        let mut add = |key: SecretKey<'_>, type_name: &str| {
+            let found = self.effective.iter().find(|one| one.key.starts_with(key.section()));
+            let origin = found.map_or("default", |one| &one.origin);
+            settings.insert(key.to_string(), SettingView::live(type_name, origin));
+        };
+        for (name, channel) in notify {
+            add(SecretKey::Channel(name), channel.kind());
+        }
+        for (name, provider) in acme_dns {
+            add(SecretKey::Provider(name), provider.method.type_name());
+        }
+        let has_binding = !acme_eab.key_id.is_empty();
+        add(SecretKey::Binding, if has_binding { SecretValue::BINDING_TYPE } else { "" });
+        let has_root = !acme_ca_root.as_os_str().is_empty();
+        add(SecretKey::Root, if has_root { SecretValue::ROOT_TYPE } else { "" });
+        settings
     }
 }
 
@@ -109,6 +196,33 @@ mod tests {
         let warnings = warnings.join("\n");
         assert!(warnings.contains("acme_email: the cluster's value overrides file:1"));
         assert!(warnings.contains("raft_tick: the cluster's value is invalid"), "{warnings}");
+    }
+
+    #[test]
+    fn the_file_keeps_its_schedule_and_its_other_values_for_later() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "acme_email: a@example.org
+backup: {schedule: '@weekly', keep: 3}
+notify: {ops: {type: slack, url: http://a}, own: {type: ntfy, url: http://b}}";
+        std::fs::write(&file, text).unwrap();
+        let shared = [
+            ("acme_email", "b@example.org"),
+            ("acme_enabled", "false"),
+            ("acme_eab", "binding"),
+            ("backup.schedule", "@daily"),
+            ("notify.ops", "email"),
+        ];
+        let shared = shared.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let loaded = load_with(Some(file.path()), &BTreeMap::new(), &shared).unwrap();
+        assert_eq!(loaded.warnings[1..], ["notify.ops: the cluster's value overrides file:3"]);
+        let mut config = loaded.config.clone();
+        assert_eq!((config.backup.schedule.as_str(), config.notify.len()), ("@weekly", 2));
+        config.apply_acme_settings(&Settings::new());
+        assert_eq!((config.acme_email.as_str(), config.acme_enabled), ("a@example.org", true));
+        let view = loaded.into_settings_view(&shared).settings;
+        assert_eq!(view["notify.own"], SettingView::live("ntfy", "file:3"));
+        assert_eq!(view["backup.schedule"], SettingView::live("@daily", "cluster"));
+        assert_eq!(view["backup.keep"].value, ClusterBackup::KEEP_DEFAULT.to_string());
     }
 
     #[test]

@@ -83,6 +83,9 @@ pub struct Config {
     /// `host:port` of the tie-breakers for a two-node cluster; empty means the default gateway.
     pub witness: Vec<String>,
     pub backup: Backup,
+    /// This node's own text for each key that has the cluster's value here.
+    #[serde(skip)]
+    pub overridden: BTreeMap<String, String>,
 }
 
 impl Config {

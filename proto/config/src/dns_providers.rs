@@ -1,6 +1,8 @@
-//! Parses the DNS-01 providers under `acme_dns` in jacod.yaml. Their credentials are in local
-//! files, named by the keys that end in `_file`.
+//! Parses the DNS-01 providers under `acme_dns`. Their credentials are in files, named by
+//! the keys that end in `_file`.
 
+use crate::channels::is_name;
+use crate::named_file::Files;
 use jaco_manifest::node::{Node, Value};
 use jaco_manifest::parse_duration;
 use jaco_model::Millis;
@@ -22,18 +24,18 @@ pub(crate) const KEYS_BY_TYPE: [(&str, &[&str]); 5] = [
 ///
 /// # Errors
 /// Returns a message for the user.
-pub(crate) fn provider(node: &Node) -> Result<DnsProvider, String> {
+pub(crate) fn provider(node: &Node, files: Files<'_>) -> Result<DnsProvider, String> {
     let Value::Map(entries) = &node.value else { return Err("expected a map".to_owned()) };
     let types = KEYS_BY_TYPE.map(|(kind, _)| kind).join(", ");
     let kind = text(node, "type")?.ok_or_else(|| format!("type is required: {types}"))?;
     let method = match kind {
-        "cloudflare" => DnsMethod::Cloudflare { token_secret: file(node, "token_file")? },
+        "cloudflare" => DnsMethod::Cloudflare { token_secret: file(node, files, "token_file")? },
         "route53" => DnsMethod::Route53 {
-            credentials_secret: file(node, "credentials_file")?,
+            credentials_secret: file(node, files, "credentials_file")?,
             zone_id: text(node, "zone_id")?.map(str::to_owned),
         },
-        "rfc2136" => rfc2136(node)?,
-        "webhook" => webhook(node)?,
+        "rfc2136" => rfc2136(node, files)?,
+        "webhook" => webhook(node, files)?,
         "exec" => exec(node)?,
         other => return Err(format!("type is one of {types}, not {other}")),
     };
@@ -41,6 +43,8 @@ pub(crate) fn provider(node: &Node) -> Result<DnsProvider, String> {
     for entry in entries {
         let key = entry.key.as_str();
         if !COMMON_KEYS.contains(&key) && !is_own(key) {
+            // A URL that lacks `url:` before it becomes a key.
+            let key = if is_name(key) { key } else { "…" };
             return Err(format!("{key}: unknown key of a provider of type {kind}"));
         }
     }
@@ -68,7 +72,7 @@ pub(crate) fn provider(node: &Node) -> Result<DnsProvider, String> {
     Ok(provider)
 }
 
-fn rfc2136(node: &Node) -> Result<DnsMethod, String> {
+fn rfc2136(node: &Node, files: Files<'_>) -> Result<DnsMethod, String> {
     let algorithm = match text(node, "algorithm")? {
         None => TsigAlgorithm::default(),
         Some(written) => {
@@ -81,17 +85,17 @@ fn rfc2136(node: &Node) -> Result<DnsMethod, String> {
         server: required(node, "server")?.to_owned(),
         zone: text(node, "zone")?.map(str::to_owned),
         key_name: required(node, "key_name")?.to_owned(),
-        key_secret: file(node, "key_file")?,
+        key_secret: file(node, files, "key_file")?,
         algorithm,
     })
 }
 
-fn webhook(node: &Node) -> Result<DnsMethod, String> {
+fn webhook(node: &Node, files: Files<'_>) -> Result<DnsMethod, String> {
     let url = required(node, "url")?;
     if !url.starts_with("https://") {
-        return Err(format!("url: expected an https URL, got {url}"));
+        return Err("url: expected an https URL".to_owned());
     }
-    let headers_secret = absolute(node, "headers_file")?;
+    let headers_secret = optional_file(node, files, "headers_file")?;
     Ok(DnsMethod::Webhook { url: url.to_owned(), headers_secret })
 }
 
@@ -116,17 +120,15 @@ fn required<'a>(node: &'a Node, key: &str) -> Result<&'a str, String> {
     found.ok_or_else(|| format!("{key} is required"))
 }
 
-fn file(node: &Node, key: &str) -> Result<String, String> {
-    absolute(node, key)?.ok_or_else(|| format!("{key} is required"))
+fn file(node: &Node, files: Files<'_>, key: &str) -> Result<String, String> {
+    optional_file(node, files, key)?.ok_or_else(|| format!("{key} is required"))
 }
 
-fn absolute(node: &Node, key: &str) -> Result<Option<String>, String> {
-    match text(node, key)? {
-        Some(path) if !path.starts_with('/') => {
-            Err(format!("{key}: expected an absolute path, got {path}"))
-        }
-        found => Ok(found.map(str::to_owned)),
-    }
+/// Returns the path of a file on this host, or the key of a stored one.
+fn optional_file(node: &Node, files: Files<'_>, key: &str) -> Result<Option<String>, String> {
+    let Some(path) = text(node, key)? else { return Ok(None) };
+    let file = files.find(key, path).map_err(|message| format!("{key}: {message}"))?;
+    Ok(Some(file.to_string()))
 }
 
 fn list<'a>(node: &'a Node, key: &str) -> Result<Vec<&'a str>, String> {
@@ -146,7 +148,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<DnsProvider, String> {
-        provider(&jaco_manifest::parse_document(text, "jacod.yaml").unwrap())
+        provider(&jaco_manifest::parse_document(text, "jacod.yaml").unwrap(), Files::OnHost)
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //!
 //! Unknown keys are errors, and every error has a position: the file is read with the manifest
 //! parser, checked against the table in `keys`, and only then merged into [`Config`] by figment.
-//! The caller passes the variables and the settings, so the file is all that this crate reads.
+//! The caller passes the variables and the settings. The same parsers read the secret settings of
+//! the cluster, on the client and on each node.
 
 #![forbid(unsafe_code)]
 
@@ -15,7 +16,10 @@ mod dns_providers;
 #[path = "../../../tests/interface/mod.rs"]
 mod interface;
 mod keys;
+mod named_file;
 mod parse;
+mod secret_settings;
+mod settings_file;
 mod sources;
 
 pub use channels::{Channel, Channels, Email, Hook, HookFormat, HookUrl, Mailbox, SmtpTls};
@@ -24,4 +28,7 @@ pub use config::{
     AccountBinding, Admission, Api, Backup, Config, Dashboard, Dns, Entry, Ingress, Isolation,
     Metrics, Otlp, Reserved, WireGuard,
 };
+pub use named_file::NamedFile;
+pub use secret_settings::{ReadFile, SecretValue, pack_setting, unpack_setting};
+pub use settings_file::SettingsFile;
 pub use sources::{Effective, Loaded, load_text, load_with};

@@ -5,6 +5,7 @@ use crate::channels::{self, Channels};
 use crate::cluster_settings::{self, Settings};
 use crate::dns_providers;
 use crate::keys::{self, Key, Kind};
+use crate::named_file::Files;
 use crate::parse;
 use figment::Figment;
 use figment::providers::Serialized;
@@ -58,6 +59,7 @@ struct Overrides {
     /// Text form, origin and parsed value by key.
     values: BTreeMap<&'static str, (String, String, Value)>,
     channels: Channels,
+    overridden: Settings,
     file: String,
     /// Line, column and message.
     faults: Vec<(u32, u32, String)>,
@@ -78,7 +80,9 @@ pub fn load_with(
     overrides.read_file(file, variables)?;
     overrides.read_variables(variables)?;
     overrides.read_settings(settings);
-    merge(overrides)
+    let mut loaded = merge(overrides)?;
+    loaded.warn_of_overridden_secrets(settings);
+    Ok(loaded)
 }
 
 /// Loads the text of a file called `name`, without variables and cluster settings.
@@ -112,6 +116,7 @@ fn merge(mut overrides: Overrides) -> Result<Loaded, Vec<String>> {
     let is_explicit = |value: &Effective| value.key == "ipam_pool" && value.origin != "default";
     config.has_ipam_pool = effective.iter().any(is_explicit);
     config.notify = overrides.channels;
+    config.overridden = overrides.overridden;
     Ok(Loaded { config, effective, warnings: overrides.warnings, file: overrides.file })
 }
 
@@ -247,6 +252,8 @@ impl Overrides {
                 self.warnings.push(format!("{path}: the cluster's value is invalid: {text}"));
                 continue;
             };
+            let own = self.values.get(key.path).map_or(key.default, |(own, ..)| own);
+            self.overridden.insert(path.clone(), own.to_owned());
             let shared = (text.clone(), "cluster".to_owned(), value);
             if let Some((own, origin, _)) = self.values.insert(key.path, shared)
                 && own != *text
@@ -300,7 +307,7 @@ const CLIENT_VARIABLES: [&str; 8] = [
 ];
 
 /// Parses a YAML value into its text form and its figment value.
-fn value(kind: Kind, node: &Node) -> Result<(String, Value), String> {
+pub(crate) fn value(kind: Kind, node: &Node) -> Result<(String, Value), String> {
     match (&node.value, kind) {
         (node::Value::Scalar { text, .. }, Kind::Levels) => {
             let dict = Dict::from([("default".to_owned(), parse::level(text)?)]);
@@ -337,7 +344,7 @@ fn value(kind: Kind, node: &Node) -> Result<(String, Value), String> {
         (node::Value::Map(entries), Kind::Providers) => {
             let mut read = BTreeMap::new();
             for entry in entries {
-                let provider = dns_providers::provider(&entry.value);
+                let provider = dns_providers::provider(&entry.value, Files::OnHost);
                 let named = provider.map_err(|fault| format!("{}: {fault}", entry.key))?;
                 read.insert(entry.key.clone(), named);
             }

@@ -34,7 +34,7 @@ use crate::access::Rights;
 use crate::entity::{
     AuditType, BackupSchedule, ClusterCaPem, Defects, Documents, Drain, EntryReport, ImagePin,
     Ipam, Leaving, Node, NodeFacts, NodeStatus, Object, ObjectUser, Origin, RevisionStatus,
-    Rollout, Scope, Slot,
+    Rollout, Scope, SecretSetting, Slot,
 };
 use crate::level::{self, Feature};
 use crate::spec::{DeploymentSpec, EntrySettings};
@@ -265,6 +265,14 @@ pub enum Command {
         /// Keys that revert to each node's own configuration.
         remove: BTreeSet<String>,
     },
+    /// Like [`Command::ChangeSettings`], and stores these secret settings, or changes nothing.
+    ChangeSecretSettings {
+        set: BTreeMap<String, String>,
+        remove: BTreeSet<String>,
+        secrets: Vec<SecretSetting>,
+    },
+    /// Reports the outcome of the backup that the cluster's schedule had at `due`.
+    ReportClusterBackup { node: NodeId, due: WallMs, failure: Option<String> },
     /// Changes a secret, config, network, image or credential.
     ChangeResource { change: ResourceChange },
     /// Changes the keyring on behalf of `node`.
@@ -362,8 +370,13 @@ impl Command {
             {
                 user("change_settings").since(level::DASHBOARD, "a domain for the dashboard")
             }
-            Command::ChangeSettings { .. } => {
-                user("change_settings").since(level::SETTINGS, "changing cluster settings")
+            Command::ChangeSettings { set, remove } => {
+                let newer = set.keys().chain(remove).find_map(|key| level::needed_by_setting(key));
+                let oldest = Feature { level: level::SETTINGS, name: "changing cluster settings" };
+                user("change_settings").needing(newer.or(Some(oldest)))
+            }
+            Command::ChangeSecretSettings { .. } => {
+                user("change_secret_settings").since(level::SECRET_SETTINGS, "a secret setting")
             }
             Command::ChangeResource { change } => {
                 user("change_resource").needing(Some(change.feature()))
@@ -417,6 +430,8 @@ impl Command {
             Command::ReportEntry { node: id, .. } => {
                 node("report_entry", id).since(level::ENTRY, "the entry")
             }
+            Command::ReportClusterBackup { node: id, .. } => node("report_cluster_backup", id)
+                .since(level::CLUSTER_BACKUPS, "a backup schedule for the cluster"),
             Command::ReportBackups { node: id, .. } => {
                 node("report_backups", id).since(level::RECOVERY, "recording a backup")
             }

@@ -7,6 +7,7 @@ mod acme;
 mod address;
 mod audit;
 mod certificate;
+mod cluster_backup;
 mod data;
 mod data_operation;
 mod defect;
@@ -24,6 +25,7 @@ mod resource;
 mod revision;
 mod rollout;
 mod run;
+mod secret_setting;
 mod standby;
 mod token;
 
@@ -39,6 +41,7 @@ pub use audit::{AuditEvent, AuditType};
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
 };
+pub use cluster_backup::{ClusterBackup, FailedBackup};
 pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Failures, ForgottenBackup, GroupKey, GroupRecord,
     Marker, Part, PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
@@ -72,5 +75,6 @@ pub use revision::{
 };
 pub use rollout::{Rollout, RolloutState};
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};
+pub use secret_setting::{SecretKey, SecretSetting, SettingText};
 pub use standby::{Standby, StandbyPhase, StandbyPlace};
 pub use token::Token;

@@ -8,6 +8,7 @@
 //! 4 were never released, so their files can be read, but they have no rules of their own.
 
 use crate::command::ApplyDeployment;
+use crate::entity::{ClusterBackup, SecretKey};
 use crate::spec::{BasicAuth, DnsMethod, RouteTimeouts};
 use crate::{ErrorCode, Fault};
 
@@ -250,6 +251,12 @@ pub const MOVES: u32 = 7;
 /// Enables [`crate::spec::StandbySpec`], [`crate::entity::Standby`] and diverged copies.
 pub const STANDBYS: u32 = 7;
 
+/// Enables [`crate::entity::SecretSetting`]. The settings of ACME apply without a restart.
+pub const SECRET_SETTINGS: u32 = 7;
+
+/// Enables [`crate::entity::ClusterBackup`].
+pub const CLUSTER_BACKUPS: u32 = 7;
+
 /// Enables [`crate::spec::EntrySettings`] and [`crate::entity::Entry`].
 pub const ENTRY: u32 = 7;
 
@@ -298,6 +305,20 @@ pub fn of_version(version: &str) -> u32 {
 pub fn first_version(level: u32) -> String {
     let known = SINCE.iter().find(|(_, known)| *known >= level);
     known.map(|((major, minor, patch), _)| format!("v{major}.{minor}.{patch}")).unwrap_or_default()
+}
+
+/// Returns the feature that a secret setting or a key of the cluster's backup schedule needs.
+pub fn needed_by_setting(key: &str) -> Option<Feature> {
+    if ClusterBackup::KEYS.contains(&key) {
+        return Some(Feature { level: CLUSTER_BACKUPS, name: "a backup schedule for the cluster" });
+    }
+    let name = match SecretKey::parse(key)? {
+        SecretKey::Channel(_) => "an alert channel for the cluster",
+        SecretKey::Provider(_) => "a DNS provider for the cluster",
+        SecretKey::Binding => "acme_eab for the cluster",
+        SecretKey::Root => "acme_ca_root for the cluster",
+    };
+    Some(Feature { level: SECRET_SETTINGS, name })
 }
 
 /// Returns the feature of a deployment that requires the highest level, or `None` if every level

@@ -24,7 +24,7 @@ enum Verb {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "test")]
 struct Test {
-    /// the name of a channel under `notify` in jacod.yaml (default: all)
+    /// the name of a channel (default: all)
     #[argh(positional, arg_name = "CHANNEL")]
     channel: Option<String>,
 }

@@ -1,10 +1,10 @@
-//! Connects the alert channels of this node to the notify core, the API and the peers.
+//! Connects the alert channels of this node and of the cluster to the notify core, the API and the
+//! peers.
 
 use super::{Hub, StatusChannels};
-use crate::config::Channels;
 use futures_util::future::join_all;
 use jaco_api::{BoxFuture, ChannelDigests, ChannelResult};
-use jaco_config::{Channel, HookFormat};
+use jaco_config::{Channel, SecretValue};
 use jaco_endpoints::ChannelKind;
 use jaco_kit::task;
 use jaco_kit_core::OpId;
@@ -12,11 +12,21 @@ use jaco_model::{Fault, WallMs};
 use jaco_notify::{Message, Origin};
 use jaco_notify_core::{Alert, Input};
 use jaco_peers::rpc::{Call, DecodeError, Method, Payload};
+use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::sync::watch;
+
+/// The longest wait for a channel that has just been set. It is below the timeout of a peer's call.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A channel that applies on this node.
+struct AlertChannel {
+    kind: ChannelKind,
+    /// An error if it is the cluster's, and this node cannot open it.
+    channel: Result<Channel, String>,
+}
 
 impl Hub {
-    /// Passes the names of the current channels to the core.
+    /// Passes the names of the channels in this node's file to the core.
     pub(crate) fn announce_channels(&self) {
         let inner = self.inner.borrow();
         let names = inner.channels.notify.borrow().keys().cloned().collect();
@@ -26,13 +36,15 @@ impl Hub {
     /// Makes one attempt in a task, and passes its result to the core.
     pub(super) fn send_alert(&self, op: OpId, name: String, alert: Alert) {
         let inner = self.inner.borrow();
-        let channel = inner.channels.notify.borrow().get(&name).cloned();
+        let status = inner.channels.clone();
         let message = Message::alert(inner.channels.origin(), alert);
         let core = inner.shells.notify.clone();
         actix::spawn(task::operation(async move {
-            let result = match channel {
-                Some(channel) => jaco_notify::send(name, channel, message).await,
-                None => Err("a reload has removed the channel".to_owned()),
+            let result = match status.alert_channels().await.remove(&name) {
+                Some(AlertChannel { channel, .. }) => {
+                    jaco_notify::send(name, channel, message).await
+                }
+                None => Err("the channel was removed".to_owned()),
             };
             core.send(Input::Sent { op, result });
         }));
@@ -47,18 +59,39 @@ impl StatusChannels {
         now: WallMs,
     ) -> BoxFuture<Vec<ChannelResult>> {
         let message = Message::test(self.origin(), now);
-        let mut tests: Vec<BoxFuture<ChannelResult>> = Vec::new();
-        for (name, channel) in self.notify.borrow().iter() {
-            if only.is_none_or(|only| only == name) {
-                let name = name.clone();
-                let kind = channel_kind(channel);
-                let sent = jaco_notify::send(name.clone(), channel.clone(), message.clone());
-                tests.push(Box::pin(async {
-                    ChannelResult { name, kind, error: sent.await.err() }
-                }));
-            }
+        let only = only.map(str::to_owned);
+        let status = self.clone();
+        Box::pin(async move {
+            let mut channels = status.alert_channels().await;
+            channels.retain(|name, _| only.as_ref().is_none_or(|only| only == name));
+            let tests = channels.into_iter().map(|(name, AlertChannel { kind, channel })| {
+                let sent = jaco_notify::send(name.clone(), channel, message.clone());
+                async { ChannelResult { name, kind, error: sent.await.err() } }
+            });
+            join_all(tests).await
+        })
+    }
+
+    /// Returns the channels of the cluster, and those of this node's file that have other names.
+    async fn alert_channels(&self) -> BTreeMap<String, AlertChannel> {
+        let mut updates = self.secret_settings.subscribe();
+        let is_current = updates.wait_for(|opened| opened.is_for(&self.state.borrow()));
+        drop(tokio::time::timeout(OPEN_TIMEOUT, is_current).await);
+        let mut channels = BTreeMap::new();
+        for (name, channel) in self.notify.borrow().clone() {
+            channels
+                .insert(name, AlertChannel { kind: channel.kind().into(), channel: Ok(channel) });
         }
-        Box::pin(join_all(tests))
+        let state = self.state.borrow().clone();
+        for (name, record) in state.cluster_channels() {
+            let channel = updates.borrow().value_of(record).and_then(|value| match value {
+                SecretValue::Channel(channel) => Ok(channel),
+                _ => Err(format!("{} is not a channel", record.key)),
+            });
+            let kind = record.type_name.as_str().into();
+            channels.insert(name.to_owned(), AlertChannel { kind, channel });
+        }
+        channels
     }
 
     fn origin(&self) -> Origin {
@@ -70,18 +103,6 @@ impl StatusChannels {
             cluster_id: cluster.cluster_id.to_string(),
             node: jaco_state::host_of(&state, &me),
         }
-    }
-}
-
-fn channel_kind(channel: &Channel) -> ChannelKind {
-    match channel {
-        Channel::Email(_) => ChannelKind::Email,
-        Channel::Hook(hook) => match hook.format {
-            HookFormat::Json => ChannelKind::Webhook,
-            HookFormat::Slack => ChannelKind::Slack,
-            HookFormat::Discord => ChannelKind::Discord,
-            HookFormat::Ntfy => ChannelKind::Ntfy,
-        },
     }
 }
 
@@ -105,15 +126,13 @@ impl Payload for DigestChannels {
 }
 
 impl DigestChannels {
-    pub(crate) async fn serve(
-        self,
-        channels: watch::Receiver<Channels>,
-    ) -> Result<ChannelDigests, Fault> {
-        let channels = channels.borrow().clone();
+    pub(crate) async fn serve(self, status: StatusChannels) -> Result<ChannelDigests, Fault> {
+        let channels = status.alert_channels().await;
         let digest_all = move || {
             let mut digests = ChannelDigests::new();
-            for (name, channel) in &channels {
-                digests.insert(name.clone(), jaco_notify::fingerprint(channel).unwrap_or_default());
+            for (name, AlertChannel { channel, .. }) in channels {
+                let digest = channel.and_then(|channel| jaco_notify::fingerprint(&channel));
+                digests.insert(name, digest.unwrap_or_default());
             }
             digests
         };

@@ -2,6 +2,7 @@
 
 use crate::config::Channels;
 use crate::metrics::Readings;
+use crate::secret_settings::OpenedSettings;
 use crate::usage::SharedUsage;
 use jaco_api::Membership;
 use jaco_ingress_core::{ListenError, ListenKey};
@@ -52,6 +53,8 @@ pub(crate) struct StatusChannels {
     pub(crate) peers: watch::Sender<Option<Peers>>,
     /// The alert channels of the last configuration that was loaded.
     pub(crate) notify: watch::Sender<Channels>,
+    /// The values of the cluster's secret settings.
+    pub(crate) secret_settings: watch::Sender<OpenedSettings>,
     /// Calls other nodes and this one.
     pub(crate) rpc: Rpc,
     /// The sessions with the containers of this node.
@@ -96,6 +99,7 @@ impl Default for StatusChannels {
             usage: SharedUsage::default(),
             peers: watch::Sender::new(None),
             notify: watch::Sender::default(),
+            secret_settings: watch::Sender::default(),
             sessions: Sessions::default(),
             exit: watch::Sender::new(None),
         }

@@ -14,6 +14,11 @@ pub struct AccountBinding {
 }
 
 impl AccountBinding {
+    /// Returns true if the key is there, and is base64url.
+    pub fn has_valid_key(&self) -> bool {
+        self.signer().is_ok()
+    }
+
     /// Decodes the signing key.
     ///
     /// # Errors

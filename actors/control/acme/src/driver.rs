@@ -2,9 +2,9 @@
 
 use super::account_binding::AccountBinding;
 use super::ca_requests;
-use super::dns::{DnsError, Propagation, Publisher, PublisherContext};
-use super::dns_client::Resolvers;
-use super::http::{RecordedResponse, Session, client, error_chain};
+use super::config::Config;
+use super::dns::{DnsError, Propagation, Publisher};
+use super::http::{RecordedResponse, Session, error_chain};
 use super::preflight::{addresses, caa_identities, check_caa};
 use super::reachability::{self, points_to_cluster};
 use super::spans;
@@ -12,17 +12,18 @@ use instant_acme::{Error, ExternalAccountKey};
 use jaco_acme_core::{
     CaaRequest, Call, CallFailure, CallResponse, NameCheck, PreflightFailure, Record,
 };
-use jaco_kit::{Branch, Clock, QueueFull, task};
+use jaco_kit::{Branch, QueueFull, task};
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;
+use jaco_model::entity::SecretKey;
 use jaco_model::spec::{Challenge, DnsProvider, SecretText};
 use jaco_state::ReachProbe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::sync::watch;
 
 /// Calls that wait for the thread. The core has a few dozen in flight.
 const QUEUED_MAX: usize = 1_024;
@@ -32,34 +33,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Cache lifetime of a CA's CAA identities, in milliseconds.
 const IDENTITIES_TTL_MS: u64 = 86_400_000;
-
-/// Configuration of the ACME driver.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// PEM root certificates of a private CA; `None` uses the host's trust store.
-    pub roots: Option<PathBuf>,
-    pub resolvers: Resolvers,
-    /// DNS providers by name, each with the value of its secret.
-    pub providers: BTreeMap<String, (DnsProvider, Option<SecretText>)>,
-    /// The external account binding for new accounts, if the CA requires one.
-    pub binding: Option<AccountBinding>,
-    /// Supplies the timestamps of signatures.
-    pub clock: Clock,
-}
-
-impl Config {
-    /// Returns the defaults: the host's trust store and resolvers, and no DNS providers.
-    pub fn new(clock: Clock) -> Config {
-        let resolvers = Resolvers::configured_or_system(Vec::new());
-        Config { roots: None, resolvers, providers: BTreeMap::new(), binding: None, clock }
-    }
-
-    /// Returns the settings that all DNS providers share.
-    pub fn publisher_context(&self) -> PublisherContext {
-        let resolvers = self.resolvers.clone();
-        PublisherContext { resolvers, roots: None, api_origin: None, clock: self.clock }
-    }
-}
 
 /// The state that all calls share.
 #[derive(Debug)]
@@ -74,6 +47,7 @@ struct Client {
 pub struct AcmeDriver {
     calls: mpsc::Sender<(OpId, WallMs, Call)>,
     deliver: Deliver,
+    config: watch::Sender<Config>,
 }
 
 type Deliver = Arc<dyn Fn(OpId, Result<CallResponse, CallFailure>) + Send + Sync>;
@@ -89,10 +63,15 @@ impl AcmeDriver {
     ) -> std::io::Result<AcmeDriver> {
         let (calls, mut queue) = mpsc::channel(QUEUED_MAX);
         let deliver: Deliver = Arc::new(deliver);
-        let driver = AcmeDriver { calls, deliver: deliver.clone() };
-        let client = Arc::new(Client::new(config));
+        let mut client = Arc::new(Client::new(config.clone()));
+        let (config, mut configs) = watch::channel(config);
+        let driver = AcmeDriver { calls, deliver: deliver.clone(), config };
         let serve = async move {
             while let Some((op, at, call)) = queue.recv().await {
+                if configs.has_changed().unwrap_or(false) {
+                    let config = configs.borrow_and_update().clone();
+                    client = Arc::new(Client::new(config));
+                }
                 let deliver = deliver.clone();
                 let client = client.clone();
                 tokio::task::spawn_local(task::operation(async move {
@@ -105,6 +84,11 @@ impl AcmeDriver {
         };
         task::event_loop(Branch::Control, "acme-client", || serve)?;
         Ok(driver)
+    }
+
+    /// Replaces the configuration for later calls. Those in flight finish with the old one.
+    pub fn configure(&self, config: Config) {
+        self.config.send_replace(config);
     }
 
     /// Starts a call at cluster time `at`. The result is passed to `deliver`; it is a failure if
@@ -199,7 +183,7 @@ impl Client {
             }
             Call::Propagated(record) => self.propagated(&record).await,
             call => {
-                let connections = client(self.config.roots.as_deref()).map_err(transport_error)?;
+                let connections = self.config.ca_client().map_err(transport_error)?;
                 let session = Session::new(connections, at);
                 let binding = match &call {
                     Call::NewAccount { .. } => self.binding()?,
@@ -212,6 +196,8 @@ impl Client {
     }
 
     fn binding(&self) -> Result<Option<ExternalAccountKey>, CallFailure> {
+        let opened = self.config.check_opened(SecretKey::Binding);
+        opened.map_err(|detail| CallFailure::Provider { detail })?;
         let signer = self.config.binding.as_ref().map(AccountBinding::signer);
         signer.transpose().map_err(|detail| CallFailure::Provider { detail })
     }
@@ -222,6 +208,8 @@ impl Client {
             let made = Publisher::new(&own.0, own.1.as_ref(), &self.config.publisher_context());
             return made.map(Arc::new).map_err(|error| provider_error(&error));
         }
+        let opened = self.config.check_opened(SecretKey::Provider(name));
+        opened.map_err(|detail| CallFailure::Provider { detail })?;
         let unknown = || CallFailure::Provider { detail: format!("unknown DNS provider {name}") };
         let made = self.publishers.get(name).ok_or_else(unknown)?;
         made.as_ref().map(Arc::clone).map_err(provider_error)
@@ -273,7 +261,8 @@ impl Client {
         if let Some((_, names)) = cache.filter(|(fetched_at, _)| is_fresh(*fetched_at)) {
             return Ok(names);
         }
-        let names = caa_identities(directory, self.config.roots.as_deref()).await;
+        let client = self.config.ca_client().map_err(transport_error)?;
+        let names = caa_identities(directory, &client).await;
         let names = names.map_err(transport_error)?;
         if let Ok(mut cache) = self.identities.lock() {
             cache.insert(directory.to_owned(), (at, names.clone()));
@@ -350,7 +339,8 @@ mod tests {
         let (results, delivered) = std::sync::mpsc::channel();
         let deliver: Deliver =
             Arc::new(move |op, result| results.send((op, result.err())).unwrap());
-        let driver = AcmeDriver { calls, deliver };
+        let config = watch::Sender::new(Config::new(jaco_kit::Clock::new()));
+        let driver = AcmeDriver { calls, deliver, config };
         let call = || Call::Preflight {
             directory: "https://ca.example/directory".to_owned(),
             account: "1".to_owned(),

@@ -2,7 +2,7 @@
 //! immediately.
 
 use super::dns_client::{self, LookupError, Resolvers};
-use super::http::{CLIENT_NAME, client, error_chain};
+use super::http::{CLIENT_NAME, HttpsClient, error_chain};
 use bytes::Bytes;
 use hickory_proto::rr::{Name, RData, RecordType};
 use http_body_util::{BodyExt, Full, Limited};
@@ -13,7 +13,6 @@ use jaco_acme_core::{
 };
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -82,13 +81,11 @@ async fn caa(resolvers: &Resolvers, name: &Name) -> Result<Vec<CaaRecord>, Looku
     Ok(answer.answers.into_iter().filter_map(|one| record(one.data)).collect())
 }
 
-/// Fetches the CA's `caaIdentities` (RFC 8555 §7.1.1); empty if its directory lists none. `roots`
-/// is as in [`super::Config::roots`].
+/// Fetches the CA's `caaIdentities` (RFC 8555 §7.1.1); empty if its directory lists none.
 ///
 /// # Errors
 /// Returns a message if the directory cannot be fetched or parsed.
-pub async fn caa_identities(directory: &str, roots: Option<&Path>) -> Result<Vec<String>, String> {
-    let client = client(roots)?;
+pub async fn caa_identities(directory: &str, client: &HttpsClient) -> Result<Vec<String>, String> {
     let request = Request::get(directory).header(USER_AGENT, CLIENT_NAME).body(Full::default());
     let request = request.map_err(|error| format!("{directory:?}: {error}"))?;
     let fetch = async {

@@ -15,14 +15,19 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 /// Maximum length of an error in bytes. It can quote an SMTP server.
 const ERROR_MAX: usize = 400;
 
-/// Makes one attempt, counts its outcome and logs it with the channel's `name`.
+/// Makes one attempt, counts its outcome and logs it with the channel's `name`. A channel that
+/// could not be opened counts as a failed attempt.
 ///
 /// # Errors
 /// Returns one line for the user, without the URL or any credential.
-pub async fn send(name: String, channel: Channel, message: Message) -> Result<(), String> {
+pub async fn send(
+    name: String,
+    channel: Result<Channel, String>,
+    message: Message,
+) -> Result<(), String> {
     let title = message.title();
     let attempt = async {
-        match channel {
+        match channel? {
             Channel::Hook(hook) => {
                 task::blocking(move || Post::prepare(&hook, &message)).await?.send().await
             }
@@ -70,8 +75,8 @@ pub fn fingerprint(channel: &Channel) -> Result<String, String> {
     let parts = match channel {
         Channel::Hook(Hook { url, headers_file, ca_file, .. }) => [
             read_url(url)?,
-            read_optional(headers_file.as_deref())?,
-            read_optional(ca_file.as_deref())?,
+            read_optional(headers_file.as_ref())?,
+            read_optional(ca_file.as_ref())?,
         ],
         Channel::Email(Email { host, port, tls, login, ca_file, from, to }) => [
             format!("{host} {port} {} {} {}", *tls as u8, from.address, addresses(to)),
@@ -81,7 +86,7 @@ pub fn fingerprint(channel: &Channel) -> Result<String, String> {
                 }
                 None => String::new(),
             },
-            read_optional(ca_file.as_deref())?,
+            read_optional(ca_file.as_ref())?,
         ],
     };
     let text = format!("{}\0{}", channel.kind(), parts.join("\0"));

@@ -4,7 +4,7 @@
 
 use crate::forms::{self, Form};
 use crate::message::Message;
-use crate::secret_files::{read_headers, read_url};
+use crate::secret_files::{read_headers, read_trust, read_url};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::USER_AGENT;
@@ -28,7 +28,7 @@ impl Post {
     /// Reads the files of the channel and the root certificates, so it blocks.
     pub(crate) fn prepare(hook: &Hook, message: &Message) -> Result<Box<Post>, String> {
         let url = parse_url(&read_url(&hook.url)?)?;
-        let client = client_for(&url, hook.ca_file.as_deref())?;
+        let client = client_for(&url, || read_trust(hook.ca_file.as_ref()))?;
         let Form { headers, body } = forms::encode(hook.format, message);
         let mut request = Request::post(url).header(USER_AGENT, CLIENT_NAME);
         for (name, value) in headers {
@@ -36,7 +36,7 @@ impl Post {
         }
         let mut request = request.body(Full::from(body)).map_err(|error| error.to_string())?;
         // The user's headers replace those of the same name.
-        request.headers_mut().extend(read_headers(hook.headers_file.as_deref())?);
+        request.headers_mut().extend(read_headers(hook.headers_file.as_ref())?);
         Ok(Box::new(Post { client, request }))
     }
 

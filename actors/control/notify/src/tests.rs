@@ -3,7 +3,7 @@
 use crate::message::line;
 use crate::secret_files::{read_headers, read_passwords, read_url};
 use crate::{Message, Origin, check_files, fingerprint, forms, mail};
-use jaco_config::{Channel, HookFormat, HookUrl};
+use jaco_config::{Channel, HookFormat, HookUrl, NamedFile};
 use jaco_fixtures::golden;
 use jaco_model::WallMs;
 use jaco_model::view::ProblemKind;
@@ -130,19 +130,20 @@ fn an_email_shows_the_names_of_its_addresses() {
 fn each_file_of_a_channel_means_the_same_in_each_saved_form() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path();
+    let named = NamedFile::OnHost(path.to_owned());
     for (form, bytes) in samples::commented("https://example.com/a\n") {
         std::fs::write(path, bytes).unwrap();
-        let url = read_url(&HookUrl::File(path.to_owned()));
+        let url = read_url(&HookUrl::File(named.clone()));
         assert_eq!(url.as_deref(), Ok("https://example.com/a"), "{form}");
     }
     for (form, bytes) in samples::commented("Authorization: Bearer #1\nX-Team: ops\n") {
         std::fs::write(path, bytes).unwrap();
-        let headers = read_headers(Some(path)).unwrap();
+        let headers = read_headers(Some(&named)).unwrap();
         assert_eq!(Vec::from_iter(headers.values()), ["Bearer #1", "ops"], "{form}");
     }
     for (form, bytes) in samples::spaced("#two words\n") {
         std::fs::write(path, bytes).unwrap();
-        assert_eq!(read_passwords(path).unwrap()[0], "#two words", "{form}");
+        assert_eq!(read_passwords(&named).unwrap()[0], "#two words", "{form}");
     }
 }
 

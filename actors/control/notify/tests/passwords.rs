@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use jaco_config::{Channel, Email, Mailbox, SmtpTls};
+use jaco_config::{Channel, Email, Mailbox, NamedFile, SmtpTls};
 use jaco_model::WallMs;
 use jaco_notify::{Message, Origin, send};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -40,13 +40,13 @@ async fn deliver(file_text: &str, password: &str, refusal: &str) -> (Result<(), 
         host: "127.0.0.1".to_owned(),
         port: listener.local_addr().unwrap().port(),
         tls: SmtpTls::None,
-        login: Some(("anna".to_owned(), file.path().to_owned())),
+        login: Some(("anna".to_owned(), NamedFile::OnHost(file.path().to_owned()))),
         ca_file: None,
         from: mailbox.clone(),
         to: vec![mailbox],
     });
     let message = Message::test(Origin::default(), WallMs(0));
-    let mut delivery = std::pin::pin!(send("mail".to_owned(), channel, message));
+    let mut delivery = std::pin::pin!(send("mail".to_owned(), Ok(channel), message));
     let mut connections = 0;
     loop {
         tokio::select! {

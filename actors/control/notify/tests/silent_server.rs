@@ -19,7 +19,7 @@ fn the_daemon_can_stop_during_an_attempt() {
         let (name, channel) = config.notify.pop_first().unwrap();
         tokio::select! {
             accepted = listener.accept() => accepted.unwrap().0.into_std().unwrap(),
-            result = send(name, channel, Message::test(Origin::default(), WallMs(0))) => {
+            result = send(name, Ok(channel), Message::test(Origin::default(), WallMs(0))) => {
                 panic!("{result:?}")
             }
         }

@@ -14,7 +14,7 @@ use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{
-    BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, Instance,
+    BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, Instance, SettingText,
 };
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
@@ -35,7 +35,7 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 /// The bytes of a download or a session. An error aborts it.
 pub type ByteStream = Pin<Box<dyn Stream<Item = Result<Vec<u8>, Fault>> + Send>>;
 
-/// The digests of a node's alert channels by name; empty text if it cannot read a file of one.
+/// The digests of a node's alert channels by name; empty text for one that it cannot read.
 pub type ChannelDigests = BTreeMap<String, String>;
 
 /// The parts of a data group, and the room that other nodes have for them.
@@ -289,6 +289,16 @@ pub trait Backend: Send + Sync + 'static {
     /// The effective values of the cluster-wide settings on this node, given the overrides in
     /// `shared`.
     fn settings(&self, shared: &BTreeMap<String, String>) -> Result<SettingsView, Fault>;
+
+    /// Returns a sentence for each secret setting of the cluster that this node cannot open.
+    fn unopened_settings(&self) -> Vec<String>;
+
+    /// Rejects a secret setting that could not be used, and returns the type of any other.
+    fn check_secret_setting(
+        &self,
+        key: String,
+        text: SettingText,
+    ) -> BoxFuture<Result<&'static str, Fault>>;
 
     /// Rejects a key that cannot be set cluster-wide, or an invalid value.
     fn check_setting(&self, key: &str, value: Option<&str>) -> Result<(), Fault>;

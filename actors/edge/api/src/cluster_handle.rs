@@ -39,7 +39,7 @@ pub struct NodeConfig {
     /// An address of `api.listen` that clients can use.
     pub public_api: Option<String>,
     pub admission: Admission,
-    /// Names of the configured DNS-01 providers.
+    /// Names of the DNS-01 providers in this node's file.
     pub dns_providers: Vec<String>,
     /// Applies unless the cluster has a setting of this name.
     pub auto_feature_level: bool,

@@ -16,7 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// not answer is left out, because its failure may be the reason for the change.
 pub(crate) async fn check_change(api: &Api, command: &Command) -> ApiResult<()> {
     let state = api.checked_preview(command)?;
-    let Command::ChangeSettings { set, .. } = command else { return Ok(()) };
+    let (Command::ChangeSettings { set, .. } | Command::ChangeSecretSettings { set, .. }) = command
+    else {
+        return Ok(());
+    };
     let removes_entry = set.is_empty() && state.entry_settings().is_none();
     if removes_entry {
         return Ok(());

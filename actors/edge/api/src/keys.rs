@@ -6,7 +6,7 @@ use crate::response::ApiResult;
 use jaco_endpoints::ResetKeys;
 use jaco_endpoints::view::ResetKeysView;
 use jaco_model::WallMs;
-use jaco_model::command::ResourceChange;
+use jaco_model::command::{Command, ResourceChange};
 use std::sync::Arc;
 
 impl Handle for ResetKeys {
@@ -32,6 +32,11 @@ impl Handle for ResetKeys {
                 state.credentials.keys().cloned().map(ResourceChange::RemoveCredential);
             for change in objects.chain(credentials) {
                 api.propose_extra(&request, change.into()).await?;
+            }
+            if !state.secret_settings.is_empty() {
+                let remove = state.secret_settings.keys().cloned().collect();
+                let command = Command::ChangeSettings { set: [].into(), remove };
+                api.propose_extra(&request, command).await?;
             }
             let images = state.unused_images(WallMs(u64::MAX), true);
             Ok((ResourceChange::RemoveImages(images).into(), view))

@@ -7,28 +7,34 @@ use crate::request::RequestContext;
 use crate::response::{ApiResult, not_found};
 use futures_util::future::join_all;
 use jaco_endpoints::{ChannelTestView, TestChannels};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use std::sync::Arc;
 
-const SETUP_HINT: &str =
+const CLUSTER_HINT: &str =
+    "set a channel for all nodes: jaco cluster set 'notify.NAME={type: slack, url_file: FILE}'";
+/// The hint for a cluster whose feature level has no secret settings.
+const FILE_HINT: &str =
     "put the same `notify:` in jacod.yaml of every node, and run `systemctl reload jaco` there";
 
 impl Handle for TestChannels {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<ChannelTestView> {
         let state = api.state()?;
+        let has_secret_settings = state.feature_level() >= level::SECRET_SETTINGS;
+        let hint = if has_secret_settings { CLUSTER_HINT } else { FILE_HINT };
         let only = self.body.channel.as_deref();
         let Membership::Member { node: me, .. } = api.membership.borrow().clone() else {
             return Err(catching_up());
         };
         let node = jaco_state::host_of(&state, &me);
-        let own = api.backend.channel_digests(&me).await?;
+        let mut own = api.backend.channel_digests(&me).await?;
         if !own.keys().any(|name| only.is_none_or(|only| only == name)) {
             let name = only.unwrap_or_default();
             let message = format!("{node} has no alert channel {name}").trim_end().to_owned();
-            let fault = not_found("channel", name, message).with("hint", SETUP_HINT);
+            let fault = not_found("channel", name, message).with("hint", hint);
             return Err(fault.suggesting(name, own.keys().map(String::as_str)).into());
         }
         let channels = api.backend.test_channels(only).await;
+        own.retain(|name, _| state.cluster_channels().all(|(shared, _)| shared != name));
         let others = || state.nodes.values().filter(|other| other.id != me);
         let replies = join_all(others().map(|other| api.backend.channel_digests(&other.id))).await;
         let mut warnings = Vec::new();
@@ -36,10 +42,20 @@ impl Handle for TestChannels {
             let host = other.name.as_str();
             let about = |code, what| Fault::new(code, format!("{host} {what}")).with("host", host);
             match reply {
-                Ok(theirs) => {
-                    warnings.extend(differences(&own, &theirs, only).map(|what| {
-                        about(ErrorCode::ValidationFailed, what).with("hint", SETUP_HINT)
-                    }))
+                Ok(mut theirs) => {
+                    // A node that is a moment behind gets the cluster's channels by itself.
+                    for (name, _) in state.cluster_channels() {
+                        if theirs.get(name).is_some_and(String::is_empty) {
+                            let what = format!("cannot open the cluster's channel {name}");
+                            warnings.push(about(ErrorCode::StorageFailed, what));
+                        }
+                        theirs.remove(name);
+                    }
+                    warnings.extend(
+                        differences(&own, &theirs, only).map(|what| {
+                            about(ErrorCode::ValidationFailed, what).with("hint", hint)
+                        }),
+                    )
                 }
                 Err(fault) if fault.code == ErrorCode::VersionSkew => {
                     warnings.push(about(fault.code, "is too old to send alerts".to_owned()));

@@ -12,7 +12,7 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{DiscardLog, RecoverCluster, ResumeCluster, TakeBackup, UploadBackup};
 use jaco_model::command::Command;
-use jaco_model::entity::Node;
+use jaco_model::entity::{BackupSchedule, ClusterBackup, Node};
 use jaco_model::{NodeId, level};
 use jaco_state::State;
 use std::sync::Arc;
@@ -92,16 +92,28 @@ pub(crate) fn backup_rows(api: &Api, state: &State, caller: &Caller) -> Vec<Back
     let row = |node: &Arc<Node>| {
         let is_own = me.as_ref() == Some(&node.id);
         let schedule = if is_own { api.backend.backup_schedule() } else { node.backups.clone() }?;
-        let host = node.name.to_string();
-        let last_success = schedule.succeeded_at.map(rfc3339);
-        Some(BackupRow { host, schedule: schedule.cron, last_success, error: schedule.failure })
+        Some(backup_row(node.name.as_str(), schedule))
     };
     if !caller.rights.reads_all() {
         return Vec::new();
     }
     let mut rows = Vec::from_iter(state.nodes.values().filter_map(row));
     rows.sort_by(|a, b| a.host.cmp(&b.host));
+    if let Some(schedule) = state.cluster_backup_status() {
+        let row = backup_row(ClusterBackup::SUBJECT, schedule);
+        rows.insert(0, BackupRow { cluster_wide: true, ..row });
+    }
     rows
+}
+
+fn backup_row(host: &str, schedule: BackupSchedule) -> BackupRow {
+    BackupRow {
+        host: host.to_owned(),
+        cluster_wide: false,
+        schedule: schedule.cron,
+        last_success: schedule.succeeded_at.map(rfc3339),
+        error: schedule.failure,
+    }
 }
 
 fn own_node(api: &Api) -> Option<NodeId> {

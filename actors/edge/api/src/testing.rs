@@ -1,6 +1,8 @@
 //! [`TestDaemon`]: a [`Backend`] over the real state machine and a real content store, without
 //! raft, peers or an engine.
 
+mod link;
+
 use crate::backend::{
     Backend, BoxFuture, ByteStream, DataSizes, Membership, PeerReachability, StandbyReading,
 };
@@ -21,7 +23,7 @@ use jaco_model::catalog::{Catalog, Notes};
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{
     Backup, BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, ImagePin, Instance,
-    Node,
+    Node, SettingText,
 };
 use jaco_model::spec::SecretText;
 use jaco_model::work::OpenSession;
@@ -29,6 +31,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RequestId, WallMs, le
 use jaco_peers::rpc::{Handlers, Rpc};
 use jaco_state::State;
 use jaco_why::{Listener, ListenerAnswers, ListenerStatus};
+use link::Link;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::net::IpAddr;
@@ -445,49 +448,19 @@ impl Backend for TestDaemon {
         Ok(SettingsView::default())
     }
 
+    fn unopened_settings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn check_secret_setting(
+        &self,
+        _: String,
+        _: SettingText,
+    ) -> BoxFuture<Result<&'static str, Fault>> {
+        Box::pin(ready(Ok("webhook")))
+    }
+
     fn check_setting(&self, _: &str, _: Option<&str>) -> Result<(), Fault> {
         Ok(())
-    }
-}
-
-/// The stores' access to the state. No peer answers.
-#[derive(Clone)]
-struct Link {
-    membership: watch::Sender<Membership>,
-    state: watch::Sender<Arc<State>>,
-    rpc: Rpc,
-}
-
-impl Link {
-    fn commit(&self, command: Command) -> Result<Reply, Fault> {
-        let id = self.state.borrow().applied_index + 1;
-        self.apply(&fixtures::envelope(id.into(), Clock::new().wall().0, "system", command))
-    }
-
-    fn apply(&self, envelope: &Envelope) -> Result<Reply, Fault> {
-        let mut state = State::clone(&self.state.borrow());
-        let index = state.applied_index + 1;
-        let result = jaco_state::apply(&mut state, index, envelope).result;
-        self.state.send_replace(Arc::new(state));
-        result
-    }
-}
-
-impl jaco_content::Cluster for Link {
-    fn me(&self) -> Option<NodeId> {
-        let Membership::Member { node, .. } = self.membership.borrow().clone() else { return None };
-        Some(node)
-    }
-
-    fn states(&self) -> watch::Receiver<Arc<State>> {
-        self.state.subscribe()
-    }
-
-    fn propose(&self, command: Command) -> BoxFuture<Result<(), Fault>> {
-        Box::pin(ready(self.commit(command).map(drop)))
-    }
-
-    fn rpc(&self) -> &Rpc {
-        &self.rpc
     }
 }

@@ -51,13 +51,21 @@ impl HttpsClient {
 
 /// Builds an HTTPS-only client that trusts only `roots`, or the host's trust store if `None`.
 pub fn client(roots: Option<&Path>) -> Result<HttpsClient, String> {
-    let builder = https_only(roots)?.enable_http1().enable_http2();
-    Ok(HttpsClient::new(builder.wrap_connector(Connector::from_env())))
+    Trust::load(roots).map(client_with)
+}
+
+/// Like [`client`], with certificates that are already read.
+pub fn client_with(trust: Trust) -> HttpsClient {
+    let builder = https_only(trust).enable_http1().enable_http2();
+    HttpsClient::new(builder.wrap_connector(Connector::from_env()))
 }
 
 /// Like [`client`], but speaks plain HTTP if `url` does. That needs no trust store on the host.
-pub fn client_for(url: &Uri, roots: Option<&Path>) -> Result<HttpsClient, String> {
-    if is_plain(url) { transfer_client_for(url) } else { client(roots) }
+pub fn client_for(
+    url: &Uri,
+    trust: impl FnOnce() -> Result<Trust, String>,
+) -> Result<HttpsClient, String> {
+    if is_plain(url) { transfer_client_for(url) } else { trust().map(client_with) }
 }
 
 /// Builds a client for large bodies, with the host's trust store. It speaks only HTTP/1.1, where
@@ -66,14 +74,13 @@ pub fn transfer_client_for(url: &Uri) -> Result<HttpsClient, String> {
     let builder = if is_plain(url) {
         HttpsConnectorBuilder::new().with_tls_config(trusting_nothing()).https_or_http()
     } else {
-        https_only(None)?
+        https_only(Trust::load(None)?)
     };
     Ok(HttpsClient::new(builder.enable_http1().wrap_connector(Connector::from_env())))
 }
 
-fn https_only(roots: Option<&Path>) -> Result<HttpsConnectorBuilder<WantsProtocols1>, String> {
-    let config = Trust::load(roots)?.into_client_config();
-    Ok(HttpsConnectorBuilder::new().with_tls_config(config).https_only())
+fn https_only(trust: Trust) -> HttpsConnectorBuilder<WantsProtocols1> {
+    HttpsConnectorBuilder::new().with_tls_config(trust.into_client_config()).https_only()
 }
 
 fn is_plain(url: &Uri) -> bool {

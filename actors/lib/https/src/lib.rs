@@ -12,7 +12,7 @@ mod proxy;
 mod trust;
 mod upload;
 
-pub use client::{CLIENT_NAME, HttpsClient, client, client_for, transfer_client_for};
+pub use client::{CLIENT_NAME, HttpsClient, client, client_for, client_with, transfer_client_for};
 pub use distrust::is_distrust;
 pub use headers::read_headers;
 pub use trust::{Trust, trusting_nothing};

@@ -52,8 +52,9 @@ impl Trust {
         Trust::of_content(&bytes.map_err(|error| unreadable(path, &error))?, path)
     }
 
-    /// The bytes around the PEM blocks need not be text.
-    fn of_content(bytes: &[u8], path: &Path) -> Result<Trust, String> {
+    /// Parses the content of a file, which errors call `path`. The bytes around the PEM blocks need
+    /// not be text.
+    pub fn of_content(bytes: &[u8], path: &Path) -> Result<Trust, String> {
         match jaco_text::parse(bytes, Form::Lines) {
             Ok(text) => Trust::of_pem(text.as_bytes(), path),
             Err(error) => Trust::of_pem(bytes, path).map_err(|_| unreadable(path, &error.into())),

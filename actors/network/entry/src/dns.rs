@@ -1,11 +1,10 @@
 //! [`DnsProviders`]: performs the calls for `entry.names` with the clients of `jaco-acme`.
 
-use jaco_acme::dns::{DnsError, Publisher, PublisherContext};
+use jaco_acme::dns::{DnsError, Publisher};
 use jaco_entry_core::{ProviderCall, RecordAction};
 use jaco_kit::task;
 use jaco_model::address_records::AddressRecords;
-use jaco_model::spec::{DnsProvider, SecretText};
-use std::collections::BTreeMap;
+use jaco_model::entity::SecretKey;
 use std::time::Duration;
 
 /// Timeout of one call, including all of its requests.
@@ -13,11 +12,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The providers in `acme_dns`.
 #[derive(Debug)]
-pub struct DnsProviders {
-    /// Each provider by its name, with the value of its secret.
-    pub providers: BTreeMap<String, (DnsProvider, Option<SecretText>)>,
-    pub context: PublisherContext,
-}
+pub struct DnsProviders(pub jaco_acme::Config);
 
 impl DnsProviders {
     /// Returns the records that the name has after the call. A call that hangs or panics fails.
@@ -52,9 +47,10 @@ impl DnsProviders {
 
     /// Each call gets a new client, so that a retry cannot meet the connection that has failed.
     async fn publisher(&self, name: &str) -> Result<Publisher, DnsError> {
+        self.0.check_opened(SecretKey::Provider(name)).map_err(DnsError::Settings)?;
         let unknown = || DnsError::Settings(format!("acme_dns has no provider {name}"));
-        let (provider, secret) = self.providers.get(name).ok_or_else(unknown)?.clone();
-        let context = self.context.clone();
+        let (provider, secret) = self.0.providers.get(name).ok_or_else(unknown)?.clone();
+        let context = self.0.publisher_context();
         // It reads the trust store, which must not delay the renewals of the address.
         task::blocking(move || Publisher::new(&provider, secret.as_ref(), &context)).await
     }

@@ -15,8 +15,9 @@ use std::collections::btree_map::Entry;
 use std::io;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// The pause after the host's network could not be read or watched.
 const RETRY: Duration = Duration::from_secs(1);
@@ -27,6 +28,7 @@ pub struct EntryDriver {
     /// It needs no bound, because the core has one operation at a time for each address.
     effects: mpsc::UnboundedSender<Effect>,
     ended: oneshot::Receiver<()>,
+    providers: watch::Sender<Arc<DnsProviders>>,
 }
 
 impl EntryDriver {
@@ -40,13 +42,10 @@ impl EntryDriver {
     ) -> io::Result<EntryDriver> {
         let (effects, mut inbox) = mpsc::unbounded_channel();
         let (end, ended) = oneshot::channel::<()>();
+        let (providers, dns) = watch::channel(Arc::new(dns));
         task::event_loop(Branch::Network, "entry-driver", move || async move {
-            let mut worker = Worker {
-                deliver: Rc::new(deliver),
-                host: None,
-                sockets: BTreeMap::new(),
-                dns: Rc::new(dns),
-            };
+            let mut worker =
+                Worker { deliver: Rc::new(deliver), host: None, sockets: BTreeMap::new(), dns };
             while let Err(error) = worker.run(&mut inbox).await {
                 tracing::warn!(error = error_chain(&error), "cannot watch the host's network");
                 tokio::time::sleep(RETRY).await;
@@ -56,7 +55,12 @@ impl EntryDriver {
             }
             drop(end);
         })?;
-        Ok(EntryDriver { effects, ended })
+        Ok(EntryDriver { effects, ended, providers })
+    }
+
+    /// Replaces the providers for later calls.
+    pub fn configure(&self, dns: DnsProviders) {
+        self.providers.send_replace(Arc::new(dns));
     }
 
     pub fn run(&self, effect: Effect) {
@@ -76,7 +80,7 @@ struct Worker {
     /// The network that the core has received.
     host: Option<HostNetwork>,
     sockets: BTreeMap<Binding, Listener>,
-    dns: Rc<DnsProviders>,
+    dns: watch::Receiver<Arc<DnsProviders>>,
 }
 
 impl Worker {
@@ -142,7 +146,7 @@ impl Worker {
             Effect::Unassign(binding) => unassign(binding).await,
             Effect::CallProvider { op, call } => {
                 let deliver = self.deliver.clone();
-                let dns = self.dns.clone();
+                let dns = self.dns.borrow().clone();
                 tokio::task::spawn_local(task::operation(async move {
                     let result = dns.call(call).await;
                     deliver(Input::ProviderAnswered { op, result });

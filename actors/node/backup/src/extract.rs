@@ -3,6 +3,7 @@
 //! ```text
 //! <deployment>/           compose.yaml, jaco.yaml and the mounted files
 //! _values/<deployment>/   its secrets, configs and registry passwords; _all for the shared ones
+//! _settings/<key>/        a secret setting of the cluster, for `jaco cluster set -f`
 //! _images/                the images that no registry serves
 //! ```
 
@@ -13,7 +14,7 @@ use crate::{failed_at, internal, invalid};
 use jaco_content::Local;
 use jaco_kit::Entropy;
 use jaco_manifest::node::{Node, Value};
-use jaco_model::entity::{ImagePin, RevisionRecord};
+use jaco_model::entity::{ImagePin, RevisionRecord, SettingText};
 use jaco_model::name::is_deployment_name;
 use jaco_model::spec::{DeploymentSpec, FileSource, ObjectKind};
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, NodeId};
@@ -43,6 +44,7 @@ pub fn extract(input: impl Read, identities: &Identities, target: &Path) -> Resu
     create_directory(&root).map_err(failed_at(&root))?;
     let mut output = Output { root, target, state, store, unpacked, steps: Vec::new() };
     output.write_external_values()?;
+    output.write_secret_settings()?;
     for deployment in state.deployments.values().filter(|deployment| deployment.deleting.is_none())
     {
         if let Some(record) = state.current(&deployment.name) {
@@ -97,6 +99,28 @@ impl Output<'_> {
                 shell_line(&words),
                 shell_line(&[&file])
             ));
+        }
+        Ok(())
+    }
+
+    fn write_secret_settings(&mut self) -> Result<(), Fault> {
+        let state = self.state;
+        for (key, setting) in &state.secret_settings {
+            if !self.unpacked.content.contains(&setting.content) {
+                continue;
+            }
+            let bytes = jaco_text::read_bytes(self.store.reader(&setting.content)?);
+            let text = SettingText::decode(&bytes.map_err(internal)?);
+            let text = text.ok_or_else(|| invalid("damaged", format!("{key} is unreadable")))?;
+            // This also checks the key and the names of the files, which become paths.
+            let SettingText { value, files } = jaco_config::unpack_setting(key, &text)?;
+            let directory = Path::new("_settings").join(key);
+            for (name, content) in files {
+                self.write(&directory.join(name), content.reveal().as_bytes())?;
+            }
+            let path = directory.join("setting.yaml");
+            self.write(&path, value.reveal().as_bytes())?;
+            self.step(&["jaco", "cluster", "set", "-f", &self.shown(&path)]);
         }
         Ok(())
     }

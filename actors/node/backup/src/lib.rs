@@ -3,6 +3,7 @@
 //! ```text
 //! format, encryption   the file: tar, gzip and age
 //! take, schedule       a running member writes one, on request or by itself
+//! cluster_schedule     the leader stores one in a target
 //! remote               its parts in a target
 //! unpack               verifies a file, and fills a content store from it
 //! restore, extract     make a data directory or projects out of that
@@ -10,6 +11,7 @@
 
 #![forbid(unsafe_code)]
 
+mod cluster_schedule;
 mod encryption;
 mod extract;
 mod format;

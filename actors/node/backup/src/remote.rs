@@ -56,8 +56,19 @@ pub(crate) struct Label {
     pub(crate) host: String,
     /// Its time in the schedule. `None` if it was requested.
     pub(crate) due: Option<WallMs>,
+    /// True if that schedule is the cluster's, and not the node's.
+    #[serde(default)]
+    pub(crate) is_cluster_wide: bool,
     /// False if it lacks content that no reachable node had.
     pub(crate) is_complete: bool,
+}
+
+impl Label {
+    fn shares_schedule_with(&self, other: &Label) -> bool {
+        self.cluster_id == other.cluster_id
+            && self.is_cluster_wide == other.is_cluster_wide
+            && (self.is_cluster_wide || self.host == other.host)
+    }
 }
 
 /// Returns the extensions of the files of each name. The names sort by time.
@@ -79,7 +90,7 @@ async fn read_manifest(store: &dyn Store, name: &str) -> Result<Option<Manifest>
     Ok(json.and_then(|json| serde_json::from_slice(&json).ok()))
 }
 
-/// Keeps the scheduled backup `newest`, and as many of the same node's latest complete ones as make
+/// Keeps the scheduled backup `newest`, and as many of its schedule's latest complete ones as make
 /// `keep`. Of the attempts for one time, one stays. An incomplete backup displaces only its like.
 async fn forget(
     store: &dyn Store,
@@ -93,8 +104,10 @@ async fn forget(
         let is_obsolete = if !files.contains(MANIFEST) {
             name < abandoned
         } else if let Some(Manifest { label: other, .. }) = read_manifest(store, &name).await? {
-            let is_own = other.cluster_id == label.cluster_id && other.host == label.host;
-            if !is_own || other.due.is_none() || name == newest {
+            let is_own = label.shares_schedule_with(&other);
+            // An old and a new leader that overlap must not remove each other's backup.
+            let is_of_successor = label.is_cluster_wide && name.as_str() > newest;
+            if !is_own || is_of_successor || other.due.is_none() || name == newest {
                 false
             } else if !other.is_complete {
                 true

@@ -2,6 +2,7 @@
 
 use crate::unpack::Head;
 use jaco_model::WallMs;
+use jaco_model::entity::SecretKey;
 use jaco_model::spec::{Challenge, EntrySettings};
 use jaco_state::{State, host_of};
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,9 @@ pub struct Report {
     pub tokens: Vec<String>,
     /// After a restore, what the old hosts had in `jacod.yaml` or as labels.
     pub settings: Vec<String>,
+    /// After a restore, the keys of the cluster's alert channels and DNS providers.
+    #[serde(default)]
+    pub channels_and_providers: Vec<String>,
     /// After a restore, the command for each backup target that is only read until it is run.
     #[serde(default)]
     pub take_over: Vec<String>,
@@ -78,12 +82,14 @@ impl Report {
                 .map(|service| format!("{}/{service}", record.spec.name))
         });
         let tokens = state.tokens.values().filter(|token| token.is_live(now));
+        let outward = state.cluster_channels().chain(state.cluster_providers());
         Report {
             epoch: state.lineage().epoch,
             waiting: waiting.collect(),
             starts_empty: anonymous.collect(),
             tokens: tokens.map(|token| token.identity.to_string()).collect(),
             settings: Vec::from_iter(settings(head)),
+            channels_and_providers: outward.map(|(_, setting)| setting.key.clone()).collect(),
             take_over: head.state.take_over_commands(),
             entry_command: EntrySettings::command_for(&head.cluster.settings),
             ..Report::of(head)
@@ -94,18 +100,23 @@ impl Report {
 /// Lists the settings that the state depends on and does not hold.
 fn settings(Head { state, cluster, .. }: &Head) -> BTreeSet<String> {
     let mut settings = BTreeSet::new();
+    let is_stored = |key: SecretKey<'_>| state.secret_settings.contains_key(&key.to_string());
     for account in state.acme_accounts.values() {
         let directory = &account.directory;
         if !directory.contains(".letsencrypt.org/") {
             if !cluster.settings.contains_key("acme_ca") {
                 settings.insert(format!("acme_ca: {directory}"));
             }
-            settings.insert(format!("the account binding for {directory}, if that CA needs one"));
+            if !is_stored(SecretKey::Binding) {
+                settings
+                    .insert(format!("the account binding for {directory}, if that CA needs one"));
+            }
         }
     }
     for (domain, certificate) in jaco_state::acme_domains(state) {
         if let Challenge::Dns(name) = &certificate.challenge
             && jaco_state::deployment_dns_provider(state, name).is_none()
+            && !is_stored(SecretKey::Provider(name))
         {
             settings.insert(format!("acme_dns.{name}, for {domain}"));
         }

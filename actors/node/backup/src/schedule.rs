@@ -34,8 +34,8 @@ const EXTENSION: &str = ".tar.gz.age";
 /// complete one.
 const INCOMPLETE: &str = "incomplete";
 
-const CHECK_EVERY: Duration = Duration::from_secs(1);
-const REPORT_EVERY: Duration = Duration::from_secs(2);
+pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(2);
 
 /// A failed backup is repeated after this time, unless the schedule is earlier.
 const RETRY_MS: u64 = 10 * 60 * 1_000;
@@ -48,9 +48,9 @@ impl Backups {
         self.schedule.borrow().clone()
     }
 
-    /// Follows the schedule and reports its state. It never returns.
+    /// Follows this node's schedule and the cluster's, and reports their states. It never returns.
     pub async fn run(&self) {
-        tokio::join!(self.follow_schedule(), self.report());
+        tokio::join!(self.follow_schedule(), self.report(), self.follow_cluster_schedule());
     }
 
     async fn follow_schedule(&self) {
@@ -219,7 +219,7 @@ impl Backups {
     }
 
     /// Audits a backup, if the cluster can write.
-    async fn record(&self, index: u64, complete: bool) {
+    pub(crate) async fn record(&self, index: u64, complete: bool) {
         if self.member.states().borrow().feature_level() < level::RECOVERY {
             return;
         }
@@ -231,7 +231,7 @@ impl Backups {
     }
 }
 
-fn incomplete(first_missing: &str, others: usize) -> Fault {
+pub(crate) fn incomplete(first_missing: &str, others: usize) -> Fault {
     let more = if others == 0 { String::new() } else { format!(" and {others} more") };
     Fault::new(ErrorCode::BackupIncomplete, format!("the backup lacks {first_missing}{more}"))
 }

@@ -55,6 +55,9 @@ pub struct Source {
 pub trait Member: Cluster {
     /// Returns the newest state that this node can get, also without a leader.
     fn source(&self) -> BoxFuture<'static, Result<Source, Fault>>;
+
+    /// Returns cluster time while this node takes itself for the leader.
+    fn time_as_leader(&self) -> Option<WallMs>;
 }
 
 /// The backups of one node.
@@ -153,6 +156,7 @@ impl Backups {
             snapshot_index: meta.snapshot_index,
             host: String::from_iter(self.member.me().map(|me| host_of(&source.state, &me))),
             due,
+            is_cluster_wide: false,
             is_complete: meta.missing.is_empty(),
         }
     }
@@ -304,6 +308,7 @@ fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, b
         .chain(state.objects.values().map(|object| &object.content))
         .chain(state.credentials.values().map(|credential| &credential.content))
         .chain(state.backup_targets.values().map(|target| &target.secret))
+        .chain(state.secret_settings.values().map(|setting| &setting.content))
         .chain(stored.map(|image| &image.content));
     earlier.map(|file| (&file.content, false)).chain(required.map(|id| (id, true))).collect()
 }

@@ -2,6 +2,7 @@
 
 use super::{BackupRow, EntryView, NodeView, ProxyView, Warning};
 use ipnet::Ipv4Net;
+use jaco_model::entity::SettingText;
 use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -204,8 +205,18 @@ pub struct RaisedView {
 pub struct ChangeSettingsRequest {
     /// New values by key.
     pub set: BTreeMap<String, String>,
+    /// New values of `notify.NAME`, `acme_dns.NAME`, `acme_eab` and `acme_ca_root`, by key.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, SettingText>,
     /// Keys that revert to each node's own configuration.
     pub remove: BTreeSet<String>,
+}
+
+impl ChangeSettingsRequest {
+    /// Returns the keys that the request sets or removes.
+    pub fn keys(&self) -> impl Iterator<Item = &String> {
+        self.set.keys().chain(self.secrets.keys()).chain(&self.remove)
+    }
 }
 
 /// The feature level of a cluster.

@@ -64,10 +64,13 @@ pub struct UploadedBackupView {
     pub backup: BackupView,
 }
 
-/// The scheduled backups of one node.
+/// The scheduled backups of one node, or of the whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupRow {
     pub host: String,
+    /// True for the schedule that the leader follows. Its `host` is `cluster`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cluster_wide: bool,
     /// A cron expression.
     pub schedule: String,
     /// RFC 3339.

@@ -75,6 +75,17 @@ pub enum DnsMethod {
 }
 
 impl DnsMethod {
+    /// Returns the value of `type`.
+    pub const fn type_name(&self) -> &'static str {
+        match self {
+            DnsMethod::Rfc2136 { .. } => "rfc2136",
+            DnsMethod::Webhook { .. } => "webhook",
+            DnsMethod::Exec { .. } => "exec",
+            DnsMethod::Cloudflare { .. } => "cloudflare",
+            DnsMethod::Route53 { .. } => "route53",
+        }
+    }
+
     /// Returns the name of the secret with the credentials, if any.
     pub fn secret(&self) -> Option<&str> {
         match self {

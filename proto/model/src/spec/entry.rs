@@ -113,8 +113,8 @@ impl EntrySettings {
         let usable = choices.iter().filter(|(_, keeps_addresses)| **keeps_addresses);
         let usable = Vec::from_iter(usable.map(|(name, _)| name.as_str()));
         let hint = if usable.is_empty() {
-            "add a provider of type cloudflare, route53 or rfc2136 to acme_dns in the jacod.yaml of \
-             every node"
+            "add a provider of type cloudflare, route53 or rfc2136 with `jaco cluster set \
+             acme_dns.NAME=…`"
                 .to_owned()
         } else {
             format!("set {} to {}", EntrySettings::DNS, prose::alternatives(usable))

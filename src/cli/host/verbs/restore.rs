@@ -233,6 +233,10 @@ fn restored(report: &Report, name: &str, is_paused: bool) -> String {
         list("These tokens are valid, also if they were revoked after the backup", &report.tokens),
         advice,
         list("The old hosts had these settings, which no backup restores", &report.settings),
+        list(
+            "The cluster uses these alert channels and DNS providers, as would a resumed drill",
+            &report.channels_and_providers,
+        ),
         list(take_over, &report.take_over),
         list(entry, &report.entry_command),
         format!("Start the daemon: systemctl start jaco\n{resume}"),

@@ -54,11 +54,14 @@ fn scheduled(row: &BackupRow, is_down: bool) -> Check {
         None => "the schedule has made no backup yet".to_owned(),
     };
     let check = match &row.error {
-        _ if is_down => {
+        Some(error) if row.cluster_wide => {
+            Check::warn("backups", format!("{error}; {last}"), "jaco volume target ls")
+        }
+        _ if is_down && !row.cluster_wide => {
             Check::warn("backups", format!("the node is down; {last}"), "jaco node list")
         }
         Some(error) => Check::warn("backups", format!("{error}; {last}"), "journalctl -u jaco"),
         None => Check::ok("backups", format!("backups of the cluster are scheduled; {last}")),
     };
-    check.on_host(&row.host)
+    if row.cluster_wide { check } else { check.on_host(&row.host) }
 }

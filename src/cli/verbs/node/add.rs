@@ -50,6 +50,5 @@ fn next_step(client: &Client) -> &'static str {
     if has_two_nodes {
         return "Next, add a third node, so that the cluster survives the loss of any one.\n";
     }
-    "If the other nodes have an alert channel, add it to this node's jacod.yaml too.\n\
-     Next, run `jaco node list` to see the nodes, or `jaco apply` to deploy a project.\n"
+    "Next, run `jaco node list` to see the nodes, or `jaco apply` to deploy a project.\n"
 }

@@ -24,6 +24,9 @@ impl AcmeCore {
         if self.term.is_none() || !self.settings.enabled {
             return Vec::new();
         }
+        if self.applied != self.state.acme_settings() {
+            return Vec::new();
+        }
         self.wake_at = Some(now.mono.plus(schedule::SLEEP_MAX));
         let mut effects = self.retry_proposals(now);
         effects.extend(self.recheck_clocks(now));

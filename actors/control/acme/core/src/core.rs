@@ -10,7 +10,7 @@ use super::schedule;
 use jaco_kit_core::{Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::{AcmeChange, AcmeStep};
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
-use jaco_state::{State, needs_acme_sweep};
+use jaco_state::{AcmeSettings, State, needs_acme_sweep};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,8 @@ const PROPOSE_RETRY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct AcmeCore {
     pub(super) settings: Settings,
+    /// The settings of the cluster that `settings` and the driver have.
+    pub(super) applied: AcmeSettings,
     pub(super) state: Arc<State>,
     /// The raft term while this node is the leader.
     pub(super) term: Option<u64>,
@@ -41,6 +43,7 @@ impl AcmeCore {
         AcmeCore {
             ops: OpIds::default(),
             settings,
+            applied: AcmeSettings::default(),
             state: Arc::new(State::default()),
             term: None,
             progress: BTreeMap::new(),
@@ -189,6 +192,12 @@ impl Core for AcmeCore {
                     self.names = None;
                 }
                 self.term = term;
+            }
+            Input::Configured(applied, settings) => {
+                self.applied = applied;
+                self.settings = *settings;
+                // The new values may mend the calls that have failed.
+                self.in_flight.values_mut().for_each(|entry| entry.backoff_until = None);
             }
             Input::Progress(progress) => self.progress = progress,
             Input::ProxyConfirmed(index) => self.proxy_index = Some(index),

@@ -3,7 +3,7 @@
 use super::effect::{CallFailure, CallResponse};
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::{Fault, NodeId};
-use jaco_state::State;
+use jaco_state::{AcmeSettings, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, strum::AsRefStr)]
 pub enum Input {
     StateChanged(Arc<State>),
+    /// The driver has these settings of the cluster, which give the core this configuration.
+    Configured(AcmeSettings, Box<Settings>),
     /// The raft term in which this node is the leader; `None` if it is not.
     Leadership(Option<u64>),
     /// The replication progress of the peers; replaces the previous map.
@@ -34,6 +36,7 @@ impl Queued for Input {
     fn policy(&self) -> Policy {
         match self {
             Input::StateChanged(_) => Policy::State,
+            Input::Configured(..) => Policy::Newest("settings"),
             Input::Leadership(_) => Policy::Change("leadership"),
             Input::Progress(_) => Policy::Newest("progress"),
             Input::ProxyConfirmed(_) => Policy::Newest("proxy"),

@@ -25,7 +25,7 @@ pub(super) struct Webhook {
 
 impl std::fmt::Debug for Webhook {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Webhook").field("url", &self.url).finish_non_exhaustive()
+        f.debug_struct("Webhook").finish_non_exhaustive()
     }
 }
 
@@ -35,7 +35,7 @@ impl Webhook {
         headers: Option<&SecretText>,
         roots: Option<&Path>,
     ) -> Result<Webhook, DnsError> {
-        let invalid = || DnsError::Settings(format!("{url:?} is not an https URL"));
+        let invalid = || DnsError::Settings("the webhook's url is not an https URL".to_owned());
         let url: Uri = url.parse().map_err(|_| invalid())?;
         if url.scheme_str() != Some("https") || url.host().is_none() {
             return Err(invalid());
@@ -55,15 +55,15 @@ impl Webhook {
         let body = serde_json::json!({
             "action": action.name(), "fqdn": name, "value": value, "ttl": TTL,
         });
-        let url = &self.url;
         let mut request = Request::new(Full::from(body.to_string()));
         *request.method_mut() = Method::POST;
-        *request.uri_mut() = url.clone();
+        *request.uri_mut() = self.url.clone();
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(CLIENT_NAME));
         request.headers_mut().extend(self.headers.clone());
-        let unreachable =
-            |detail: String| DnsError::Unreachable(format!("{url} does not respond: {detail}"));
+        let unreachable = |detail: String| {
+            DnsError::Unreachable(format!("the webhook does not respond: {detail}"))
+        };
         let response = timeout(TIMEOUT, self.client.request(request)).await;
         let response = response.map_err(|_| unreachable("timed out".to_owned()))?;
         let response = response.map_err(|error| unreachable(error_chain(&error)))?;
@@ -72,7 +72,23 @@ impl Webhook {
             return Ok(());
         }
         let body = timeout(TIMEOUT, error_body(response.into_body())).await.unwrap_or_default();
-        Err(DnsError::Rejected(format!("{url} rejected {} with {status}{body}", action.name())))
+        let body = self.redact(body);
+        Err(DnsError::Rejected(format!(
+            "the webhook rejected {} with {status}{body}",
+            action.name()
+        )))
+    }
+
+    /// Hides the parts of the request that can be credentials. Error pages often quote them, and
+    /// the error is stored in the state.
+    fn redact(&self, mut text: String) -> String {
+        let of_url = [self.url.path(), self.url.query().unwrap_or_default()];
+        let values = self.headers.values().filter_map(|value| value.to_str().ok());
+        let tokens = values.filter_map(|value| value.split(' ').next_back());
+        for secret in of_url.into_iter().chain(tokens).filter(|secret| secret.len() > 1) {
+            text = text.replace(secret, "***");
+        }
+        text
     }
 }
 
@@ -99,6 +115,14 @@ mod tests {
         for url in ["http://a.example/", "/x", "https://", "no url"] {
             assert!(Webhook::new(url, None, None).is_err(), "{url}");
         }
+    }
+
+    #[test]
+    fn an_error_page_loses_the_credentials_that_it_quotes() {
+        let headers = SecretText::new("Authorization: Bearer t0ken");
+        let webhook = Webhook::new("https://a.example/hush?key=k3y", Some(&headers), None).unwrap();
+        let page = "Cannot POST /hush?key=k3y with t0ken".to_owned();
+        assert_eq!(webhook.redact(page), "Cannot POST ***?*** with ***");
     }
 
     #[tokio::test]

@@ -131,13 +131,14 @@ fn lookup_errors_have_their_own_causes() {
 fn caa_identities_come_from_the_directory() {
     let pebble = Pebble::start_with(PebbleOptions::default());
     let directory = pebble.directory();
-    let identities = block_on(caa_identities(&directory, Some(&pebble.roots())));
+    let client = jaco_https::client(Some(&pebble.roots())).unwrap();
+    let identities = block_on(caa_identities(&directory, &client));
     assert_eq!(identities, Ok(vec!["pebble.letsencrypt.org".to_owned()]));
     let nothing = format!("{directory}/nothing");
-    let error = block_on(caa_identities(&nothing, Some(&pebble.roots()))).unwrap_err();
+    let error = block_on(caa_identities(&nothing, &client)).unwrap_err();
     assert!(error.contains("404"), "{error}");
     assert!(
-        block_on(caa_identities(&directory, None)).is_err(),
+        block_on(caa_identities(&directory, &jaco_https::client(None).unwrap())).is_err(),
         "the host does not trust the root"
     );
 }

@@ -21,6 +21,8 @@ pub struct NotifyCore {
     ops: OpIds,
     started: Option<Mono>,
     state: Option<Arc<State>>,
+    /// The names in this node's file.
+    own_channels: Vec<String>,
     channels: Vec<Channel>,
     leader: Leader,
     term: Term,
@@ -48,6 +50,7 @@ impl NotifyCore {
             ops: OpIds::default(),
             started: None,
             state: None,
+            own_channels: Vec::new(),
             channels: Vec::new(),
             leader: Leader::Unknown,
             term: Term::default(),
@@ -70,16 +73,13 @@ impl NotifyCore {
     fn store(&mut self, now: Mono, input: Input) {
         match input {
             Input::Channels(names) => {
-                self.channels.retain(|channel| names.contains(&channel.name));
-                for name in names {
-                    if self.channels.iter().all(|channel| channel.name != name) {
-                        self.channels.push(Channel::new(name, self.seed));
-                    }
-                }
+                self.own_channels = names;
+                self.update_channels();
             }
             Input::StateChanged(state) => {
                 self.state = Some(state);
                 self.term.tracker.state_changed();
+                self.update_channels();
             }
             Input::LeaderChanged(leader) => {
                 if std::mem::replace(&mut self.leader, leader) != leader {
@@ -109,6 +109,20 @@ impl NotifyCore {
                         None => channel.unrecorded = Some((id, phase)),
                     }
                 }
+            }
+        }
+    }
+
+    /// Keeps one channel for each name of this node or of the cluster. A channel whose value changes
+    /// stays, so it repeats no alert.
+    fn update_channels(&mut self) {
+        let shared = self.state.iter().flat_map(|state| state.cluster_channels());
+        let own = self.own_channels.iter().map(String::as_str);
+        let names = Vec::from_iter(own.chain(shared.map(|(name, _)| name)));
+        self.channels.retain(|channel| names.contains(&channel.name.as_str()));
+        for name in names {
+            if self.channels.iter().all(|channel| channel.name != name) {
+                self.channels.push(Channel::new(name.to_owned(), self.seed));
             }
         }
     }

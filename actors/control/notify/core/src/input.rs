@@ -8,7 +8,8 @@ use std::sync::Arc;
 /// An event for [`crate::NotifyCore`].
 #[derive(Clone, Debug, strum::AsRefStr)]
 pub enum Input {
-    /// The names of this node's channels. Without one, the core does nothing.
+    /// The names of the channels in this node's file. The state has those of the cluster. Without
+    /// any channel, the core does nothing.
     Channels(Vec<String>),
     StateChanged(Arc<State>),
     LeaderChanged(Leader),

@@ -4,6 +4,7 @@
 //! has the key of its certificate, and [`Trust`] judges that certificate before the login.
 
 use super::TIMEOUT;
+use crate::secret_files::read_trust;
 use jaco_config::{Email, SmtpTls};
 use jaco_https::Trust;
 use lettre::Address;
@@ -31,7 +32,7 @@ pub(super) enum Encryption {
 impl Encryption {
     /// Reads the trusted certificates, so it blocks.
     pub(super) fn of(email: &Email) -> Result<Encryption, String> {
-        let trust = || Trust::load(email.ca_file.as_deref());
+        let trust = || read_trust(email.ca_file.as_ref());
         Ok(match email.tls {
             SmtpTls::None => Encryption::None,
             SmtpTls::Implicit => Encryption::Implicit(trust()?),

@@ -5,6 +5,7 @@
 //! row never changes, and rows keep their order, which is that of the sections of a snapshot.
 
 mod data;
+mod settings;
 
 use crate::record::{AuditLine, Counter, RequestRecord};
 use crate::state_hash::{DigestSum, forget_text};
@@ -14,11 +15,11 @@ use imbl::OrdMap;
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
-    ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation, Deployment,
-    Entry, EntryNode, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node,
-    Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
-    ScheduleRecord, Scope, ScopeRecord, Slot, SlotAddress, Standby, StoredImage, Token, Tombstone,
-    Volume, VolumeCopy,
+    ClusterBackup, ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation,
+    Deployment, Entry, EntryNode, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken,
+    Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run,
+    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby,
+    StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
@@ -116,6 +117,9 @@ entities! {
     Standby: 51, "standbys", 8, standbys[GroupKey] = |standby| standby.group.clone();
     Entry: 52, "entry", 8, entries[()] = |_| ();
     EntryNode: 53, "entry_nodes", 8, entry_nodes[NodeId] = |record| record.node.clone();
+    SecretSetting: 54, "secret_settings", 8,
+        secret_settings[String] = |setting| setting.key.clone();
+    ClusterBackup: 55, "cluster_backup", 8, cluster_backups[()] = |_| ();
 }
 
 impl Entity for ScopeRecord {}

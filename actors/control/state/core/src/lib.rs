@@ -44,6 +44,7 @@ pub use query::{
     routes_of_host, shown_instance, shown_state, target_hash, ticket_secret, token_expires_at,
     wanted_count,
 };
+pub use query::{AcmeSettings, BackupSettings};
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
 pub use query::{AutoObstacle, DataGroup, FREE_COPY_DETAIL, MoveWait, Obstacle, RestoreLock};
 pub use query::{EntryObstacle, EntryPlan, EntryWait};

@@ -8,11 +8,11 @@ use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, BackupTarget, Block, Certificate,
-    ChallengeToken, ClusterEvent, ClusterMeta, ClusterNetwork, CopyKey, Credential, CredentialKey,
-    DataOperation, Deployment, Entry, EntryNode, EventId, GroupKey, GroupRecord, Incident,
-    Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica,
-    RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, Slot,
-    SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
+    ChallengeToken, ClusterBackup, ClusterEvent, ClusterMeta, ClusterNetwork, CopyKey, Credential,
+    CredentialKey, DataOperation, Deployment, Entry, EntryNode, EventId, GroupKey, GroupRecord,
+    Incident, Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica,
+    RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting,
+    Slot, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::spec::{DeploymentSpec, EntrySettings, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -112,6 +112,10 @@ pub struct State {
     pub entries: OrdMap<(), Arc<Entry>>,
     /// The reports of the nodes while an entry is set.
     pub entry_nodes: OrdMap<NodeId, Arc<EntryNode>>,
+    /// By their keys, such as `notify.ops`.
+    pub secret_settings: OrdMap<String, Arc<SecretSetting>>,
+    /// Has one record while the cluster has a backup schedule.
+    pub cluster_backups: OrdMap<(), Arc<ClusterBackup>>,
     /// Index: runs by service, oldest first.
     pub(crate) runs_by_service: OrdMap<ServiceKey, OrdSet<(u64, RunId)>>,
     /// Index: the runs that have not ended, oldest first.

@@ -4,7 +4,7 @@ use jaco_model::spec::{Challenge, DeploymentSpec};
 use jaco_model::{ErrorCode, Fault};
 
 /// Fills in the provider of routes that name none, if the choice is unambiguous. The deployment's
-/// providers take precedence over those in the daemon's configuration (`known`).
+/// providers take precedence over those of the cluster and of this node (`known`).
 ///
 /// # Errors
 /// `validation_failed` for the first route whose provider is missing, ambiguous or unknown.
@@ -15,7 +15,8 @@ pub(crate) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(),
         let Challenge::Dns(name) = &mut route.challenge else { continue };
         let eligible = if name.is_empty() && !own.is_empty() { &own } else { &all };
         let message = match eligible.as_slice() {
-            [] => "there is no DNS provider: name one under acme_dns in jaco.yaml or jacod.yaml"
+            [] => "there is no DNS provider: name one under acme_dns in jaco.yaml, or with \
+                   `jaco cluster set`"
                 .to_owned(),
             [only] if name.is_empty() => {
                 name.clone_from(only);
@@ -88,7 +89,7 @@ mod tests {
             ("", &[][..], "there is no DNS provider"),
             ("", &["a", "b"], "dns:<name> of a, b"),
             ("c", &["a", "b"], "no DNS provider is called c"),
-            ("c", &[], "acme_dns in jaco.yaml or jacod.yaml"),
+            ("c", &[], "acme_dns in jaco.yaml, or with `jaco cluster set`"),
         ] {
             let message = resolved(provider, known).unwrap_err();
             assert!(message.contains(part), "{message}");

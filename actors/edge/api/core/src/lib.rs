@@ -28,6 +28,7 @@ pub mod moves;
 mod plan;
 mod planned_entry;
 pub mod rollback;
+pub mod settings;
 pub mod standbys;
 pub mod work;
 

@@ -75,12 +75,17 @@ pub(super) async fn decide(
 
 /// Returns the facts that this node has without asking.
 pub(crate) fn facts(cluster: &Cluster, state: Arc<State>) -> Facts {
+    let mut dns_providers = cluster.config.dns_providers.clone();
+    let whole = cluster.states.unfiltered();
+    dns_providers.extend(whole.cluster_providers().map(|(name, _)| name.to_owned()));
+    dns_providers.sort();
+    dns_providers.dedup();
     Facts {
         state,
         now: cluster.now(),
         cluster_time: cluster.backend.cluster_time(),
         host_id: jaco_kit::host_id(),
-        dns_providers: cluster.config.dns_providers.clone(),
+        dns_providers,
         ..Facts::default()
     }
 }

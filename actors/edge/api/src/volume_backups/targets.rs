@@ -8,7 +8,7 @@ use jaco_api_core::backups::{find_target, read_only_warning};
 use jaco_endpoints::view::{AddTargetRequest, AddedTargetView, RemovedView, TargetView, Warning};
 use jaco_endpoints::{AddBackupTarget, ListBackupTargets, RemoveBackupTarget};
 use jaco_model::command::DataChange;
-use jaco_model::entity::{BackupTarget, Node, NodeStatus};
+use jaco_model::entity::{BackupTarget, ClusterBackup, Node, NodeStatus};
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault, NodeId, RequestId};
 use jaco_state::{DataGroup, State};
@@ -28,10 +28,19 @@ impl Handle for ListBackupTargets {
             owned: whole.owns_target(target),
             prune: target.prune,
             host_key: if is_admin { target.host_key.clone() } else { None },
-            used_by: users(&visible, &target.name).map(|group| group.key.to_string()).collect(),
+            used_by: users(&visible, &target.name)
+                .map(|group| group.key.to_string())
+                .chain(schedule_user(&visible, &target.name))
+                .collect(),
         };
         Ok(whole.backup_targets.values().map(view).collect())
     }
+}
+
+/// Names the cluster if its backup schedule has this target.
+fn schedule_user(state: &State, target: &str) -> Option<String> {
+    let is_used = state.backup_settings()?.target == target && !state.is_partial();
+    is_used.then(|| ClusterBackup::SUBJECT.to_owned())
 }
 
 impl Handle for AddBackupTarget {

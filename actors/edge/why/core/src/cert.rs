@@ -207,8 +207,8 @@ fn acme_disabled_link(cx: Context<'_>, chain: &mut Chain) {
             off.join(", ")
         )
     };
-    let fix = "set `acme_enabled: true` in jacod.yaml of all nodes and restart them; or serve the \
-               route with a certificate of your own, or with `tls: off`";
+    let fix = "run `jaco cluster set acme_enabled=true`; or serve the route with a certificate of \
+               your own, or with `tls: off`";
     chain.add("orders", "state", broken("acme_disabled", detail, fix));
 }
 

@@ -15,7 +15,7 @@ use jaco_model::{ErrorCode, Millis, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A backup that has not succeeded this long after its time is overdue.
-const BACKUP_GRACE: Millis = Millis::secs(2 * 3_600);
+pub(crate) const BACKUP_GRACE: Millis = Millis::secs(2 * 3_600);
 const MONTH: Millis = Millis::secs(31 * 86_400);
 
 /// Queries only the node itself. The empty `host` requests the ingress listeners without a route.

@@ -2,6 +2,7 @@
 //!
 //! The dashboard, the alerts and the metric `jaco_alarm` all use this list.
 
+mod cluster_backup;
 mod ending;
 mod volumes;
 mod workload;
@@ -44,6 +45,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
             search.data_groups(deployment);
         }
         search.drop_consequences();
+        search.cluster_backup();
         search.automatic_certificates();
         search.custom_certificates();
     }

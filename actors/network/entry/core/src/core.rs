@@ -85,6 +85,7 @@ impl Parts {
                 self.state = Some(state);
                 self.address.state_changed();
             }
+            Input::Configured(applied) => self.names.configured(now, applied),
             // The turn has their outcome.
             Input::LeaderChanged(_) | Input::Stalled(_) => {}
             Input::ProxyChanged(is_serving) => self.report.proxy_changed(now, is_serving),

@@ -4,7 +4,7 @@ use crate::{HostNetwork, Mac};
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::Fault;
 use jaco_model::address_records::AddressRecords;
-use jaco_state::State;
+use jaco_state::{AcmeSettings, State};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -13,6 +13,8 @@ use std::sync::Arc;
 pub enum Input {
     StateChanged(Arc<State>),
     LeaderChanged(Leader),
+    /// The driver has the DNS providers of these settings of the cluster.
+    Configured(AcmeSettings),
     /// This node has ceased to apply the log, or has resumed. Meanwhile it counts as having no
     /// leader, even if it leads.
     Stalled(bool),
@@ -81,6 +83,7 @@ impl Queued for Input {
         match self {
             Input::StateChanged(_) => Policy::State,
             Input::LeaderChanged(_) => Policy::Change("leader"),
+            Input::Configured(_) => Policy::Newest("settings"),
             Input::Stalled(_) => Policy::Change("stall"),
             Input::ProxyChanged(_) => Policy::Change("proxy"),
             Input::HttpClosed(_) => Policy::Newest("http"),

@@ -25,13 +25,15 @@ use jaco_model::address_records::AddressRecords;
 use jaco_model::command::{Command, EntryChange};
 use jaco_model::entity::{Entry, EntryRecords};
 use jaco_model::{Fault, WallMs};
-use jaco_state::State;
+use jaco_state::{AcmeSettings, State};
 use schedule::{Outcome, Schedule};
 
 /// The leader's work on the records.
 #[derive(Debug)]
 pub(crate) struct Names {
     seed: u64,
+    /// The settings of the cluster that the driver has.
+    applied: AcmeSettings,
     work: Option<(Goal, Schedule)>,
     phase: Phase,
     pub(crate) proposer: Proposer,
@@ -61,7 +63,14 @@ enum Phase {
 
 impl Names {
     pub(crate) fn new(seed: u64) -> Names {
-        Names { seed, work: None, phase: Phase::Idle, proposer: Proposer::default() }
+        let applied = AcmeSettings::default();
+        Names { seed, applied, work: None, phase: Phase::Idle, proposer: Proposer::default() }
+    }
+
+    /// Begins anew, so that a corrected provider does not wait for the back-off of the wrong one.
+    pub(crate) fn configured(&mut self, now: Mono, applied: AcmeSettings) {
+        self.applied = applied;
+        self.follow(now, None);
     }
 
     pub(crate) fn answered(&mut self, op: OpId, result: Result<AddressRecords, String>) {
@@ -86,7 +95,9 @@ impl Names {
     }
 
     pub(crate) fn advance(&mut self, turn: &mut Turn<'_>, state: &State, settings: &Settings) {
-        self.follow(turn.now.mono, Goal::of(turn, state, settings));
+        let has_providers = self.applied == state.acme_settings();
+        let goal = if has_providers { Goal::of(turn, state, settings) } else { None };
+        self.follow(turn.now.mono, goal);
         let (Some((goal, schedule)), Some(entry)) = (&mut self.work, state.entry()) else { return };
         let addresses = &goal.records.addresses;
         let change = match &goal.provider {
@@ -125,7 +136,8 @@ impl Goal {
         let Leader::Me(term) = turn.leader else { return None };
         let records = state.wanted_entry_records(WallMs(turn.now.wall.0))?;
         let host = state.nodes.get(turn.me)?.name.as_str();
-        let provider = state.entry_settings()?.dns_provider(host, &settings.dns_providers);
+        let choices = state.dns_choices(&settings.dns_providers);
+        let provider = state.entry_settings()?.dns_provider(host, &choices);
         Some(Goal { term, records, provider: provider.map(str::to_owned) })
     }
 }

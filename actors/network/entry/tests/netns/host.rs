@@ -1,12 +1,10 @@
 //! Hosts as network namespaces, each with a driver.
 
-use jaco_acme::Resolvers;
-use jaco_acme::dns::PublisherContext;
+use jaco_acme::{Config, Resolvers};
 use jaco_entry::{DnsProviders, EntryDriver};
 use jaco_entry_core::{Binding, Effect, HostNetwork, Input, Interface, Packet};
 use jaco_kit::Clock;
 use jaco_kit_core::OpId;
-use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -95,9 +93,7 @@ impl Host {
     pub(crate) fn start(&self) -> Daemon {
         let (sender, inputs) = channel();
         let resolvers = Resolvers::Listed(Vec::new());
-        let context =
-            PublisherContext { resolvers, roots: None, api_origin: None, clock: Clock::new() };
-        let dns = DnsProviders { providers: BTreeMap::new(), context };
+        let dns = DnsProviders(Config { resolvers, ..Config::new(Clock::new()) });
         let driver = self.run(move || EntryDriver::spawn(dns, move |input| _ = sender.send(input)));
         let Input::HostChanged(network) = inputs.recv_timeout(TIMEOUT).unwrap() else {
             panic!("the first message is not the host's network")

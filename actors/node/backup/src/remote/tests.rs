@@ -59,7 +59,16 @@ fn label(due_day: Option<u64>) -> Label {
     let cluster_id = "c".into();
     let host = "a".into();
     let due = due_day.map(|day| WallMs(day * DAY));
-    Label { cluster_id, epoch: 1, lineage: None, snapshot_index: 5, host, due, is_complete: true }
+    Label {
+        cluster_id,
+        epoch: 1,
+        lineage: None,
+        snapshot_index: 5,
+        host,
+        due,
+        is_cluster_wide: false,
+        is_complete: true,
+    }
 }
 
 #[test]
@@ -93,6 +102,25 @@ fn half_an_upload_is_no_backup_and_is_removed_when_it_is_old() {
     assert_eq!(target.contents(), ["first", "half", "4"]);
     target.upload(6 * DAY, &label(Some(6)), "6").unwrap();
     assert_eq!(target.contents(), ["4", "6"]);
+}
+
+#[test]
+fn the_schedule_of_the_cluster_counts_across_nodes_and_apart_from_theirs() {
+    let target = Target::new();
+    let of_leader =
+        |host: &str, day| Label { host: host.into(), is_cluster_wide: true, ..label(Some(day)) };
+    target.upload(1_000, &label(Some(0)), "own 0").unwrap();
+    for (day, host) in [(1, "a"), (2, "b"), (3, "a")] {
+        target.upload(day * DAY + 5_000, &of_leader(host, day), &format!("{host} {day}")).unwrap();
+    }
+    assert_eq!(target.contents(), ["own 0", "b 2", "a 3"]);
+    // A deposed leader finishes after its successor.
+    target.upload(3 * DAY, &of_leader("b", 3), "b 3").unwrap();
+    assert_eq!(target.contents(), ["own 0", "b 2", "b 3", "a 3"]);
+    target.upload(4 * DAY, &of_leader("c", 4), "c 4").unwrap();
+    target.upload(5 * DAY, &label(Some(5)), "own 5").unwrap();
+    target.upload(6 * DAY, &label(Some(6)), "own 6").unwrap();
+    assert_eq!(target.contents(), ["a 3", "c 4", "own 5", "own 6"]);
 }
 
 #[test]

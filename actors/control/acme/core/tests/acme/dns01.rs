@@ -2,12 +2,14 @@
 
 use crate::fault_indexes;
 use crate::world::{HOUR, World, deployment};
-use jaco_acme_core::{Call, CallFailure, CallResponse};
+use jaco_acme_core::{AcmeCore, Call, CallFailure, CallResponse, Effect, Input};
+use jaco_kit_core::{Core, Mono, Now, Wall};
 use jaco_model::command::Command;
 use jaco_model::level;
 use jaco_model::spec::SecretText;
 use jaco_model::spec::{DnsMethod, DnsProvider};
 use proptest::prelude::*;
+use std::sync::Arc;
 
 fn count(world: &World, predicate: fn(&Call) -> bool) -> usize {
     world.calls.iter().filter(|(_, call)| predicate(call)).count()
@@ -150,4 +152,23 @@ fn cloud_providers_are_kept_from_older_members() {
         request.spec.acme_dns.insert("zone".to_owned(), DnsProvider::new(method));
         assert_eq!(Command::Apply(request).describe().needs.unwrap().level, level::COMPOSE);
     }
+}
+
+#[test]
+fn nothing_is_ordered_until_the_driver_has_the_settings_of_the_cluster() {
+    let mut world = World::with_dns01();
+    let cluster = Arc::make_mut(world.state.cluster.as_mut().unwrap());
+    cluster.feature_level = level::SECRET_SETTINGS;
+    cluster.settings.insert("acme_ca".to_owned(), "https://private.example".to_owned());
+    let now = Now { mono: Mono(0), wall: Wall(world.state.cluster_time().0) };
+    let mut core = AcmeCore::new(world.settings.clone());
+    core.step(now, Input::Leadership(Some(1)));
+    assert!(core.step(now, Input::StateChanged(Arc::new(world.state.clone()))).is_empty());
+    world.settings.directory = "https://private.example".to_owned();
+    let configured = Input::Configured(world.state.acme_settings(), Box::new(world.settings));
+    let effects = core.step(now, configured);
+    let [Effect::Call { call: Call::NewAccount { directory, .. }, .. }] = effects.as_slice() else {
+        panic!("{effects:?}");
+    };
+    assert_eq!(directory, "https://private.example");
 }

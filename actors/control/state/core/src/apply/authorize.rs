@@ -64,6 +64,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::ManageNode { .. }
         | Command::RaiseFeatureLevel { .. }
         | Command::ChangeSettings { .. }
+        | Command::ChangeSecretSettings { .. }
         | Command::Resume
         | Command::RecordBackup { .. }
         // The leader and the nodes propose the others, without a token.
@@ -71,6 +72,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::Rescue(_)
         | Command::Restore(_)
         | Command::ReportBackups { .. }
+        | Command::ReportClusterBackup { .. }
         | Command::JoinNode(_)
         | Command::RejoinNode { .. }
         | Command::RecordCertificate { .. }

@@ -1,9 +1,11 @@
 //! Cluster-wide commands: initialisation, settings and the feature level.
 
 use super::node::invalid;
-use super::{Tx, address, entry, membership, slot_address, volume};
+use super::{
+    Tx, address, cluster_backup, entry, membership, secret_settings, slot_address, volume,
+};
 use jaco_model::command::{InitCluster, Reply};
-use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, NodeStatus};
+use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, NodeStatus, SecretSetting};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,7 +108,9 @@ pub(super) fn change_settings(
     tx: &mut Tx<'_>,
     set: &BTreeMap<String, String>,
     remove: &BTreeSet<String>,
+    secrets: &[SecretSetting],
 ) -> Result<Reply, Fault> {
+    secret_settings::check(tx.state, set, remove, secrets)?;
     let cluster = tx.cluster()?;
     let mut next = cluster.clone();
     next.settings.retain(|key, _| !remove.contains(key));
@@ -130,20 +134,28 @@ pub(super) fn change_settings(
     }
     crate::dashboard::check_settings(tx.state, &next.settings)?;
     tx.state.check_entry_settings(&next)?;
-    if next == cluster {
+    cluster_backup::check_settings(tx.state, &next)?;
+    let acme_before = tx.state.acme_settings();
+    let has_other_secrets = secret_settings::change(tx, remove, secrets);
+    if next == cluster && !has_other_secrets {
         return Ok(Reply::Done);
     }
     let has_grown = next.ipam != cluster.ipam;
     let entry_before = tx.state.entry_settings.clone();
     tx.state.put_cluster(next);
     entry::follow_settings(tx, entry_before.as_deref());
+    cluster_backup::follow_settings(tx, &cluster);
+    if tx.state.acme_settings() != acme_before {
+        secret_settings::retry_failed_orders(tx);
+    }
     if has_grown {
         // Slots that were placed while the pool was exhausted have no address.
         slot_address::allocate_all(tx);
     }
     tx.events.push(Event::ClusterChanged);
     let set = set.iter().map(|(key, value)| format!("{key}={value}"));
-    let changed = set.chain(remove.iter().map(|key| format!("{key}-")));
+    let secrets = secrets.iter().map(|secret| format!("{}=({})", secret.key, secret.type_name));
+    let changed = set.chain(secrets).chain(remove.iter().map(|key| format!("{key}-")));
     tx.audit(
         AuditType::ClusterConfigChanged,
         &[("settings", changed.collect::<Vec<_>>().join(" "))],

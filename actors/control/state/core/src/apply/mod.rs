@@ -16,6 +16,7 @@ mod audit;
 mod authorize;
 mod clock;
 mod cluster;
+mod cluster_backup;
 mod conflicts;
 mod data;
 mod data_constraints;
@@ -44,6 +45,7 @@ mod revisions;
 mod runs;
 mod scale;
 mod schedule;
+mod secret_settings;
 mod session;
 mod shared_networks;
 mod slot_address;
@@ -119,6 +121,7 @@ fn run_once(tx: &mut Tx<'_>, envelope: &Envelope) -> Result<Reply, Fault> {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a table with one arm for each command")]
 fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
     authorize::check(tx, command)?;
     match command {
@@ -154,7 +157,13 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::AdoptVolume { name, from, to } => lost_data::adopt(tx, name, from, to),
         Command::ChangeData { change } => data::change(tx, change),
         Command::ReportData { node, report } => Ok(data::report(tx, node, report)),
-        Command::ChangeSettings { set, remove } => cluster::change_settings(tx, set, remove),
+        Command::ChangeSettings { set, remove } => cluster::change_settings(tx, set, remove, &[]),
+        Command::ChangeSecretSettings { set, remove, secrets } => {
+            cluster::change_settings(tx, set, remove, secrets)
+        }
+        Command::ReportClusterBackup { due, failure, .. } => {
+            Ok(cluster_backup::report(tx, *due, failure.as_deref()))
+        }
         Command::ChangeResource { change } => resource::change(tx, change),
         Command::ChangeKeyring { node, change } => keyring::change(tx, node, change),
         Command::JoinNode(join) => membership::join(tx, join),

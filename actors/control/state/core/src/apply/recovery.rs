@@ -6,7 +6,7 @@ use crate::host_of;
 use jaco_model::command::{Reply, Rescue, Restore};
 use jaco_model::entity::{
     AuditType, BackupSchedule, BackupTarget, ClusterMeta, Credential, Incident, JoinToken, Leaving,
-    Node, Object, Recovery, StoredImage, Token, Tombstone,
+    Node, Object, Recovery, SecretSetting, StoredImage, Token, Tombstone,
 };
 use jaco_model::event::Event;
 use jaco_model::{Fault, NodeId, level};
@@ -102,6 +102,9 @@ fn restore_content(tx: &mut Tx<'_>, restore: &Restore) {
     }
     for target in before.backup_targets.values().filter(|target| lacks(&target.secret)) {
         tx.state.take::<BackupTarget>(&target.name);
+    }
+    for setting in before.secret_settings.values().filter(|setting| lacks(&setting.content)) {
+        tx.state.take::<SecretSetting>(&setting.key);
     }
     for image in before.images.values().filter(|image| lacks(&image.content)) {
         tx.state.take::<StoredImage>(&image.digest);

@@ -67,7 +67,7 @@ impl State {
         let mut all: Vec<(&Node, &EntryHost)> = with_node.collect();
         all.sort_by(|(left, _), (right, _)| left.name.cmp(&right.name));
         if changed.dns.is_some() {
-            check_provider(&changed, &all)?;
+            check_provider(self, &changed, &all)?;
         }
         let Some(settings) = self.entry_settings() else { return Ok(()) };
         let mut listed = all.clone();
@@ -88,16 +88,20 @@ impl State {
             None => check_public_address(&listed)?,
         }
         if !settings.names.is_empty() {
-            check_provider(settings, &all)?;
+            check_provider(self, settings, &all)?;
         }
         Ok(())
     }
 }
 
 /// Each node may become the leader, which writes the records.
-fn check_provider(settings: &EntrySettings, hosts: &[(&Node, &EntryHost)]) -> Result<(), Fault> {
+fn check_provider(
+    state: &State,
+    settings: &EntrySettings,
+    hosts: &[(&Node, &EntryHost)],
+) -> Result<(), Fault> {
     for (node, host) in hosts {
-        settings.dns_provider(node.name.as_str(), &host.dns_providers)?;
+        settings.dns_provider(node.name.as_str(), &state.dns_choices(&host.dns_providers))?;
     }
     Ok(())
 }

@@ -81,7 +81,9 @@ impl State {
         });
         let targets = self.backup_targets.values().filter(|target| is_meant(&target.secret));
         let targets = targets.map(|target| format!("password of backup target {}", target.name));
-        objects.chain(logins).chain(targets).chain(images).chain(files).collect()
+        let settings = self.secret_settings.values().filter(|setting| is_meant(&setting.content));
+        let settings = settings.map(|setting| format!("setting {}", setting.key));
+        objects.chain(logins).chain(targets).chain(settings).chain(images).chain(files).collect()
     }
 
     /// Returns the deployments whose current revision needs content that `is_meant` accepts.

@@ -133,6 +133,7 @@ impl State {
             .chain(self.images.values().map(|image| &image.content))
             .chain(self.credentials.values().map(|credential| &credential.content))
             .chain(self.backup_targets.values().map(|target| &target.secret))
+            .chain(self.secret_settings.values().map(|setting| &setting.content))
             .collect()
     }
 

@@ -30,6 +30,7 @@ mod reach;
 mod resources;
 mod runs;
 mod script;
+mod settings;
 mod shared_networks;
 mod slot_addresses;
 mod snapshot;

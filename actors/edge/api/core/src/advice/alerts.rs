@@ -1,10 +1,10 @@
 //! Judges whether an alert is sent, whichever node is the leader.
 
-use super::Channels;
+use super::{Channels, with_level_step};
 use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Alerts;
-use jaco_model::NodeId;
 use jaco_model::prose::list;
+use jaco_model::{NodeId, level};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,10 +26,14 @@ pub(super) fn advise(state: &State, answers: &BTreeMap<NodeId, Channels>) -> Vec
 
     let mut advice = Vec::new();
     if names.is_empty() && !by_host.is_empty() {
-        advice.push(no_channel());
+        advice.push(no_channel(state));
     }
     for name in &names {
-        advice.extend(lacking_channel(name, &by_host));
+        if state.cluster_channels().any(|(shared, _)| shared == name) {
+            advice.extend(unopened_channel(name, &by_host));
+            continue;
+        }
+        advice.extend(lacking_channel(state, name, &by_host));
         advice.extend(unreadable_channel(name, &by_host));
     }
     if !silent.is_empty() {
@@ -43,15 +47,19 @@ pub(super) fn advise(state: &State, answers: &BTreeMap<NodeId, Channels>) -> Vec
     advice
 }
 
-fn no_channel() -> Advice {
+fn no_channel(state: &State) -> Advice {
     let message = "There is no alert channel, so nobody is told when something fails.";
-    let lines = ["notify:", "  ops: {type: slack, url_file: /etc/jaco/slack.url}"];
-    let instruction = "Add a channel (slack, discord, ntfy, webhook or email) to \
-                       /etc/jaco/jacod.yaml on every node";
-    with_reload_steps(Advice::to_do(Alerts, message).step(instruction, lines))
+    let command = "jaco cluster set 'notify.ops={type: slack, url_file: slack.url}'";
+    let instruction = "Add a channel (slack, discord, ntfy, webhook or email)";
+    let advice = with_level_step(Advice::to_do(Alerts, message), state, level::SECRET_SETTINGS);
+    with_test_step(advice.step(instruction, [command]))
 }
 
-fn lacking_channel(name: &str, by_host: &BTreeMap<String, &Channels>) -> Option<Advice> {
+fn lacking_channel(
+    state: &State,
+    name: &str,
+    by_host: &BTreeMap<String, &Channels>,
+) -> Option<Advice> {
     let lacks = |channels: &Channels| {
         !channels.usable.contains(name) && !channels.unreadable.contains(name)
     };
@@ -60,9 +68,17 @@ fn lacking_channel(name: &str, by_host: &BTreeMap<String, &Channels>) -> Option<
         "The alert channel {name} is missing on {hosts}. Only the leader sends alerts, and any node \
          can become the leader."
     );
-    let instruction = "Copy the channel to /etc/jaco/jacod.yaml there, from a node that has it";
-    let lines = ["notify:".to_owned(), format!("  {name}: …")];
-    Some(with_reload_steps(Advice::to_do(Alerts, message).step(instruction, lines)))
+    let instruction = "On a node that has it, make that node's settings those of the cluster";
+    let command = "sudo jaco cluster set -f /etc/jaco/jacod.yaml";
+    let advice = with_level_step(Advice::to_do(Alerts, message), state, level::SECRET_SETTINGS);
+    Some(with_test_step(advice.step(instruction, [command])))
+}
+
+fn unopened_channel(name: &str, by_host: &BTreeMap<String, &Channels>) -> Option<Advice> {
+    let hosts = hosts_where(by_host, |channels| channels.unreadable.contains(name))?;
+    let message = format!("The cluster's alert channel {name} cannot be opened on {hosts}.");
+    let advice = Advice::to_do(Alerts, message).step("Read the cause there", ["jaco cluster get"]);
+    Some(with_test_step(advice))
 }
 
 fn unreadable_channel(name: &str, by_host: &BTreeMap<String, &Channels>) -> Option<Advice> {
@@ -90,10 +106,6 @@ fn hosts_where(
     let matching = by_host.iter().filter(|(_, channels)| matches(channels));
     let hosts = Vec::from_iter(matching.map(|(host, _)| host.clone()));
     if hosts.is_empty() { None } else { Some(list(&hosts)) }
-}
-
-fn with_reload_steps(advice: Advice) -> Advice {
-    with_test_step(advice.step("Reload the daemon on those nodes", ["sudo systemctl reload jaco"]))
 }
 
 fn with_test_step(advice: Advice) -> Advice {

@@ -1,10 +1,10 @@
 //! Judges whether the cluster's own state has a backup.
 
-use super::{NEW_TARGET, with_target_step, writable_target};
+use super::{NEW_TARGET, with_level_step, with_target_step, writable_target};
 use jaco_endpoints::view::AdviceTopic::ClusterBackup;
 use jaco_endpoints::view::{Advice, BackupRow};
-use jaco_model::WallMs;
 use jaco_model::entity::{ClusterMeta, NodeStatus};
+use jaco_model::{WallMs, level};
 use jaco_state::State;
 
 /// The age up to which a backup counts.
@@ -15,7 +15,9 @@ pub(super) fn advise(state: &State, schedules: &[BackupRow], now: WallMs) -> Adv
         let message = "This token may not see the backups of the cluster itself.";
         return Advice::not_checked(ClusterBackup, message);
     }
-    let running = Vec::from_iter(schedules.iter().filter(|row| !is_down(state, &row.host)));
+    let running = Vec::from_iter(
+        schedules.iter().filter(|row| row.cluster_wide || !is_down(state, &row.host)),
+    );
     if let Some(advice) = running.iter().copied().find_map(|row| working_schedule(row, now)) {
         return advice;
     }
@@ -27,7 +29,7 @@ pub(super) fn advise(state: &State, schedules: &[BackupRow], now: WallMs) -> Adv
     match (recent, running.first()) {
         (Some(time), Some(row)) => Advice::fine(
             ClusterBackup,
-            format!("The cluster was backed up at {time}, and {} has a schedule.", row.host),
+            format!("The cluster was backed up at {time}, and {} has a schedule.", taker(row)),
         ),
         (Some(time), None) => {
             let message =
@@ -41,6 +43,11 @@ pub(super) fn advise(state: &State, schedules: &[BackupRow], now: WallMs) -> Adv
     }
 }
 
+/// Names the node that takes the backups of a schedule.
+fn taker(row: &BackupRow) -> &str {
+    if row.cluster_wide { "the leader" } else { &row.host }
+}
+
 fn is_recent(time: WallMs, now: WallMs) -> bool {
     now.0.saturating_sub(time.0) <= RECENT_MS
 }
@@ -50,13 +57,15 @@ fn is_down(state: &State, host: &str) -> bool {
 }
 
 fn working_schedule(row: &BackupRow, now: WallMs) -> Option<Advice> {
-    let BackupRow { host, last_success: Some(time), error: None, .. } = row else { return None };
+    let BackupRow { last_success: Some(time), error: None, .. } = row else { return None };
+    let host = taker(row);
     let message = format!("The cluster is backed up on a schedule by {host}, last at {time}.");
     is_recent(WallMs::parse_rfc3339(time)?, now).then(|| Advice::fine(ClusterBackup, message))
 }
 
 fn stale_schedule(state: &State, row: &BackupRow) -> Option<Advice> {
-    let BackupRow { host, last_success: Some(time), .. } = row else { return None };
+    let BackupRow { last_success: Some(time), .. } = row else { return None };
+    let host = taker(row);
     let message =
         format!("The last scheduled backup of the cluster is from {time}, more than a week ago.");
     let instruction = format!("Check `backup.schedule` on {host}, and read the daemon's log there");
@@ -65,7 +74,7 @@ fn stale_schedule(state: &State, row: &BackupRow) -> Option<Advice> {
 }
 
 fn failing_schedule(state: &State, row: &BackupRow) -> Option<Advice> {
-    let host = &row.host;
+    let host = taker(row);
     let message =
         format!("The scheduled backups of the cluster fail on {host}: {}.", row.error.as_ref()?);
     let advice = with_key_step(Advice::to_do(ClusterBackup, message), state);
@@ -75,7 +84,7 @@ fn failing_schedule(state: &State, row: &BackupRow) -> Option<Advice> {
 fn unproven_schedule(state: &State, row: &BackupRow) -> Advice {
     let message = format!(
         "Backups of the cluster are scheduled on {}, but none of them has succeeded yet.",
-        row.host
+        taker(row)
     );
     let advice = with_target_step(Advice::to_do(ClusterBackup, message), state);
     with_backup_step(with_key_step(advice, state), state)
@@ -95,11 +104,9 @@ fn no_schedule(state: &State, last: Option<WallMs>) -> Advice {
 fn with_schedule_steps(advice: Advice, state: &State) -> Advice {
     let advice = with_target_step(advice, state);
     let target = writable_target(state).unwrap_or(NEW_TARGET);
-    let lines =
-        ["backup:".to_owned(), "  schedule: \"@daily\"".to_owned(), format!("  to: {target}")];
-    let instruction = "Add a schedule to /etc/jaco/jacod.yaml on one node, and run \
-                       `sudo systemctl restart jaco` there (a reload is not enough)";
-    with_key_step(advice, state).step(instruction, lines)
+    let command = format!("jaco cluster set backup.schedule=@daily backup.to={target}");
+    let advice = with_level_step(with_key_step(advice, state), state, level::CLUSTER_BACKUPS);
+    advice.step("Add a schedule", [command])
 }
 
 /// Appends the step that creates the recovery key, unless the cluster has one.

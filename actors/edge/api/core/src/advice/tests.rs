@@ -122,6 +122,7 @@ impl World {
             ["cluster-backed-up", day] => self.cluster().backed_up_at = Some(time_of(day)),
             ["schedule", host, day, error @ ..] => self.observed.schedules.push(BackupRow {
                 host: (*host).to_owned(),
+                cluster_wide: *host == "cluster",
                 schedule: "@daily".to_owned(),
                 last_success: (*day != "never").then(|| time_of(day).to_string()),
                 error: (!error.is_empty()).then(|| error.join(" ")),

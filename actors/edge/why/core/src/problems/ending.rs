@@ -1,6 +1,6 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
-use super::volumes;
+use super::{cluster_backup, volumes};
 use crate::endpoint::is_down;
 use crate::rollout::failed_revision;
 use jaco_model::WallMs;
@@ -19,7 +19,8 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
         (ProblemKind::NoLeader, _) => "has a leader again",
         (ProblemKind::EntryDown, _) => of_entry(state, subject)?,
         (ProblemKind::CertificateExpiring, _) => of_certificate(state, subject)?,
-        // These include the cluster's own backup, which a node takes.
+        _ if cluster_backup::is_about(problem) => cluster_backup::outcome(state)?,
+        // These include the backups on a node's own schedule.
         _ if problem.deployment.is_none() => of_node(state, problem)?,
         (_, None) => "was deleted",
         (ProblemKind::RolloutFailed, Some(deployment)) => of_rollout(state, deployment)?,

@@ -61,6 +61,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
         let hint = "change or remove `x-jaco.backup` there, and apply";
         return Err(fault.with("by", users).with("hint", hint));
     }
+    crate::apply::cluster_backup::check_target_unused(state, name)?;
     tx.state.take::<BackupTarget>(&name.to_owned());
     tx.audit(AuditType::BackupTargetRemove, &[("target", name.to_owned())]);
     Ok(Reply::Done)
