@@ -78,8 +78,9 @@ impl World {
         let standbys = self.standbys.as_ref().map(Standbys::commands);
         let work = self.work.as_ref().map(Workload::first_commands);
         let entry = self.entry.as_ref().map(EntryScenario::first_command);
+        let setting = entry.or(self.backups.as_ref().map(Backups::cluster_schedule));
         let pair = jobs.or(backups).or(moves).or(standbys);
-        for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(entry) {
+        for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
             self.apply_directly(&mut state, command)?;
         }
         let ids = nodes.iter().map(|node| node.raft_id);

@@ -30,6 +30,8 @@ pub(crate) enum Owner {
     DataMover,
     /// The work on volumes with this number, in the host's daemon.
     Volumes(HostId, u64),
+    /// The report about a backup of the cluster, in the host's daemon.
+    ClusterBackup(HostId),
     /// A task for standbys, in the host's daemon.
     Standbys(HostId, Duty),
     /// The report about the run with this number, whose command runs in a replica on the host.
@@ -294,7 +296,10 @@ impl World {
     /// Cancels the reports about volumes and commands of a daemon that has ended.
     pub(crate) fn cancel_reports_of(&mut self, host: HostId) {
         self.requests.cancel(|owner| match owner {
-            Owner::Volumes(of, _) | Owner::Standbys(of, _) | Owner::Command(of, _) => of == host,
+            Owner::Volumes(of, _)
+            | Owner::ClusterBackup(of)
+            | Owner::Standbys(of, _)
+            | Owner::Command(of, _) => of == host,
             _ => false,
         });
     }
@@ -312,6 +317,7 @@ impl World {
             Owner::Operator
             | Owner::DataMover
             | Owner::Volumes(..)
+            | Owner::ClusterBackup(_)
             | Owner::Standbys(..)
             | Owner::Command(..) => {}
         }
@@ -343,6 +349,7 @@ fn envelope(request_id: RequestId, at: WallMs, command: Command) -> Envelope {
         Command::JoinNode(_)
             | Command::RejoinNode { .. }
             | Command::ReportData { .. }
+            | Command::ReportClusterBackup { .. }
             | Command::ReportExec { .. }
     );
     Envelope {

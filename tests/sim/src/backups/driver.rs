@@ -22,7 +22,7 @@ use crate::world::World;
 use jaco_model::command::{Command, DataReport, Maintenance};
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role};
 use jaco_model::work::WorkKind;
-use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_runtime_core::{HoldKind, HoldNotice, HoldRequest, copy_plan};
 use jaco_state::State;
 use jaco_volumes_core::{Work, is_backup, is_performed, next_work};
@@ -39,6 +39,8 @@ pub(crate) struct Driver {
     /// The moves to this node, by their ids.
     pub(crate) transfers: BTreeMap<u64, Transfer>,
     pub(crate) standbys: standbys::Memory,
+    /// The backup of the cluster that is being taken: its time in the schedule, and its end.
+    pub(super) cluster_backup: Option<(WallMs, Micros)>,
     /// A state that all cores have processed.
     pub(super) state: Option<Arc<State>>,
 }
@@ -76,6 +78,7 @@ impl Driver {
             notices: BTreeMap::new(),
             transfers: BTreeMap::new(),
             standbys: standbys::Memory::default(),
+            cluster_backup: None,
             state: None,
         }
     }

@@ -4,6 +4,7 @@
 //! the invariants.
 
 mod checks;
+mod cluster_backup;
 mod driver;
 mod holds;
 pub(crate) mod records;
@@ -21,7 +22,7 @@ use crate::world::World;
 use jaco_model::command::{Command, DataChange, NewPromotion, RestartTarget};
 use jaco_model::entity::{DataPhase, DataWork, NodeStatus, Role};
 use jaco_model::spec::Capture;
-use jaco_model::{DeploymentName, Millis, NodeId};
+use jaco_model::{DeploymentName, Millis, NodeId, WallMs};
 use jaco_state::{DataGroup, State};
 use records::restore;
 use std::collections::BTreeSet;
@@ -47,6 +48,8 @@ pub(crate) struct Backups {
     pub(crate) backups: BTreeSet<u64>,
     pub(crate) restores: BTreeSet<u64>,
     pub(crate) promotions: BTreeSet<u64>,
+    /// The times of the cluster's schedule whose backups are in the target.
+    of_cluster: BTreeSet<WallMs>,
 }
 
 impl Backups {
@@ -60,6 +63,7 @@ impl Backups {
             backups: BTreeSet::new(),
             restores: BTreeSet::new(),
             promotions: BTreeSet::new(),
+            of_cluster: BTreeSet::new(),
         }
     }
 
@@ -100,6 +104,7 @@ impl World {
             };
         }
         self.drive_all_volumes();
+        self.drive_cluster_backups();
         if self.requests.open().any(|request| request.owner == Owner::DataMover) {
             return;
         }

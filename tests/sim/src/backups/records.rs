@@ -12,7 +12,7 @@ use jaco_model::{DeploymentName, Millis, NodeId, WallMs};
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
-const TARGET: &str = "offsite";
+pub(super) const TARGET: &str = "offsite";
 
 pub(crate) fn change(change: DataChange) -> Command {
     Command::ChangeData { change: Box::new(change) }

@@ -57,6 +57,7 @@ impl World {
             return Err(format!("cluster time is {}", state.cluster_time()));
         }
         self.check_backups_ended().map_err(|what| format!("invariant 247: {what}"))?;
+        self.check_cluster_backed_up().map_err(|what| format!("invariant 305: {what}"))?;
         self.check_moves_ended().map_err(|what| format!("invariant 258: {what}"))?;
         self.check_standbys_current().map_err(|what| format!("invariant 258: {what}"))?;
         self.check_entry_settled()?;

@@ -1,0 +1,89 @@
+//! The leader's backups of the cluster, and invariant 305.
+//!
+//! The schedule has one time in a run, which falls among the faults. So no later backup can stand
+//! in for one that a leader has missed or was lost with.
+
+use super::Backups;
+use super::records::TARGET;
+use crate::clock::START;
+use crate::event::HostId;
+use crate::queue::SECOND;
+use crate::requests::{Owner, RequestKind};
+use crate::world::World;
+use jaco_model::WallMs;
+use jaco_model::command::Command;
+use jaco_model::entity::{ClusterBackup, ClusterMeta};
+
+impl Backups {
+    /// Returns the second of each hour, and so of the run, at which the cluster's backup is due.
+    fn cluster_second(&self) -> u64 {
+        5 + self.second / 2
+    }
+
+    pub(crate) fn cluster_schedule(&self) -> Command {
+        let cron = format!("{} 0 * * * *", self.cluster_second());
+        let set = [
+            (ClusterBackup::SCHEDULE, cron.as_str()),
+            (ClusterBackup::TARGET, TARGET),
+            (ClusterMeta::RECOVERY_KEY, "age1"),
+        ];
+        let set = set.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        Command::ChangeSettings { set, remove: [].into() }
+    }
+}
+
+impl World {
+    pub(super) fn drive_cluster_backups(&mut self) {
+        for host in Vec::from_iter(self.hosts.iter().map(|host| host.id)) {
+            let owner = Owner::ClusterBackup(host);
+            let is_reporting = self.requests.open().any(|request| request.owner == owner);
+            if !is_reporting && self.host(host).paused_until.is_none() {
+                self.begin_cluster_backup(host);
+                self.finish_cluster_backup(host);
+            }
+        }
+    }
+
+    fn begin_cluster_backup(&mut self, host: HostId) {
+        let clock = self.clock(host);
+        let Some(process) = self.host(host).running() else { return };
+        let Some(state) = &process.published else { return };
+        if process.leader.as_ref() != Some(&process.me) || process.volumes.cluster_backup.is_some()
+        {
+            return;
+        }
+        let now = WallMs(process.cluster_now(clock).wall.0);
+        let Some(due) = state.due_cluster_backup(now) else { return };
+        let end = self.now + self.random.between(1, 15) * SECOND;
+        if let Some(process) = self.process_mut(host) {
+            process.volumes.cluster_backup = Some((due, end));
+        }
+    }
+
+    fn finish_cluster_backup(&mut self, host: HostId) {
+        let now = self.now;
+        let Some(process) = self.process_mut(host) else { return };
+        let ended = process.volumes.cluster_backup.take_if(|(_, end)| *end <= now);
+        let Some((due, _)) = ended else { return };
+        let report = Command::ReportClusterBackup { node: process.me.clone(), due, failure: None };
+        if let Some(scenario) = &mut self.backups {
+            scenario.of_cluster.insert(due);
+        }
+        self.start_request(Owner::ClusterBackup(host), RequestKind::Command(report), Some(host));
+    }
+
+    /// Invariant 305: the target has the backup, and the state asks for no further one.
+    pub(crate) fn check_cluster_backed_up(&self) -> Result<(), String> {
+        let Some(scenario) = &self.backups else { return Ok(()) };
+        let due = WallMs(START + scenario.cluster_second() * 1_000);
+        // A clock that has jumped ahead gives the backup a later time.
+        if scenario.of_cluster.range(due..).next().is_none() {
+            return Err(format!("the cluster's backup of {due} was not taken"));
+        }
+        let state = &self.ledger.newest;
+        match state.due_cluster_backup(state.cluster_time()) {
+            Some(due) => Err(format!("the cluster's backup of {due} is still due")),
+            None => Ok(()),
+        }
+    }
+}
