@@ -1,5 +1,8 @@
 //! Alerts of three real daemons, received by real SMTP servers and a webhook (`alerts.py`).
 
+#[path = "alerts/cluster_settings.rs"]
+mod cluster_settings;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;

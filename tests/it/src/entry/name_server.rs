@@ -60,7 +60,8 @@ impl NameServer {
         })
     }
 
-    fn provider(&self) -> Value {
+    /// Returns the value of a provider in `acme_dns`.
+    pub fn provider(&self) -> Value {
         json!({
             "type": "rfc2136",
             "server": format!("{}:{PORT}", self.host.address()),

@@ -1,6 +1,7 @@
 //! Upgrades a cluster of each release node by node under load, downgrades it, and upgrades it
 //! permanently.
 
+mod channel;
 mod jobs_and_backups;
 mod kept;
 
@@ -17,6 +18,7 @@ use jaco_it::{
 use jaco_lab::{Release, until};
 use serde_json::{Value, json};
 
+use crate::channel::FileChannel;
 use crate::jobs_and_backups::Ledger;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -66,13 +68,19 @@ fn release_0_6_is_upgraded_under_load_and_taken_back() -> Result<()> {
 fn upgrade(release: Release) -> Result<()> {
     let old = release.binary()?;
     let new = jaco_binary()?;
-    with_cluster_of(&old, "upgrade", 3, 3, |c| {
+    with_cluster_of(&old, "upgrade", 3, 0, |c| {
+        let channel = if release.level >= 6 { Some(FileChannel::configure(c)?) } else { None };
+        c.form("upgrade", ALL.len())?;
         let trial = Trial::begin(c, release, [old.clone(), new.clone()])?;
         let ledger = if release.level >= 6 { Some(Ledger::begin(c)?) } else { None };
         let fields = json_fields(c, release, &old)?;
 
         replace(c, 2, &new)?;
         trial.nothing_changes(c)?;
+        if let Some(channel) = &channel {
+            channel.cannot_move_yet(c, &new)?;
+            channel.works(c)?;
+        }
         pass_a_checkpoint(c)?;
         replace(c, 0, &new)?;
         trial.nothing_changes(c)?;
@@ -93,6 +101,7 @@ fn upgrade(release: Release) -> Result<()> {
         if let Some(ledger) = &ledger {
             ledger.use_after_the_way_back(c, &old).context("after the way back")?;
         }
+        channel.iter().try_for_each(|channel| channel.works(c))?;
 
         ALL.iter().try_for_each(|node| restart(c, *node, &new))?;
         c.healthy(&ALL)?;
@@ -113,6 +122,7 @@ fn upgrade(release: Release) -> Result<()> {
             Some(ledger) => ledger.use_after_the_raise(c, &new).context("after the raise")?,
             None => a_first_token_works(c, &new)?,
         }
+        channel.iter().try_for_each(|channel| channel.moves_to_the_cluster(c, &old, &new))?;
         no_way_back(c, &old, &new)?;
         trial.nothing_changes(c)?;
         trial.a_new_revision_repeats_no_init_container(c)?;
