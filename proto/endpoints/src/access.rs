@@ -21,7 +21,7 @@ pub enum Access {
     Share,
     /// Changes nodes, tokens, settings and credentials, or destroys data.
     Admin,
-    /// Changes the cluster that this host belongs to. No token may do so.
+    /// Changes the cluster that this host belongs to, or the CA that tokens rely on. No token may do so.
     Host,
 }
 

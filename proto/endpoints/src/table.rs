@@ -106,6 +106,13 @@ endpoints! {
         = post("/v1/cluster/recover", Host).slow();
     /// Follows a rescued cluster, and gives up the commands of this node's log that it lacks.
     DiscardLog {} -> Json<JoinView> = post("/v1/cluster/discard", Host).slow();
+    /// Previews a rekey, with the removals that must precede it.
+    PlanRekey { body: RekeyRequest } -> Json<RekeyPlanView> = post("/v1/cluster/rekey/plan", Host);
+    /// Replaces the cluster CA, revokes all tokens, and starts replacing the other shared keys.
+    RekeyCluster { body: RekeyRequest } -> Json<RekeyView>
+        = post("/v1/cluster/rekey", Host).accepted();
+    /// Shows the progress of the last rekey, and what only the user can change.
+    GetRekey {} -> Json<RekeyView> = get("/v1/cluster/rekey", Host);
     /// Ends the pause after `restore --paused`.
     ResumeCluster {} -> Json<ResumedView> = post("/v1/cluster/resume", Admin);
     /// Returns a backup of the cluster, as tar.gz, encrypted with age if there is a key.

@@ -27,6 +27,7 @@ mod operation;
 mod overview;
 mod proxy;
 mod recovery;
+mod rekey;
 mod replica;
 mod resource;
 mod route;
@@ -75,6 +76,9 @@ pub use proxy::{ProxyView, RetiredProxyView, ServingProxyView};
 pub use recovery::{
     BackupImages, BackupRequest, BackupRow, BackupView, ResumedView, UploadBackupRequest,
     UploadedBackupView,
+};
+pub use rekey::{
+    RekeyMember, RekeyPlanView, RekeyProgress, RekeyRemoval, RekeyRequest, RekeyStep, RekeyView,
 };
 pub use replica::{
     DependencyCondition, DependencyView, PlacementView, ReplicaDetail, ReplicaRow, ReplicaState,

@@ -12,6 +12,7 @@ mod description;
 mod entry;
 mod incident;
 mod recovery;
+mod rekey;
 mod report;
 mod resource;
 mod run;
@@ -25,6 +26,7 @@ pub use description::{Description, Proposer};
 pub use entry::EntryChange;
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
+pub use rekey::{KeyChangeOutcome, KeyChangeStep, NewKeys, RevocationProgress, RevocationStep};
 pub use report::{InstanceReport, VolumeReport};
 pub use resource::{KeyringChange, ResourceChange, WrappedKeys};
 pub use run::{ExecReport, NewRun, RunChange, RunStep};
@@ -173,6 +175,10 @@ pub enum Command {
     },
     /// Records that the command's token was used today.
     RecordTokenUse,
+    /// Replaces the cluster CA, ends all tokens, and marks the other shared keys as exposed.
+    Rekey(Box<NewKeys>),
+    /// Reports that a node uses a certificate from the CA of the rekey with this log index.
+    ConfirmRekey { node: NodeId, rekey: u64 },
     /// Starts the removal of a member. The leader completes it with `ForgetNode`.
     RemoveNode { node: NodeId, leaving: Leaving },
 
@@ -346,6 +352,7 @@ impl Command {
             Command::RecordTokenUse => {
                 user("record_token_use").idempotent().since(level::TOKENS, "a token")
             }
+            Command::Rekey(_) => user("rekey").since(level::REKEY, "a rekey"),
             Command::RemoveNode { .. } => user("remove_node"),
             Command::RaiseFeatureLevel { .. } => user("raise_feature_level"),
             Command::ManageNode { action: NodeAction::DrainWithData { .. }, .. } => {
@@ -418,6 +425,9 @@ impl Command {
 
             Command::ReportNode { node: id, .. } => node("report_node", id),
             Command::Report { node: id, .. } => node("report", id),
+            Command::ConfirmRekey { node: id, .. } => {
+                node("confirm_rekey", id).since(level::REKEY, "a rekey")
+            }
             Command::ReportExec { node: id, .. } => {
                 node("report_exec", id).since(level::JOBS, "a run")
             }

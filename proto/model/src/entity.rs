@@ -21,6 +21,7 @@ mod keyring;
 mod move_work;
 mod node;
 mod recovery;
+mod rekey;
 mod resource;
 mod revision;
 mod rollout;
@@ -69,6 +70,7 @@ pub use node::{
     NodeStatus, Platform, Tombstone, WrittenDirectory,
 };
 pub use recovery::{BackupSchedule, Lineage, LogOutline, Recovery, RecoveryKind};
+pub use rekey::{ExposedCertificate, ExposedCertificateId, KeyChange, Rekey, RevokedToken};
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};
 pub use revision::{
     Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,

@@ -58,6 +58,7 @@ error_codes! {
     TokenExpired "token_expired" 401 1 false,
     TlsUntrusted "tls_untrusted" 500 1 false,
     CaDigestMismatch "ca_digest_mismatch" 500 1 false,
+    RekeyUnfinished "rekey_unfinished" 409 1 true,
     ClockSkew "clock_skew" 409 1 false,
     NodeFenced "node_fenced" 503 1 false,
     StateDivergence "state_divergence" 503 1 false,

@@ -245,6 +245,9 @@ pub const UNCLEAN_STOPS: u32 = 7;
 /// Rewords stored errors and the summaries of revisions, and names replica 0 in stored hints.
 pub const PLAIN_WORDS: u32 = 7;
 
+/// Enables [`crate::entity::Rekey`].
+pub const REKEY: u32 = 7;
+
 /// Enables [`crate::entity::MoveWork`], and a node of its own for each path of a project.
 pub const MOVES: u32 = 7;
 

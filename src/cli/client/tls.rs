@@ -71,10 +71,12 @@ async fn handshake(
 fn explain(address: &Address, error: &io::Error) -> Fault {
     let fault = if let Some(DigestMismatch { expected, got }) = DigestMismatch::of(error) {
         let message = format!("{address} has another CA than expected; the token was not sent");
+        let hint = "after `jaco cluster rekey` you need a new token; otherwise check that the server, \
+                    the token and the CA are of one cluster";
         Fault::new(ErrorCode::CaDigestMismatch, message)
             .with("expected", format!("sha256:{expected}"))
             .with("got", format!("sha256:{got}"))
-            .with("hint", "check that the server, the token and the CA are of one cluster")
+            .with("hint", hint)
     } else if error.kind() == ErrorKind::InvalidData {
         Fault::new(ErrorCode::TlsUntrusted, format!("cannot verify {address}: {error}"))
             .with("hint", "check the port and this machine's clock; for SSH, write ssh://HOST")

@@ -53,10 +53,9 @@ impl Rules {
             .into_iter()
             .filter(|scope| rules.iter().all(|(access, _)| access.admits(scope)));
         let names: Vec<String> = admitted.map(|scope| format!("`{scope}`")).collect();
-        assert!(
-            !names.is_empty(),
-            "no token may call {calls:?}, so the command must act on this host"
-        );
+        if names.is_empty() {
+            return "No token: the command works only over SSH, or on a node".to_owned();
+        }
         let listed = prose::alternatives(names);
         if is_on("Object") {
             format!("`admin`; with `--deployment`, {listed}")

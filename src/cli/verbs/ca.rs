@@ -36,7 +36,11 @@ pub(crate) fn run(globals: &Globals, client: &Client, ca: &Ca) -> Outcome {
         if pem {
             view.ca_pem.clone()
         } else {
-            format!("Digest:  {}\nExpires: {}\n", view.ca_digest, view.expires_at)
+            let rekeyed = view.rekeyed_at.as_deref().unwrap_or("never");
+            format!(
+                "Digest:  {}\nExpires: {}\nRekeyed: {rekeyed}\n",
+                view.ca_digest, view.expires_at
+            )
         }
     });
     Ok(())

@@ -4,6 +4,7 @@ mod init;
 mod init_over_ssh;
 mod recover;
 pub(super) mod recovery_key;
+mod rekey;
 mod reset_keys;
 mod settings;
 mod upgrade;
@@ -44,6 +45,7 @@ enum Verb {
     RecoveryKey(recovery_key::RecoveryKey),
     Recover(recover::Recover),
     Resume(Resume),
+    Rekey(rekey::Rekey),
     ResetKeys(reset_keys::ResetKeys),
 }
 
@@ -120,6 +122,7 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Cluster) -> Outcome 
         Verb::RecoveryKey(verb) => recovery_key::run(globals, client, verb),
         Verb::Recover(verb) => recover::run(globals, client, verb),
         Verb::Resume(Resume {}) => resume(globals, client),
+        Verb::Rekey(verb) => rekey::run(globals, client, verb),
         Verb::ResetKeys(verb) => reset_keys::run(globals, client, &verb),
     }
 }
@@ -187,6 +190,7 @@ fn text(view: &ClusterView) -> String {
         let hint = fault.detail("hint").unwrap_or_default();
         text.push_str(&format!("Error: {} ({hint})\n", fault.message));
     }
+    text.push_str(&super::status::stale_text(view.rekey_warning.as_slice()));
     text.extend(view.entry.iter().map(entry::remarks));
     let voters: Vec<_> =
         view.nodes.iter().filter(|node| node.suffrage == Suffrage::Voter).collect();

@@ -142,6 +142,9 @@ fn daemon(client: &Client, view: &ClusterView) -> Vec<Check> {
     checks.extend(view.key_error.iter().map(|fault| {
         Check::fail("keys", &fault.message, fault.detail("hint").unwrap_or_default())
     }));
+    checks.extend(view.rekey_warning.iter().map(|fault| {
+        Check::warn("keys", &fault.message, fault.detail("hint").unwrap_or_default())
+    }));
     checks.extend(children::checks(&view.children));
     checks.extend(view.proxy.iter().map(proxy));
     checks.extend(view.entry.iter().map(entry));

@@ -181,6 +181,8 @@ fn preview(fill: Fill) -> PreviewView {
 fn list_resources_and_hosts(list: &mut List) {
     list.read("volume ls", Fill::make::<Vec<VolumeView>>);
     list.read("volume adopt", Fill::make::<VolumeView>);
+    list.read("cluster rekey", Fill::make::<RekeyView>);
+    list.read("cluster rekey --dry-run", Fill::make::<RekeyPlanView>);
     list.read("cluster reset-keys", Fill::make::<ResetKeysView>);
     list.read("volume rm", Fill::make::<RemovedVolumeView>);
     list.read("network create", Fill::make::<ClusterNetworkView>);
@@ -288,6 +290,7 @@ fn list_calls(list: &mut List) {
     list.read("POST /v1/deployments/{name}/rollback body", Fill::make::<RollbackRequest>);
     list.read("POST /v1/deployments/{name}/scale body", Fill::make::<ScaleRequest>);
     list.read("POST /v1/volumes/{name}/adopt body", Fill::make::<AdoptVolumeRequest>);
+    list.read("POST /v1/cluster/rekey body", Fill::make::<RekeyRequest>);
     list.read("POST /v1/cluster/keys/reset body", Fill::make::<ResetKeysRequest>);
     list.read("POST /v1/backup body", Fill::make::<BackupRequest>);
     list.read("POST /v1/backup/upload body", Fill::make::<UploadBackupRequest>);

@@ -6,7 +6,7 @@ pub(super) mod inspect;
 pub(super) mod join;
 mod list;
 mod maintenance;
-mod remove;
+pub(super) mod remove;
 
 use crate::client::Client;
 use crate::{Globals, Outcome, host};

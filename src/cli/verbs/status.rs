@@ -155,7 +155,7 @@ fn routes(globals: &Globals, rows: &[RouteRow]) -> String {
         .fit(globals.width())
 }
 
-/// Formats the warnings about defects and ports of nodes, and those of a node without a leader.
+/// Formats the warnings about defects, ports and a rekey, and those of a node without a leader.
 pub(super) fn stale_text(warnings: &[Warning]) -> String {
     let line = |warning: &Warning| match warning.detail("condition").and(warning.detail("hint")) {
         Some(remedy) => format!("warning: {}; {remedy}\n", warning.message),

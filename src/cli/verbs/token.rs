@@ -146,9 +146,8 @@ fn list(globals: &Globals, client: &Client) -> Outcome {
 /// Returns the advice for whatever has the cluster's state, which keys the dashboard's cookies.
 pub(crate) fn advice_on_tokens(holder: &str) -> String {
     format!(
-        "{holder} would let somebody read the dashboard. That matters only if it may be in the \
-         wrong hands. In that case, revoke all tokens (`jaco token list`, `jaco token revoke NAME`) \
-         and issue new ones."
+        "{holder} would let somebody read the dashboard and pose as the cluster. That matters only if \
+         it may be in the wrong hands. In that case, run `jaco cluster rekey`."
     )
 }
 

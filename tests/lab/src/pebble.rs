@@ -177,6 +177,22 @@ impl Pebble {
         output(&mut post).map(|_| ())
     }
 
+    /// Returns the code of the reason (RFC 5280 §5.3.1) if the first certificate in a PEM text is revoked.
+    pub fn revocation_reason(&self, certificate: &str) -> Result<Option<u64>> {
+        let file = self.dir.join("asked.crt");
+        fs::write(&file, certificate)?;
+        let serial =
+            output(Command::new("openssl").args(["x509", "-noout", "-serial", "-in"]).arg(file))?;
+        let serial = serial.trim().trim_start_matches("serial=");
+        let url = format!("https://{}:{MANAGEMENT}/cert-status-by-serial/{serial}", self.address);
+        let mut get = Command::new("curl");
+        get.args(["--silent", "--show-error", "--fail", "--cacert"])
+            .arg(self.server_root())
+            .arg(url);
+        let status: serde_json::Value = serde_json::from_str(&output(&mut get)?)?;
+        Ok((status["Status"] == "Revoked").then(|| status["Reason"].as_u64().unwrap_or_default()))
+    }
+
     /// Returns the mock DNS server.
     #[must_use]
     pub fn names(&self) -> &MockDns {

@@ -1,7 +1,7 @@
 //! The ACME requests (RFC 8555) for accounts, orders, challenges and finalization.
 
 use super::http::Session;
-use super::{ari, csr, recover_order};
+use super::{ari, csr, exposed, recover_order};
 use instant_acme::{
     Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeStatus,
     ChallengeType, Error, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
@@ -11,7 +11,7 @@ use jaco_acme_core::{AccountRef, Call, CallResponse};
 use jaco_model::spec::SecretText;
 use std::time::Duration;
 
-const URN: &str = "urn:ietf:params:acme:error:";
+pub(super) const URN: &str = "urn:ietf:params:acme:error:";
 /// Number of failed rounds after which back-off starts. `instant_acme` tries three times per round.
 const NONCE_ROUNDS: u32 = 2;
 /// Initial back-off after `badNonce`; doubles each round.
@@ -60,14 +60,18 @@ pub(super) async fn run(
             new_account(&session, &directory, &contact, binding).await
         }
         Call::NewOrder { account, account_url, domain, replaces, find_existing } => {
-            let account = load_account(&session, &account).await?;
-            if find_existing {
-                let found = recover_order::find(&session, &account, &account_url, &domain).await?;
-                if let Some(url) = found {
-                    return Ok(CallResponse::Order { url });
-                }
+            let listed_by = find_existing.then_some(account_url);
+            match find_or_create_order(&session, &account, listed_by, domain, replaces).await {
+                Ok(order) => Ok(order),
+                Err(error) => Err(exposed::blame_key(&session, &account, error).await),
             }
-            new_order(&session, &account, domain, replaces).await
+        }
+        Call::ChangeKey { account, next_key } => {
+            let outcome = exposed::change_key(&session, &account, &next_key).await?;
+            Ok(CallResponse::KeyChangeEnded { next_key, outcome })
+        }
+        Call::Revoke { directory, chain, key } => {
+            exposed::revoke(&session, &directory, &chain, &key).await
         }
         Call::Challenge { account, order, dns } => {
             challenge(&mut fetch_order(&session, &account, &order).await?, dns, false).await
@@ -150,6 +154,23 @@ async fn load_account(session: &Session, account: &AccountRef) -> Result<Account
 async fn fetch_order(session: &Session, account: &AccountRef, order: &str) -> Result<Order, Error> {
     let account = load_account(session, account).await?;
     retry_bad_nonce(async || account.order(order.to_owned()).await).await
+}
+
+/// Creates an order, unless the account with the URL `listed_by` has an open one.
+async fn find_or_create_order(
+    session: &Session,
+    account: &AccountRef,
+    listed_by: Option<String>,
+    domain: String,
+    replaces: Option<String>,
+) -> Result<CallResponse, Error> {
+    let account = load_account(session, account).await?;
+    if let Some(account_url) = listed_by
+        && let Some(url) = recover_order::find(session, &account, &account_url, &domain).await?
+    {
+        return Ok(CallResponse::Order { url });
+    }
+    new_order(session, &account, domain, replaces).await
 }
 
 async fn new_order(

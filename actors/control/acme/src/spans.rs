@@ -17,6 +17,8 @@ pub(super) fn start(call: &Call) -> Option<Span> {
         Call::Poll { .. } => ("poll", None),
         Call::Finalize { domain, .. } => ("finalize", Some(domain)),
         Call::Unpublish(_) => ("unpublish", None),
+        Call::ChangeKey { .. } => ("change_key", None),
+        Call::Revoke { .. } => ("revoke", None),
         Call::RenewalInfo { .. } => ("renewal_info", None),
         Call::Clock { .. } | Call::CheckName { .. } | Call::NewKey => return None,
     };

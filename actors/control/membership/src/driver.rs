@@ -9,7 +9,7 @@ use jaco_kit::{Entropy, Mailbox, task};
 use jaco_membership_core::messages::{PeerRecord, Standing};
 use jaco_membership_core::{Certificate, Effect, Fence, Input, Lookup, Notice};
 use jaco_model::{ErrorCode, Fault, NodeId};
-use jaco_peers::pki::{NodeKey, spki_digest};
+use jaco_peers::pki::{NodeKey, is_issued_by, spki_digest};
 use jaco_peers::rpc::{Raw, Rpc};
 use jaco_peers::{NodeFiles, Pins, join_call};
 use std::cell::OnceCell;
@@ -84,7 +84,7 @@ impl Driver {
     /// Returns true if a daemon answers as the node of `record`, at the address of that record.
     pub(crate) async fn reaches(&self, record: &PeerRecord) -> bool {
         let Some(port) = self.port.get() else { return false };
-        crate::duplicate::answers(record, &port.roots).await
+        crate::duplicate::answers(record, &port.identity.roots()).await
     }
 
     /// Returns the key from which join tokens derive. It is never stored, because their seeds are in
@@ -118,7 +118,7 @@ impl Driver {
             }
             (Effect::LookUp(lookups), _) => self.start_operation(look_up(lookups)),
             (Effect::QueryStanding { node, address, key }, Some(port)) => {
-                let standing = query_standing(port.me.clone(), address, port.roots.clone(), key);
+                let standing = query_standing(port.me.clone(), address, port.identity.roots(), key);
                 self.start_operation(async move { Input::StandingReported(node, standing.await) });
             }
             (Effect::Leave { confirmations }, _) => {
@@ -127,22 +127,22 @@ impl Driver {
             }
             (Effect::QueryLineage(peer), Some(port)) => {
                 let me = port.me.clone();
-                let roots = port.roots.clone();
+                let roots = port.identity.roots();
                 self.start_operation(async move {
                     let report = crate::lineage::query(&me, &roots, &peer).await;
                     Input::LineageReported(peer.node, report)
                 });
             }
             (Effect::QueryDuplicate(listed), Some(port)) => {
-                self.start_operation(query_duplicate(listed, port.roots.clone(), self.daemon));
+                self.start_operation(query_duplicate(listed, port.identity.roots(), self.daemon));
             }
             (Effect::Fence(fence), _) => {
                 tracing::error!(?fence, "another copy of this node's data directory is the member");
                 self.fence(&fence);
                 self.exit.send_replace(Some(Exit::Restart));
             }
-            // The router passes it to raft.
-            (Effect::AllowCampaign, _) => {}
+            // The router passes these to raft.
+            (Effect::AllowCampaign | Effect::ConfirmRekey(_), _) => {}
             (Effect::Yield { epoch, is_removed }, _) => {
                 tracing::warn!(epoch, "the cluster was rescued; exiting to follow it");
                 self.fence(&Fence::Superseded(epoch));
@@ -152,8 +152,8 @@ impl Driver {
                     Exit::Restart
                 }));
             }
-            (Effect::Renew { leader, with_names }, Some(port)) => {
-                let renewal = self.clone().renew(leader, with_names, port.clone());
+            (Effect::Renew { leader, with_names, new_ca }, Some(port)) => {
+                let renewal = self.clone().renew(leader, with_names, new_ca, port.clone());
                 self.start_operation(async move {
                     renewal.await.map(Input::CertificateChanged).unwrap_or_else(|fault| {
                         tracing::warn!(%fault, "the node's certificate was not renewed");
@@ -175,6 +175,7 @@ impl Driver {
         self,
         leader: NodeId,
         with_names: bool,
+        new_ca: Option<String>,
         port: PeerPort,
     ) -> Result<Certificate, Fault> {
         let data_dir = &self.host.config.data_dir;
@@ -187,8 +188,12 @@ impl Driver {
         } else {
             self.rpc.call(&leader, Renew(csr)).await?
         };
-        let files =
-            NodeFiles { certificate: String::from_utf8(certificate).map_err(internal)?, ..old };
+        let certificate = String::from_utf8(certificate).map_err(internal)?;
+        if new_ca.as_ref().is_some_and(|ca| !is_issued_by(&certificate, ca)) {
+            let message = "the leader has another cluster CA than this node's state";
+            return Err(Fault::new(ErrorCode::CaDigestMismatch, message));
+        }
+        let files = NodeFiles { certificate, roots: new_ca.unwrap_or(old.roots), key: old.key };
         files.write(data_dir).map_err(internal)?;
         port.identity.replace(&files.roots, &files.certificate, &files.key).map_err(internal)?;
         describe(&files, wanted_names).map_err(internal)

@@ -7,7 +7,9 @@ use crate::{Host, Storage, address, join_key, lineage, node_name};
 use jaco_endpoints::ADMIT_PATH;
 use jaco_endpoints::view::{ErrorBody, JoinRequest, JoinView};
 use jaco_kit::error_chain;
-use jaco_membership_core::messages::{AdmitRequest, LEVEL_OFFSET, PeerRecord, Standing};
+use jaco_membership_core::messages::{
+    AdmitRequest, LEVEL_OFFSET, LineageReport, PeerRecord, Standing,
+};
 use jaco_model::entity::Lineage;
 use jaco_model::{ClusterId, ErrorCode, Fault, NodeId, level};
 use jaco_peers::pki::{self, JoinToken};
@@ -64,12 +66,37 @@ pub async fn return_to(
 
 async fn has_gone_on_without(host: &Host, request: &JoinRequest) -> Option<bool> {
     let marker = Marker::load(&HostDisk, &host.config.data_dir).ok()??;
-    let ca = pki::spki_digest(&NodeFiles::read(&host.config.data_dir).ok()??.roots).ok()?;
-    let me = NodeId::new(marker.node_id.clone());
     let own = lineage::of(&marker);
-    let report = lineage::query_at(&me, &request.peer, &Pins { ca, key: None }).await?;
+    let report = report_of_own_cluster(host, &marker, request).await?;
     let is_other = ![own, Lineage::FIRST].contains(&report.lineage());
     Some(is_other && report.standing != Standing::Member)
+}
+
+/// Returns the peer's lineage if it is in a form of this node's cluster: it has this node's CA or,
+/// after a rekey on either side, the token's CA and this cluster's id.
+async fn report_of_own_cluster(
+    host: &Host,
+    marker: &Marker,
+    request: &JoinRequest,
+) -> Option<LineageReport> {
+    let me = NodeId::new(marker.node_id.clone());
+    let ca = pki::spki_digest(&NodeFiles::read(&host.config.data_dir).ok()??.roots).ok()?;
+    if let Some(report) = lineage::query_at(&me, &request.peer, &Pins { ca, key: None }).await {
+        return Some(report);
+    }
+    let pins = Pins { ca: parse_token(request).ok()?.digest, key: None };
+    let report = lineage::query_at(&me, &request.peer, &pins).await?;
+    (report.cluster_id == Some(ClusterId::from_bytes(marker.cluster_id))).then_some(report)
+}
+
+fn parse_token(request: &JoinRequest) -> Result<JoinToken, Fault> {
+    // A pasted token may contain line breaks.
+    let token: String = request.token.split_whitespace().collect();
+    token.parse().map_err(|error: pki::BadToken| {
+        Fault::new(ErrorCode::TokenInvalid, error.to_string())
+            .with("kind", "join")
+            .with("reason", "malformed")
+    })
 }
 
 /// Gets this node admitted. Returns its marker, its certificate and the members.
@@ -77,13 +104,7 @@ async fn obtain_identity(
     host: &Host,
     request: &JoinRequest,
 ) -> Result<(Marker, NodeFiles, Vec<PeerRecord>), Fault> {
-    // A pasted token may contain line breaks.
-    let token: String = request.token.split_whitespace().collect();
-    let token: JoinToken = token.parse().map_err(|error: pki::BadToken| {
-        Fault::new(ErrorCode::TokenInvalid, error.to_string())
-            .with("kind", "join")
-            .with("reason", "malformed")
-    })?;
+    let token = parse_token(request)?;
     let node_dir = host.node_dir();
     let key = join_key::load_or_create(&node_dir, &token)?;
     let peer = request.peer.clone();
@@ -165,6 +186,7 @@ fn join_fault(peer: &str, error: &JoinError) -> Fault {
             Fault::new(ErrorCode::CaDigestMismatch, message)
                 .with("expected", &found.expected)
                 .with("got", &found.got)
+                .with("hint", "after `jaco cluster rekey`, issue a new join token")
         }
         _ => Fault::new(ErrorCode::Unreachable, format!("cannot join through {peer}: {text}"))
             .with("server", peer)

@@ -6,7 +6,7 @@ use jaco_membership_core::{Certificate, Peer};
 use jaco_model::entity::Lineage;
 use jaco_model::{ClusterId, Fault, NodeId};
 use jaco_peers::NodeFiles;
-use jaco_peers::pki::{Validity, host_names};
+use jaco_peers::pki::{Validity, host_names, is_issued_by};
 use jaco_peers::tls::{Identity, RosterEntry};
 use jaco_peers::transport::{Config, Handler, Limits, Peers};
 use jaco_raft::Marker;
@@ -20,8 +20,6 @@ pub struct PeerPort {
     pub identity: Identity,
     pub(crate) me: NodeId,
     pub(crate) lineage: Lineage,
-    /// The cluster CA's certificate, PEM.
-    pub(crate) roots: String,
     pub(crate) addresses: Addresses,
     /// The certificate at the time of opening, with the names that the node needs.
     pub(crate) certificate: Certificate,
@@ -53,7 +51,7 @@ impl PeerPort {
         };
         let peers =
             Peers::start(config, identity.clone(), stale_roster(host.node_dir().peers()), handler)?;
-        Ok(PeerPort { peers, identity, me, lineage, roots: files.roots, addresses, certificate })
+        Ok(PeerPort { peers, identity, me, lineage, addresses, certificate })
     }
 }
 
@@ -93,7 +91,8 @@ pub(crate) fn describe(
     let Validity { not_before, not_after } = identity.validity();
     let validity = not_before..=not_after;
     let serial = identity.id().serial;
-    Ok(Certificate { validity, serial, names, wanted_names })
+    let issuer = is_issued_by(&files.certificate, &files.roots).then(|| files.roots.clone());
+    Ok(Certificate { validity, serial, issuer, names, wanted_names })
 }
 
 pub(crate) fn roster_entry(Peer { record, serials, is_current }: Peer) -> RosterEntry {

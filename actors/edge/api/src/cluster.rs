@@ -78,6 +78,7 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         leader: leader.map(|node| jaco_state::host_of(&state, node)),
         raft_index: state.applied_index,
         key_error,
+        rekey_warning: jaco_api_core::rekey::unfinished(&state),
         nodes: nodes::rows(&state, contacts),
         cluster_id: state.cluster.as_ref().map(|cluster| cluster.cluster_id.to_string()),
         name: state.cluster.as_ref().map(|cluster| cluster.name.clone()),

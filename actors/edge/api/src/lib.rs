@@ -55,6 +55,7 @@ mod ports;
 mod progress;
 mod recovery;
 mod registries;
+mod rekey;
 mod replicas;
 mod request;
 mod response;

@@ -126,6 +126,7 @@ fn status_view(
     // The cause of an outdated state may be this node's own defect.
     warnings.retain(|warning| Some(warning) != stale.as_ref());
     warnings.splice(..0, stale);
+    warnings.extend(jaco_api_core::rekey::unfinished(state));
     let port_warnings = ports.problems.iter().map(crate::ports::warning);
     StatusView {
         deployments: deployments

@@ -20,7 +20,7 @@ impl Handle for IssueToken {
         let body = self.body;
         let scopes = body.scopes.iter().map(|scope| scope.parse()).collect::<Result<_, _>>()?;
         let rights = Rights { scopes, privileged: body.allows_privileged };
-        let ca_digest = Some(Root::of(&*api.state()?)?.digest);
+        Root::of(&*api.state()?)?;
         // A retry derives the same secret from the client's key and the salt in the receipt. The key
         // itself is stored only as a hash, so neither the log nor the state yields the secret.
         let key = request.id;
@@ -38,6 +38,8 @@ impl Handle for IssueToken {
         let (Reply::TokenIssued { expires_at }, salt) = api.write(&request, prepare).await? else {
             return Err(unexpected_reply());
         };
+        // Before the write, this node may not have applied a rekey yet.
+        let ca_digest = Some(Root::of(&*api.state()?)?.digest);
         Ok(IssuedTokenView {
             identity: body.name,
             token: BearerToken { ca_digest, secret: derive_secret(key, salt) }.reveal(),
@@ -110,7 +112,7 @@ impl Handle for GetCa {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<CaView> {
         api.require_member()?;
         let state = api.states.unfiltered();
-        let Root { pem, digest, expires_at } = Root::of(&state)?;
+        let root = Root::of(&state)?;
         let advertised = match &*api.membership.borrow() {
             Membership::Member { node, .. } => {
                 state.nodes.get(node).map(|node| &node.facts.api_address)
@@ -119,16 +121,17 @@ impl Handle for GetCa {
         };
         let advertised = advertised.filter(|address| !address.is_empty()).cloned();
         Ok(CaView {
-            ca_digest: format!("sha256:{}", hex::encode(digest)),
-            expires_at: rfc3339(expires_at),
-            ca_pem: pem,
+            ca_digest: root.digest_text(),
+            expires_at: rfc3339(root.expires_at),
+            ca_pem: root.pem,
+            rekeyed_at: state.last_rekey().map(|rekey| rfc3339(rekey.at)),
             server: api.config.public_api.clone().or(advertised),
         })
     }
 }
 
 /// The root certificate of the cluster.
-struct Root {
+pub(crate) struct Root {
     pem: String,
     /// SHA-256 of its SubjectPublicKeyInfo.
     digest: [u8; 32],
@@ -136,7 +139,11 @@ struct Root {
 }
 
 impl Root {
-    fn of(state: &State) -> Result<Root, Fault> {
+    pub(crate) fn digest_text(&self) -> String {
+        format!("sha256:{}", hex::encode(self.digest))
+    }
+
+    pub(crate) fn of(state: &State) -> Result<Root, Fault> {
         let trust = state.cluster.as_ref().and_then(|cluster| cluster.trust.as_ref());
         let Some(pem) = trust.map(|trust| trust.certificate.clone()) else {
             let message = "this cluster has no CA and no tokens, because its daemon opens no ports";

@@ -50,6 +50,16 @@ pub fn spki_digest(pem: &str) -> Result<[u8; 32], Error> {
     spki_digest_of_der(&first)
 }
 
+/// Returns true if a certificate is signed with the key of a CA's certificate. Both are PEM.
+pub fn is_issued_by(certificate: &str, ca: &str) -> bool {
+    let verify = || {
+        let leaf = certificates_from_pem(certificate).ok()?.swap_remove(0);
+        let root = certificates_from_pem(ca).ok()?.swap_remove(0);
+        parse(&leaf).ok()?.verify_signature(Some(parse(&root).ok()?.public_key())).ok()
+    };
+    verify().is_some()
+}
+
 /// SHA-256 of the SubjectPublicKeyInfo of a certificate.
 pub(crate) fn spki_digest_of_der(der: &[u8]) -> Result<[u8; 32], Error> {
     Ok(sha256(parse(der)?.public_key().raw))

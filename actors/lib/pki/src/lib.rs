@@ -17,7 +17,7 @@ mod pinned_key;
 
 pub use ca::{ClusterCa, NODE_LIFETIME, NodeCertificate};
 pub use csr::{NodeKey, csr_key_digest};
-pub use encoding::{certificates_from_pem, key_from_pem, spki_digest};
+pub use encoding::{certificates_from_pem, is_issued_by, key_from_pem, spki_digest};
 pub use error::Error;
 pub use join_token::{BadToken, JoinToken};
 pub use peer_id::{PeerId, Validity, dns_name, host_names, validity};

@@ -20,6 +20,9 @@ pub struct Report {
     /// RFC 3339.
     pub taken_at: String,
     pub jaco_version: String,
+    /// The last rekey before the backup, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rekeyed_at: Option<String>,
     pub deployments: Vec<String>,
     /// The parts that the backup lacks.
     pub missing: Vec<String>,
@@ -61,6 +64,7 @@ impl Report {
             epoch: cluster.epoch,
             taken_at: meta.taken_at.clone(),
             jaco_version: meta.jaco_version.clone(),
+            rekeyed_at: state.last_rekey().map(|rekey| rekey.at.to_string()),
             deployments: state.deployments.keys().map(ToString::to_string).collect(),
             missing: meta.missing.clone(),
             ..Report::default()

@@ -58,7 +58,7 @@ pub(crate) fn pause(has_succeeded: bool) -> Duration {
 
 /// Returns true if the inputs of [`key_step`] are unchanged.
 pub(crate) fn same_members(a: &State, b: &State) -> bool {
-    a.nodes.ptr_eq(&b.nodes) && a.keyrings.ptr_eq(&b.keyrings)
+    a.nodes.ptr_eq(&b.nodes) && a.keyrings.ptr_eq(&b.keyrings) && a.rekeys.ptr_eq(&b.rekeys)
 }
 
 /// Returns true if the inputs of [`assigned_content`] are unchanged.
@@ -91,7 +91,7 @@ pub(crate) enum KeyStep {
     Enrol,
     /// The cluster has never had keys.
     Generate,
-    /// A node that knows the keys was removed.
+    /// A node that knows the keys was removed, or the cluster was rekeyed.
     Rotate,
     /// A member waits for the keys.
     Share,
@@ -113,7 +113,9 @@ pub(crate) fn key_step(
     } else if live_nodes(state).find(has_keys) != Some(me) {
         // One member acts for all.
         None
-    } else if members.keys().any(|node| !state.nodes.contains_key(node)) {
+    } else if state.is_data_key_exposed()
+        || members.keys().any(|node| !state.nodes.contains_key(node))
+    {
         Some(KeyStep::Rotate)
     } else {
         members.values().any(|member| member.wrapped.is_none()).then_some(KeyStep::Share)

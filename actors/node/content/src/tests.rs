@@ -303,6 +303,23 @@ async fn the_keys_of_a_removed_node_open_nothing_any_more() {
 }
 
 #[tokio::test]
+async fn the_keys_from_before_a_rekey_open_neither_old_nor_new_content() {
+    let world = World::new(&["a", "b"]);
+    let old = world.upload("a", b"hush").await;
+    let leaked = world.store("a").disk().await.unwrap();
+    let opens = |id: &ContentId| {
+        let sealed = std::fs::read(world.chunk_path("b", id)).unwrap();
+        leaked.keys.open(&world.chunk_name(id), sealed).is_ok()
+    };
+    assert!(opens(&old));
+    world.apply(jaco_fixtures::rekey("new", &["a", "b"])).unwrap();
+    eventually(|| !opens(&old)).await;
+    assert!(!world.state.borrow().is_data_key_exposed());
+    assert!(!opens(&world.upload("b", b"later").await));
+    assert_eq!(world.store("b").read(old, 99).await.unwrap(), b"hush");
+}
+
+#[tokio::test]
 async fn chunks_come_by_stream_and_from_an_old_member_by_calls() {
     for is_old in [false, true] {
         let world = World::new(&["a", "b"]);

@@ -93,6 +93,9 @@ pub struct CaView {
     pub expires_at: String,
     /// The root certificate.
     pub ca_pem: String,
+    /// The time of the last rekey, RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rekeyed_at: Option<String>,
     /// `host:port` of the API of the node that answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,

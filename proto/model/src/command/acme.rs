@@ -1,5 +1,6 @@
 //! ACME progress that the leader commits before it sends the next request to the CA.
 
+use super::{KeyChangeStep, RevocationStep};
 use crate::WallMs;
 use crate::entity::{CaClockSkew, CaKind, RenewalAdvice};
 use crate::spec::{Challenge, SecretText};
@@ -143,6 +144,10 @@ pub enum AcmeChange {
     Advice { domain: String, advice: RenewalAdvice },
     /// The DNS-01 record of a finished order was removed, or was never published.
     RecordRemoved { domain: String, token: String },
+    /// Advances the key change of an account that a rekey has found.
+    KeyChange { directory: String, contact: String, step: KeyChangeStep },
+    /// Advances the revocation of a certificate that a rekey has found.
+    Revocation(RevocationStep),
     /// Removes expired tokens, and certificates that no route has used for a week.
     Sweep,
 }

@@ -1,6 +1,7 @@
 //! ACME state: accounts, orders in progress and challenge responses. Issued certificates are in
 //! `certificate.rs`.
 
+use super::KeyChange;
 use crate::WallMs;
 use crate::spec::{Challenge, SecretText};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ pub struct AcmeAccount {
     /// No order starts before this time, at the CA's request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_until: Option<WallMs>,
+    /// Set by a rekey. No order starts until the key has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_change: Option<KeyChange>,
     /// Raft term of the leader that wrote it last.
     pub term: u64,
 }
@@ -43,7 +47,7 @@ pub struct AcmeDirectoryState {
     pub term: u64,
 }
 
-/// A failure to create an ACME account.
+/// A failure to create an ACME account, to change its key, or to revoke one of its certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccountFailure {
     /// The CA's error message.

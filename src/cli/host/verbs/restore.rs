@@ -198,9 +198,10 @@ fn read_identities(path: &str) -> Result<Identities, Fault> {
 
 fn describe(report: &Report) -> String {
     let Report { name, cluster_id, taken_at, jaco_version, snapshot_index, .. } = report;
+    let rekeyed = report.rekeyed_at.as_deref().unwrap_or("never");
     format!(
         "Cluster:     {name} ({cluster_id})\nTaken:       {taken_at} by {jaco_version}, at index \
-         {snapshot_index}\nDeployments: {}\n{}",
+         {snapshot_index}\nRekeyed:     {rekeyed}\nDeployments: {}\n{}",
         if report.deployments.is_empty() {
             "none".to_owned()
         } else {
@@ -222,16 +223,15 @@ fn restored(report: &Report, name: &str, is_paused: bool) -> String {
     let entry = "The entry is not set, so that this cluster takes no traffic from the old one. Unless \
                  this is a drill, run, once the hosts have joined";
     let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };
-    let mut advice = String::new();
-    if !report.tokens.is_empty() {
-        advice = crate::verbs::advice_on_tokens("The backup, or the data of an old host,") + "\n";
-    }
+    let advice = "The cluster has the keys of the backup again. If it was rekeyed after the backup, or \
+                  if somebody else may have the backup or an old host, run `jaco cluster rekey` once \
+                  it is up.\n";
     [
         format!("Restored as {name}, the only node, in epoch {}.\n", report.epoch),
         list(data, waiting),
         list("These services have anonymous volumes, which start empty", &report.starts_empty),
         list("These tokens are valid, also if they were revoked after the backup", &report.tokens),
-        advice,
+        advice.to_owned(),
         list("The old hosts had these settings, which no backup restores", &report.settings),
         list(
             "The cluster uses these alert channels and DNS providers, as would a resumed drill",

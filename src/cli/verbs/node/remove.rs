@@ -75,8 +75,7 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
 fn advice_on_disk(host: &str) -> String {
     format!(
         "The disk of {host} may still hold its volumes and the cluster's secrets and keys. If \
-         somebody else may get that disk, replace the secrets and revoke all tokens. The manual \
-         lists the steps under \"A removed host that you do not trust\"."
+         somebody else may get that disk, run `jaco cluster rekey --remove {host}`."
     )
 }
 
@@ -93,7 +92,12 @@ fn question(host: &str, volumes: &[VolumeView]) -> String {
     )
 }
 
-fn await_removal(globals: &Globals, client: &Client, host: &str, limit: Millis) -> Outcome {
+pub(crate) fn await_removal(
+    globals: &Globals,
+    client: &Client,
+    host: &str,
+    limit: Millis,
+) -> Outcome {
     let clock = Clock::new();
     let mut remaining = Remaining::default();
     let mut last_seen = NodeView::default();

@@ -30,6 +30,8 @@ impl AcmeCore {
         self.wake_at = Some(now.mono.plus(schedule::SLEEP_MAX));
         let mut effects = self.retry_proposals(now);
         effects.extend(self.recheck_clocks(now));
+        effects.extend(self.change_keys(now));
+        effects.extend(self.revoke_certificates(now));
         let live: Vec<_> = self.state.acme_orders.values().cloned().collect();
         for order in &live {
             effects.extend(self.advance_order(now, order));
@@ -85,7 +87,7 @@ impl AcmeCore {
     }
 
     /// Returns the account. If there is none, the error holds the call that creates it, unless that
-    /// call is in flight or backing off.
+    /// call is in flight or backing off. An exposed account is withheld until its key has changed.
     pub(super) fn account(
         &mut self,
         now: Now,
@@ -94,7 +96,7 @@ impl AcmeCore {
     ) -> Result<Arc<AcmeAccount>, Option<Box<Effect>>> {
         let key = (directory.to_owned(), contact.to_owned());
         if let Some(account) = self.state.acme_accounts.get(&key) {
-            return Ok(account.clone());
+            return if account.key_change.is_some() { Err(None) } else { Ok(account.clone()) };
         }
         let status = self.state.acme_directories.get(&key);
         let retry =
@@ -153,7 +155,7 @@ impl AcmeCore {
     }
 
     /// Returns true if `at` is unset or has passed; otherwise sets a timer for it.
-    fn has_passed(&mut self, now: Now, at: Option<WallMs>) -> bool {
+    pub(super) fn has_passed(&mut self, now: Now, at: Option<WallMs>) -> bool {
         let Some(at) = at.filter(|at| *at > self.wall(now)) else { return true };
         self.wake_by_wall(now, at);
         false

@@ -3,7 +3,7 @@
 use super::preflight::NameCheck;
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;
-use jaco_model::command::AcmeStep;
+use jaco_model::command::{AcmeStep, KeyChangeOutcome};
 use jaco_model::spec::{Challenge, DnsProvider, SecretText};
 use jaco_state::ReachProbe;
 use std::time::Duration;
@@ -111,7 +111,7 @@ pub enum Call {
     },
     /// Polls the order's status. Returns `Waiting`, `Verified` or `Invalid`.
     Poll { account: AccountRef, order: String },
-    /// Generates the certificate's private key locally. Returns `Key`.
+    /// Generates the private key of a certificate or an account locally. Returns `Key`.
     NewKey,
     /// Submits the CSR and downloads the chain. Returns `Certificate`, `Waiting` or `Invalid`.
     Finalize {
@@ -119,6 +119,20 @@ pub enum Call {
         order: String,
         domain: String,
         /// PKCS#8, PEM.
+        key: SecretText,
+    },
+    /// Gives an account another key, or else deactivates it. Returns `KeyChangeEnded`.
+    ChangeKey {
+        account: AccountRef,
+        /// PKCS#8, PEM.
+        next_key: SecretText,
+    },
+    /// Revokes a certificate for `keyCompromise`. Returns `Done`, or `Invalid` if the CA refuses.
+    Revoke {
+        directory: String,
+        /// PEM, leaf first.
+        chain: String,
+        /// The certificate's key; PKCS#8, PEM.
         key: SecretText,
     },
     /// Fetches ACME Renewal Information (ARI, RFC 9773). Returns `RenewalInfo`.
@@ -169,6 +183,10 @@ pub enum CallResponse {
     },
     /// A key, PKCS#8 as PEM.
     Key(SecretText),
+    KeyChangeEnded {
+        next_key: SecretText,
+        outcome: KeyChangeOutcome,
+    },
     /// A certificate that was verified to match the order's domain and key.
     Certificate {
         /// PEM, leaf first.

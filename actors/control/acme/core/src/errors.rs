@@ -7,8 +7,9 @@ use super::effect::{CallFailure, Effect};
 use super::in_flight::Subject;
 use super::schedule;
 use jaco_kit_core::Now;
+use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
-use jaco_model::entity::{AcmeOrder, CaClockSkew, OrderState};
+use jaco_model::entity::{AccountFailure, AcmeOrder, CaClockSkew, OrderState};
 use jaco_state::{LimitScope, next_preflight_at};
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ impl AcmeCore {
                 let key = (directory.clone(), contact.clone());
                 vec![self.on_account_error(now, key, failure)]
             }
+            Subject::KeyChange(id) => Vec::from_iter(self.on_key_change_error(now, id, failure)),
+            Subject::Revocation(id) => Vec::from_iter(self.on_revocation_error(now, id, failure)),
             Subject::Clock(..) | Subject::Record(..) | Subject::Sweep => {
                 self.back_off(now, subject, schedule::transient_backoff);
                 Vec::new()
@@ -65,6 +68,11 @@ impl AcmeCore {
                     Some((issued.directory.clone(), self.settings.contact.clone()))
                 }
             },
+            Subject::KeyChange(id) => Some(id.clone()),
+            Subject::Revocation(id) => {
+                let exposed = self.state.exposed_certificates.get(id)?;
+                Some((exposed.directory.clone(), self.settings.contact.clone()))
+            }
             Subject::Record(..) | Subject::Sweep => None,
         }
     }
@@ -77,6 +85,19 @@ impl AcmeCore {
     ) -> Effect {
         let account = self.state.acme_directories.get(&key);
         let before = account.and_then(|account| account.failure.as_ref());
+        let (detail, retry_at) = self.plan_retry(now, before, failure);
+        let (directory, contact) = key.clone();
+        let change = AcmeChange::AccountFailed { directory, contact, detail, retry_at };
+        self.propose(now, Subject::Account(key.0, key.1), change)
+    }
+
+    /// Returns the message and the retry time of a failed call that belongs to no order.
+    pub(super) fn plan_retry(
+        &self,
+        now: Now,
+        before: Option<&AccountFailure>,
+        failure: CallFailure,
+    ) -> (String, WallMs) {
         let attempts = before.map_or(0, |failure| failure.attempts);
         let (detail, wait) = match failure {
             CallFailure::Problem { kind, detail, status, retry_after } => {
@@ -96,10 +117,7 @@ impl AcmeCore {
             CallFailure::Provider { detail } => (detail, schedule::transient_backoff(attempts)),
             CallFailure::Clock { .. } => (String::new(), DEFAULT_HOLD),
         };
-        let retry_at = schedule::after(self.wall(now), wait);
-        let (directory, contact) = key.clone();
-        let change = AcmeChange::AccountFailed { directory, contact, detail, retry_at };
-        self.propose(now, Subject::Account(key.0, key.1), change)
+        (detail, schedule::after(self.wall(now), wait))
     }
 
     fn on_order_error(

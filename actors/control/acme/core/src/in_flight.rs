@@ -4,6 +4,7 @@ use jaco_kit_core::{Mono, OpId};
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{
     AccountFailure, AcmeAccount, AcmeOrder, CaClockSkew, Certificate, ChallengeToken,
+    ExposedCertificate, ExposedCertificateId,
 };
 use jaco_state::State;
 use std::collections::BTreeMap;
@@ -19,6 +20,9 @@ pub(super) enum Subject {
     Domain(String),
     /// A published record whose order has ended, by domain and token.
     Record(String, String),
+    /// The key change of an exposed account, by directory URL and contact.
+    KeyChange((String, String)),
+    Revocation(ExposedCertificateId),
     /// The cleanup of expired ACME entries in the state.
     Sweep,
 }
@@ -30,6 +34,7 @@ pub(super) enum SubjectState {
     Clock(Option<CaClockSkew>),
     Domain(Option<Arc<AcmeOrder>>, Option<Arc<Certificate>>),
     Record(Option<Arc<ChallengeToken>>),
+    Revocation { exposed: Option<Arc<ExposedCertificate>>, lacks_successor: bool },
     Sweep(bool),
 }
 
@@ -53,6 +58,14 @@ impl SubjectState {
             ),
             Subject::Record(domain, token) => {
                 SubjectState::Record(state.challenge_tokens.get(&key(domain, token)).cloned())
+            }
+            Subject::KeyChange(id) => {
+                SubjectState::Account(state.acme_accounts.get(id).cloned(), None)
+            }
+            Subject::Revocation(id) => {
+                let exposed = state.exposed_certificates.get(id);
+                let lacks_successor = exposed.is_some_and(|exposed| state.lacks_successor(exposed));
+                SubjectState::Revocation { exposed: exposed.cloned(), lacks_successor }
             }
             Subject::Sweep => SubjectState::Sweep(due),
         }

@@ -15,6 +15,7 @@ mod core;
 mod dns01;
 mod effect;
 mod errors;
+mod exposed;
 mod in_flight;
 mod input;
 mod name_checks;

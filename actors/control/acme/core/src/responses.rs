@@ -54,6 +54,12 @@ impl AcmeCore {
                 let token = token.clone();
                 vec![self.propose(now, subject, AcmeChange::RecordRemoved { domain, token })]
             }
+            (Subject::KeyChange(id), Ok(response)) => {
+                Vec::from_iter(self.on_key_change_response(now, id, response))
+            }
+            (Subject::Revocation(id), Ok(response)) => {
+                vec![self.on_revocation_response(now, id, response)]
+            }
             (Subject::Account(..) | Subject::Sweep, Ok(_)) => Vec::new(),
             (_, Err(failure)) => self.on_call_failed(now, &subject, failure),
         }

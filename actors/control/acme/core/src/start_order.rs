@@ -116,6 +116,9 @@ impl AcmeCore {
 
     /// Returns the renewal time, or `None` while waiting for the first ARI result.
     fn renewal_time(&mut self, now: Now, stored: &Certificate) -> Option<WallMs> {
+        if self.state.has_exposed_certificate(&stored.domain) {
+            return Some(self.wall(now));
+        }
         let issued = stored.issued.as_ref()?;
         let last = schedule::latest_renewal(issued);
         let Some(advice) = current_renewal_info(stored) else {

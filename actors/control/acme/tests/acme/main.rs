@@ -13,6 +13,7 @@ mod node;
 mod orders;
 mod pebble;
 mod preflight;
+mod rekey;
 mod renewal;
 mod rfc2136;
 mod world;

@@ -47,6 +47,10 @@ impl Pebble {
         self.inner.set_renewal_window(chain, &start.to_string(), &end.to_string()).unwrap();
     }
 
+    pub(crate) fn revocation_reason(&self, chain: &str) -> Option<u64> {
+        self.inner.revocation_reason(chain).unwrap()
+    }
+
     pub(crate) fn log(&self) -> String {
         self.inner.log().unwrap()
     }

@@ -262,7 +262,7 @@ impl World {
         effects
     }
 
-    fn command(&mut self, command: Command) -> Result<(), jaco_model::Fault> {
+    pub(crate) fn command(&mut self, command: Command) -> Result<(), jaco_model::Fault> {
         let index = self.state.applied_index + 1;
         let envelope = jaco_fixtures::envelope(index.into(), self.now().wall.0, "system", command);
         let applied = jaco_state::apply(&mut self.state, index, &envelope);
@@ -358,6 +358,8 @@ fn name(call: &Call) -> &'static str {
         Call::NewKey => "key",
         Call::Finalize { .. } => "finalize",
         Call::RenewalInfo { .. } => "advice",
+        Call::ChangeKey { .. } => "change-key",
+        Call::Revoke { .. } => "revoke",
     }
 }
 

@@ -47,7 +47,12 @@ pub enum Effect {
         leader: NodeId,
         /// False if the leader runs a version that puts no names into certificates.
         with_names: bool,
+        /// The certificate of another CA than this node's, which must be the issuer; PEM.
+        new_ca: Option<String>,
     },
+    /// Report a certificate from the CA of the rekey with this log index. It has no result, and is
+    /// repeated until the state shows it.
+    ConfirmRekey(u64),
     Log(Notice),
 }
 

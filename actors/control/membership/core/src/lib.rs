@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admission;
+mod ca_change;
 mod core;
 mod discovery;
 mod duplicate;

@@ -2,7 +2,7 @@
 
 use jaco_model::entity::{Lineage, Node, Recovery};
 use jaco_model::view::SurvivorView;
-use jaco_model::{ContentId, NodeId};
+use jaco_model::{ClusterId, ContentId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -75,6 +75,9 @@ pub struct LineageReport {
     /// A random number by which the daemon recognises its own report. Versions up to 0.6 send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub daemon: Option<u64>,
+    /// Identifies the cluster to a node that has its earlier CA. Versions up to 0.6 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<ClusterId>,
 }
 
 impl LineageReport {

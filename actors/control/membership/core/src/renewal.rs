@@ -1,13 +1,15 @@
 //! The timing of the renewal of this node's certificate. An expired certificate is renewed too, in
-//! case the cluster was down, and so is one that has the wrong names.
+//! case the cluster was down, and so is one that has the wrong names or is from another CA.
 //!
 //! | phase | event | next phase |
 //! |---|---|---|
 //! | `Off` | the first certificate | `Waiting`, for a check at once |
 //! | `Waiting` | the check finds the certificate due or outdated | `Due` |
 //! | `Due` | the view is current, so there is a leader to sign | `Renewing` |
+//! | `Waiting`, `Due` | the state has another CA | `Renewing` |
 //! | `Renewing` | the result arrives | `Waiting` |
 
+use crate::ca_change::{CaChange, CaStep};
 use crate::names::certificate_names;
 use crate::{Effect, Notice, View};
 use jaco_kit_core::{Mono, Now};
@@ -31,6 +33,8 @@ const OUTDATED_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Certificate {
     pub validity: RangeInclusive<WallMs>,
     pub serial: String,
+    /// The text of `ca.crt`, if that CA has signed it. A crash can leave the file of another.
+    pub issuer: Option<String>,
     /// Its hostnames and addresses.
     pub names: BTreeSet<String>,
     /// The hostnames and addresses at which the node serves the API now.
@@ -42,7 +46,7 @@ impl Certificate {
     pub fn unnamed(validity: RangeInclusive<WallMs>) -> Certificate {
         let names = BTreeSet::new();
         let wanted_names = BTreeSet::new();
-        Certificate { validity, serial: String::new(), names, wanted_names }
+        Certificate { validity, serial: String::new(), issuer: None, names, wanted_names }
     }
 }
 
@@ -50,6 +54,7 @@ impl Certificate {
 pub(crate) struct Renewal {
     phase: Phase,
     certificate: Certificate,
+    ca_change: CaChange,
     /// The leader would sign other names, or would list the key.
     is_outdated: bool,
     /// The earliest time to replace an outdated certificate.
@@ -71,6 +76,7 @@ impl Renewal {
         Renewal {
             phase: Phase::Off,
             certificate: Certificate::unnamed(WallMs(0)..=WallMs(0)),
+            ca_change: CaChange::new(raft_id),
             is_outdated: false,
             outdated_not_before: Mono(0),
             jitter: raft_id % 101,
@@ -78,6 +84,11 @@ impl Renewal {
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
+        let check = self.next_check()?;
+        Some(self.ca_change.deadline().map_or(check, |step| step.min(check)))
+    }
+
+    fn next_check(&self) -> Option<Mono> {
         let Phase::Waiting(until) = self.phase else { return None };
         Some(if self.is_outdated { until.min(self.outdated_not_before) } else { until })
     }
@@ -100,7 +111,8 @@ impl Renewal {
     }
 
     pub(crate) fn advance(&mut self, now: Now, view: &View, effects: &mut Vec<Effect>) {
-        if self.deadline().is_some_and(|at| at <= now.mono) {
+        effects.extend(self.follow_ca(now, view));
+        if self.next_check().is_some_and(|at| at <= now.mono) {
             let later = Phase::Waiting(now.mono.plus(CHECK_INTERVAL));
             self.phase = if self.is_due(now) || self.is_outdated { Phase::Due } else { later };
             if now.wall.0 > self.certificate.validity.end().0 {
@@ -109,7 +121,25 @@ impl Renewal {
         }
         if let (Phase::Due, true, Some(leader)) = (&self.phase, view.has_caught_up, &view.leader) {
             self.phase = Phase::Renewing;
-            effects.push(Effect::Renew { leader: leader.clone(), with_names: signs_names(view) });
+            effects.push(Effect::Renew {
+                leader: leader.clone(),
+                with_names: signs_names(view),
+                new_ca: None,
+            });
+        }
+    }
+
+    fn follow_ca(&mut self, now: Now, view: &View) -> Option<Effect> {
+        if matches!(self.phase, Phase::Off | Phase::Renewing) {
+            return None;
+        }
+        match self.ca_change.advance(now.mono, view, &self.certificate)? {
+            CaStep::Confirm(rekey) => Some(Effect::ConfirmRekey(rekey)),
+            CaStep::Renew(ca) => {
+                let leader = view.leader.clone()?;
+                self.phase = Phase::Renewing;
+                Some(Effect::Renew { leader, with_names: signs_names(view), new_ca: Some(ca) })
+            }
         }
     }
 

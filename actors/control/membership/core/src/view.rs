@@ -105,6 +105,7 @@ impl View {
             has_leader: self.is_current(),
             recoveries: self.state.recoveries.values().map(public).collect(),
             daemon: None,
+            cluster_id: self.state.cluster.as_ref().map(|cluster| cluster.cluster_id.clone()),
         }
     }
 

@@ -22,6 +22,7 @@ pub struct Identity(Arc<RwLock<Arc<Loaded>>>);
 pub(super) struct Loaded {
     id: PeerId,
     validity: Validity,
+    roots_pem: String,
     /// Presented to peers, which have the root.
     leaf: Arc<CertifiedKey>,
     /// Leaf and root, presented to joining nodes.
@@ -61,6 +62,11 @@ impl Identity {
 
     pub fn validity(&self) -> Validity {
         self.loaded().validity
+    }
+
+    /// Returns the certificate of the cluster CA, PEM.
+    pub fn roots(&self) -> String {
+        self.loaded().roots_pem.clone()
     }
 
     pub(super) fn loaded(&self) -> Arc<Loaded> {
@@ -117,6 +123,7 @@ impl ResolvesClientCert for NodeCertResolver {
 impl Loaded {
     fn new(roots: &str, certificate: &str, key: &str) -> Result<Loaded, Error> {
         let mut store = RootCertStore::empty();
+        let roots_pem = roots.to_owned();
         let roots = certificates_from_pem(roots)?;
         for root in &roots {
             store.add(root.clone()).map_err(Error::Tls)?;
@@ -138,6 +145,7 @@ impl Loaded {
         Ok(Loaded {
             id,
             validity: validity(certificate)?,
+            roots_pem,
             leaf: Arc::new(alone),
             chain: Arc::new(with(chain)),
             servers: WebPkiServerVerifier::builder_with_provider(store.clone(), provider())

@@ -1,9 +1,9 @@
 //! TLS configuration and certificate verification.
 //!
-//! Every verifier has `rustls` validate the chain and key usage against the cluster CA before it
-//! trusts the identity in a certificate. Between members the validity period is checked last,
-//! because the roster decides which certificates are in use. Peer sessions are never resumed,
-//! because a resumed session presents no certificate.
+//! A listed key identifies its member. While no keys are listed, `rustls` validates the chain and key
+//! usage against the cluster CA, and the validity period is checked last, because the roster decides
+//! which certificates are in use. Peer sessions are never resumed, because a resumed session presents
+//! no certificate.
 
 mod config;
 mod identity;

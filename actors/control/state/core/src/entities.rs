@@ -5,6 +5,7 @@
 //! row never changes, and rows keep their order, which is that of the sections of a snapshot.
 
 mod data;
+mod rekey;
 mod settings;
 
 use crate::record::{AuditLine, Counter, RequestRecord};
@@ -16,10 +17,11 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
     ClusterBackup, ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation,
-    Deployment, Entry, EntryNode, EventId, GroupKey, GroupRecord, Incident, Instance, JoinToken,
-    Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica, RevisionRecord, Rollout, Run,
-    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby,
-    StoredImage, Token, Tombstone, Volume, VolumeCopy,
+    Deployment, Entry, EntryNode, EventId, ExposedCertificate, ExposedCertificateId, GroupKey,
+    GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine,
+    Recovery, Rekey, Replica, RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope,
+    ScopeRecord, SecretSetting, Slot, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume,
+    VolumeCopy,
 };
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
@@ -120,6 +122,9 @@ entities! {
     SecretSetting: 54, "secret_settings", 8,
         secret_settings[String] = |setting| setting.key.clone();
     ClusterBackup: 55, "cluster_backup", 8, cluster_backups[()] = |_| ();
+    Rekey: 56, "rekey", 8, rekeys[()] = |_| ();
+    ExposedCertificate: 57, "exposed_certificates", 8,
+        exposed_certificates[ExposedCertificateId] = |exposed| exposed.id();
 }
 
 impl Entity for ScopeRecord {}
@@ -399,6 +404,9 @@ impl Entity for Deployment {
 
 impl Entity for AcmeAccount {
     fn visit_times(&mut self, visit: Visit<'_>) {
+        if let Some(change) = &mut self.key_change {
+            rekey::visit_failure(&mut change.failure, visit);
+        }
         self.held_until.iter_mut().for_each(visit);
     }
 }

@@ -9,10 +9,11 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, BackupTarget, Block, Certificate,
     ChallengeToken, ClusterBackup, ClusterEvent, ClusterMeta, ClusterNetwork, CopyKey, Credential,
-    CredentialKey, DataOperation, Deployment, Entry, EntryNode, EventId, GroupKey, GroupRecord,
-    Incident, Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Replica,
-    RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting,
-    Slot, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
+    CredentialKey, DataOperation, Deployment, Entry, EntryNode, EventId, ExposedCertificate,
+    ExposedCertificateId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node,
+    Object, ObjectKey, Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run,
+    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby,
+    StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::spec::{DeploymentSpec, EntrySettings, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -76,6 +77,10 @@ pub struct State {
     pub challenge_tokens: OrdMap<(String, String), Arc<ChallengeToken>>,
     /// Automatic certificates by domain, including those not issued yet.
     pub certificates: OrdMap<String, Arc<Certificate>>,
+    /// The certificates from before a rekey that are not revoked yet.
+    pub exposed_certificates: OrdMap<ExposedCertificateId, Arc<ExposedCertificate>>,
+    /// The last rekey; at most one entry.
+    pub rekeys: OrdMap<(), Arc<Rekey>>,
     /// The keyring; at most one entry.
     pub keyrings: OrdMap<(), Arc<Keyring>>,
     /// External secrets and configs.

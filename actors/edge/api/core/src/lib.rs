@@ -27,6 +27,7 @@ mod move_hints;
 pub mod moves;
 mod plan;
 mod planned_entry;
+pub mod rekey;
 pub mod rollback;
 pub mod settings;
 pub mod standbys;

@@ -162,15 +162,15 @@ fn acme_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
         }
         return;
     }
-    let alarm = row.alarm(now);
-    if alarm.is_some() {
+    let is_due = row.alarm(now).is_some() || cx.state.has_exposed_certificate(domain);
+    if is_due {
         acme_disabled_link(cx, chain);
     }
     chain.add_since("certificate", "state", row.issued_at, issued_link(&row, now));
     last_error_link(chain, &row, now);
     order_link(chain, &row);
     // Rate limits matter only if an order is due.
-    if alarm.is_some() || has_failed {
+    if is_due || has_failed {
         rate_limit_links(cx, chain, domain);
     }
 }

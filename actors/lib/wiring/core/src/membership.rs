@@ -35,7 +35,11 @@ impl EffectRouter {
     }
 
     /// Routes an effect of the membership core.
-    pub fn from_membership(&mut self, _: Now, effect: Effect) -> Vec<Step> {
+    pub fn from_membership(&mut self, now: Now, effect: Effect) -> Vec<Step> {
+        if let Effect::ConfirmRekey(rekey) = effect {
+            let command = Command::ConfirmRekey { node: self.me.node.clone(), rekey };
+            return self.propose_own(now, Origin::Repeated, command);
+        }
         if let Effect::AllowCampaign = effect {
             return vec![deliver(Delivery::Raft(jaco_raft_core::Input::AllowCampaign))];
         }

@@ -22,6 +22,8 @@ pub(crate) enum Origin {
     Defects(NodeId),
     /// An audit log entry. The result is ignored, because the event is also in the daemon's log.
     Audit,
+    /// A command that its core repeats until the state shows it.
+    Repeated,
     /// An API request or a peer's call.
     Call(CallId),
 }
@@ -103,6 +105,12 @@ impl EffectRouter {
             && let Err(fault) = feature.check(level)
         {
             return self.reply(origin, 0, Err(fault));
+        }
+        // Until this node has applied a removal, it may still send to the removed host.
+        if let Command::Rekey(new) = &envelope.command
+            && self.state.applied_index < new.based_on
+        {
+            return self.reply(origin, 0, Err(self.no_leader()));
         }
         let data = match encode_at(envelope, self.clock.read(now.mono), level) {
             Ok(data) => data,
@@ -206,7 +214,7 @@ impl EffectRouter {
                 self.health.proposed.remove(&node);
                 return Vec::new();
             }
-            Origin::Audit => return Vec::new(),
+            Origin::Audit | Origin::Repeated => return Vec::new(),
             Origin::Call(call) => Step::Io(Io::Reply { call_id: call, index, result: outcome }),
         }]
     }

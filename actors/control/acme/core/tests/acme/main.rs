@@ -5,6 +5,7 @@
 mod dns01;
 mod limits;
 mod name_checks;
+mod rekey;
 mod renewal;
 mod wildcard;
 mod world;

@@ -5,7 +5,7 @@ use jaco_acme_core::{
 };
 use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_model::command::Command;
+use jaco_model::command::{Command, KeyChangeOutcome};
 use jaco_model::entity::{Certificate, IssuedCertificate, Node};
 use jaco_model::spec::{
     Challenge, DeploymentSpec, DnsMethod, DnsProvider, RouteSpec, SecretText, TlsMode,
@@ -46,7 +46,7 @@ pub(crate) struct World {
     pub(crate) lost_results: BTreeSet<usize>,
     /// Indexes of the calls during which the leader crashes.
     pub(crate) crash_during_calls: BTreeSet<usize>,
-    n_steps: usize,
+    pub(crate) n_steps: usize,
     /// Overrides the mock CA's response, given the call and the number of orders so far.
     pub(crate) override_response: fn(&Call, usize) -> Option<Outcome>,
     /// The CA's orders: the domain, and true once finalized.
@@ -196,7 +196,11 @@ impl World {
             }
             return answer;
         }
-        Ok(match call {
+        Ok(self.usual_response(call))
+    }
+
+    fn usual_response(&mut self, call: &Call) -> CallResponse {
+        match call {
             Call::NewAccount { directory, .. } => CallResponse::Account {
                 url: "account".to_owned(),
                 credentials: SecretText::new(directory.clone()),
@@ -205,7 +209,7 @@ impl World {
                 let is_open = |(of, is_done): &(String, bool)| of == domain && !is_done;
                 let stored =
                     if *find_existing { self.orders.iter().position(is_open) } else { None };
-                let n = stored.unwrap_or(n_orders);
+                let n = stored.unwrap_or(self.orders.len());
                 if stored.is_none() {
                     self.orders.push((domain.clone(), false));
                 }
@@ -233,7 +237,9 @@ impl World {
                     CallResponse::Waiting { retry_after: None, detail: "nothing".to_owned() }
                 }
             }
-            Call::StartValidation { .. } | Call::Clock { .. } => CallResponse::Done,
+            Call::StartValidation { .. } | Call::Clock { .. } | Call::Revoke { .. } => {
+                CallResponse::Done
+            }
             Call::Poll { .. } if self.now < self.moved_at => CallResponse::Invalid {
                 kind: "unauthorized".to_owned(),
                 detail: "another server answers".to_owned(),
@@ -253,7 +259,11 @@ impl World {
                 CallResponse::Certificate { chain: START.to_string(), not_before, not_after }
             }
             Call::RenewalInfo { .. } => self.renewal_info(),
-        })
+            Call::ChangeKey { next_key, .. } => CallResponse::KeyChangeEnded {
+                next_key: next_key.clone(),
+                outcome: KeyChangeOutcome::Changed { credentials: next_key.clone() },
+            },
+        }
     }
 
     fn renewal_info(&self) -> CallResponse {
@@ -268,8 +278,13 @@ impl World {
         }
     }
 
-    /// Asserts that no order is sent during an account hold or clock skew.
+    /// Asserts that no order is sent during an account hold or clock skew, and that no stored
+    /// certificate is revoked.
     fn check(&self, call: &Call) {
+        if let Call::Revoke { key, .. } = call {
+            let mut issued = self.state.certificates.values().flat_map(|stored| &stored.issued);
+            assert!(issued.all(|issued| issued.key != *key), "a certificate in use is revoked");
+        }
         let Call::NewOrder { account, .. } = call else { return };
         let now = START + self.now;
         for stored in self.state.acme_accounts.values() {

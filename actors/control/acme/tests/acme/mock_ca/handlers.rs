@@ -103,6 +103,7 @@ pub(super) fn handle(
             response.headers.push(("Location", format!("{base}/account/1")));
             response
         }
+        Endpoint::KeyChange => Response::plain(404),
         Endpoint::NewOrder => new_order(state, &base, &payload(&request.body)),
         Endpoint::RenewalInfo => match &state.renewal_info {
             Some(renewal_info) => {

@@ -28,6 +28,8 @@ pub(crate) enum Endpoint {
     Finalize,
     Certificate,
     RenewalInfo,
+    /// Listed in the directory, and answered with 404.
+    KeyChange,
 }
 
 impl Endpoint {

@@ -100,6 +100,7 @@ fn read(stream: &mut Stream) -> Option<Request> {
         "finalize" => Endpoint::Finalize,
         "certificate" => Endpoint::Certificate,
         "advice" => Endpoint::RenewalInfo,
+        "key-change" => Endpoint::KeyChange,
         _ => return None,
     };
     let number = path.rsplit('/').next().and_then(|word| word.parse().ok()).unwrap_or(0);

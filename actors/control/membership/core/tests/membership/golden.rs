@@ -115,6 +115,7 @@ fn inputs(words: &[&str]) -> Vec<Input> {
             Input::CertificateChanged(Certificate {
                 validity: day("0")..=day("90"),
                 serial: (*serial).to_owned(),
+                issuer: None,
                 names: set(names),
                 wanted_names: set(wanted),
             })
@@ -161,8 +162,9 @@ fn describe(effect: &Effect) -> String {
         Effect::AllowCampaign => "allow a campaign".to_owned(),
         Effect::Yield { epoch, .. } => format!("yield to epoch {epoch}"),
         Effect::Leave { confirmations } => format!("leave after {confirmations} confirmations"),
-        Effect::Renew { leader, with_names: true } => format!("renew through {leader}"),
+        Effect::Renew { leader, with_names: true, .. } => format!("renew through {leader}"),
         Effect::Renew { leader, .. } => format!("renew through {leader} without names"),
+        Effect::ConfirmRekey(rekey) => format!("confirm the rekey {rekey}"),
         Effect::Log(notice) => format!("log {notice:?}"),
     }
 }

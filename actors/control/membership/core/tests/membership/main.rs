@@ -1,5 +1,6 @@
 //! Tests of the membership core and of the decisions beside it.
 
+mod ca_change;
 mod golden;
 mod properties;
 mod requests;

@@ -20,7 +20,14 @@ pub(crate) fn recovery(epoch: u64, index: u64) -> Recovery {
 
 pub(crate) fn report(node: &str, recoveries: Vec<Recovery>) -> LineageReport {
     let standing = Standing::Member;
-    LineageReport { node: node.into(), standing, has_leader: true, recoveries, daemon: None }
+    LineageReport {
+        node: node.into(),
+        standing,
+        has_leader: true,
+        recoveries,
+        daemon: None,
+        cluster_id: None,
+    }
 }
 
 fn yields(own: &[Recovery], theirs: &[Recovery]) -> bool {

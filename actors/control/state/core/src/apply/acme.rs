@@ -4,7 +4,10 @@
 //! leader are rejected by their raft term.
 
 mod account;
+mod exposed;
 mod finish;
+
+pub(super) use exposed::expose_keys;
 
 use super::Tx;
 use crate::query::{order_allowed_at, wants_certificate};
@@ -28,6 +31,10 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &AcmeStep) -> Result<Reply, Fault> {
         | AcmeChange::AccountLost { .. }
         | AcmeChange::Clock { .. }
         | AcmeChange::Hold { .. } => account::step(tx, term, &step.change)?,
+        AcmeChange::KeyChange { directory, contact, step } => {
+            exposed::change_key(tx, &(directory.clone(), contact.clone()), step)?;
+        }
+        AcmeChange::Revocation(step) => exposed::revoke(tx, step)?,
         AcmeChange::Sweep => finish::sweep(tx),
         AcmeChange::Begin { domain, .. } => begin_order(tx, term, domain, &step.change)?,
         AcmeChange::Advice { domain, advice } => store_renewal_info(tx, term, domain, advice)?,

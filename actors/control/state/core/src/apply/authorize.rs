@@ -61,6 +61,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::RevokeToken { .. }
         | Command::IssueJoinToken { .. }
         | Command::RemoveNode { .. }
+        | Command::Rekey(_)
         | Command::ManageNode { .. }
         | Command::RaiseFeatureLevel { .. }
         | Command::ChangeSettings { .. }
@@ -76,6 +77,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::JoinNode(_)
         | Command::RejoinNode { .. }
         | Command::RecordCertificate { .. }
+        | Command::ConfirmRekey { .. }
         | Command::EstablishTrust(_)
         | Command::EstablishAddresses(_)
         | Command::ForgetNode { .. }

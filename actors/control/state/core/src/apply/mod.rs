@@ -38,6 +38,7 @@ mod node;
 mod node_maintenance;
 mod pinned;
 mod recovery;
+mod rekey;
 mod report;
 mod resource;
 mod restart;
@@ -151,6 +152,8 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::IssueToken(new) => token::issue(tx, new),
         Command::RevokeToken { name, issued } => token::revoke(tx, name, *issued),
         Command::RecordTokenUse => Ok(token::record_use(tx)),
+        Command::Rekey(new) => rekey::rekey(tx, new),
+        Command::ConfirmRekey { node, rekey } => Ok(rekey::confirm(tx, node, *rekey)),
         Command::RemoveNode { node, leaving } => membership::remove(tx, node, *leaving),
         Command::ManageNode { node, action } => node_maintenance::manage(tx, node, action),
         Command::RemoveVolume { name, node } => volume::remove(tx, name, node.as_ref()),

@@ -170,7 +170,7 @@ fn check_an_admin_remains(tx: &Tx<'_>, revoked: &[&Arc<Token>]) -> Result<(), Fa
 
 /// Removes the ended tokens beyond [`ENDED_KEPT`], oldest first. The tokens that they issued pass to
 /// their parents, so that `--issued` still finds them.
-fn prune(tx: &mut Tx<'_>) {
+pub(super) fn prune(tx: &mut Tx<'_>) {
     let ended = tx
         .state
         .tokens

@@ -91,6 +91,8 @@ impl State {
             && self.acme_orders.ptr_eq(&other.acme_orders)
             && self.challenge_tokens.ptr_eq(&other.challenge_tokens)
             && self.certificates.ptr_eq(&other.certificates)
+            && self.exposed_certificates.ptr_eq(&other.exposed_certificates)
+            && self.rekeys.ptr_eq(&other.rekeys)
             // An apply that changes nothing still triggers a new preflight.
             && (self.requests.ptr_eq(&other.requests)
                 || last_apply_at(self) == last_apply_at(other))

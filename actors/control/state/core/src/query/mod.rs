@@ -48,6 +48,7 @@ mod quorum;
 mod reach;
 mod reachability;
 mod recovery;
+mod rekey;
 mod repeated_jobs;
 mod repositories;
 mod resource;

@@ -192,6 +192,9 @@ pub(super) const CASES: &[Case] = &[
     ("RejoinCluster", Socket, "", "", ""),
     ("RecoverCluster", Socket, "", "", ""),
     ("DiscardLog", Socket, "", "", ""),
+    ("PlanRekey", Socket, "", "", ""),
+    ("RekeyCluster", Socket, "", "", ""),
+    ("GetRekey", Socket, "", "", ""),
 ];
 
 /// The endpoints that fail on the test's cluster, after the access check. They need an engine, a
@@ -205,16 +208,19 @@ pub(super) const CANNOT_SUCCEED: &[&str] = &[
     "DiscardLog",
     "GetCa",
     "GetOperation",
+    "GetRekey",
     "InitCluster",
     "IssueJoinToken",
     "IssueToken",
     "JoinCluster",
     "PlanNodeRemoval",
     "PlanPromotion",
+    "PlanRekey",
     "Promote",
     "PushImage",
     "RecoverCluster",
     "RejoinCluster",
+    "RekeyCluster",
     "RemoveNode",
     "ResetKeys",
 ];

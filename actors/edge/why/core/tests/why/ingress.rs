@@ -149,6 +149,7 @@ impl World {
 
     fn hold(&mut self, hours: u64) {
         let account = AcmeAccount {
+            key_change: None,
             directory: DIRECTORY.to_owned(),
             contact: String::new(),
             url: "https://ca.test/acct/1".to_owned(),

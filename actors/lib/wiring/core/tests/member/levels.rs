@@ -89,3 +89,24 @@ fn the_raise_lists_the_key_of_every_member_or_is_not_written() {
     );
     assert_eq!(heartbeat(&world).key, None);
 }
+
+#[test]
+fn a_rekey_enters_the_log_only_at_its_level_and_after_the_removals_before_it() {
+    for (level, lag, expected) in [
+        (level::REKEY - 1, 0, Some(ErrorCode::VersionSkew)),
+        (level::REKEY, 1, Some(ErrorCode::NoLeader)),
+        (level::REKEY, 0, None),
+    ] {
+        let mut world = World::at_level(level);
+        world.run(1_000);
+        let index = world.router.state().applied_index;
+        let mut command = fixtures::rekey("new", &[crate::node_id().as_str()]);
+        if let Command::Rekey(new) = &mut command {
+            new.based_on = index + lag;
+        }
+        world.submit(1, 101, command);
+        let refusal = world.replies.last().unwrap().1.as_ref().err();
+        assert_eq!(refusal.map(|fault| fault.code), expected);
+        assert_eq!(world.router.state().applied_index == index, expected.is_some());
+    }
+}

@@ -3,9 +3,9 @@
 use super::stale;
 use crate::apply::Tx;
 use crate::query::ORDERS_WINDOW;
-use jaco_model::Fault;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{AccountFailure, AcmeAccount, AcmeDirectoryState, AuditType};
+use jaco_model::{Fault, WallMs};
 
 /// Maximum number of order timestamps to keep. It exceeds every order budget.
 const ORDERS_KEPT: usize = 300;
@@ -25,6 +25,7 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
                 url: url.clone(),
                 credentials: credentials.clone(),
                 held_until: None,
+                key_change: None,
                 term,
             });
             if let Some(record) = tx.state.acme_directories.get(&key).cloned() {
@@ -40,13 +41,7 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
                 return Err(stale(format!("there is an account at {directory} already")));
             }
             let record = load_directory_state(tx, &key, term)?;
-            let before = record.failure.as_ref();
-            let failure = AccountFailure {
-                detail: detail.clone(),
-                attempts: before.map_or(1, |before| before.attempts.saturating_add(1)),
-                since: before.map_or(tx.now, |before| before.since),
-                retry_at: *retry_at,
-            };
+            let failure = next_failure(tx, record.failure.as_ref(), detail, *retry_at);
             put_directory_state(tx, AcmeDirectoryState { failure: Some(failure), term, ..record });
         }
         AcmeChange::Clock { directory, contact, suspicion } => {
@@ -82,6 +77,21 @@ pub(super) fn step(tx: &mut Tx<'_>, term: u64, change: &AcmeChange) -> Result<()
         _ => {}
     }
     Ok(())
+}
+
+/// Returns the record of a failure that follows `before`.
+pub(super) fn next_failure(
+    tx: &Tx<'_>,
+    before: Option<&AccountFailure>,
+    detail: &str,
+    retry_at: WallMs,
+) -> AccountFailure {
+    AccountFailure {
+        detail: detail.to_owned(),
+        attempts: before.map_or(1, |before| before.attempts.saturating_add(1)),
+        since: before.map_or(tx.now, |before| before.since),
+        retry_at,
+    }
 }
 
 /// Counts an order against the CA's rate limits.

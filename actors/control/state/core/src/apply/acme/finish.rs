@@ -15,7 +15,7 @@ const TOKEN_KEPT: Millis = Millis::secs(600);
 const ISSUANCES_KEPT: usize = 64;
 
 /// Removes an order and sets the expiry of its token.
-fn close_order(tx: &mut Tx<'_>, order: &AcmeOrder) {
+pub(super) fn close_order(tx: &mut Tx<'_>, order: &AcmeOrder) {
     tx.state.take::<AcmeOrder>(&order.domain);
     if let Some(token) = &order.token {
         let key = (order.domain.clone(), token.clone());
