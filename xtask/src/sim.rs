@@ -49,6 +49,9 @@ pub(crate) struct Sim {
     /// run the scenario of the entry, whose address and names follow the nodes
     #[argh(switch)]
     entry: bool,
+    /// run the scenario of rekeys, which follow the removal of hosts
+    #[argh(switch)]
+    rekey: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -85,6 +88,7 @@ impl Sim {
             ("--moves", self.moves),
             ("--standby", self.standby),
             ("--entry", self.entry),
+            ("--rekey", self.rekey),
             ("--trace", self.trace),
             ("--twice", self.twice),
             ("--keep-going", self.keep_going),
@@ -113,6 +117,7 @@ mod tests {
             moves: false,
             standby: false,
             entry: false,
+            rekey: false,
             trace: true,
             twice: false,
             keep_going: false,

@@ -16,7 +16,7 @@ use crate::sim::Sim;
 const SEEDS_OF_A_DAY: u64 = 10_000;
 
 /// The flags of `cargo xtask sim` that select a scenario.
-const SCENARIOS: [&[&str]; 9] = [
+const SCENARIOS: [&[&str]; 10] = [
     &[],
     &["--rescue"],
     &["--schedules"],
@@ -26,6 +26,7 @@ const SCENARIOS: [&[&str]; 9] = [
     &["--moves"],
     &["--standby"],
     &["--entry"],
+    &["--rekey"],
 ];
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.

@@ -4,6 +4,7 @@
 
 use jaco_acme_core::{Call, CallFailure, CallResponse, NameCheck};
 use jaco_model::WallMs;
+use jaco_model::command::KeyChangeOutcome;
 use jaco_model::spec::SecretText;
 
 pub(crate) const DIRECTORY: &str = "https://ca.sim/directory";
@@ -23,7 +24,10 @@ pub(crate) struct Sender {
 /// Accounts and orders of the CA.
 #[derive(Debug, Default)]
 pub(crate) struct AcmeCa {
-    n_accounts: u64,
+    /// The present key of each account.
+    account_keys: Vec<SecretText>,
+    /// Each rekey that was sent allows a domain one more order and certificate.
+    pub(crate) n_rekeys: usize,
     orders: Vec<Order>,
 }
 
@@ -72,14 +76,18 @@ impl AcmeCa {
         let at = found.unwrap_or(usize::MAX);
         Ok(Ok(match call {
             Call::NewAccount { .. } => {
-                self.n_accounts += 1;
-                let url = format!("account/{}", self.n_accounts);
+                let url = format!("account/{}", self.account_keys.len() + 1);
+                self.account_keys.push(SecretText::new(url.clone()));
                 CallResponse::Account { credentials: SecretText::new(url.clone()), url }
             }
             Call::NewOrder { domain, find_existing: look, .. } => {
                 self.order(domain, sender, *look)?
             }
             Call::NewKey => CallResponse::Key(SecretText::new(format!("key of {}", now.0))),
+            Call::ChangeKey { account, next_key } => {
+                self.change_key(&account.credentials, next_key)
+            }
+            Call::Revoke { .. } => CallResponse::Done,
             Call::RenewalInfo { .. } => CallResponse::RenewalInfo {
                 id: None,
                 window: None,
@@ -115,6 +123,22 @@ impl AcmeCa {
         Some((known.domain.clone(), token(order)))
     }
 
+    pub(crate) fn accepts(&self, account_key: &SecretText) -> bool {
+        self.account_keys.contains(account_key)
+    }
+
+    fn change_key(&mut self, old_key: &SecretText, next_key: &SecretText) -> CallResponse {
+        if let Some(key) = self.account_keys.iter_mut().find(|key| *key == old_key) {
+            key.clone_from(next_key);
+        }
+        let outcome = if self.accepts(next_key) {
+            KeyChangeOutcome::Changed { credentials: next_key.clone() }
+        } else {
+            KeyChangeOutcome::Lost { detail: "the account has neither key".to_owned() }
+        };
+        CallResponse::KeyChangeEnded { next_key: next_key.clone(), outcome }
+    }
+
     fn order(&mut self, domain: &str, sender: Sender, look: bool) -> Result<CallResponse, String> {
         let is_open = |order: &Order| {
             order.domain == domain && matches!(order.stage, Stage::Pending | Stage::Ready)
@@ -122,7 +146,8 @@ impl AcmeCa {
         if look && let Some(at) = self.orders.iter().position(is_open) {
             return Ok(CallResponse::Order { url: url(at) });
         }
-        if self.orders.iter().any(|order| is_open(order) && order.sender == sender) {
+        let own = self.orders.iter().filter(|order| is_open(order) && order.sender == sender);
+        if own.count() > self.n_rekeys {
             return Err(format!(
                 "the leader of term {} makes a second order of {domain}",
                 sender.term
@@ -157,6 +182,13 @@ impl AcmeCa {
         match &self.orders[at].stage {
             Stage::Pending => return Ok(waiting()),
             Stage::Invalid => return Ok(unproven()),
+            // The request of a dropped order has arrived after a new order took its place.
+            Stage::Valid(first) if first != key && self.n_rekeys > 0 => {
+                return Ok(CallResponse::Invalid {
+                    kind: "mismatch".to_owned(),
+                    detail: String::new(),
+                });
+            }
             Stage::Valid(first) if first != key => {
                 return Err(format!("{order} of {domain} is finalized with a second key"));
             }
@@ -165,7 +197,7 @@ impl AcmeCa {
                 let is_valid = |order: &Order| {
                     order.domain == domain && matches!(order.stage, Stage::Valid(_))
                 };
-                if self.orders.iter().any(is_valid) {
+                if self.orders.iter().filter(|order| is_valid(order)).count() > self.n_rekeys {
                     return Err(format!("{domain} gets a second certificate by {order}"));
                 }
                 self.orders[at].stage = Stage::Valid(key.clone());

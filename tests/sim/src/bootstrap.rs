@@ -83,6 +83,10 @@ impl World {
         for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
             self.apply_directly(&mut state, command)?;
         }
+        let trust = self.rekeys.as_mut().map(|scenario| scenario.first_commands(&nodes));
+        for command in trust.into_iter().flatten() {
+            self.apply_directly(&mut state, command)?;
+        }
         let ids = nodes.iter().map(|node| node.raft_id);
         let mut voters: Vec<u64> = ids.clone().take(crate::check::voter_count(founders)).collect();
         let mut learners: Vec<u64> = ids.skip(voters.len()).collect();

@@ -53,6 +53,8 @@ pub enum Bug {
     StoppedBesideSchedules,
     /// A move switches without a last pass if its copies were close.
     NoLastPass,
+    /// A rekey is sent while the stolen host is still a member.
+    EarlyRekey,
     /// A point of a standby gets the time at which it is sent, and not that at which it was read.
     LatePointTime,
     /// A standby takes refreshes from a source that has other data.
@@ -79,7 +81,7 @@ pub enum Bug {
     BlindRecords,
 }
 
-const ALL: [(Bug, &str); 34] = [
+const ALL: [(Bug, &str); 35] = [
     (Bug::NoWatchdog, "no-watchdog"),
     (Bug::AckBeforeFsync, "ack-before-fsync"),
     (Bug::CommitNotRaised, "commit-not-raised"),
@@ -102,6 +104,7 @@ const ALL: [(Bug, &str); 34] = [
     (Bug::DrainedBesideRuns, "drained-beside-runs"),
     (Bug::StoppedBesideSchedules, "stopped-beside-schedules"),
     (Bug::NoLastPass, "no-last-pass"),
+    (Bug::EarlyRekey, "early-rekey"),
     (Bug::LatePointTime, "late-point-time"),
     (Bug::NoHistoryGuard, "no-history-guard"),
     (Bug::UnwatchedData, "unwatched-data"),
@@ -189,6 +192,7 @@ impl Bug {
             | Bug::DrainedBesideRuns
             | Bug::StoppedBesideSchedules
             | Bug::NoLastPass
+            | Bug::EarlyRekey
             | Bug::LatePointTime
             | Bug::NoHistoryGuard
             | Bug::UnwatchedData
@@ -222,6 +226,7 @@ impl Bug {
             | Bug::DrainedBesideRuns
             | Bug::StoppedBesideSchedules
             | Bug::NoLastPass
+            | Bug::EarlyRekey
             | Bug::LatePointTime
             | Bug::NoHistoryGuard
             | Bug::UnwatchedData

@@ -295,7 +295,7 @@ impl World {
         }
     }
 
-    fn may_remove(&self) -> bool {
+    pub(crate) fn may_remove(&self) -> bool {
         let members =
             self.hosts.iter().filter(|host| host.membership == Membership::Member).count();
         let leaving = self.ledger.newest.nodes.values().filter(|n| n.leaving.is_some()).count();

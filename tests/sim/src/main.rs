@@ -9,8 +9,9 @@
 
 use argh::FromArgs;
 use jaco_sim::{
-    BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, Outcome, RESCUE_SEEDS,
-    SCHEDULE_SEEDS, STANDBY_SEEDS, Sweep, UNFIT_SEEDS, WORK_SEEDS, replay, run, sweep,
+    BACKUP_SEEDS, Bug, Detail, ENTRY_SEEDS, MOVE_SEEDS, Milestone, Outcome, REKEY_SEEDS,
+    RESCUE_SEEDS, SCHEDULE_SEEDS, STANDBY_SEEDS, Sweep, UNFIT_SEEDS, WORK_SEEDS, replay, run,
+    sweep,
 };
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -56,6 +57,9 @@ struct Args {
     /// run the scenario of the entry, which has the seeds from 9000000000 on
     #[argh(switch)]
     entry: bool,
+    /// run the scenario of rekeys, which has the seeds from 11000000000 on
+    #[argh(switch)]
+    rekey: bool,
     /// print every event
     #[argh(switch)]
     trace: bool,
@@ -159,6 +163,7 @@ fn many(args: &Args, bug: Option<Bug>) -> ExitCode {
         Args { moves: true, .. } => MOVE_SEEDS.start,
         Args { standby: true, .. } => STANDBY_SEEDS.start,
         Args { entry: true, .. } => ENTRY_SEEDS.start,
+        Args { rekey: true, .. } => REKEY_SEEDS.start,
         Args { rescue: true, .. } => RESCUE_SEEDS,
         _ => 0,
     };

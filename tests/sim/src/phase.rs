@@ -26,6 +26,8 @@ const HEAL_MAX: Micros = 120 * SECOND;
 const NEXT_TIME_MAX: Micros = 70 * SECOND;
 /// Further time until the leader next tries a name of the entry that has failed or was foreign.
 const NAMES_RETRY_MAX: Micros = 300 * SECOND;
+/// Further time for an order of a certificate that has failed.
+const ORDER_RETRY_MAX: Micros = 1_000 * SECOND;
 
 /// The current phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +97,7 @@ impl World {
         self.advance_one_shot();
         self.advance_work();
         self.advance_moves();
+        self.advance_rekeys();
         self.advance_standbys();
         self.advance_entry();
         self.check_words();
@@ -197,6 +200,7 @@ impl World {
         match (&self.schedules, &self.entry) {
             (Some(_), _) => HEAL_MAX + NEXT_TIME_MAX,
             (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
+            (None, None) if self.rekeys.is_some() => HEAL_MAX + ORDER_RETRY_MAX,
             (None, None) => HEAL_MAX,
         }
     }

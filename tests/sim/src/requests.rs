@@ -4,6 +4,7 @@
 use crate::event::{Attempt, Event, HostId, RequestKey, Response};
 use crate::host::{Caller, Membership};
 use crate::queue::{Key, MILLI, Micros, SECOND};
+use crate::rekeys::with_token;
 use crate::standbys::Duty;
 use crate::world::World;
 use jaco_model::command::{Command, Envelope, JoinNode, Reply};
@@ -38,6 +39,10 @@ pub(crate) enum Owner {
     Command(HostId, u64),
     /// The operator of `work`.
     Workload,
+    /// The operator of `rekeys`.
+    Rekey,
+    /// The holder of the token with this number.
+    TokenHolder(u64),
     /// The final check that a write through this node succeeds.
     Probe(HostId),
 }
@@ -200,7 +205,7 @@ impl World {
                 Command::RejoinNode { node, old_raft_id, raft_id }
             }
         };
-        let envelope = envelope(request_id, WallMs(now.wall.0), command);
+        let envelope = with_token(owner, envelope(request_id, WallMs(now.wall.0), command));
         let Some(process) = self.process_mut(host) else { return };
         let steps = process.member.submit(now, call_id, &envelope);
         self.run_steps(host, now, steps);
@@ -314,7 +319,9 @@ impl World {
                 answer.map_or_else(refused, |_| ());
             }
             Owner::Workload => self.operator_answered(answer.err()),
+            Owner::TokenHolder(_) => self.token_holder_answered(&answer),
             Owner::Operator
+            | Owner::Rekey
             | Owner::DataMover
             | Owner::Volumes(..)
             | Owner::ClusterBackup(_)

@@ -6,6 +6,7 @@ use crate::entry::{ENTRY_SEEDS, EntryScenario, EntryTally};
 use crate::moves::{MOVE_SEEDS, MoveTally, Moves};
 use crate::plan::Plan;
 use crate::random::Random;
+use crate::rekeys::{REKEY_SEEDS, RekeyTally, Rekeys};
 use crate::rescue::{RESCUE_SEEDS, Rescue};
 use crate::schedules::{SCHEDULE_SEEDS, Schedules};
 use crate::standbys::{Milestone, STANDBY_SEEDS, Standbys};
@@ -45,6 +46,7 @@ pub struct Outcome {
     pub backups: usize,
     pub restores: usize,
     pub promotions: usize,
+    pub rekeys: RekeyTally,
     pub moves: MoveTally,
     pub entry: EntryTally,
     /// The events of the scenario of standbys, each with its number.
@@ -109,6 +111,7 @@ pub fn run(seed: u64, bug: Option<Bug>, detail: Detail) -> Outcome {
         restores,
         promotions: world.backups.as_ref().map_or(0, |scenario| scenario.promotions.len()),
         moves,
+        rekeys: world.rekeys.map(|scenario| scenario.finish(&ledger.newest)).unwrap_or_default(),
         entry: world.entry.map(|scenario| scenario.tally).unwrap_or_default(),
         milestones: world.standbys.map(|scenario| scenario.milestones).unwrap_or_default(),
         met: world.work.map(|workload| workload.met).unwrap_or_default(),
@@ -141,6 +144,7 @@ fn failed(seed: u64, what: String) -> Outcome {
         backups: 0,
         restores: 0,
         promotions: 0,
+        rekeys: RekeyTally::default(),
         moves: MoveTally::default(),
         entry: EntryTally::default(),
         milestones: BTreeMap::new(),
@@ -182,9 +186,12 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     let has_entry = ENTRY_SEEDS.contains(&seed) || bug.is_some_and(Bug::is_of_entry);
     let entry = has_entry.then(|| EntryScenario::draw(bug, &mut random));
     let plan = if has_entry { plan.with_entry(&mut random) } else { plan };
+    let has_rekeys = REKEY_SEEDS.contains(&seed) || bug == Some(Bug::EarlyRekey);
+    let rekeys = has_rekeys.then(|| Rekeys::new(&mut random));
+    let plan = if has_rekeys { plan.with_rekeys(&mut random) } else { plan };
     // These scenarios use commands of the newest level.
-    let is_newest =
-        has_backups || has_work || has_moves || has_standbys || has_entry || unfit.is_some();
+    let has_data = has_backups || has_work || has_moves || has_standbys;
+    let is_newest = has_data || has_entry || has_rekeys || unfit.is_some();
     let has_schedules = seed >= SCHEDULE_SEEDS && !is_newest || bug == Some(Bug::ForgottenStarts);
     let schedules = has_schedules.then(|| Schedules::new(&mut random));
     let plan = if has_schedules { plan.with_schedules(&mut random) } else { plan };
@@ -200,6 +207,7 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
         moves,
         standbys,
         entry,
+        rekeys,
         ..World::new(plan, random, detail)
     };
     world.trace.note(0, &[seed], || format!("{:?}", world.plan));

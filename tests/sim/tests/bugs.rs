@@ -24,7 +24,7 @@ fn first_failure(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Another check could find these bugs first, and so hide that the one of the invariant never fails.
-const INVARIANTS: [(Bug, &str); 20] = [
+const INVARIANTS: [(Bug, &str); 21] = [
     (Bug::AlwaysHealthy, "invariant 141"),
     (Bug::UnrecordedData, "invariant 29"),
     (Bug::ForgottenStarts, "invariant 211"),
@@ -33,6 +33,7 @@ const INVARIANTS: [(Bug, &str); 20] = [
     (Bug::DrainedBesideRuns, "invariant 290"),
     (Bug::StoppedBesideSchedules, "invariant 291"),
     (Bug::NoLastPass, "invariant 250"),
+    (Bug::EarlyRekey, "invariant 299"),
     (Bug::LatePointTime, "invariant 251"),
     (Bug::NoHistoryGuard, "invariant 252"),
     (Bug::UnwatchedData, "invariant 253"),

@@ -3,8 +3,8 @@
 use jaco_model::entity::DataPhase;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
-    BACKUP_SEEDS, Detail, MOVE_SEEDS, Milestone, Outcome, RESCUE_SEEDS, SCHEDULE_SEEDS,
-    STANDBY_SEEDS, WORK_SEEDS, replay, run, run_twice,
+    BACKUP_SEEDS, Detail, MOVE_SEEDS, Milestone, Outcome, REKEY_SEEDS, RESCUE_SEEDS, RekeyTally,
+    SCHEDULE_SEEDS, STANDBY_SEEDS, WORK_SEEDS, replay, run, run_twice,
 };
 use std::fs;
 use std::path::Path;
@@ -33,6 +33,18 @@ fn passing(seeds: impl IntoIterator<Item = u64>) -> Vec<Outcome> {
 #[test]
 fn seeds_1_to_8_pass_and_one_ends_an_incident() {
     assert!(run_shard(0).iter().any(|outcome| outcome.ended_incidents > 0));
+}
+
+#[test]
+fn rekey_seeds_pass_and_meet_what_their_invariants_are_about() {
+    let outcomes = passing(REKEY_SEEDS.skip(1).take(4));
+    let tallies: Vec<RekeyTally> = outcomes.iter().map(|outcome| outcome.rekeys).collect();
+    let some = |is_met: fn(&RekeyTally) -> bool| assert!(tallies.iter().any(is_met), "{tallies:?}");
+    some(|tally| tally.rekeys > 1);
+    some(|tally| tally.with_removal > 0);
+    some(|tally| tally.revocations > 0);
+    some(|tally| tally.refused_commands > 0);
+    some(|tally| tally.mixed_messages > 0);
 }
 
 #[test]

@@ -66,6 +66,7 @@ impl World {
         self.check_work_deleted()?;
         self.check_explanations()?;
         self.check_certificates(state)?;
+        self.check_rekeys_finished()?;
         members.iter().try_for_each(|host| check_containers(host, state))?;
         running.iter().try_for_each(|(host, process)| cluster_network::check(host, process, state))
     }

@@ -129,6 +129,7 @@ impl World {
         self.follow_primaries();
         self.check_no_replaced_instance();
         self.follow_switches();
+        self.check_certificates_kept();
     }
 
     fn check_state(&mut self, host: HostId) {

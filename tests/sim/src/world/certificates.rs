@@ -52,6 +52,7 @@ impl World {
         call: Call,
     ) {
         self.check_token_confirmed(incarnation.host, &call);
+        self.check_revocation(&call);
         let faults = [
             AcmeFault::None,
             AcmeFault::Lost,
@@ -61,6 +62,10 @@ impl World {
             AcmeFault::Limited,
         ];
         let fault = match self.phase {
+            // A rekey must finish, and a rate limit would add a quarter of an hour to most runs.
+            Phase::Chaos if self.rekeys.is_some() => {
+                faults[self.random.weighted(&[80, 3, 10, 3, 4])]
+            }
             Phase::Chaos => faults[self.random.weighted(&[70, 5, 10, 5, 8, 2])],
             _ => AcmeFault::None,
         };
@@ -80,7 +85,8 @@ impl World {
         } else if let Some(failure) = injected_failure(fault) {
             Err(failure)
         } else {
-            let is_answered = self.is_answered(&call);
+            // A failed validation would delay a rekey as long as a rate limit.
+            let is_answered = self.rekeys.is_some() || self.is_answered(&call);
             // The upper half of an operation's id is its core's epoch.
             let sender = Sender { term, epoch: op.0 >> 32 };
             match self.acme_ca.serve(Arrived { call: &call, sender, is_answered, now }) {
@@ -103,7 +109,9 @@ impl World {
 
     /// Draws the one-way latency to the CA.
     fn acme_delay(&mut self) -> Micros {
-        let is_slow = self.phase == Phase::Chaos && self.random.chance(400);
+        // A rekey should find certificates.
+        let per_mille = if self.rekeys.is_some() { 50 } else { 400 };
+        let is_slow = self.phase == Phase::Chaos && self.random.chance(per_mille);
         self.random.between(MILLI, if is_slow { 4 * SECOND } else { 400 * MILLI })
     }
 

@@ -5,7 +5,7 @@ use crate::event::{Attempt, Call, Event, HostId, Incarnation, Response, Return};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::unfit::Ailment;
-use jaco_kit_core::Now;
+use jaco_kit_core::{Now, OpId};
 use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
 use jaco_raft_core::{Error as RaftError, Input};
@@ -41,7 +41,7 @@ impl World {
             Io::SetKillList(list) => self.set_kill_list(host, now, list),
             Io::Reply { call_id, index, result } => self.answer(host, call_id, index, result),
             Io::ReplyToRead { call_id, result } => self.answer_read(host, call_id, result),
-            Io::Forward { op, to, data } => self.call(incarnation, op, &to, Call::Forward(data)),
+            Io::Forward { op, to, data } => self.forward(incarnation, op, &to, data),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
             Io::Probe { op, to, heartbeat: word } => {
                 let word = self
@@ -83,6 +83,11 @@ impl World {
             }
             Io::Fatal(error) => self.fatal(host, now, &error),
         }
+    }
+
+    fn forward(&mut self, incarnation: Incarnation, op: OpId, to: &NodeId, data: Vec<u8>) {
+        self.check_sent_entry(incarnation.host, to, &data);
+        self.call(incarnation, op, to, Call::Forward(data));
     }
 
     fn send_removal_notice(&mut self, host: HostId, node: NodeId) {

@@ -154,6 +154,7 @@ impl World {
                 | Bug::DrainedBesideRuns
                 | Bug::StoppedBesideSchedules
                 | Bug::NoLastPass
+                | Bug::EarlyRekey
                 | Bug::LatePointTime
                 | Bug::NoHistoryGuard
                 | Bug::UnwatchedData

@@ -4,21 +4,20 @@ use super::World;
 use crate::event::{Call, Event, HostId, Incarnation};
 use crate::queue::{Micros, SECOND};
 use jaco_kit_core::OpId;
-use jaco_membership_core::{Certificate, Effect, Input};
-use jaco_model::{NodeId, WallMs};
+use jaco_membership_core::{Effect, Input};
+use jaco_model::NodeId;
 use jaco_wiring::Delivery;
 
 /// Time after which a query fails. The core ignores the failure if a reply came first.
 const QUERY_TIMEOUT: Micros = 2 * SECOND;
 
 impl World {
-    /// Opens the cluster ports of a starting daemon, with a certificate that never expires.
+    /// Opens the cluster ports of a starting daemon.
     pub(crate) fn open_ports(&mut self, host: HostId) {
         let (stored, lineage) = (self.host(host).known_peers.clone(), self.host(host).lineage);
+        let certificate = Input::CertificateChanged(self.certificate_of(host));
         let Some(process) = self.process_mut(host) else { return };
         process.peers = stored.iter().map(|peer| (peer.node.clone(), peer.raft_id)).collect();
-        let certificate =
-            Input::CertificateChanged(Certificate::unnamed(WallMs(0)..=WallMs(u64::MAX)));
         process.cores.push(Delivery::Membership(Input::PortsOpened(stored)));
         process.cores.push(Delivery::Membership(certificate));
         let address = Input::AddressSet(format!("{}:7001", host.address()));
@@ -30,6 +29,7 @@ impl World {
         let host = incarnation.host;
         let (delay, input) = match effect {
             Effect::SetRoster(roster) => {
+                self.note_roster(host, &roster);
                 let Some(process) = self.process_mut(host) else { return };
                 let records = roster.into_iter().map(|peer| peer.record);
                 return process.peers =
@@ -52,14 +52,21 @@ impl World {
                     if report.is_some() { self.delay() + self.delay() } else { QUERY_TIMEOUT };
                 (delay, Input::LineageReported(peer.node, report))
             }
-            // The router passes it to raft.
-            Effect::AllowCampaign => return,
+            // The router passes these to raft.
+            Effect::AllowCampaign | Effect::ConfirmRekey(_) => return,
             Effect::Yield { .. } => return self.fence(host),
             Effect::QueryDuplicate(_) => (self.delay(), Input::DuplicateReported(None)),
             Effect::Fence(fence) => {
                 return self.violate(format!("{host} has no copy of its disk, but is {fence:?}"));
             }
             Effect::Leave { .. } => return self.leave(incarnation),
+            Effect::Renew { leader, new_ca, .. } if self.rekeys.is_some() => {
+                match self.renew(incarnation, &leader, new_ca) {
+                    Some(renewed) => (self.delay() + self.delay(), renewed),
+                    None => (QUERY_TIMEOUT, Input::RenewalFailed),
+                }
+            }
+            Effect::Log(_) if self.rekeys.is_some() => return,
             Effect::Renew { .. } | Effect::Log(_) => {
                 return self.violate(format!("{host} finds its certificate due"));
             }

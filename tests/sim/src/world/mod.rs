@@ -42,6 +42,7 @@ use crate::phase::Phase;
 use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Key, Micros, Queue};
 use crate::random::Random;
+use crate::rekeys::Rekeys;
 use crate::requests::Requests;
 use crate::rescue::Rescue;
 use crate::schedules::Schedules;
@@ -82,6 +83,8 @@ pub(crate) struct World {
     pub(crate) unfit: Option<Unfit>,
     /// Set in the scenario of work, and for a cell of the table of work.
     pub(crate) work: Option<Workload>,
+    /// Set in the scenario of rekeys.
+    pub(crate) rekeys: Option<Rekeys>,
     /// Set in the scenario of moves.
     pub(crate) moves: Option<Moves>,
     /// Set in the scenario of standbys.
@@ -135,6 +138,7 @@ impl World {
             backups: None,
             unfit: None,
             work: None,
+            rekeys: None,
             moves: None,
             standbys: None,
             entry: None,

@@ -34,6 +34,7 @@ impl World {
     pub(crate) fn send(&mut self, from: HostId, messages: Vec<Message>) {
         for message in messages {
             self.check_outgoing(from, &message);
+            self.check_sent_keys(from, &message);
             let Some(process) = self.process_mut(from) else { return };
             let mut peers = process.peers.iter();
             let known = peers.find(|(_, raft_id)| **raft_id == message.to);
@@ -124,6 +125,7 @@ impl World {
             let text = format!("invariant 7: {to} accepts the tombstoned raft id {}", message.from);
             return self.violate(text);
         }
+        self.check_issuers(from, to);
         self.deliver(to, Delivery::Raft(Input::PeerMessage(message)));
     }
 
