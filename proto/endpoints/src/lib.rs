@@ -13,6 +13,7 @@ pub mod client_user;
 mod copy;
 mod endpoint;
 mod events;
+pub mod follow_agent;
 pub mod frame;
 mod logs;
 mod notify;

@@ -193,6 +193,26 @@ endpoints! {
     ResumeSchedules { path: name, body: ScheduleRequest } -> Json<Vec<ScheduleView>>
         = post("/v1/deployments/{name}/schedules/resume", Operate), on Deployment(name);
 
+    // Follows
+
+    /// Lists the follows.
+    ListFollows {} -> Json<Vec<FollowView>> = get("/v1/follows", Read), on Visible;
+    /// Checks a follow and reaches its branch, without adding it. The deployment need not exist.
+    PlanFollow { path: name, body: FollowRequest } -> Json<BranchView>
+        = post("/v1/deployments/{name}/follow/plan", Admin).slow();
+    /// Makes a deployment follow a git branch. The follow is held until the head equals what runs.
+    AddFollow { path: name, body: FollowRequest } -> Json<BranchView>
+        = post("/v1/deployments/{name}/follow", Admin).slow();
+    /// Ends the following of a branch. The deployment runs on.
+    RemoveFollow { path: name } -> Json<RemovedView>
+        = delete("/v1/deployments/{name}/follow", Admin);
+    /// Pauses the follows of a deployment.
+    PauseFollow { path: name } -> Json<Vec<FollowView>>
+        = post("/v1/deployments/{name}/follow/pause", Operate), on Deployment(name);
+    /// Resumes the follows of a deployment, and has the head applied, also one that has failed.
+    ResumeFollow { path: name } -> Json<Vec<FollowView>>
+        = post("/v1/deployments/{name}/follow/resume", Operate), on Deployment(name);
+
     // Sessions with containers
 
     /// Runs a command in a container, or beside it.

@@ -19,6 +19,7 @@ mod data_move;
 mod deploy;
 mod deployment;
 mod entry;
+mod follow;
 mod image;
 mod log;
 mod node;
@@ -60,6 +61,7 @@ pub use deployment::{
     RevisionState, RevisionView, ServiceMode, ServiceSummary,
 };
 pub use entry::{EntryPortsView, EntryState, EntryView, PlannedEntry};
+pub use follow::{BranchView, FollowRequest};
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{

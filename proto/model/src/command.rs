@@ -10,6 +10,7 @@ mod acme;
 mod data;
 mod description;
 mod entry;
+mod follow;
 mod incident;
 mod recovery;
 mod rekey;
@@ -24,6 +25,9 @@ pub use data::{
 };
 pub use description::{Description, Proposer};
 pub use entry::EntryChange;
+pub use follow::{
+    FollowBasis, FollowChange, FollowFinding, FollowNews, FollowReport, FollowedCommit,
+};
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
 pub use rekey::{KeyChangeOutcome, KeyChangeStep, NewKeys, RevocationProgress, RevocationStep};
@@ -243,6 +247,10 @@ pub enum Command {
     ChangeEntry { change: Box<EntryChange> },
     /// Reports a node's fitness for the entry. It has no effect while no entry is set.
     ReportEntry { node: NodeId, report: Box<EntryReport> },
+    /// Adds, pauses, resumes or removes the follow of a deployment.
+    ChangeFollow { deployment: DeploymentName, change: FollowChange },
+    /// Records news of a followed branch that make no revision.
+    ReportFollow { report: Box<FollowReport> },
     /// Cordons, uncordons, drains or labels a node.
     ManageNode { node: NodeId, action: NodeAction },
     /// Removes an unused volume.
@@ -343,6 +351,7 @@ impl Command {
             Command::Start { .. } => user("start").since(level::STOPPING, "starting a service"),
             Command::Restart { .. } => user("restart"),
             Command::ChangeRuns { .. } => user("change_runs").since(level::JOBS, "a run"),
+            Command::ChangeFollow { .. } => user("change_follow").since(level::FOLLOWS, "a follow"),
             Command::RecordSession { .. } => {
                 user("record_session").since(level::SESSIONS, "recording a session")
             }
@@ -419,6 +428,9 @@ impl Command {
                 leader("change_incidents").since(level::INCIDENTS, "an alert")
             }
             Command::ChangeEntry { .. } => leader("change_entry").since(level::ENTRY, "the entry"),
+            Command::ReportFollow { .. } => {
+                leader("report_follow").since(level::FOLLOWS, "a follow")
+            }
             Command::SetClockBack { .. } => {
                 leader("set_clock_back").since(level::CLOCK_STEPS_BACK, "setting cluster time back")
             }
@@ -572,6 +584,9 @@ pub struct ApplyDeployment {
     /// Restores that fill the volumes of the revision before its services first start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restores: Vec<NewRestore>,
+    /// Set by a follow, whose rights the command then has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub followed: Option<FollowedCommit>,
 }
 
 /// Payload of [`Command::Rollback`].

@@ -14,6 +14,7 @@ mod defect;
 mod entry;
 mod event;
 mod flap_damping;
+mod follow;
 mod image;
 mod incident;
 mod instance;
@@ -58,6 +59,10 @@ pub use entry::{
 };
 pub use event::{ClusterEvent, EventId, EventType};
 pub use flap_damping::FlapDamping;
+pub use follow::{
+    Follow, FollowDuty, FollowHold, FollowOutage, FollowProject, FollowSettings, FollowSource,
+    Refusal,
+};
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use incident::{Incident, IncidentPhase};
 pub use instance::{

@@ -134,6 +134,7 @@ error_codes! {
     RestoreFailed "restore_failed" 500 1 false,
     MoveFailed "move_failed" 500 1 false,
     DowntimeTooLong "downtime_too_long" 409 1 false,
+    RepositoryUnavailable "repository_unavailable" 502 1 true,
     TargetUnavailable "target_unavailable" 502 1 true,
     TargetMissing "target_missing" 424 1 true,
     TargetNotOwned "target_not_owned" 409 1 false,

@@ -260,6 +260,9 @@ pub const SECRET_SETTINGS: u32 = 7;
 /// Enables [`crate::entity::ClusterBackup`].
 pub const CLUSTER_BACKUPS: u32 = 7;
 
+/// Enables [`crate::entity::Follow`] and [`crate::entity::RevisionRecord::commit`].
+pub const FOLLOWS: u32 = 7;
+
 /// Enables [`crate::spec::EntrySettings`] and [`crate::entity::Entry`].
 pub const ENTRY: u32 = 7;
 
@@ -348,6 +351,7 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     // Ordered by descending level, so the first match is the strictest.
     let features = [
         (services().any(|service| service.standby.is_some()), STANDBYS, "a standby"),
+        (apply.followed.is_some(), FOLLOWS, "a follow"),
         (
             services().any(|service| service.container.expands_mounts),
             MOUNT_TEMPLATES,

@@ -4,6 +4,7 @@
 //! new body there if possible, because an edit here compiles the whole product again.
 
 mod deploy;
+mod follow;
 mod image;
 mod node;
 mod open_enum;
@@ -19,6 +20,7 @@ pub use deploy::{
     ChangeView, OverrideView, PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction,
     UnplacedView, WaitFor, Warning,
 };
+pub use follow::{FollowState, FollowValues, FollowView, GitFollowView, GitLogin};
 pub use image::{EngineImage, Login};
 pub use node::{SettingView, SettingsView};
 pub use problem::{Problem, ProblemKind};

@@ -271,6 +271,7 @@ mod tests {
             images: BTreeMap::new(),
             discard_writes: false,
             restores: Vec::new(),
+            followed: None,
             expected_revision: None,
             origin: Default::default(),
             privileged: BTreeMap::new(),

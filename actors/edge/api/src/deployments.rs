@@ -233,6 +233,7 @@ pub(crate) fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
         os_user: record.os_user.clone().or_else(|| audited_user(state, record)),
         state: record.status.into(),
         status: record.status.into(),
+        commit: record.commit.clone(),
         restored_from: record.restored_from.map(|revision| revision.0),
         failure: record.failure_details(),
         digests: digests.clone(),

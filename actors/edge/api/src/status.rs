@@ -108,10 +108,12 @@ fn status_view(
         diverged_copies.retain(|problem| problem.deployment == own);
     }
     let state = &*state;
-    let deployments = state
-        .deployments
-        .values()
-        .filter(|deployment| target.is_none() || of.as_ref() == Some(&deployment.name));
+    let deployments = || {
+        state
+            .deployments
+            .values()
+            .filter(|deployment| target.is_none() || of.as_ref() == Some(&deployment.name))
+    };
     let of_service =
         |service| RunsQuery { deployment: of.as_ref().map(ToString::to_string), service };
     let query = match target {
@@ -129,7 +131,7 @@ fn status_view(
     warnings.extend(jaco_api_core::rekey::unfinished(state));
     let port_warnings = ports.problems.iter().map(crate::ports::warning);
     StatusView {
-        deployments: deployments
+        deployments: deployments()
             .map(|deployment| deployment_row(state, deployment, ports))
             .collect(),
         replicas: replicas::rows(state, target, all),
@@ -143,6 +145,9 @@ fn status_view(
         schedules,
         closed_ports: crate::ports::rows(ports),
         entry: crate::entry::ports(state, of.as_ref()),
+        follows: deployments()
+            .flat_map(|deployment| state.follow_views(&deployment.name, now))
+            .collect(),
     }
 }
 

@@ -309,6 +309,7 @@ fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, b
         .chain(state.credentials.values().map(|credential| &credential.content))
         .chain(state.backup_targets.values().map(|target| &target.secret))
         .chain(state.secret_settings.values().map(|setting| &setting.content))
+        .chain(state.follow_secrets())
         .chain(stored.map(|image| &image.content));
     earlier.map(|file| (&file.content, false)).chain(required.map(|id| (id, true))).collect()
 }

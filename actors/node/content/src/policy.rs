@@ -37,6 +37,7 @@ pub(crate) fn assigned_content<'a>(state: &'a State, me: &NodeId) -> Vec<&'a Con
         .chain(state.credentials.values().map(|credential| &credential.content))
         .chain(state.backup_targets.values().map(|target| &target.secret))
         .chain(state.secret_settings.values().map(|setting| &setting.content))
+        .chain(state.follow_secrets())
         .collect();
     let is_mine = |id: &&ContentId| {
         everywhere.contains(id)
@@ -70,6 +71,7 @@ pub(crate) fn same_assignments(a: &State, b: &State) -> bool {
         && a.credentials.ptr_eq(&b.credentials)
         && a.backup_targets.ptr_eq(&b.backup_targets)
         && a.secret_settings.ptr_eq(&b.secret_settings)
+        && a.follows.ptr_eq(&b.follows)
 }
 
 /// Returns true if no instance of this node has ended, so that no unpacked file can be unused.

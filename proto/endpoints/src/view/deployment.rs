@@ -169,6 +169,9 @@ pub struct RevisionView {
     pub state: RevisionState,
     /// Legacy alias of `state`.
     pub status: RevisionState,
+    /// The git commit that has its files, if a follow has applied or compared them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     /// For a rollback, the revision whose content was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<u64>,

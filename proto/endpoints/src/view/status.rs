@@ -1,8 +1,9 @@
 //! The response of `status`, with its row for each deployment.
 
 use super::{
-    BackupRow, CertificateView, DeploymentState, EntryPortsView, OperationView, OverrideView,
-    Problem, ReplicaRow, RouteRow, ScheduleView, StandbyView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentState, EntryPortsView, FollowView, OperationView,
+    OverrideView, Problem, ReplicaRow, RouteRow, ScheduleView, StandbyView, Warning,
+    WrittenFileRow,
 };
 use jaco_model::{entity, open_enum};
 use schemars::JsonSchema;
@@ -47,6 +48,9 @@ pub struct StatusView {
     /// Omitted unless a node has the entry's address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entry: Option<EntryPortsView>,
+    /// The follows of the deployments, without the times of their polls.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub follows: Vec<FollowView>,
 }
 
 /// A port of a deployment that is not open on every node.

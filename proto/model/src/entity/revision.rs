@@ -98,6 +98,9 @@ pub struct RevisionRecord {
     /// The modification time that every node gives to the files of each mounted content.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub file_times: BTreeMap<crate::ContentId, WallMs>,
+    /// The git commit that has its files, if a follow has applied or compared them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
 }
 
 impl RevisionRecord {

@@ -42,6 +42,7 @@ pub(crate) fn apply(
         documents: Documents { compose: format!("v{value}"), jaco: String::new() },
         discard_writes: false,
         restores: Vec::new(),
+        followed: None,
         expected_revision,
         origin: Origin::default(),
         privileged: BTreeMap::new(),

@@ -90,6 +90,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         with_anonymous_volumes: Default::default(),
         skipped_jobs: Default::default(),
         file_times: Default::default(),
+        commit: None,
         number: Revision(1),
         spec: Arc::new(spec),
         documents: Arc::new(Documents::default()),

@@ -5,6 +5,7 @@
 //! row never changes, and rows keep their order, which is that of the sections of a snapshot.
 
 mod data;
+mod follow;
 mod rekey;
 mod settings;
 
@@ -17,11 +18,11 @@ use ipnet::Ipv4Net;
 use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
     ClusterBackup, ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation,
-    Deployment, Entry, EntryNode, EventId, ExposedCertificate, ExposedCertificateId, GroupKey,
-    GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object, ObjectKey, Quarantine,
-    Recovery, Rekey, Replica, RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope,
-    ScopeRecord, SecretSetting, Slot, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume,
-    VolumeCopy,
+    Deployment, Entry, EntryNode, EventId, ExposedCertificate, ExposedCertificateId, Follow,
+    GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
+    Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
+    ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby, StoredImage,
+    Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
@@ -125,6 +126,7 @@ entities! {
     Rekey: 56, "rekey", 8, rekeys[()] = |_| ();
     ExposedCertificate: 57, "exposed_certificates", 8,
         exposed_certificates[ExposedCertificateId] = |exposed| exposed.id();
+    Follow: 58, "follows", 8, follows[DeploymentName] = |follow| follow.deployment.clone();
 }
 
 impl Entity for ScopeRecord {}

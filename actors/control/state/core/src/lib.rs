@@ -50,7 +50,9 @@ pub use query::{AutoObstacle, DataGroup, FREE_COPY_DETAIL, MoveWait, Obstacle, R
 pub use query::{EntryObstacle, EntryPlan, EntryWait};
 pub use query::{ForeignPath, PathOwner, RESTORE_COMMAND_DETAIL, RetiredSet};
 pub use query::{NoLease, OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
-pub use query::{ReachItem, StandbyHindrance, beyond_reach, check_guards_kept};
+pub use query::{
+    ReachItem, StandbyHindrance, beyond_reach, check_follow_rights, check_guards_kept,
+};
 pub use query::{Work, WorkEntity, being_deleted, disruption_of};
 pub use record::{AuditLine, Counter, RequestRecord};
 pub use snapshot::{Section, SnapshotError};

@@ -10,8 +10,8 @@ use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, BackupTarget, Block, Certificate,
     ChallengeToken, ClusterBackup, ClusterEvent, ClusterMeta, ClusterNetwork, CopyKey, Credential,
     CredentialKey, DataOperation, Deployment, Entry, EntryNode, EventId, ExposedCertificate,
-    ExposedCertificateId, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node,
-    Object, ObjectKey, Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run,
+    ExposedCertificateId, Follow, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring,
+    Node, Object, ObjectKey, Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run,
     ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby,
     StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
@@ -103,6 +103,8 @@ pub struct State {
     pub schedules: OrdMap<ScheduleKey, Arc<ScheduleRecord>>,
     /// The incidents that are open, or whose end is not delivered yet, by id.
     pub incidents: OrdMap<String, Arc<Incident>>,
+    /// The deployments that follow a git branch.
+    pub follows: OrdMap<DeploymentName, Arc<Follow>>,
     /// The places that hold backups of volumes, by name.
     pub backup_targets: OrdMap<String, Arc<BackupTarget>>,
     /// The data groups that have backups, or were restored.

@@ -142,5 +142,6 @@ fn command(request: &Request, state: &State, spec: DeploymentSpec, pins: &Pins) 
         privileged: compiled.privileged.clone(),
         discard_writes: options.discard_writes && state.feature_level() >= level::WRITTEN_FILES,
         restores: Vec::new(),
+        followed: None,
     }
 }

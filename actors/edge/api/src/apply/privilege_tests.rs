@@ -120,6 +120,7 @@ async fn every_class_needs_the_right_for_apply_plan_and_rollback() {
             privileged: BTreeMap::new(),
             discard_writes: false,
             restores: Vec::new(),
+            followed: None,
         }));
         assert_eq!(world.send(command).await, [refusal("change")]);
         assert_eq!(run(world, &["socket", "rollback"]).await, "", "{keys}");

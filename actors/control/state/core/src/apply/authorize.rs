@@ -6,7 +6,9 @@
 use super::Tx;
 use jaco_model::access::Rights;
 use jaco_model::access::TokenScope::{self, Admin, Deploy, DeployOne, Read};
-use jaco_model::command::{Command, DataChange, ResourceChange, RestartTarget, RunChange};
+use jaco_model::command::{
+    Command, DataChange, FollowChange, ResourceChange, RestartTarget, RunChange,
+};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Identity};
 
 /// Fails with `forbidden` unless `rights` allow everything that `scope` does.
@@ -40,6 +42,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::Stop { deployment, .. }
         | Command::Start { deployment, .. }
         | Command::RecordSession { deployment, .. }
+        | Command::ChangeFollow { deployment, change: FollowChange::Pause | FollowChange::Resume }
         | Command::Restart {
             target:
                 RestartTarget::Deployment { deployment } | RestartTarget::Service { deployment, .. },
@@ -57,6 +60,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
 
         Command::RemoveVolume { .. }
         | Command::AdoptVolume { .. }
+        | Command::ChangeFollow { .. }
         | Command::IssueToken(_)
         | Command::RevokeToken { .. }
         | Command::IssueJoinToken { .. }
@@ -88,6 +92,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::ChangeIncidents { .. }
         | Command::ChangeEntry { .. }
         | Command::ReportEntry { .. }
+        | Command::ReportFollow { .. }
         | Command::SetClockBack { .. }
         | Command::ChangeKeyring { .. }
         | Command::Witness { .. }

@@ -3,10 +3,12 @@
 use super::node::invalid;
 use super::revisions::{RevisionContent, create_revision, kept_revisions};
 use super::volume::release_volumes;
-use super::{Tx, conflicts, data, data_placement, jobs, restart, shared_networks, stop, volume};
+use super::{
+    Tx, conflicts, data, data_placement, follow, jobs, restart, shared_networks, stop, volume,
+};
 use crate::{Candidate, being_deleted};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
-use jaco_model::entity::{AuditType, Deployment, ImagePin, RevisionRecord, RevisionStatus};
+use jaco_model::entity::{AuditType, Deployment, Follow, ImagePin, RevisionRecord, RevisionStatus};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,18 +29,29 @@ pub(super) fn apply(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply,
 
 fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
     let name = &request.spec.name;
+    let is_asked_for = match &request.followed {
+        Some(followed) => follow::admit(tx, name, followed)?,
+        None => true,
+    };
     let deployment = validate(tx, request)?;
     super::written_file::replace(tx, &request.spec, request.discard_writes)?;
     // Before the no-op check, so that the same files resume a rollout and start stopped services.
     restart::retry(tx, name);
-    stop::start_services(tx, name, |_| true);
+    if request.followed.is_none() {
+        stop::start_services(tx, name, |_| true);
+    }
     let current = tx.state.current(name).cloned();
     if let (Some(_), Some(current)) = (&deployment, &current)
         && *current.spec == request.spec
         && current.images == request.images
         && *current.documents == request.documents
     {
-        jobs::request_for_apply(tx, name, current);
+        if is_asked_for {
+            jobs::request_for_apply(tx, name, current);
+        }
+        if let Some(followed) = &request.followed {
+            follow::record_running(tx, name, &followed.commit, &followed.result);
+        }
         super::incidents::acknowledge_rollback(tx, name);
         let previous = deployment.and_then(|deployment| deployment.previous);
         let revision = current.number;
@@ -61,7 +74,13 @@ fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
         jobs::request_for_apply(tx, name, before);
     }
     volume::mark_adopted(tx, name);
-    let facts = [("deployment", name.to_string()), ("revision", revision.to_string())];
+    let mut facts = vec![("deployment", name.to_string()), ("revision", revision.to_string())];
+    if let Some(followed) = &request.followed {
+        follow::record_running(tx, name, &followed.commit, &followed.result);
+        facts.push(("commit", followed.commit.clone()));
+    } else {
+        follow::hold(tx, name, &format!("applied revision {revision}"));
+    }
     tx.audit(AuditType::Apply, &facts);
     audit_privileged(tx, request, revision);
     let previous = current.map(|record| record.number);
@@ -215,8 +234,12 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         ("restored", target.number.to_string()),
     ];
     match &rollback.cause {
-        None => tx.audit(AuditType::Rollback, &facts),
+        None => {
+            follow::hold(tx, name, &format!("rolled back to revision {}", target.number));
+            tx.audit(AuditType::Rollback, &facts);
+        }
         Some(cause) => {
+            follow::note_rollback(tx, name, failed, cause);
             facts.push(("failed_revision", failed.to_string()));
             facts.push(("code", cause.code.to_string()));
             tx.audit(AuditType::RolloutRolledBack, &facts);
@@ -267,6 +290,7 @@ pub(super) fn delete(
     deployment.deleting = wanted;
     deployment.updated_at = tx.now;
     tx.state.put(deployment);
+    tx.state.take::<Follow>(name);
     tx.mark_changed(name);
     tx.audit(
         AuditType::Delete,

@@ -26,6 +26,7 @@ mod directories;
 mod domains;
 mod entry;
 mod events;
+mod follow;
 mod idempotency;
 mod image;
 mod incidents;
@@ -142,6 +143,8 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::Start { deployment, services } => stop::start(tx, deployment, services),
         Command::Restart { target, in_place } => restart::restart(tx, target, *in_place),
         Command::ChangeRuns { change } => runs::change(tx, change),
+        Command::ChangeFollow { deployment, change } => follow::change(tx, deployment, change),
+        Command::ReportFollow { report } => follow::report(tx, report),
         Command::ReportExec { node, run, report } => runs::report_exec(tx, node, run, report),
         Command::RecordSession { kind, deployment, instance } => {
             Ok(session::record(tx, *kind, deployment, instance))

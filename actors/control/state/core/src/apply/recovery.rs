@@ -48,6 +48,7 @@ pub(super) fn restore(tx: &mut Tx<'_>, restore: &Restore) -> Result<Reply, Fault
     let mesh_address = address::free_mesh_address(tx)?;
     tx.state.put(Node { mesh_address, joined_at: tx.now, ..restore.node.clone() });
     restore_content(tx, restore);
+    super::follow::pause_after_restore(tx);
     for hash in tx.state.join_tokens.clone().keys() {
         tx.state.take::<JoinToken>(hash);
     }

@@ -42,6 +42,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
             .map(|current| kept_anonymous(current, &content.spec))
             .unwrap_or_default(),
         file_times: tx.state.next_file_times(&content.spec, tx.now),
+        commit: kept_commit(tx.state, &content),
         spec: content.spec,
         documents: content.documents,
         images: content.images,
@@ -81,6 +82,17 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     prune_history(tx.state, &name);
     tx.mark_changed(&name);
     number
+}
+
+/// Returns the commit of the revision whose files `content` takes over. An apply brings its own.
+fn kept_commit(state: &State, content: &RevisionContent) -> Option<String> {
+    let name = &content.spec.name;
+    let earlier = match content.restored_from {
+        Some(number) => state.revision(name, number),
+        None if content.origin.is_some() => None,
+        None => state.current(name),
+    };
+    earlier?.commit.clone()
 }
 
 /// Computes the spec hash of every service.

@@ -83,7 +83,20 @@ impl State {
         let targets = targets.map(|target| format!("password of backup target {}", target.name));
         let settings = self.secret_settings.values().filter(|setting| is_meant(&setting.content));
         let settings = settings.map(|setting| format!("setting {}", setting.key));
-        objects.chain(logins).chain(targets).chain(settings).chain(images).chain(files).collect()
+        let follows = self
+            .follows
+            .values()
+            .filter(|follow| follow.settings.secrets().into_iter().any(&is_meant));
+        let follows = follows
+            .map(|follow| format!("login and values of the follow of {}", follow.deployment));
+        objects
+            .chain(logins)
+            .chain(targets)
+            .chain(settings)
+            .chain(follows)
+            .chain(images)
+            .chain(files)
+            .collect()
     }
 
     /// Returns the deployments whose current revision needs content that `is_meant` accepts.

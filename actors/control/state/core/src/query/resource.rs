@@ -134,6 +134,7 @@ impl State {
             .chain(self.credentials.values().map(|credential| &credential.content))
             .chain(self.backup_targets.values().map(|target| &target.secret))
             .chain(self.secret_settings.values().map(|setting| &setting.content))
+            .chain(self.follow_secrets())
             .collect()
     }
 

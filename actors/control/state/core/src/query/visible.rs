@@ -7,9 +7,9 @@ use crate::{AuditLine, State};
 use jaco_model::access::Rights;
 use jaco_model::entity::{
     AcmeOrder, AddressStatus, AuditEvent, BackupTarget, Block, Certificate, ClusterNetwork,
-    DataOperation, Deployment, Entry, EntryNode, GroupRecord, Instance, Node, Object, Replica,
-    RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress, Standby,
-    StoredImage, Tombstone, Volume, VolumeCopy,
+    DataOperation, Deployment, Entry, EntryNode, Follow, GroupRecord, Instance, Node, Object,
+    Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress,
+    Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::{ContentId, DeploymentName, Fault};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +58,7 @@ impl State {
         view.copy(self, |address: &SlotAddress| is_own(&address.deployment));
         view.copy(self, |run: &Run| is_own(&run.deployment));
         view.copy(self, |schedule: &ScheduleRecord| is_own(&schedule.key.deployment));
+        view.copy_follows(self, is_own);
         view.copy_backups(self, is_own);
         view.copy_used(self, is_own);
         view.free_blocks = self.free_blocks.clone();
@@ -97,6 +98,14 @@ impl State {
             }
             self.entry_nodes.insert(id.clone(), Arc::new(record));
         }
+    }
+
+    /// Adds the follows, and the tokens on which their states depend.
+    fn copy_follows(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
+        self.copy(whole, |follow: &Follow| is_own(&follow.deployment));
+        let used =
+            BTreeSet::from_iter(self.follows.values().filter_map(|follow| follow.token.clone()));
+        self.copy(whole, |token: &Token| used.contains(&token.id()));
     }
 
     /// Adds the backups and copies of the view's deployments. Of the targets that they name, it adds

@@ -3,7 +3,7 @@
 use super::{event, record};
 use crate::apply::Tx;
 use crate::{State, domain_owner, routes_of_host};
-use jaco_model::entity::{AuditEvent, AuditType, ClusterEvent, EventType};
+use jaco_model::entity::{AuditEvent, AuditType, ClusterEvent, EventType, Follow};
 use jaco_model::{DeploymentName, ErrorCode};
 
 /// Records the event for an audit entry, if it has one.
@@ -44,8 +44,16 @@ fn of_deployment(state: &State, entry: &AuditEvent) -> Option<Described> {
     let revision = current.number;
     let (to, message) = match entry.kind {
         AuditType::Apply => {
-            ("applied", format!("revision {revision} applied by {who}: {}", current.summary))
+            let commit = current.commit.as_deref().map(Follow::short_commit);
+            let from = commit.map(|commit| format!(" from commit {commit}")).unwrap_or_default();
+            ("applied", format!("revision {revision} applied by {who}{from}: {}", current.summary))
         }
+        AuditType::FollowAdd => {
+            ("follow_added", format!("follow of branch {} added by {who}", fact("branch")))
+        }
+        AuditType::FollowPause => ("follow_paused", format!("follow paused by {who}")),
+        AuditType::FollowResume => ("follow_resumed", format!("follow resumed by {who}")),
+        AuditType::FollowRemove => ("follow_removed", format!("follow removed by {who}")),
         AuditType::Rollback => {
             let restored = fact("restored");
             ("rolled_back", format!("revision {restored} restored as {revision} by {who}"))

@@ -1,0 +1,214 @@
+//! The state of a follow, and the conditions under which it may act.
+
+use super::{DeploymentStatus, deployment_status};
+use crate::State;
+use jaco_model::access::Rights;
+use jaco_model::command::FollowBasis;
+use jaco_model::entity::{Follow, FollowDuty, FollowHold, Refusal, RolloutState};
+use jaco_model::view::{FollowState, FollowView, GitFollowView};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, WallMs};
+use std::sync::Arc;
+
+/// Fails if an admin with the rights `caller` may not give a follow the rights `wanted`.
+pub fn check_follow_rights(caller: &Rights, wanted: &Rights) -> Result<(), Fault> {
+    if wanted.privileged && !caller.privileged {
+        let message = "this token may not run privileged services, so its follow may not either";
+        let hint = "add the follow on a node, or with a token that has --allow-privileged";
+        return Err(Fault::new(ErrorCode::PrivilegedRequired, message).with("hint", hint));
+    }
+    Ok(())
+}
+
+impl State {
+    /// Returns the basis of a check that begins now, or `None` if the follow may not act.
+    pub fn follow_basis(&self, name: &DeploymentName, now: WallMs) -> Option<FollowBasis> {
+        let follow = self.follows.get(name)?;
+        if follow.pause.is_some() || self.lost_rights(follow, now).is_some() {
+            return None;
+        }
+        Some(FollowBasis {
+            version: follow.version,
+            revision: self.deployments.get(name)?.revision,
+        })
+    }
+
+    /// Returns the follow, unless a check with this basis is void.
+    pub fn checked_follow(
+        &self,
+        name: &DeploymentName,
+        basis: FollowBasis,
+        now: WallMs,
+    ) -> Result<&Arc<Follow>, Fault> {
+        match self.follows.get(name) {
+            Some(follow) if self.follow_basis(name, now) == Some(basis) => Ok(follow),
+            Some(_) | None => {
+                let message = format!("\"{name}\" or its follow has changed during the check");
+                Err(Fault::new(ErrorCode::RevisionConflict, message).with("deployment", name))
+            }
+        }
+    }
+
+    /// Returns true if the deployment follows a branch, but only compares its commits.
+    pub fn is_follow_held(&self, name: &DeploymentName) -> bool {
+        self.follows.get(name).is_some_and(|follow| {
+            let is_resumed = follow.due == Some(FollowDuty::Apply);
+            follow.hold.is_some() || (!is_resumed && self.has_rollout(name, RolloutState::Paused))
+        })
+    }
+
+    /// Returns true while the current revision is being rolled out.
+    pub fn is_rolling_out(&self, name: &DeploymentName) -> bool {
+        let Some(deployment) = self.deployments.get(name) else { return false };
+        self.has_rollout(name, RolloutState::InProgress)
+            || deployment_status(self, deployment).status == DeploymentStatus::Updating
+    }
+
+    /// Returns the logins and values of all follows.
+    pub fn follow_secrets(&self) -> impl Iterator<Item = &ContentId> {
+        self.follows.values().flat_map(|follow| follow.settings.secrets())
+    }
+
+    /// Returns a row for each thing that a deployment follows.
+    pub fn follow_views(&self, name: &DeploymentName, now: WallMs) -> Vec<FollowView> {
+        Vec::from_iter(self.follows.get(name).map(|follow| self.branch_view(follow, now)))
+    }
+
+    fn branch_view(&self, follow: &Follow, now: WallMs) -> FollowView {
+        let Follow { deployment, settings, .. } = follow;
+        let (state, reason) = self.follow_state(follow, now);
+        let may_act = self.follow_basis(deployment, now).is_some();
+        FollowView {
+            deployment: deployment.to_string(),
+            source: settings.source.url.clone(),
+            git: Some(GitFollowView {
+                branch: settings.source.branch.clone(),
+                path: settings.project.path.clone(),
+                every_seconds: settings.every.std().as_secs(),
+                scopes: settings.rights.scope_names(),
+                allows_privileged: settings.rights.privileged,
+            }),
+            running: self.current(deployment).and_then(|record| record.commit.clone()),
+            head: follow.head.clone(),
+            state,
+            reason,
+            checked_at: None,
+            pending: may_act && follow.due.is_some() && follow.outage.is_none(),
+            stuck: follow.pause.is_none() && (!may_act || is_stuck(follow, now)),
+            revision: follow.revision.map(|revision| revision.0),
+        }
+    }
+
+    /// The first condition that applies gives the state.
+    fn follow_state(&self, follow: &Follow, now: WallMs) -> (FollowState, Option<Fault>) {
+        let name = &follow.deployment;
+        if let Some(cause) = &follow.pause {
+            let reason = Fault::new(ErrorCode::Stopped, cause).with("next", resume_advice(name));
+            return (FollowState::Paused, Some(reason));
+        }
+        if let Some(fault) = self.lost_rights(follow, now) {
+            return (FollowState::Blocked, Some(fault));
+        }
+        if let Some(outage) = &follow.outage {
+            return (FollowState::Retrying, Some(outage.fault.clone()));
+        }
+        if self.is_follow_held(name) {
+            let reason = hold_reason(follow.hold.as_ref()).with("next", resume_advice(name));
+            return (FollowState::Held, Some(reason));
+        }
+        let is_own = follow.revision == self.current(name).map(|record| record.number);
+        match &follow.refusal {
+            Some(Refusal::Failed(fault)) => {
+                let next = format!("push a correction, or try again: jaco follow resume {name}");
+                (FollowState::Failed, Some(fault.clone().with("next", next)))
+            }
+            Some(Refusal::Blocked(fault)) => {
+                (FollowState::Blocked, Some(fault.clone().with("next", apply_advice(follow))))
+            }
+            None if follow.due.is_some() || (is_own && self.is_rolling_out(name)) => {
+                (FollowState::Applying, None)
+            }
+            None => (FollowState::Current, None),
+        }
+    }
+
+    /// Returns the reason if the token that has added the follow has ended.
+    fn lost_rights(&self, follow: &Follow, now: WallMs) -> Option<Fault> {
+        let (code, end) = match self.tokens.get(follow.token.as_ref()?) {
+            Some(token) if token.is_live(now) => return None,
+            Some(token) if token.revoked_at.is_some() => (ErrorCode::TokenRevoked, "was revoked"),
+            Some(_) => (ErrorCode::TokenExpired, "has expired"),
+            None => (ErrorCode::TokenInvalid, "is no longer valid"),
+        };
+        let fault = Fault::new(code, format!("the token that added the follow {end}"));
+        Some(fault.with("next", "repeat `jaco follow add` as an admin"))
+    }
+
+    /// Returns true if a service that is not stopped has such a rollout to the current revision.
+    fn has_rollout(&self, name: &DeploymentName, wanted: RolloutState) -> bool {
+        let Some(current) = self.current(name) else { return false };
+        let services = current.spec.services.keys();
+        services
+            .filter(|service| !self.is_stopped(name, service))
+            .filter_map(|service| self.rollouts.get(&(name.clone(), service.clone())))
+            .any(|rollout| rollout.to == current.number && rollout.state == wanted)
+    }
+}
+
+/// A refusal counts during an outage too, so that the outage does not end its alert.
+fn is_stuck(follow: &Follow, now: WallMs) -> bool {
+    let has_lasted = |since: WallMs| since.after(Follow::STUCK_AFTER) <= now;
+    follow.refusal.is_some()
+        || follow.outage.as_ref().is_some_and(|outage| has_lasted(outage.since))
+        || follow.hold.as_ref().and_then(|hold| hold.behind_since).is_some_and(has_lasted)
+}
+
+fn hold_reason(hold: Option<&FollowHold>) -> Fault {
+    match hold {
+        None => Fault::new(ErrorCode::RolloutFailed, "a rollout is paused"),
+        Some(FollowHold { cause, difference: None, .. }) => {
+            Fault::new(ErrorCode::RevisionConflict, cause)
+        }
+        Some(FollowHold { cause, difference: Some(difference), .. }) => {
+            Fault { message: format!("{cause}; {}", difference.message), ..difference.clone() }
+        }
+    }
+}
+
+fn resume_advice(name: &DeploymentName) -> String {
+    format!("to apply the head: jaco follow resume {name}")
+}
+
+/// Returns the command with which a person applies the head as the follow would.
+fn apply_advice(follow: &Follow) -> String {
+    let project = &follow.settings.project;
+    let commit = follow.head.as_deref().unwrap_or_default();
+    let mut words = Vec::new();
+    if !project.path.is_empty() {
+        words.push(project.path.as_str());
+    }
+    words.extend(["--name", follow.deployment.as_str()]);
+    for (flag, values) in [
+        ("-f", project.compose.as_slice()),
+        ("--jaco", project.jaco.as_slice()),
+        ("--profile", project.profiles.as_slice()),
+        ("--env-file", project.env_files.as_slice()),
+    ] {
+        words.extend(values.iter().flat_map(|value| [flag, value.as_str()]));
+    }
+    if project.routes_from_labels {
+        words.push("--routes-from-labels");
+    }
+    format!(
+        "review commit {}, and apply it from the root of a checkout, with any --env of the follow: \
+         JACO_COMMIT={commit} jaco apply {}",
+        Follow::short_commit(commit),
+        Vec::from_iter(words.into_iter().map(quoted)).join(" ")
+    )
+}
+
+fn quoted(word: &str) -> String {
+    if word.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter)) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
