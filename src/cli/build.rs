@@ -5,6 +5,7 @@ mod missing;
 use super::build_command::{Builder, Target};
 use super::client::Client;
 use super::docker::Docker;
+use super::encrypted_files::decrypt_build_secrets;
 use super::later_builds::LaterBuilds;
 use super::manifest::{Checked, OsFiles};
 use super::output::notice;
@@ -78,7 +79,11 @@ impl Built {
 /// Returns the builds of the services with `build`, each after those of its bases.
 pub(crate) fn steps(checked: &Checked) -> Result<Vec<BuildStep>, Failure> {
     let Some(spec) = &checked.outcome.spec else { return Ok(Vec::new()) };
-    Ok(plan_builds(&checked.loaded, spec, &checked.outcome.builds, &OsFiles)?)
+    let mut steps = plan_builds(&checked.loaded, spec, &checked.outcome.builds, &OsFiles)?;
+    for step in &mut steps {
+        decrypt_build_secrets(&checked.loaded, step)?;
+    }
+    Ok(steps)
 }
 
 /// The images that a list of steps is run for.

@@ -1,5 +1,7 @@
 //! The flags that select a deployment's files, shared by the verbs that read them.
 
+use crate::age_keys::AgeKeys;
+
 /// The values of the input flags. Fields are named after their flags.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputFlags {
@@ -10,6 +12,7 @@ pub(crate) struct InputFlags {
     pub(crate) profile: Vec<String>,
     pub(crate) env_file: Vec<String>,
     pub(crate) env: Vec<String>,
+    pub(crate) age_keys: AgeKeys,
     pub(crate) strict: bool,
     pub(crate) routes_from_labels: bool,
 }
@@ -38,6 +41,10 @@ macro_rules! with_input_flags {
             /// be repeated
             #[argh(option, arg_name = "KEY=VALUE")]
             env: Vec<String>,
+            /// decrypt the project's files only with the keys in this file (default: the keys that
+            /// SOPS uses)
+            #[argh(option, arg_name = "FILE")]
+            age_key_file: Option<String>,
             /// treat warnings as errors
             #[argh(switch)]
             strict: bool,
@@ -62,6 +69,7 @@ macro_rules! with_input_flags {
                     profile: [before.profile, self.profile.clone()].concat(),
                     env_file: [before.env_file, self.env_file.clone()].concat(),
                     env: self.env.clone(),
+                    age_keys: $crate::age_keys::AgeKeys::of_flag(self.age_key_file.as_ref()),
                     strict: self.strict,
                     routes_from_labels: self.routes_from_labels,
                 }

@@ -6,6 +6,7 @@
 
 mod access;
 mod addresses;
+mod age_keys;
 mod args;
 mod build;
 mod build_command;
@@ -19,6 +20,7 @@ mod contexts;
 mod docker;
 mod docker_credentials;
 mod docker_proxies;
+mod encrypted_files;
 mod entry;
 mod failed_revision;
 mod failure;

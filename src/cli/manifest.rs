@@ -1,12 +1,13 @@
 //! Client-side manifest handling: finds, resolves and validates a deployment's files and prepares
 //! them for the API.
 
+use super::age_keys::KeyRing;
 use super::client::Client;
 use super::guards::print_warning_line;
 use super::input_flags::InputFlags;
 use super::notices::Notices;
 use super::output::eprint_line;
-use super::{Failure, Globals, upload_checks};
+use super::{Failure, Globals, encrypted_files, upload_checks};
 use jaco_endpoints::GetCluster;
 use jaco_endpoints::view::{DocumentsRequest, ProjectFiles, Warning};
 use jaco_manifest::node::Position;
@@ -20,6 +21,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// A deployment that was loaded and compiled on the client.
 pub(crate) struct Checked {
@@ -72,6 +74,7 @@ fn is_absent(error: &io::Error) -> bool {
 /// Combines the flags with the working directory and the environment.
 pub(crate) fn load_options(flags: &InputFlags) -> LoadOptions {
     let current_dir = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
+    let process_env = process_env();
     LoadOptions {
         path: PathBuf::from(flags.path.as_deref().unwrap_or(".")),
         current_dir,
@@ -81,7 +84,8 @@ pub(crate) fn load_options(flags: &InputFlags) -> LoadOptions {
         profiles: flags.profile.clone(),
         env_files: flags.env_file.iter().map(PathBuf::from).collect(),
         env: flags.env.clone(),
-        process_env: process_env(),
+        decryptor: Some(Arc::new(KeyRing::new(&flags.age_keys, &process_env))),
+        process_env,
         strict: flags.strict,
         routes_from_labels: flags.routes_from_labels,
     }
@@ -116,6 +120,8 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
         configs,
     };
     loaded.notices.extend_from_slice(&outcome.notices);
+    loaded.notices.extend(encrypted_files::notices(&loaded));
+    encrypted_files::hide_values(&mut loaded, &mut outcome);
     Ok(Checked { loaded, outcome, documents, fingerprints, is_strict: flags.strict })
 }
 
@@ -163,6 +169,9 @@ struct Contents {
 fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Contents), Problems> {
     let mut contents = Contents::default();
     let outcome = compile(loaded, rules, &contents);
+    if outcome.problems.errors.is_empty() {
+        encrypted_files::check_used(loaded, &outcome)?;
+    }
     let needs_none = outcome.needed_secrets.is_empty() && outcome.needed_configs.is_empty();
     if needs_none || !outcome.problems.errors.is_empty() {
         return Ok((outcome, contents));
@@ -185,6 +194,7 @@ fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Con
     for (name, source) in &outcome.needed_configs {
         contents.configs.extend(read("config", name, read_object(loaded, source).and_then(page)));
     }
+    loaded.decryption.values.hide_in_problems(&mut problems);
     problems.finish();
     if !problems.errors.is_empty() {
         return Err(problems);
@@ -219,9 +229,11 @@ pub(crate) fn read_object(loaded: &Loaded, source: &ObjectSource) -> Result<Vec<
         }
         ObjectSource::File(path) => {
             let path = loaded.compose_dir.join(path);
-            OsFiles
+            let stored = OsFiles
                 .read(&path)
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))?
+                .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+            let opened = loaded.decryption.open(&stored, Position::default());
+            opened.map_err(|problem| problem.text(&path.display().to_string()))?
         }
     };
     if bytes.len() > OBJECT_MAX {
@@ -420,15 +432,17 @@ pub(crate) fn warn(globals: &Globals, problems: &Problems) {
 
 /// Prints the server's warnings that [`load_valid`] has not already printed. Both sides compile the
 /// same documents, but only the server inspects images.
-pub(crate) fn warn_from_server(globals: &Globals, local: &Problems, warnings: &[Warning]) {
+pub(crate) fn warn_from_server(globals: &Globals, checked: &Checked, warnings: &[Warning]) {
+    let values = &checked.loaded.decryption.values;
     let is_printed = |warning: &Warning| {
-        local.warnings.iter().any(|problem| {
+        checked.outcome.problems.warnings.iter().any(|problem| {
             warning.detail("path").unwrap_or_default() == problem.path
-                && warning.message.ends_with(&problem.message)
+                && values.hide_in_message(&warning.message, problem.at).ends_with(&problem.message)
         })
     };
     for warning in warnings.iter().filter(|warning| !is_printed(warning)) {
-        print_warning_line(globals, warning, &format!("warning: {}", warning.message));
+        let message = values.hide_in_text(&warning.message);
+        print_warning_line(globals, warning, &format!("warning: {message}"));
     }
 }
 

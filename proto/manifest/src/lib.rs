@@ -27,9 +27,11 @@ pub use compile::{
 };
 pub use emit::emit;
 pub use load::{
-    DISABLED_KEY, FileKind, Files, Identity, LoadOptions, Loaded, MemFiles, NameChoice, Variables,
-    check_resolved, identify, load,
+    DISABLED_KEY, Decryption, Decryptor, FileKind, Files, Identity, LoadOptions, Loaded, MemFiles,
+    NameChoice, Variables, check_resolved, identify, load,
 };
 pub use problem::{Problem, Problems, Reason};
-pub use redact::{REDACTED, looks_secret, redact, redact_secrets};
+pub use redact::{
+    DecryptedValues, REDACTED, looks_secret, redact, redact_deployed, redact_secrets,
+};
 pub use yaml::{MAX_BYTES, MAX_DEPTH, MAX_NODES, parse_document, parse_document_of};

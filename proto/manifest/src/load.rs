@@ -5,6 +5,7 @@
 //! interpreted by compilation, which the server repeats on the resolved documents.
 
 mod compose;
+mod decryption;
 mod dotenv;
 mod env_files;
 mod extends;
@@ -22,6 +23,7 @@ mod session;
 mod tests;
 mod variables;
 
+pub use decryption::{Decryption, Decryptor};
 pub use files::{FileKind, Files, MemFiles};
 pub use identify::{Identity, identify};
 pub use interpolate::Variables;
@@ -35,6 +37,7 @@ use compose::{LoadBase, load_compose};
 use session::Session;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use variables::Project;
 
 /// Command-line options for loading. Relative paths are resolved against `current_dir`.
@@ -62,6 +65,8 @@ pub struct LoadOptions {
     pub strict: bool,
     /// `--routes-from-labels`: writes `routes_from: labels` into the compose tree.
     pub routes_from_labels: bool,
+    /// Without one, no file counts as encrypted.
+    pub decryptor: Option<Arc<dyn Decryptor>>,
 }
 
 /// A deployment's files, resolved.
@@ -88,6 +93,7 @@ pub struct Loaded {
     pub problems: Problems,
     /// Informational messages for the user.
     pub notices: Vec<String>,
+    pub decryption: Decryption,
 }
 
 /// The top-level key of the resolved compose document that holds the disabled services.
@@ -133,18 +139,19 @@ struct Overlay {
 
 /// Reads and resolves a deployment's files. All errors are returned together, sorted by position.
 pub fn load(options: &LoadOptions, files: &dyn Files) -> Result<Loaded, Problems> {
-    let mut session = Session::new(files, &options.current_dir);
-    session.home = options.process_env.get("HOME").map(String::as_str);
+    let mut session = Session::new(files, options);
     let loaded = load_into(&mut session, options);
     let mut problems = std::mem::take(&mut session.problems);
     if options.strict {
         problems.errors.append(&mut problems.warnings);
     }
+    session.decryption.values.hide_in_problems(&mut problems);
     problems.finish();
     match loaded {
         Some(mut loaded) if problems.errors.is_empty() => {
             loaded.notices = session.notices;
             loaded.problems = problems;
+            loaded.decryption = session.decryption;
             Ok(loaded)
         }
         Some(_) | None => Err(problems),
@@ -198,7 +205,8 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
         );
         session.notices.push(notice);
     }
-    let (overlay_file, overlay) = overlay.map(|overlay| (overlay.path, overlay.root)).unzip();
+    let (overlay_file, mut overlay) = overlay.map(|overlay| (overlay.path, overlay.root)).unzip();
+    decryption::remove_setting(&mut compose, overlay.as_mut());
     Some(Loaded {
         name,
         compose,
@@ -211,6 +219,7 @@ fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded>
         variables,
         problems: Problems::default(),
         notices: Vec::new(),
+        decryption: Decryption::default(),
     })
 }
 

@@ -1,6 +1,11 @@
 //! Redacts values that look secret before a document is shown.
 
 mod arguments;
+mod decrypted;
+mod deployed;
+
+pub use decrypted::DecryptedValues;
+pub use deployed::redact_deployed;
 
 use crate::node::{Entry, Node, Value};
 use arguments::{Arguments, names_credential};

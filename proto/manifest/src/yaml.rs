@@ -193,6 +193,15 @@ pub(crate) fn decode(bytes: &[u8], file: FileId) -> Result<Cow<'_, str>, Problem
     })
 }
 
+/// Parses a boolean of YAML 1.1, in any case.
+pub(crate) fn boolean(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "on" => Some(true),
+        "false" | "no" | "n" | "off" => Some(false),
+        _ => None,
+    }
+}
+
 /// Converts a parser position, whose lines count from 1 and whose columns count from 0.
 fn position(file: FileId, line: usize, column: usize) -> Position {
     let clamp = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);

@@ -72,6 +72,7 @@ error_codes! {
     ValidationFailed "validation_failed" 422 1 false,
     InterpolationFailed "interpolation_failed" 422 1 false,
     EnvFileUnresolved "env_file_unresolved" 422 1 false,
+    DecryptFailed "decrypt_failed" 422 1 false,
     LegacyComposeField "legacy_compose_field" 422 1 false,
     UnknownService "unknown_service" 422 1 false,
     UnknownHost "unknown_host" 422 1 false,

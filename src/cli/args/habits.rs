@@ -163,7 +163,8 @@ fn service_name(word: &str) -> String {
 
 /// Converts the arguments of `up -d` or `stack deploy` to those of `apply`.
 fn apply_arguments(typed: &str, args: &[String]) -> Vec<String> {
-    const KEPT_OPTIONS: &str = "--pull|--resolve-image|--name|--jaco|--profile|--env-file|--env";
+    const KEPT_OPTIONS: &str =
+        "--pull|--resolve-image|--name|--jaco|--profile|--env-file|--env|--age-key-file";
     const KEPT_SWITCHES: &str =
         "--build|--no-build|--force-recreate|--dry-run|--adopt-volumes|--new-volumes";
     // Uncloud's `deploy` takes services, and Docker's a stack after its file.

@@ -6,6 +6,8 @@ use crate::manifest::{Checked, Rules, check, warn};
 use crate::output::{json, notice, print, show};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
+use jaco_manifest::Loaded;
+use jaco_manifest::node::{Node, Value};
 use jaco_model::spec::ObjectKind;
 
 with_input_flags! {
@@ -16,7 +18,7 @@ with_input_flags! {
         /// a project directory, a compose file, a jaco.yaml, or - for standard input (default: .)
         #[argh(positional, arg_name = "PATH")]
         path: Option<String>,
-        /// also show inline configs and values that look like secrets
+        /// also show inline configs, decrypted variables and values that look like secrets
         #[argh(switch)]
         reveal: bool,
         /// print only the names of the services
@@ -88,18 +90,33 @@ fn print_resolved(globals: &Globals, verb: &Config) -> Outcome {
         show(globals, &names, || names.iter().map(|name| format!("{name}\n")).collect());
         return Ok(());
     }
-    let mut document = jaco_manifest::canonical(&loaded);
-    // Compose prints no service of a disabled profile.
-    document.remove(jaco_manifest::DISABLED_KEY);
-    if let Some(overlay) = loaded.overlay {
-        document.set(&["x-overlay"], overlay.value);
-    }
-    if !verb.reveal {
-        jaco_manifest::redact(&mut document);
-    }
+    let document = document(loaded, verb.reveal);
     match globals.output {
         Format::Json => print(&format!("{}\n", json(&jaco_manifest::to_json(&document)))),
         Format::Table | Format::Yaml => print(&jaco_manifest::emit(&document)),
     }
     Ok(())
+}
+
+/// Returns the compose file and the overlay as one document.
+fn document(mut loaded: Loaded, reveal: bool) -> Node {
+    if !reveal {
+        for root in loaded.overlay.iter_mut().chain([&mut loaded.compose]) {
+            loaded.decryption.values.hide_in_document(root);
+        }
+    }
+    let mut document = jaco_manifest::canonical(&loaded);
+    // Compose prints no service of a disabled profile.
+    document.remove(jaco_manifest::DISABLED_KEY);
+    // The output may be applied, and its secrets still name the encrypted files.
+    if loaded.decryption.is_enabled {
+        document.set(&["x-jaco", "decrypt"], Value::Scalar { text: "true".into(), plain: true });
+    }
+    if let Some(overlay) = loaded.overlay {
+        document.set(&["x-overlay"], overlay.value);
+    }
+    if !reveal {
+        jaco_manifest::redact(&mut document);
+    }
+    document
 }

@@ -10,7 +10,8 @@ use crate::{Failure, Globals, Outcome, project, transfer, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{DiffFile, DiffView, MountedFileView, ProjectFiles};
 use jaco_endpoints::{CompareFiles, DeploymentQuery, GetDeployment};
-use jaco_manifest::{ObjectSource, UploadSource};
+use jaco_manifest::node::Node;
+use jaco_manifest::{DecryptedValues, Loaded, ObjectSource, UploadSource};
 use jaco_model::{ContentId, ErrorCode};
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ with_input_flags! {
         /// the files of a project, or one or two revisions such as shop@3 or @3 (default: .)
         #[argh(positional, arg_name = "PATH|REVISION")]
         what: Vec<String>,
-        /// also show values that look like secrets
+        /// also show decrypted variables and values that look like secrets
         #[argh(switch)]
         reveal: bool,
         /// exit with code 5 if there is a difference
@@ -95,7 +96,7 @@ fn revision(client: &Client, text: &str, reveal: bool) -> Result<Side, Failure> 
 fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side), Failure> {
     let mut checked = load_valid(globals, &verb.input_flags(globals, verb.what.first()))?;
     let name = checked.documents.name.clone();
-    let from = match revision(client, &name, verb.reveal) {
+    let mut from = match revision(client, &name, verb.reveal) {
         Ok(side) => side,
         Err(failure) if failure.is(ErrorCode::DeploymentNotFound) => {
             Side { label: "0".to_owned(), ..Side::default() }
@@ -115,14 +116,38 @@ fn files(globals: &Globals, client: &Client, verb: &Diff) -> Result<(Side, Side)
             checked.documents.jaco = jaco_manifest::emit(overlay);
         }
     }
-    let to = Side {
+    let mut to = Side {
         deployment: name,
         label: "files".to_owned(),
         files: local_versions(globals, client, &checked, &from.files)?,
         compose: jaco_manifest::emit(&checked.loaded.compose),
         jaco: checked.documents.jaco,
     };
+    let Loaded { compose, overlay, decryption, .. } = checked.loaded;
+    if decryption.is_enabled && !verb.reveal {
+        (from.compose, to.compose) =
+            hide_decrypted(&from.compose, Some(compose), &decryption.values);
+        (from.jaco, to.jaco) = hide_decrypted(&from.jaco, overlay, &decryption.values);
+    }
     Ok((from, to))
+}
+
+/// Returns the texts of a deployed and a local document without their decrypted values.
+fn hide_decrypted(
+    deployed: &str,
+    local: Option<Node>,
+    values: &DecryptedValues,
+) -> (String, String) {
+    let deployed = jaco_manifest::parse_document(deployed, "").ok().filter(|root| !root.is_null());
+    let deployed = deployed.map(|mut root| {
+        jaco_manifest::redact_deployed(&mut root, local.as_ref(), values);
+        jaco_manifest::emit(&root)
+    });
+    let local = local.map(|mut root| {
+        values.hide_in_document(&mut root);
+        jaco_manifest::emit(&root)
+    });
+    (deployed.unwrap_or_default(), local.unwrap_or_default())
 }
 
 /// Returns the versions of the deployed files that an apply would mount.

@@ -181,7 +181,7 @@ fn is_question(objection: &Fault) -> bool {
 /// Prints the warnings and the overrides of a plan, on standard error.
 fn print_notes(globals: &Globals, checked: &Checked, preview: &PreviewView) {
     let plan = &preview.plan;
-    warn_from_server(globals, &checked.outcome.problems, &plan.warnings);
+    warn_from_server(globals, checked, &plan.warnings);
     overrides::announce(globals, &plan.deployment, &plan.started, &plan.overrides);
 }
 

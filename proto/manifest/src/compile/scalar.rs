@@ -36,14 +36,10 @@ impl<'n> Item<'n> {
     /// Accepts `true`, `false` and the YAML 1.1 spellings that older compose files use.
     pub(super) fn boolean(&self, cx: &mut Context) -> Option<bool> {
         let text = self.text(cx)?;
-        match text.to_ascii_lowercase().as_str() {
-            "true" | "yes" | "y" | "on" => Some(true),
-            "false" | "no" | "n" | "off" => Some(false),
-            _ => {
-                let message = format!("expected true or false, got \"{text}\"");
-                cx.reject(&self.location, Reason::Type, message)
-            }
-        }
+        crate::yaml::boolean(text).or_else(|| {
+            let message = format!("expected true or false, got \"{text}\"");
+            cx.reject(&self.location, Reason::Type, message)
+        })
     }
 
     pub(super) fn int(&self, cx: &mut Context, range: RangeInclusive<i64>) -> Option<i64> {

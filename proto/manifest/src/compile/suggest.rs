@@ -4,7 +4,7 @@ use super::extension_keys::{OWN_KEY, resembles_own_key};
 use super::schema::Schema;
 use jaco_model::suggest::edit_distance;
 
-/// Maximum number of keys listed in one message.
+/// The number of keys that a message lists of a longer list.
 const LISTED_MAX: usize = 12;
 
 impl Schema {
@@ -39,7 +39,7 @@ impl Schema {
     /// Formats the known keys. A long list is truncated to the keys most similar to `word`.
     pub(super) fn known(&self, word: &str) -> String {
         let mut names: Vec<&str> = self.accepted().collect();
-        if names.len() <= LISTED_MAX {
+        if self.is_short() {
             names.sort_unstable();
             return names.join(", ");
         }
@@ -48,9 +48,9 @@ impl Schema {
         format!("{} and {others} others", names.join(", "))
     }
 
-    /// Returns true if a message can list all keys.
+    /// Returns true if a message can list all keys. One more takes no more room than its count.
     pub(super) fn is_short(&self) -> bool {
-        self.accepted().count() <= LISTED_MAX
+        self.accepted().count() <= LISTED_MAX + 1
     }
 }
 

@@ -35,6 +35,7 @@ macro_rules! top_level_keys {
             honoured("acme_dns"),
             honoured("acme_email"),
             refused("compose_service", "this key does not exist; set name to the compose service"),
+            client_only("decrypt"),
             honoured("deployment"),
             client_only("environment"),
             client_only("exclude"),
@@ -81,6 +82,7 @@ fn decode(cx: &mut Context, fields: &Fields<'_>) -> TopLevel {
     for key in ["environment", "exclude", "compose", "profiles"] {
         fields.one_or_more_strings(cx, key);
     }
+    fields.boolean(cx, "decrypt");
     let history = fields.int(cx, "history", 1..=100).and_then(|n| u32::try_from(n).ok());
     let acme = fields.boolean(cx, "acme");
     TopLevel {

@@ -1,6 +1,7 @@
 //! Inlines `env_file`, `label_file` and seccomp profiles into services, and fills in environment
 //! variables that have no value.
 
+use super::decryption::read_env_file;
 use super::dotenv::{EnvEntry, EnvFormat};
 use super::files::{FileKind, resolve};
 use super::interpolate::Variables;
@@ -233,8 +234,7 @@ impl Inliner<'_, '_> {
         if file.is_unresolvable || (!file.required && is_missing()) || !is_charged(self.session) {
             return Vec::new();
         }
-        self.session
-            .env_file(&(file.path.clone(), file.at), &file.field, file.format, outer)
+        read_env_file(self.session, &(file.path.clone(), file.at), &file.field, file.format, outer)
             .unwrap_or_default()
     }
 
@@ -244,7 +244,9 @@ impl Inliner<'_, '_> {
         match &mut environment.value {
             Value::Map(entries) => entries.retain_mut(|entry| {
                 if entry.value.is_null() {
-                    let Some(text) = self.variable(&entry.key) else { return false };
+                    let Some(text) = self.variable(&entry.key, entry.value.at) else {
+                        return false;
+                    };
                     entry.value.value = Value::Scalar { text, plain: false };
                 }
                 true
@@ -254,7 +256,7 @@ impl Inliner<'_, '_> {
                     && !text.is_empty()
                     && !text.contains('=')
                 {
-                    let Some(value) = self.variable(text) else { return false };
+                    let Some(value) = self.variable(text, item.at) else { return false };
                     *text = format!("{text}={value}");
                     *plain = *plain && crate::emit::is_plain(text);
                 }
@@ -264,9 +266,11 @@ impl Inliner<'_, '_> {
         }
     }
 
-    fn variable(&mut self, key: &str) -> Option<String> {
+    fn variable(&mut self, key: &str, at: Position) -> Option<String> {
         self.session.used.insert(key.to_owned());
-        self.variables.get(key).cloned()
+        let value = self.variables.get(key)?;
+        self.session.decryption.values.add_use(&[key.to_owned()], value, at);
+        Some(value.clone())
     }
 }
 

@@ -26,9 +26,9 @@ pub struct Identity {
 /// an error concerns the name: a guessed name could be that of another deployment.
 pub fn identify(options: &LoadOptions, files: &dyn Files) -> Result<Identity, Problems> {
     let files = Salvaged(files);
-    let mut session = Session::new(&files, &options.current_dir);
-    session.home = options.process_env.get("HOME").map(String::as_str);
+    let mut session = Session::new(&files, options);
     identify_in(&mut session, options).ok_or_else(|| {
+        session.decryption.values.hide_in_problems(&mut session.problems);
         session.problems.finish();
         session.problems
     })
@@ -94,7 +94,7 @@ impl Files for Salvaged<'_> {
 
 /// Blanks each top-level section whose key clearly has no part in the name.
 fn naming_sections(text: &str) -> String {
-    const NAMING: [&str; 5] = ["name", "x-jaco", "deployment", "compose", "environment"];
+    const NAMING: [&str; 6] = ["name", "x-jaco", "deployment", "compose", "environment", "decrypt"];
     let is_plain = |key: &str| key.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
     let mut is_kept = true;
     let lines = text.lines().map(|line| {

@@ -74,7 +74,7 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
             (flag_compose, None)
         }
         PathArgument::Directory(_) | PathArgument::Overlay(_) => {
-            let paths = files_from_variable(session, options, overlay.as_ref(), &directory);
+            let paths = files_from_variable(session, options, overlay.as_ref(), &directory)?;
             let listed_in = (!paths.is_empty()).then(|| directory.clone());
             (paths, listed_in)
         }
@@ -134,7 +134,9 @@ fn find_parent_project(
         has_any(session, directory, &COMPOSE_NAMES) || has_any(session, directory, &OVERLAY_NAMES)
     };
     let found = path.ancestors().find(is_project)?;
-    if found == path || !variables::compose_files(session, options, path).is_empty() {
+    if found == path
+        || !variables::compose_files(session, options, path).is_ok_and(|files| files.is_empty())
+    {
         return None;
     }
     session.notices.push(format!("using the project in {}", found.display()));
@@ -151,23 +153,29 @@ fn files_from_variable(
     options: &LoadOptions,
     overlay: Option<&Overlay>,
     directory: &Path,
-) -> Vec<PathBuf> {
+) -> Option<Vec<PathBuf>> {
     if overlay.is_some_and(|overlay| {
         overlay.root.get("compose").or(overlay.root.get("environment")).is_some()
     }) {
-        return Vec::new();
+        return Some(Vec::new());
     }
-    let paths = variables::compose_files(session, options, directory);
-    let Some(first) = paths.first() else { return paths };
+    let paths = match variables::compose_files(session, options, directory) {
+        Ok(paths) => paths,
+        Err(problems) => {
+            session.problems = problems;
+            return None;
+        }
+    };
+    let Some(first) = paths.first() else { return Some(paths) };
     // The first file's directory determines the deployment name, and thus the volume names.
     if first.parent() != Some(directory) && has_any(session, directory, &COMPOSE_NAMES) {
         let notice = "COMPOSE_FILE points to another project and is ignored; use --compose";
         session.notices.push(notice.to_owned());
-        return Vec::new();
+        return Some(Vec::new());
     }
     let shown: Vec<String> = paths.iter().map(|path| session.display(path)).collect();
     session.notices.push(format!("files of COMPOSE_FILE: {}", shown.join(", ")));
-    paths
+    Some(paths)
 }
 
 /// Returns true if the document is an overlay: `services` is a list in an overlay and a map in a

@@ -1,6 +1,7 @@
 //! The state of one load: file cache, diagnostics, merge tags and resource limits.
 
-use super::dotenv::{EnvEntry, EnvFormat, parse_env};
+use super::LoadOptions;
+use super::decryption::Decryption;
 use super::files::{FileKind, Files};
 use super::interpolate::{Variables, expand};
 use crate::node::{FileId, Node, Position, Value};
@@ -45,7 +46,10 @@ pub(crate) struct Session<'a> {
     pub(crate) merge_tags: MergeTags,
     /// The variables that the files refer to.
     pub(crate) used: BTreeSet<String>,
+    pub(crate) decryption: Decryption,
     sources: Vec<Source>,
+    /// The bytes of each file as it is stored. A pipe can be read only once.
+    contents: BTreeMap<PathBuf, Rc<[u8]>>,
     by_path: BTreeMap<PathBuf, FileId>,
     parsed: BTreeMap<FileId, Node>,
     warned_unset: BTreeSet<String>,
@@ -54,16 +58,21 @@ pub(crate) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(files: &'a dyn Files, current_dir: &'a Path) -> Session<'a> {
+    pub(crate) fn new(files: &'a dyn Files, options: &'a LoadOptions) -> Session<'a> {
         Session {
             files,
-            current_dir,
-            home: None,
+            current_dir: &options.current_dir,
+            home: options.process_env.get("HOME").map(String::as_str),
             problems: Problems::default(),
             notices: Vec::new(),
             merge_tags: MergeTags::new(),
             used: BTreeSet::new(),
+            decryption: Decryption {
+                decryptor: options.decryptor.clone(),
+                ..Decryption::default()
+            },
             sources: Vec::new(),
+            contents: BTreeMap::new(),
             by_path: BTreeMap::new(),
             parsed: BTreeMap::new(),
             warned_unset: BTreeSet::new(),
@@ -73,8 +82,8 @@ impl<'a> Session<'a> {
     }
 
     /// Creates a session over the same files whose diagnostics are discarded.
-    pub(crate) fn scratch(&self) -> Session<'a> {
-        Session::new(self.files, self.current_dir)
+    pub(crate) fn scratch(&self, options: &'a LoadOptions) -> Session<'a> {
+        Session::new(self.files, options)
     }
 
     pub(crate) fn error(&mut self, problem: Problem) {
@@ -86,6 +95,12 @@ impl<'a> Session<'a> {
     pub(crate) fn warn(&mut self, problem: Problem) {
         if self.problems.warnings.len() < MAX_KEPT {
             self.problems.warnings.push(problem);
+        }
+    }
+
+    pub(crate) fn notice_once(&mut self, notice: String) {
+        if !self.notices.contains(&notice) {
+            self.notices.push(notice);
         }
     }
 
@@ -173,8 +188,32 @@ impl<'a> Session<'a> {
         {
             return Some((file, Rc::clone(text)));
         }
+        let bytes = self.bytes(path, at, field)?;
+        let file = self.file_position(path).file;
+        let text: Rc<str> =
+            yaml::decode(&bytes, file).map_err(|problem| self.error(problem)).ok()?.into();
+        if let Some(source) = self.sources.get_mut(usize::from(file.0)) {
+            source.text = Some(Rc::clone(&text));
+        }
+        Some((file, text))
+    }
+
+    /// Reads a file. Errors are reported at `at`.
+    pub(crate) fn bytes(&mut self, path: &Path, at: Position, field: &str) -> Option<Rc<[u8]>> {
+        if let Some(bytes) = self.contents.get(path) {
+            return Some(Rc::clone(bytes));
+        }
         match self.files.read(path) {
-            Ok(bytes) => self.decoded(path, &bytes, at, field),
+            Ok(_) if self.sources.len() >= MAX_SOURCES => {
+                let message = format!("more than {MAX_SOURCES} files in one deployment");
+                self.error(Problem::invalid(at, field, Reason::Range, message));
+                None
+            }
+            Ok(bytes) => {
+                let bytes: Rc<[u8]> = bytes.into();
+                self.contents.insert(path.to_owned(), Rc::clone(&bytes));
+                Some(bytes)
+            }
             Err(error) => {
                 let shown = self.display(path);
                 let message = match error.kind() {
@@ -186,40 +225,6 @@ impl<'a> Session<'a> {
                 None
             }
         }
-    }
-
-    /// Reads an environment or label file. References resolve to `outer` before the file's own
-    /// entries.
-    pub(crate) fn env_file(
-        &mut self,
-        (path, at): &(PathBuf, Position),
-        field: &str,
-        format: EnvFormat,
-        outer: &Variables,
-    ) -> Option<Vec<EnvEntry>> {
-        let (file, text) = self.text(path, *at, field)?;
-        Some(parse_env(&text, file, format, outer, &mut self.used, &mut self.problems))
-    }
-
-    fn decoded(
-        &mut self,
-        path: &Path,
-        bytes: &[u8],
-        at: Position,
-        field: &str,
-    ) -> Option<(FileId, Rc<str>)> {
-        if self.sources.len() >= MAX_SOURCES {
-            let message = format!("more than {MAX_SOURCES} files in one deployment");
-            self.error(Problem::invalid(at, field, Reason::Range, message));
-            return None;
-        }
-        let file = self.file_position(path).file;
-        let text: Rc<str> =
-            yaml::decode(bytes, file).map_err(|problem| self.error(problem)).ok()?.into();
-        if let Some(source) = self.sources.get_mut(usize::from(file.0)) {
-            source.text = Some(Rc::clone(&text));
-        }
-        Some((file, text))
     }
 
     /// Parses the YAML file referenced at `at`. Repeated calls return a copy of the cached tree.
@@ -313,6 +318,7 @@ impl<'a> Session<'a> {
         match expand(text, variables, self.expanded_left) {
             Ok(expanded) => {
                 self.expanded_left = self.expanded_left.saturating_sub(expanded.text.len());
+                self.decryption.values.add_use(&expanded.used, &expanded.text, at);
                 self.used.extend(expanded.used);
                 for (name, offset) in expanded.unset {
                     if !self.warned_unset.insert(name.clone()) {

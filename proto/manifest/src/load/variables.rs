@@ -1,5 +1,6 @@
 //! Collects the interpolation variables from env files, the process environment and `--env`.
 
+use super::decryption::{read_env_file, read_setting};
 use super::dotenv::EnvFormat;
 use super::extends::text_of;
 use super::files::{FileKind, resolve};
@@ -9,7 +10,7 @@ use super::name::compose_project_name;
 use super::session::{STDIN, Session};
 use super::{LoadOptions, include};
 use crate::node::{Node, Position};
-use crate::problem::{Problem, Reason};
+use crate::problem::{Problem, Problems, Reason};
 use crate::yaml::MAX_BYTES;
 use jaco_model::ErrorCode;
 use std::collections::BTreeSet;
@@ -35,8 +36,10 @@ pub(super) fn read(
     directory: &Path,
 ) -> Option<Project> {
     let roots = roots(session, located);
+    let overlay_root = located.overlay.as_ref().map(|overlay| &overlay.root);
+    session.decryption.is_enabled = read_setting(session, overlay_root, &roots)?;
     let extension = roots.iter().rev().find_map(|root| root.get("x-jaco")?.get("environment"));
-    let overlay = located.overlay.as_ref().and_then(|overlay| overlay.root.get("environment"));
+    let overlay = overlay_root.and_then(|root| root.get("environment"));
     let named = overlay
         .map(|node| (node, "environment"))
         .or(extension.map(|node| (node, "x-jaco.environment")));
@@ -71,7 +74,7 @@ pub(super) fn read_env_files(
 ) -> Option<Variables> {
     let mut variables = outer.clone();
     for file in files {
-        let entries = session.env_file(file, field, EnvFormat::Standard, &variables)?;
+        let entries = read_env_file(session, file, field, EnvFormat::Standard, &variables)?;
         let own = entries.into_iter().filter(|entry| !outer.contains_key(&entry.key));
         variables.extend(own.map(|entry| (entry.key, entry.value)));
     }
@@ -87,10 +90,7 @@ pub(super) fn default_env_file(
     if session.kind(&path) != FileKind::File {
         return Vec::new();
     }
-    let notice = format!("variables read from {}", session.display(&path));
-    if !session.notices.contains(&notice) {
-        session.notices.push(notice);
-    }
+    session.notice_once(format!("variables read from {}", session.display(&path)));
     let at = session.file_position(&path);
     vec![(path, at)]
 }
@@ -137,13 +137,14 @@ fn project_name(roots: &[Node], variables: &Variables, directory: &Path) -> Opti
 }
 
 /// Returns the files that `COMPOSE_FILE` lists for a directory. Errors in env files are discarded
-/// here and reported when the files are read for interpolation.
+/// here and reported when the files are read for interpolation. Fails only if SOPS has encrypted
+/// that variable and it cannot be decrypted.
 pub(super) fn compose_files(
     session: &Session<'_>,
     options: &LoadOptions,
     directory: &Path,
-) -> Vec<PathBuf> {
-    let mut session = session.scratch();
+) -> Result<Vec<PathBuf>, Problems> {
+    let mut session = session.scratch(options);
     let mut files = flag_files(&mut session, options, directory);
     if files.is_empty() {
         files = default_env_file(&mut session, directory);
@@ -151,11 +152,20 @@ pub(super) fn compose_files(
     let mut outer = options.process_env.clone();
     // `COMPOSE_FILE` from the process environment applies only to the working directory.
     outer.retain(|key, _| key != "COMPOSE_FILE" || directory == options.current_dir);
-    let variables = read_env_files(&mut session, &files, "", &outer).unwrap_or(outer);
+    // The setting `decrypt` is in the files that are yet to be found, so both of its values are tried.
+    let variables = [true, false].into_iter().find_map(|is_enabled| {
+        session.decryption.is_enabled = is_enabled;
+        read_env_files(&mut session, &files, "", &outer)
+    });
+    let variables = variables.unwrap_or(outer);
     let get = |key: &str| variables.get(key).map(String::as_str).filter(|text| !text.is_empty());
+    let is_encrypted = get("COMPOSE_FILE").is_some_and(|list| list.starts_with("ENC["));
+    if is_encrypted && !session.problems.errors.is_empty() {
+        return Err(session.problems);
+    }
     let separator = get("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
     let listed = get("COMPOSE_FILE").into_iter().flat_map(|list| list.split(separator));
-    listed.map(|path| resolve(directory, Path::new(path))).collect()
+    Ok(listed.map(|path| resolve(directory, Path::new(path))).collect())
 }
 
 /// The files of `--env-file`.

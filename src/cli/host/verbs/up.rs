@@ -3,6 +3,7 @@
 
 mod embedded;
 
+use crate::age_keys::AgeKeys;
 use crate::client::Client;
 use crate::input_flags::InputFlags;
 use crate::manifest::{Checked, load_valid};
@@ -50,6 +51,10 @@ pub(crate) struct Up {
     /// start with empty volumes instead of those that Docker Compose created
     #[argh(switch)]
     new_volumes: bool,
+    /// decrypt the project's files only with the keys in this file (default: the keys that
+    /// SOPS uses)
+    #[argh(option, arg_name = "FILE")]
+    age_key_file: Option<String>,
 }
 
 /// Maximum wait for the removal of the containers on exit.
@@ -57,7 +62,8 @@ const STOP_TIMEOUT: Millis = Millis::secs(300);
 
 pub(crate) fn run(globals: &Globals, verb: &Up) -> Outcome {
     let path = verb.path.clone().or_else(|| globals.project.path.clone());
-    let checked = load_valid(globals, &InputFlags { path, ..globals.project.clone() })?;
+    let age_keys = AgeKeys::of_flag(verb.age_key_file.as_ref());
+    let checked = load_valid(globals, &InputFlags { path, age_keys, ..globals.project.clone() })?;
     let client = Client::new(globals)?;
     crate::verbs::apply::confirm_routes(globals, &client, &checked)?;
     let dir = state_dir(verb, &checked.loaded.compose_dir)?;

@@ -45,7 +45,7 @@ pub(crate) fn send(
     {
         Docker { client, host: None }.note_later_builds(&project.images);
     }
-    warn_from_server(globals, &checked.outcome.problems, &applied.warnings);
+    warn_from_server(globals, checked, &applied.warnings);
     if !applied.uploads.is_empty() {
         notices.print(globals, &format!("Mounted as copies: {}", applied.uploads.join(", ")));
     }
