@@ -3,7 +3,9 @@
 
 use crate::config;
 use crate::content::{ClusterHandle, Content};
-use crate::hub::{DescribeEntryHost, DigestChannels, FindStranger, StatusChannels, overloaded};
+use crate::hub::{
+    DescribeEntryHost, DigestChannels, FindStranger, ReadFollowPolls, StatusChannels, overloaded,
+};
 use crate::network_setup::forwarders;
 use futures_util::future::join_all;
 use jaco_acme::Resolvers;
@@ -13,10 +15,10 @@ use jaco_api::{
 };
 use jaco_backup::{Backups, Parts};
 use jaco_endpoints::view::{
-    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, ProxyView, RecoverRequest,
-    RecoveryView, SettingsView, SupervisorName, UploadBackupRequest, UploadedBackupView,
-    VersionView, WhyQuestion, WhyView,
+    AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowPolls, FollowRequest,
+    InitView, JoinRequest, JoinTokenView, JoinView, MeshPath, MoveProgressView, MovedPartView,
+    ProjectFiles, ProxyView, RecoverRequest, RecoveryView, SettingsView, SupervisorName,
+    UploadBackupRequest, UploadedBackupView, VersionView, WhyQuestion, WhyView,
 };
 use jaco_images::{Images, Lookup, ResolvedImage};
 use jaco_inspect::{
@@ -211,6 +213,14 @@ impl Backend for DaemonBackend {
         nodes: Vec<NodeId>,
     ) -> BoxFuture<Result<(BackupTarget, bool), Fault>> {
         Box::pin(self.volumes.clone().open_target(request, new_password, nodes))
+    }
+
+    fn reach_branch(&self, request: FollowRequest) -> BoxFuture<Result<BranchView, Fault>> {
+        Box::pin(jaco_follow::reach_branch(request))
+    }
+
+    fn follow_polls(&self, leader: &NodeId) -> BoxFuture<Result<FollowPolls, Fault>> {
+        Box::pin(self.channels.rpc.call(leader, ReadFollowPolls))
     }
 
     fn list_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {

@@ -3,7 +3,7 @@
 use crate::content::Content;
 use crate::hub::{
     DescribeEntryHost, DigestChannels, FindStranger, Hub, HubHandle, LendState, ReachContainers,
-    StatusChannels,
+    ReadFollowPolls, StatusChannels,
 };
 use jaco_inspect::{
     CheckListeners, CollectFacts, MeasureUsage, ReadLogs, RecallUsage, TakeInventory, VolumeNames,
@@ -51,6 +51,9 @@ pub(crate) fn table(
         call.serve(engine, VolumeNames { state: &state, node: &me }).await
     });
     handlers.stream(engine.clone(), |driver, _, call: ReadLogs, _| call.serve(driver));
+    handlers.call(channels.follows.clone(), |driver, _, ReadFollowPolls| async move {
+        Ok(driver.polls())
+    });
     handlers.call((), |(), _, call: MeasureUsage| call.serve());
     handlers.call(channels.usage.clone(), |usage, _, RecallUsage(request)| async move {
         Ok(usage.excerpt(&request))

@@ -9,6 +9,7 @@ mod clocks;
 mod cores;
 mod entry;
 mod fatal_error;
+mod follow;
 mod handle;
 mod health;
 mod host_checks;
@@ -30,6 +31,7 @@ mod why_facts;
 pub(crate) use borrowed_state::LendState;
 pub(crate) use cores::{Cores, Mailboxes};
 pub(crate) use entry::{DescribeEntryHost, FindStranger, remove_entry_address};
+pub(crate) use follow::{FollowDriver, ReadFollowPolls};
 pub(crate) use handle::{HubHandle, HubTask};
 use network_drivers::NetworkDrivers;
 pub(crate) use notify::DigestChannels;
@@ -147,6 +149,7 @@ impl Inner {
             }
             Io::Ingress(effect) => self.ingress(effect),
             Io::Entry(effect) => self.entry(effect),
+            Io::Follow(effect) => self.channels.follows.run(effect, &self.shells.follow),
             Io::Acme { op, at, call } => {
                 if let Some(driver) = &self.drivers.acme {
                     driver.start_call(op, at, call);

@@ -26,7 +26,7 @@ pub use data::{
 pub use description::{Description, Proposer};
 pub use entry::EntryChange;
 pub use follow::{
-    FollowBasis, FollowChange, FollowFinding, FollowNews, FollowReport, FollowedCommit,
+    FollowBasis, FollowChange, FollowCheck, FollowFinding, FollowNews, FollowReport, FollowedCommit,
 };
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};

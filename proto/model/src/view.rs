@@ -20,7 +20,9 @@ pub use deploy::{
     ChangeView, OverrideView, PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction,
     UnplacedView, WaitFor, Warning,
 };
-pub use follow::{FollowState, FollowValues, FollowView, GitFollowView, GitLogin};
+pub use follow::{
+    FollowPoll, FollowPolls, FollowState, FollowValues, FollowView, GitFollowView, GitLogin,
+};
 pub use image::{EngineImage, Login};
 pub use node::{SettingView, SettingsView};
 pub use problem::{Problem, ProblemKind};

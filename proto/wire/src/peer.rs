@@ -158,6 +158,8 @@ numbers! {
         EntryHost = 37,
         /// Ask the peer's link who has an address.
         FindStranger = 38,
+        /// Read the leader's last polls of the followed branches.
+        FollowPolls = 43,
     }
 }
 

@@ -7,6 +7,7 @@ use jaco_acme_core::AcmeCore;
 use jaco_dns_core::DnsCore;
 use jaco_entry_core::EntryCore;
 use jaco_firewall_core::FirewallCore;
+use jaco_follow_core::FollowCore;
 use jaco_ingress_core::IngressCore;
 use jaco_kit::{Branch, Clock, DriverFailed, EffectDriver, Entropy, Mailbox, Shell, Supervisor};
 use jaco_kit_core::{Now, Restart};
@@ -37,6 +38,7 @@ pub(crate) struct Mailboxes {
     pub(crate) dns: Mailbox<jaco_dns_core::Input>,
     pub(crate) ingress: Mailbox<jaco_ingress_core::Input>,
     pub(crate) entry: Mailbox<jaco_entry_core::Input>,
+    pub(crate) follow: Mailbox<jaco_follow_core::Input>,
 }
 
 impl Mailboxes {
@@ -59,6 +61,7 @@ impl Mailboxes {
             Delivery::Dns(input) => self.dns.send(input),
             Delivery::Ingress(input) => self.ingress.send(input),
             Delivery::Entry(input) => self.entry.send(input),
+            Delivery::Follow(input) => self.follow.send(input),
         }
         None
     }
@@ -101,6 +104,7 @@ impl Cores {
         let liveness = move || LivenessCore::new(me.clone(), Default::default(), seed);
         self.start(Control, &to.liveness, liveness);
         self.start(Control, &to.membership, move || MembershipCore::new(raft_id));
+        self.start(Control, &to.follow, FollowCore::default);
         self.start(Control, &to.acme, move || AcmeCore::new(acme.clone()));
         let me = host.node.clone();
         self.start(Control, &to.notify, move || NotifyCore::new(me.clone(), seed));

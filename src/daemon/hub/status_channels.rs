@@ -47,6 +47,7 @@ pub(crate) struct StatusChannels {
     pub(crate) readings: watch::Sender<Readings>,
     /// This node's work on volumes, which has the ages of its standbys, once it has started.
     pub(crate) volumes: watch::Sender<Option<Volumes>>,
+    pub(crate) follows: super::FollowDriver,
     /// The samples of this node's last hour.
     pub(crate) usage: SharedUsage,
     /// The peer transport, once it has started.
@@ -96,6 +97,7 @@ impl Default for StatusChannels {
             proxy: watch::Sender::new(None),
             readings: watch::Sender::default(),
             volumes: watch::Sender::new(None),
+            follows: super::FollowDriver::default(),
             usage: SharedUsage::default(),
             peers: watch::Sender::new(None),
             notify: watch::Sender::default(),

@@ -8,7 +8,7 @@
 //!
 //! `plan` has [`jaco_api_core::plan`] in place of the last step.
 
-mod act;
+pub(crate) mod act;
 pub(crate) mod gather;
 #[cfg(test)]
 mod privilege_tests;
@@ -44,6 +44,9 @@ static COMPUTATIONS: Semaphore = Semaphore::const_new(4);
 
 impl Handle for Apply {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<AppliedView> {
+        if let Some(check) = &api.check {
+            return Box::pin(check.apply(&api.unfiltered(), self.body)).await;
+        }
         let stopwatch = jaco_kit::Stopwatch::start();
         let applied = apply(&api.unfiltered(), request, self.body).await?;
         metrics::histogram!("jaco_apply_duration_seconds").record(stopwatch.elapsed());

@@ -3,9 +3,10 @@
 use futures_util::Stream;
 use jaco_endpoints::ChannelResult;
 use jaco_endpoints::view::{
-    AddTargetRequest, BackupRequest, BackupView, ChildView, InitView, JoinRequest, JoinTokenView,
-    JoinView, MeshPath, MoveProgressView, MovedPartView, ProjectFiles, ProxyView, RecoverRequest,
-    RecoveryView, SettingsView, UploadBackupRequest, UploadedBackupView, WhyQuestion, WhyView,
+    AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowPolls, FollowRequest,
+    InitView, JoinRequest, JoinTokenView, JoinView, MeshPath, MoveProgressView, MovedPartView,
+    ProjectFiles, ProxyView, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
+    UploadedBackupView, WhyQuestion, WhyView,
 };
 use jaco_images::{Lookup, ResolvedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
@@ -163,6 +164,11 @@ pub trait Backend: Send + Sync + 'static {
         new_password: SecretText,
         nodes: Vec<NodeId>,
     ) -> BoxFuture<Result<(BackupTarget, bool), Fault>>;
+
+    /// Asks a git server for the head of a branch.
+    fn reach_branch(&self, request: FollowRequest) -> BoxFuture<Result<BranchView, Fault>>;
+
+    fn follow_polls(&self, leader: &NodeId) -> BoxFuture<Result<FollowPolls, Fault>>;
 
     /// Reads the backups of a data group from a target. A group that has no repository there has
     /// none.

@@ -2,6 +2,7 @@
 
 use crate::certificate_cache::CertificateCache;
 use crate::cluster_handle::Cluster;
+use crate::follows::RunningCheck;
 use crate::idempotency::LastMembershipChange;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, Respond};
@@ -26,11 +27,18 @@ pub(crate) struct Api {
     cluster: Cluster,
     pub(crate) certificate_cache: Arc<CertificateCache>,
     pub(crate) last_membership_change: Arc<LastMembershipChange>,
+    /// Set on the socket of a follow's agent.
+    pub(crate) check: Option<Arc<RunningCheck>>,
 }
 
 impl Api {
     pub(crate) fn new(cluster: Cluster) -> Api {
-        Api { cluster, certificate_cache: Arc::default(), last_membership_change: Arc::default() }
+        Api {
+            cluster,
+            certificate_cache: Arc::default(),
+            last_membership_change: Arc::default(),
+            check: None,
+        }
     }
 
     /// Returns the API as a caller with `rights` sees it.

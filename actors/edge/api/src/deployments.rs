@@ -121,7 +121,7 @@ pub(crate) fn applied(
     api: &Cluster,
     deployment: &DeploymentName,
     reply: Reply,
-    warnings: Vec<Warning>,
+    mut warnings: Vec<Warning>,
     started: WallMs,
 ) -> ApiResult<AppliedView> {
     let Reply::Revised { revision, previous, changed, restored } = reply else {
@@ -129,6 +129,9 @@ pub(crate) fn applied(
     };
     let state = api.state()?;
     let status = deployment_state(&state, deployment);
+    if changed {
+        warnings.extend(jaco_api_core::follows::hold_warning(&state, deployment));
+    }
     let elapsed_ms = api.now().0.saturating_sub(started.0);
     Ok(AppliedView {
         deployment: deployment.to_string(),

@@ -34,6 +34,7 @@ mod dispatch;
 mod entry;
 mod events;
 mod files;
+mod follows;
 mod hangup;
 mod health;
 mod idempotency;
@@ -98,6 +99,7 @@ pub use backend::{
 pub use caller::Caller;
 pub use cluster_handle::{Cluster, NodeConfig};
 pub use dashboard::serve_dashboard;
+pub use follows::serve_follow_agent;
 pub use jaco_endpoints::ChannelResult;
 pub use join_api::JoinService;
 pub use server::{Error, serve, serve_metrics};

@@ -29,6 +29,10 @@ impl ApiError {
         ApiError { body: ErrorBody { error, errors } }
     }
 
+    pub(crate) fn first_fault(&self) -> &Fault {
+        &self.body.error
+    }
+
     pub(crate) fn faults_mut(&mut self) -> impl Iterator<Item = &mut Fault> {
         [&mut self.body.error].into_iter().chain(&mut self.body.errors)
     }

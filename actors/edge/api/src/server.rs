@@ -29,15 +29,23 @@ pub enum Error {
 /// Serves the API on a socket that is already bound.
 pub fn serve(cluster: Cluster, listener: UnixListener) -> Result<Server, Error> {
     let api = Arc::new(Api::new(cluster));
+    let routes = move |config: &mut web::ServiceConfig| {
+        visit_all(&mut Router { config, api: api.clone(), caller: Caller::local() });
+    };
+    serve_unix(listener, describe_connection, Arc::new(routes))
+}
+
+/// Like [`serve_tcp`], for a unix socket.
+pub(crate) fn serve_unix(
+    listener: UnixListener,
+    on_connect: fn(&dyn Any, &mut Extensions),
+    routes: Arc<dyn Fn(&mut web::ServiceConfig) + Send + Sync>,
+) -> Result<Server, Error> {
     let server = HttpServer::new(move || {
-        App::new()
-            .configure(|config| {
-                visit_all(&mut Router { config, api: api.clone(), caller: Caller::local() })
-            })
-            .default_service(web::to(unknown_endpoint))
+        App::new().configure(&*routes).default_service(web::to(unknown_endpoint))
     })
     .workers(1)
-    .on_connect(describe_connection)
+    .on_connect(on_connect)
     .max_connections(connections_max())
     .shutdown_timeout(2)
     .client_request_timeout(Duration::from_secs(30))
@@ -62,7 +70,7 @@ pub(crate) fn describe_connection(connection: &dyn Any, extensions: &mut Extensi
 }
 
 /// Ends a connection that takes from the reserve of descriptors, and watches any other for a hangup.
-fn admit_connection(connection: &dyn Any, extensions: &mut Extensions) {
+pub(crate) fn admit_connection(connection: &dyn Any, extensions: &mut Extensions) {
     if let Some((socket, purpose)) = socket_of(connection)
         && purpose.admit(socket).is_err()
     {

@@ -9,9 +9,10 @@ use crate::backend::{
 use crate::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
 use jaco_endpoints::view::{
-    AddTargetRequest, BackupRequest, BackupView, InitView, JoinRequest, JoinTokenView, JoinView,
-    MoveProgressView, MovedPartView, ProjectFiles, RecoverRequest, RecoveryView, SettingsView,
-    UploadBackupRequest, UploadedBackupView, WhyQuestion, WhyView,
+    AddTargetRequest, BackupRequest, BackupView, BranchView, FollowPolls, FollowRequest, InitView,
+    JoinRequest, JoinTokenView, JoinView, MoveProgressView, MovedPartView, ProjectFiles,
+    RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest, UploadedBackupView,
+    WhyQuestion, WhyView,
 };
 use jaco_fixtures as fixtures;
 use jaco_images::{Images, Lookup, ResolvedImage};
@@ -233,6 +234,18 @@ impl Backend for TestDaemon {
             created_at: WallMs(1),
         };
         Box::pin(ready(Ok((target, request.password.is_none()))))
+    }
+
+    /// Each repository has only the branch `main`.
+    fn reach_branch(&self, request: FollowRequest) -> BoxFuture<Result<BranchView, Fault>> {
+        let branch = BranchView { head: "c1".to_owned(), host_key: request.host_key };
+        let missing = Fault::new(ErrorCode::RepositoryUnavailable, "no such branch");
+        Box::pin(ready(if request.branch == "main" { Ok(branch) } else { Err(missing) }))
+    }
+
+    fn follow_polls(&self, _: &NodeId) -> BoxFuture<Result<FollowPolls, Fault>> {
+        let poll = jaco_model::view::FollowPoll { at: WallMs(0), head: Some("c2".to_owned()) };
+        Box::pin(ready(Ok([("shop".into(), poll)].into())))
     }
 
     fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {

@@ -74,7 +74,7 @@ impl UploadLedger {
 impl Cluster {
     /// Fails if the caller may not store chunks of these sizes.
     pub(crate) async fn admit_chunks(&self, caller: &Caller, sizes: &[usize]) -> ApiResult<()> {
-        let Some(token) = confined_token(caller) else { return Ok(()) };
+        let Some(token) = &confined_token(caller) else { return Ok(()) };
         let bytes = self.uploads.charge(token, sizes, self.now())?;
         // The store lets small files into the space that it keeps free. These count as large.
         Ok(self.content.check_space(bytes).await?)
@@ -94,7 +94,7 @@ impl Cluster {
     }
 
     pub(crate) fn record_upload(&self, caller: &Caller, id: &ContentId) {
-        if let Some(token) = confined_token(caller) {
+        if let Some(token) = &confined_token(caller) {
             let now = self.now();
             self.uploads
                 .with_account(token, now, |account| account.content.insert(id.clone(), now));
@@ -109,7 +109,7 @@ impl Cluster {
         caller: &Caller,
         mut named: Vec<&ContentId>,
     ) -> Result<(), Fault> {
-        let Some(token) = confined_token(caller) else { return Ok(()) };
+        let Some(token) = &confined_token(caller) else { return Ok(()) };
         self.uploads.with_account(token, self.now(), |account| {
             named.retain(|id| !account.content.contains_key(*id));
         });
@@ -124,8 +124,12 @@ impl Cluster {
     }
 }
 
-pub(crate) fn confined_token(caller: &Caller) -> Option<&TokenId> {
-    if caller.rights.deploys_all() { None } else { caller.token.as_ref() }
+/// A follow has no token, so its identity stands for one.
+pub(crate) fn confined_token(caller: &Caller) -> Option<TokenId> {
+    if caller.rights.deploys_all() {
+        return None;
+    }
+    Some(caller.token.clone().unwrap_or_else(|| caller.identity.as_str().into()))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod socket;
 
 pub(crate) use connection::Connection;
 pub(crate) use mounts::Mounts;
+pub use socket::AgentFile;
 pub(crate) use socket::{Socket, Sockets};
 
 use crate::volumes::{Volumes, engine_fault};
@@ -89,6 +90,7 @@ impl IdleAgent {
             mounts: all_mounts.into_list(),
             may_write: may_write(task),
             has_trusted_attributes: needs_trusted_attributes(volumes, task),
+            scratch: None,
         };
         let mut container = engine.start_agent(plan).await.map_err(engine_fault)?;
         let greeted = tokio::select! {

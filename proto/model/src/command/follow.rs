@@ -1,8 +1,9 @@
 //! The changes that users make to follows, and the results of the leader's checks.
 
-use crate::entity::{FollowSettings, Refusal};
+use crate::entity::{Follow, FollowSettings, Refusal};
 use crate::{DeploymentName, ErrorCode, Fault, Revision};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The most bytes that the state keeps of a message or detail.
 const TEXT_MAX: usize = 1_000;
@@ -27,6 +28,14 @@ pub struct FollowBasis {
     pub revision: Revision,
 }
 
+/// The reading of one commit for one follow, which ends in an apply or a [`FollowFinding`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FollowCheck {
+    pub follow: Arc<Follow>,
+    pub basis: FollowBasis,
+    pub commit: String,
+}
+
 /// The commit behind a follow's apply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowedCommit {
@@ -49,7 +58,7 @@ pub struct FollowReport {
 #[serde(rename_all = "snake_case")]
 pub enum FollowNews {
     Unreachable(Fault),
-    /// The branch can be read again, and has not moved.
+    /// The branch can be read again.
     Reachable,
     Checked {
         commit: String,
@@ -65,7 +74,9 @@ pub enum FollowFinding {
     Tried,
     /// The follow is held, and the commit has what runs.
     Matches { result: String },
-    /// `result` is `None` if the files have none. For a held follow, this is any difference.
+    /// The follow is held, and the commit has something else.
+    Differs(Fault),
+    /// `result` is `None` if the files have none.
     Refused { result: Option<String>, refusal: Refusal },
     /// The check is to be repeated.
     Delayed(Fault),
@@ -78,6 +89,10 @@ impl FollowNews {
 }
 
 impl FollowFinding {
+    pub fn of_difference(difference: &Fault) -> FollowFinding {
+        FollowFinding::Differs(storable(difference))
+    }
+
     /// Sorts the error of a check by its remedy: time, a person, or another commit.
     pub fn of_error(fault: &Fault, result: Option<String>) -> FollowFinding {
         let fault = storable(fault);

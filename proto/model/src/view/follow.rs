@@ -1,7 +1,7 @@
 //! The state of a follow as users see it, and its secrets.
 
 use crate::spec::SecretText;
-use crate::{Fault, open_enum};
+use crate::{DeploymentName, Fault, WallMs, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -65,6 +65,17 @@ open_enum! {
         Held = "held",
         Paused = "paused",
     }
+}
+
+/// The last poll of each follow. Only the leader has it, because a poll writes no log entry.
+pub type FollowPolls = BTreeMap<DeploymentName, FollowPoll>;
+
+/// One request for the head of a branch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FollowPoll {
+    pub at: WallMs,
+    /// `None` if the request has failed.
+    pub head: Option<String>,
 }
 
 /// The credentials for a git server.

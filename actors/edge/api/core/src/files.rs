@@ -9,6 +9,9 @@ use jaco_state::State;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+/// Clients recognise this end of a message, and send the file.
+const NOT_SENT: &str = "was not sent with the documents";
+
 /// Pins each mounted file to the uploaded content, or to the newest version of an external object.
 pub(crate) fn pin(
     state: &State,
@@ -43,8 +46,13 @@ fn unknown_object(kind: ObjectKind, name: &str, deployment: &DeploymentName) -> 
 
 /// The client recognises this message, and uploads the path.
 fn not_sent(source: &dyn Display) -> Fault {
-    Fault::new(ErrorCode::ValidationFailed, format!("{source} was not sent with the documents"))
+    Fault::new(ErrorCode::ValidationFailed, format!("{source} {NOT_SENT}"))
         .with("reason", "required")
+}
+
+/// Returns true if an apply was refused for a file that the client has yet to send.
+pub fn asks_for_upload(fault: &Fault) -> bool {
+    fault.message.ends_with(NOT_SENT)
 }
 
 /// Objects to the loss of written files, and warns of those that are replaced or no longer mounted.

@@ -22,6 +22,7 @@ pub mod advice;
 mod compile;
 mod decide;
 pub mod entry;
+pub mod follows;
 mod history;
 mod move_hints;
 pub mod moves;

@@ -17,10 +17,10 @@ use std::collections::BTreeSet;
 /// The warnings of an apply, the data that it gives up, and the stopped services that it starts.
 /// Receipts store it as an array, which a node of any version may read for a retry.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Staged(pub(super) Vec<Warning>, pub(super) GivenUp, pub(super) Vec<String>);
+pub(crate) struct Staged(pub(super) Vec<Warning>, pub(super) GivenUp, pub(super) Vec<String>);
 
 /// Stores the files and images of a decision that was made in the state `seen`. Returns its command.
-pub(super) async fn stage(
+pub(crate) async fn stage(
     cluster: &Cluster,
     request: &RequestContext,
     seen: &State,

@@ -50,7 +50,7 @@ pub(crate) struct Gatherer<'a> {
 }
 
 /// Compiles the documents for this cluster, and returns the facts with the decision that follows.
-pub(super) async fn decide(
+pub(crate) async fn decide(
     cluster: &Cluster,
     caller: &Caller,
     mut documents: DocumentsRequest,

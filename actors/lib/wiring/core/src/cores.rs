@@ -60,6 +60,7 @@ cores! {
     Dns(jaco_dns_core::DnsCore): "dns", Time::Host, from_dns;
     Ingress(jaco_ingress_core::IngressCore): "ingress", Time::Host, from_ingress;
     Entry(jaco_entry_core::EntryCore): "entry", Time::Cluster, from_entry;
+    Follow(jaco_follow_core::FollowCore): "follow", Time::Cluster, from_follow;
 }
 
 impl EffectRouter {
@@ -73,6 +74,7 @@ impl EffectRouter {
             }),
             self.runtime_state(state),
             Delivery::Notify(jaco_notify_core::Input::StateChanged(state.clone())),
+            Delivery::Follow(jaco_follow_core::Input::StateChanged(state.clone())),
         ];
         let steps = always.map(deliver).into_iter().chain(self.send_network_state(state, events));
         steps
@@ -93,10 +95,11 @@ impl EffectRouter {
     }
 
     /// Tells the cores whether this node is the leader.
-    pub(crate) fn send_leadership(&self) -> [Step; 2] {
+    pub(crate) fn send_leadership(&self) -> [Step; 3] {
         [
             Delivery::Scheduler(jaco_scheduler::Input::Leadership(self.leads)),
             Delivery::Liveness(jaco_liveness_core::Input::Leadership(self.leads)),
+            Delivery::Follow(jaco_follow_core::Input::Leadership(self.leads)),
         ]
         .map(deliver)
     }

@@ -20,6 +20,7 @@ mod borrowed_state;
 mod cluster_time;
 mod divergence;
 mod entry_core;
+mod follow;
 mod health;
 mod heartbeat;
 mod member_keys;

@@ -24,6 +24,8 @@ pub(crate) enum Origin {
     Audit,
     /// A command that its core repeats until the state shows it.
     Repeated,
+    /// A report of the follow core, which repeats one that does not reach the state.
+    Follow,
     /// An API request or a peer's call.
     Call(CallId),
 }
@@ -215,6 +217,7 @@ impl EffectRouter {
                 return Vec::new();
             }
             Origin::Audit | Origin::Repeated => return Vec::new(),
+            Origin::Audit | Origin::Follow => return Vec::new(),
             Origin::Call(call) => Step::Io(Io::Reply { call_id: call, index, result: outcome }),
         }]
     }

@@ -54,6 +54,8 @@ pub enum Io {
     Ingress(jaco_ingress_core::Effect),
     /// Any effect but a proposal or a confirmation.
     Entry(jaco_entry_core::Effect),
+    /// Any effect but a report.
+    Follow(jaco_follow_core::Effect),
     /// Call an ACME CA, name server or DNS provider, then reply to the ACME core.
     Acme {
         op: OpId,

@@ -175,6 +175,7 @@ impl World {
             | Delivery::Dns(_)
             | Delivery::Ingress(_)
             | Delivery::Entry(_)
+            | Delivery::Follow(_)
             | Delivery::Notify(_)
             | Delivery::Acme(_) => {}
         }

@@ -208,6 +208,7 @@ fn body(
         mounts: volumes.iter().map(mount).collect(),
         may_write: false,
         has_trusted_attributes: false,
+        scratch: None,
     };
     let mut body = request::body(&plan, image, is_remapped, false);
     let host = body.host_config.get_or_insert_default();

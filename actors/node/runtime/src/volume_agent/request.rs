@@ -13,6 +13,8 @@ pub(super) const CPU_SHARES: i64 = 256;
 pub(super) const IO_WEIGHT: u16 = 100;
 /// A host that runs out of memory kills the agent before a service.
 const OOM_SCORE_ADJUSTMENT: i64 = 800;
+/// Has room for the largest checkout, whose files each take whole pages.
+const SCRATCH_OPTIONS: &str = "rw,noexec,nosuid,nodev,size=1g,nr_inodes=200k,mode=1777";
 
 /// One agent to start.
 #[derive(Clone, Debug)]
@@ -28,6 +30,8 @@ pub struct AgentPlan {
     pub may_write: bool,
     /// It has `SYS_ADMIN`, without which Linux hides `trusted.*` attributes and refuses to set them.
     pub has_trusted_attributes: bool,
+    /// The path of a tmpfs for files from outside the cluster. Such an agent has no capabilities.
+    pub scratch: Option<String>,
 }
 
 impl AgentPlan {
@@ -59,6 +63,7 @@ pub(super) fn body(
 ) -> ContainerCreateBody {
     let texts = |texts: &[&str]| Some(texts.iter().map(|text| (*text).to_owned()).collect());
     let capabilities: &[&str] = match (plan.may_write, is_remapped) {
+        _ if plan.scratch.is_some() => &[],
         (true, _) => {
             &["DAC_READ_SEARCH", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "MKNOD", "SETFCAP"]
         }
@@ -72,6 +77,7 @@ pub(super) fn body(
     }
     let host = HostConfig {
         mounts: Some(plan.mounts.iter().map(mount).collect()),
+        tmpfs: plan.scratch.clone().map(|path| [(path, SCRATCH_OPTIONS.to_owned())].into()),
         network_mode: Some("none".to_owned()),
         log_config: Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None }),
         readonly_rootfs: Some(true),
@@ -127,7 +133,7 @@ mod tests {
 
     #[test]
     fn only_an_agent_that_writes_can_change_owners() {
-        let capabilities = |may_write, is_remapped| {
+        let capabilities = |may_write, is_remapped, scratch| {
             let plan = AgentPlan {
                 name: String::new(),
                 owner: String::new(),
@@ -135,13 +141,15 @@ mod tests {
                 mounts: vec![],
                 may_write,
                 has_trusted_attributes: false,
+                scratch,
             };
             let host = body(&plan, "image", is_remapped, true).host_config.unwrap();
             assert_eq!((host.cap_drop.unwrap(), host.binds), (vec!["ALL".to_owned()], None));
             host.cap_add.unwrap().join(" ")
         };
-        assert_eq!(capabilities(false, false), "DAC_READ_SEARCH");
-        assert_eq!(capabilities(false, true), "DAC_READ_SEARCH DAC_OVERRIDE");
-        assert!(capabilities(true, false).contains("CHOWN"));
+        assert_eq!(capabilities(false, false, None), "DAC_READ_SEARCH");
+        assert_eq!(capabilities(false, true, None), "DAC_READ_SEARCH DAC_OVERRIDE");
+        assert!(capabilities(true, false, None).contains("CHOWN"));
+        assert_eq!(capabilities(false, true, Some("/work".to_owned())), "");
     }
 }

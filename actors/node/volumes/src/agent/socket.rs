@@ -40,17 +40,43 @@ impl Sockets {
     }
 
     pub(super) fn listen(&self) -> Result<Socket, Fault> {
-        let name = format!("jaco-agent-{}-{}", self.owner, self.count.fetch_add(1, Relaxed));
-        self.bind(name).map_err(|error| unusable(&self.directory, &error))
+        let file = self.new_file()?;
+        Ok(Socket { listener: file.listen()?, file })
     }
 
-    fn bind(&self, name: String) -> io::Result<Socket> {
-        create_private(&self.directory)?;
-        let listener = with_short_path(&self.directory, &name, |path| UnixListener::bind(path))?;
-        let socket = Socket { listener, path: self.directory.join(&name), name };
-        // An agent that only reads cannot override permissions, and is not the daemon's user.
-        fs::set_permissions(&socket.path, Permissions::from_mode(0o666))?;
-        Ok(socket)
+    pub(crate) fn new_file(&self) -> Result<AgentFile, Fault> {
+        create_private(&self.directory).map_err(|error| unusable(&self.directory, &error))?;
+        let name = format!("jaco-agent-{}-{}", self.owner, self.count.fetch_add(1, Relaxed));
+        Ok(AgentFile { path: self.directory.join(&name), name })
+    }
+}
+
+/// The place of a socket or file that an agent mounts. Dropping it removes the file.
+#[derive(Debug)]
+pub struct AgentFile {
+    path: PathBuf,
+    name: String,
+}
+
+impl AgentFile {
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Creates the file as a socket.
+    pub fn listen(&self) -> Result<UnixListener, Fault> {
+        let directory = self.path.parent().unwrap_or(&self.path);
+        let bind = || -> io::Result<UnixListener> {
+            let listener = with_short_path(directory, &self.name, |path| UnixListener::bind(path))?;
+            // An agent that only reads cannot override permissions, and is not the daemon's user.
+            fs::set_permissions(&self.path, Permissions::from_mode(0o666))?;
+            Ok(listener)
+        };
+        bind().map_err(|error| unusable(directory, &error))
     }
 }
 
@@ -58,17 +84,16 @@ impl Sockets {
 #[derive(Debug)]
 pub(crate) struct Socket {
     listener: UnixListener,
-    path: PathBuf,
-    name: String,
+    file: AgentFile,
 }
 
 impl Socket {
     pub(super) fn name(&self) -> &str {
-        &self.name
+        self.file.name()
     }
 
     pub(super) fn path(&self) -> &Path {
-        &self.path
+        self.file.path()
     }
 
     /// Waits for the agent's next connection. Cancel safe.
@@ -80,7 +105,7 @@ impl Socket {
     }
 }
 
-impl Drop for Socket {
+impl Drop for AgentFile {
     fn drop(&mut self) {
         // The next daemon removes a file that stays.
         let _ = fs::remove_file(&self.path);
@@ -100,7 +125,7 @@ mod tests {
         let sockets = [old.listen().unwrap(), new.listen().unwrap()];
         new.remove_others();
         assert_eq!(
-            sockets.each_ref().map(|socket| socket.path.try_exists().unwrap()),
+            sockets.each_ref().map(|socket| socket.path().try_exists().unwrap()),
             [false, true]
         );
         assert_eq!(directory.metadata().unwrap().permissions().mode() & 0o777, 0o700);

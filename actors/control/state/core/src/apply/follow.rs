@@ -173,6 +173,9 @@ fn record_finding(tx: &mut Tx<'_>, name: &DeploymentName, commit: &str, finding:
     match finding {
         FollowFinding::Tried => update(tx, name, |follow| end_check(follow, commit)),
         FollowFinding::Matches { result } => record_running(tx, name, commit, result),
+        FollowFinding::Differs(difference) => {
+            update(tx, name, |follow| record_difference(follow, commit, difference, now));
+        }
         FollowFinding::Refused { refusal, .. } if tx.state.is_follow_held(name) => {
             let (Refusal::Failed(difference) | Refusal::Blocked(difference)) = refusal;
             update(tx, name, |follow| record_difference(follow, commit, difference, now));

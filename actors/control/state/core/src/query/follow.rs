@@ -200,7 +200,7 @@ fn apply_advice(follow: &Follow) -> String {
     }
     format!(
         "review commit {}, and apply it from the root of a checkout, with any --env of the follow: \
-         JACO_COMMIT={commit} jaco apply {}",
+         jaco apply {} --env JACO_COMMIT={commit}",
         Follow::short_commit(commit),
         Vec::from_iter(words.into_iter().map(quoted)).join(" ")
     )

@@ -1,0 +1,45 @@
+//! Reaches the git server of a follow.
+
+use jaco_api::Cluster;
+use jaco_endpoints::view::{BranchView, FollowRequest, GitLogin};
+use jaco_git::{Head, Limits, Login, Remote, Url};
+use jaco_model::Fault;
+use jaco_model::entity::FollowSource;
+use jaco_volumes::AgentFile;
+use std::sync::Arc;
+
+/// Asks for the head of a branch that is not followed yet.
+pub async fn reach_branch(request: FollowRequest) -> Result<BranchView, Fault> {
+    let remote = open(&request.url, request.login, request.host_key.as_deref()).await?;
+    let Head { commit, host_key } = remote.head(&request.branch).await?;
+    Ok(BranchView { head: commit, host_key })
+}
+
+pub(crate) async fn poll(cluster: Cluster, source: FollowSource) -> Result<String, Fault> {
+    Ok(open_stored(&cluster, &source).await?.head(&source.branch).await?.commit)
+}
+
+/// Returns the commit that the pack has.
+pub(crate) async fn fetch(
+    cluster: Cluster,
+    source: FollowSource,
+    pack: Arc<AgentFile>,
+) -> Result<String, Fault> {
+    let remote = open_stored(&cluster, &source).await?;
+    Ok(remote.fetch(&source.branch, pack.path(), &Limits::default()).await?.commit)
+}
+
+async fn open_stored(cluster: &Cluster, source: &FollowSource) -> Result<Remote, Fault> {
+    let login = cluster.read_follow_secret(&source.login).await?;
+    open(&source.url, login, source.host_key.as_deref()).await
+}
+
+async fn open(url: &str, login: GitLogin, host_key: Option<&str>) -> Result<Remote, Fault> {
+    let url: Url = url.parse()?;
+    let login = match login {
+        GitLogin::None => Login::None,
+        GitLogin::Password { user, password } => Login::Password { user, password },
+        GitLogin::SshKey(key) => Login::Key(key),
+    };
+    Remote::new(&url, &login, host_key).await
+}

@@ -1,0 +1,81 @@
+//! Handlers that list, pause, resume and remove follows.
+
+mod add;
+mod agent;
+mod check;
+
+pub use agent::serve_follow_agent;
+pub(crate) use check::RunningCheck;
+
+use crate::backend::Membership;
+use crate::context::{Api, Handle};
+use crate::request::RequestContext;
+use crate::response::ApiResult;
+use jaco_endpoints::view::{FollowPoll, FollowState, FollowView, RemovedView};
+use jaco_endpoints::{ListFollows, PauseFollow, RemoveFollow, ResumeFollow};
+use jaco_model::DeploymentName;
+use jaco_model::command::{Command, FollowChange};
+use std::sync::Arc;
+
+impl Handle for ListFollows {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Vec<FollowView>> {
+        let state = api.state()?;
+        let now = api.backend.cluster_time();
+        let names = state.deployments.keys();
+        let mut views = Vec::from_iter(names.flat_map(|name| state.follow_views(name, now)));
+        let membership = api.membership.borrow().clone();
+        if let Membership::Member { leader: Some(leader), .. } = membership
+            && !state.follows.is_empty()
+        {
+            // The list is useful without the polls, most of all when the leader is away.
+            let polls = api.backend.follow_polls(&leader).await.unwrap_or_default();
+            for view in views.iter_mut().filter(|view| view.git.is_some()) {
+                if let Some(poll) = polls.get(view.deployment.as_str()) {
+                    add_poll(view, poll);
+                }
+            }
+        }
+        Ok(views)
+    }
+}
+
+/// Any other state keeps the head that its reason is about, until the new one is checked.
+fn add_poll(view: &mut FollowView, poll: &FollowPoll) {
+    view.checked_at = Some(poll.at.to_string());
+    let has_news = poll.head.is_some() && poll.head != view.head;
+    if has_news && matches!(view.state, FollowState::Current | FollowState::Applying) {
+        view.head.clone_from(&poll.head);
+        view.state = FollowState::Applying;
+    }
+}
+
+impl Handle for PauseFollow {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<FollowView>> {
+        change(&api, &request, &self.name, FollowChange::Pause).await
+    }
+}
+
+impl Handle for ResumeFollow {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<FollowView>> {
+        change(&api, &request, &self.name, FollowChange::Resume).await
+    }
+}
+
+impl Handle for RemoveFollow {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<RemovedView> {
+        change(&api, &request, &self.name, FollowChange::Remove).await?;
+        Ok(RemovedView { name: self.name })
+    }
+}
+
+async fn change(
+    api: &Api,
+    request: &RequestContext,
+    name: &str,
+    change: FollowChange,
+) -> ApiResult<Vec<FollowView>> {
+    let deployment = DeploymentName::new(name);
+    let command = Command::ChangeFollow { deployment: deployment.clone(), change };
+    api.write(request, async { Ok((command, ())) }).await?;
+    Ok(api.state()?.follow_views(&deployment, api.backend.cluster_time()))
+}
