@@ -8,6 +8,7 @@ use jaco_acme_core::AcmeCore;
 use jaco_dns_core::DnsCore;
 use jaco_entry_core::EntryCore;
 use jaco_firewall_core::FirewallCore;
+use jaco_follow_core::FollowCore;
 use jaco_ingress_core::IngressCore;
 use jaco_kit_core::Restart;
 use jaco_liveness_core::LivenessCore;
@@ -26,7 +27,7 @@ use std::time::Duration;
 pub(crate) const RAFT: usize = 0;
 /// The same for the ACME core.
 pub(crate) const ACME: usize = 4;
-/// The same for the entry's core, which is the last.
+/// The same for the entry's core.
 pub(crate) const ENTRY: usize = 11;
 
 /// One shell per core.
@@ -44,6 +45,10 @@ pub(crate) struct Cores {
     pub(crate) ingress: Shell<IngressCore>,
     pub(crate) notify: Shell<NotifyCore>,
     pub(crate) entry: Shell<EntryCore>,
+    pub(crate) follow: Shell<FollowCore>,
+    /// The leadership, while the follow core has had no input. Any input would shift the draws of
+    /// the scenarios without a follow.
+    withheld_from_follow: Option<bool>,
     /// See [`EntrySetup::admit`].
     admit_to_entry: fn(jaco_entry_core::Input) -> Option<jaco_entry_core::Input>,
 }
@@ -63,6 +68,8 @@ impl Cores {
         notify.push(jaco_notify_core::Input::Channels(CHANNELS.map(str::to_owned).into()));
         Cores {
             notify,
+            follow: Shell::restarting(FollowCore::default),
+            withheld_from_follow: Some(false),
             raft: Shell::essential(raft),
             scheduler: Shell::restarting(move || Scheduler::new(Default::default(), seed)),
             liveness: shell(me(), move |me| LivenessCore::new(me, Default::default(), seed)),
@@ -98,6 +105,7 @@ impl Cores {
             Delivery::Dns(input) => self.dns.push(input),
             Delivery::Ingress(input) => self.ingress.push(input),
             Delivery::Notify(input) => self.notify.push(input),
+            Delivery::Follow(input) => self.push_to_follow(input),
             Delivery::Entry(input) => {
                 if let Some(input) = (self.admit_to_entry)(input) {
                     self.entry.push(input);
@@ -106,7 +114,21 @@ impl Cores {
         }
     }
 
-    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 12] {
+    fn push_to_follow(&mut self, input: jaco_follow_core::Input) {
+        use jaco_follow_core::Input::{Leadership, StateChanged};
+        match (self.withheld_from_follow, &input) {
+            (None, _) => self.follow.push(input),
+            (Some(_), Leadership(leads)) => self.withheld_from_follow = Some(*leads),
+            (Some(leads), StateChanged(state)) if !state.follows.is_empty() => {
+                self.withheld_from_follow = None;
+                self.follow.push(Leadership(leads));
+                self.follow.push(input);
+            }
+            (Some(_), _) => {}
+        }
+    }
+
+    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 13] {
         [
             &mut self.raft,
             &mut self.scheduler,
@@ -120,6 +142,7 @@ impl Cores {
             &mut self.ingress,
             &mut self.notify,
             &mut self.entry,
+            &mut self.follow,
         ]
     }
 }

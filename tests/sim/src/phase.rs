@@ -94,6 +94,7 @@ impl World {
         self.advance_backups();
         self.watch_health();
         self.advance_unfit();
+        self.advance_follows();
         self.advance_one_shot();
         self.advance_work();
         self.advance_moves();

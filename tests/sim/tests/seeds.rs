@@ -3,8 +3,9 @@
 use jaco_model::entity::DataPhase;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_sim::{
-    BACKUP_SEEDS, Detail, MOVE_SEEDS, Milestone, Outcome, REKEY_SEEDS, RESCUE_SEEDS, RekeyTally,
-    SCHEDULE_SEEDS, STANDBY_SEEDS, WORK_SEEDS, replay, run, run_twice,
+    BACKUP_SEEDS, Detail, FollowStory, MOVE_SEEDS, Milestone, Outcome, REKEY_SEEDS, RESCUE_SEEDS,
+    RekeyTally, SCHEDULE_SEEDS, STANDBY_SEEDS, WORK_SEEDS, play_follow_story, replay, run,
+    run_twice,
 };
 use std::fs;
 use std::path::Path;
@@ -213,5 +214,26 @@ fn script_exists(script: &str) -> bool {
             .iter()
             .any(|indent| contains(path, &format!("#[test]\n{indent}fn {name}("))),
         None => script.contains("/testdata/") && contains(script, "\n----\n"),
+    }
+}
+
+#[test]
+fn a_followed_commit_makes_one_revision_wherever_its_leader_is_killed() {
+    use FollowStory::{KilledAfterEntry, KilledAtEntry, KilledBeforeEntry, KilledInFetch};
+    for story in [KilledInFetch, KilledBeforeEntry, KilledAtEntry, KilledAfterEntry] {
+        assert_eq!(play_follow_story(story, 1), Ok(vec![1]), "{story:?}");
+    }
+}
+
+#[test]
+fn a_leader_that_wakes_applies_no_older_followed_commit() {
+    assert_eq!(play_follow_story(FollowStory::Frozen, 1), Ok(vec![2]));
+}
+
+#[test]
+fn a_follow_keeps_its_order_among_people_and_failures() {
+    for seed in 1..=2 {
+        let commits = play_follow_story(FollowStory::Chaos, seed);
+        assert!(commits.as_ref().is_ok_and(|commits| commits.len() > 1), "{seed}: {commits:?}");
     }
 }

@@ -9,6 +9,7 @@ mod entry;
 mod events;
 mod every_endpoint;
 mod failed_rollouts;
+mod follows;
 mod guards;
 mod history;
 mod jobs;

@@ -63,6 +63,7 @@ impl World {
         self.check_entry_settled()?;
         check_deployments(state)?;
         self.check_data_moved()?;
+        self.check_follows_settled()?;
         self.check_work_deleted()?;
         self.check_explanations()?;
         self.check_certificates(state)?;

@@ -56,6 +56,7 @@ impl World {
             Io::Notify { op, channel, alert } => self.send_alert(incarnation, op, &channel, &alert),
             Io::Ingress(effect) => self.ingress_effect(incarnation, effect),
             Io::Entry(effect) => self.entry_effect(incarnation, effect),
+            Io::Follow(effect) => self.follow_effect(incarnation, effect),
             Io::Netmesh(effect) => self.mesh_effect(incarnation, effect),
             Io::Applied(_) | Io::PublishSuspects(_) | Io::PublishHealth(_) | Io::ProbeWitness => {}
             Io::Check(check) => self.run_check(host, check),

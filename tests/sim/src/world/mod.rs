@@ -36,6 +36,7 @@ use crate::check::{Doubts, Ledger, OneShot, Words};
 use crate::client::Clients;
 use crate::entry::{Commands, EntryScenario, Link, Zone};
 use crate::event::{Event, HostId, Incarnation, Recovery};
+use crate::follows::Git;
 use crate::host::{Host, Process};
 use crate::moves::Moves;
 use crate::phase::Phase;
@@ -94,6 +95,7 @@ pub(crate) struct World {
     pub(crate) link: Link,
     pub(crate) commands: Commands,
     pub(crate) zone: Zone,
+    pub(crate) git: Git,
     pub(crate) doubts: Doubts,
     pub(crate) words: Words,
     pub(crate) requests: Requests,
@@ -145,6 +147,7 @@ impl World {
             link: Link::default(),
             commands: Commands::default(),
             zone: Zone::default(),
+            git: Git::default(),
             doubts: Doubts::default(),
             words: Words::default(),
             requests: Requests::default(),

@@ -11,7 +11,7 @@ use actix_web::test::read_body;
 use cases::{CANNOT_SUCCEED, CASES, Case, Row};
 use jaco_endpoints::*;
 use jaco_model::command::{
-    Command, DataChange, Envelope, ResourceChange, RestartTarget, RunChange,
+    Command, DataChange, Envelope, FollowChange, ResourceChange, RestartTarget, RunChange,
 };
 use jaco_model::entity::{GroupKey, ObjectKey, ScheduleKey, Slot};
 use jaco_model::spec::ObjectKind;
@@ -280,6 +280,8 @@ fn commands(state: &State, name: &str) -> Vec<(Row, Command)> {
         (Row::Deploy, remove(Some(name.into()))),
         (Row::Share, ResourceChange::StoreImage(image).into()),
         (Row::Share, ResourceChange::RemoveNetwork("canary-net".into()).into()),
+        (Row::Deploy, jaco_fixtures::follow::change(name, FollowChange::Resume)),
+        (Row::Admin, jaco_fixtures::follow::change(name, FollowChange::Remove)),
         (Row::Admin, remove(None)),
         (Row::Admin, Command::RemoveVolume { name: "v".into(), node: Some("a".into()) }),
         (Row::Admin, Command::RevokeToken { name: "other".into(), issued: false }),

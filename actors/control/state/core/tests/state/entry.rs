@@ -202,7 +202,7 @@ fn rescue() -> Command {
     Command::Rescue(Box::new(rescue))
 }
 
-fn restore() -> Command {
+pub(crate) fn restore() -> Command {
     Command::Restore(Box::new(Restore {
         node: jaco_fixtures::node("n9", "n9", 99),
         recovery: recovery(RecoveryKind::Restore),

@@ -16,6 +16,7 @@ mod entry_properties;
 mod events;
 mod feature_level;
 mod fixture;
+mod follows;
 mod golden;
 mod hashing;
 mod incidents;

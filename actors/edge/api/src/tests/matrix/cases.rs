@@ -32,6 +32,8 @@ const VALUE: &str = r#"{"content": "%"}"#;
 const CHUNKS: &str = r##"{"chunks": ["#"]}"##;
 const LOGIN: &str = r#"{"registry": "example.com", "username": "u", "secret": "hush"}"#;
 const TARGET: &str = r#"{"name": "new", "url": "s3://new", "password": "hush", "prune": true}"#;
+const FOLLOW: &str = r#"{"url": "https://git.example.com/a", "branch": "main", "every_seconds": 60,
+    "values": {"env": {"A": "hush"}}}"#;
 const GROUP: &str = r#"{"service": "web"}"#;
 const MOVE: &str = r#"{"service": "web", "to": "a"}"#;
 
@@ -53,6 +55,7 @@ pub(super) const CASES: &[Case] = &[
     ("ListAudit", List, "", "", ""),
     ("ListEvents", List, "", "", ""),
     ("ListRuns", List, "", "", ""),
+    ("ListFollows", List, "", "", ""),
     ("ListSchedules", List, "", "", ""),
     ("ListNodes", List, "", "", ""),
     ("ListVolumes", List, "", "", ""),
@@ -82,6 +85,8 @@ pub(super) const CASES: &[Case] = &[
     ("CancelRun", Deploy, "@", "", ""),
     ("AttachRun", Deploy, "", "run=@", ""),
     ("RunSchedule", Deploy, "$", "", ""),
+    ("PauseFollow", Deploy, "$", "", ""),
+    ("ResumeFollow", Deploy, "$", "", ""),
     ("PauseSchedules", Deploy, "$", "", ""),
     ("ResumeSchedules", Deploy, "$", "", r#"{"service": "web", "name": "sweep"}"#),
     ("Exec", Deploy, "", "target=@", ""),
@@ -182,6 +187,9 @@ pub(super) const CASES: &[Case] = &[
     ("AdoptVolume", Admin, "jaco_$_old", "", r#"{"node": "a"}"#),
     ("AddBackupTarget", Admin, "", "", TARGET),
     ("RemoveBackupTarget", Admin, "spare", "", ""),
+    ("PlanFollow", Admin, "$", "", FOLLOW),
+    ("AddFollow", Admin, "$", "", FOLLOW),
+    ("RemoveFollow", Admin, "$", "", ""),
     ("PruneImages", Admin, "", "", ""),
     ("RemoveImage", Admin, "$:1", "", ""),
     ("ListCredentials", Admin, "", "", ""),

@@ -1,7 +1,7 @@
 //! The cluster of the matrix: two deployments with one object of every kind.
 
 use crate::testing::TestDaemon;
-use crate::tests::{Server, runs, usage, volume_backups};
+use crate::tests::{Server, follows, runs, usage, volume_backups};
 use jaco_endpoints::view::{
     ApplyRequest, ContentRequest, DocumentsRequest, ObjectRequest, RunRequest,
 };
@@ -39,6 +39,7 @@ pub(super) async fn cluster() -> Server {
         add_deployment(&server, name).await;
         volume_backups::stock(&server, &format!("{name}/web"));
         add_run(&server, name).await;
+        server.call(AddFollow { name: name.into(), body: follows::request() }).await.unwrap();
         add_objects(&server, "key", Some(name)).await;
     }
     server.daemon.rings.lock().unwrap().insert("a".into(), usage::ring(&[OWN, OTHER]));

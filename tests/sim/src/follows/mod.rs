@@ -1,0 +1,120 @@
+//! A git server and the agents of follows. Commit N has the service `web` with the image N.
+
+mod stories;
+
+pub use stories::{FollowStory, play_follow_story};
+
+use crate::client::apply;
+use crate::event::{Attempt, Event, HostId, Incarnation, RequestKey};
+use crate::host::Caller;
+use crate::queue::{MILLI, Micros, SECOND};
+use crate::world::World;
+use jaco_api_core::follows::changes_nothing;
+use jaco_follow_core::{Effect, Input};
+use jaco_kit_core::OpId;
+use jaco_model::command::{Command, Envelope, FollowCheck, FollowFinding, FollowedCommit};
+use jaco_model::entity::Follow;
+use jaco_model::{DeploymentName, ErrorCode, Fault, RequestId, WallMs};
+use jaco_wiring::Delivery;
+
+/// One branch, and the work of all daemons on it.
+#[derive(Debug, Default)]
+pub(crate) struct Git {
+    head: u64,
+    fetches: u64,
+    /// The applies that agents have proposed.
+    proposals: u64,
+    agents: Vec<Agent>,
+}
+
+#[derive(Debug)]
+struct Agent {
+    daemon: Incarnation,
+    op: OpId,
+    check: FollowCheck,
+    ends: Micros,
+}
+
+impl World {
+    pub(crate) fn follow_effect(&mut self, daemon: Incarnation, effect: Effect) {
+        match effect {
+            Effect::Poll { op, .. } => self.send_head(daemon, op),
+            Effect::Fetch { op, .. } => {
+                self.git.fetches += 1;
+                self.send_head(daemon, op);
+            }
+            Effect::Check { op, check, .. } => {
+                let ends = self.now + self.random.between(SECOND, 6 * SECOND);
+                self.git.agents.push(Agent { daemon, op, check, ends });
+            }
+            // A released agent goes on, so that only the state machine keeps its apply out.
+            Effect::Release(_) | Effect::ReleaseAll | Effect::Publish(_) | Effect::Report(_) => {}
+        }
+    }
+
+    fn send_head(&mut self, daemon: Incarnation, op: OpId) {
+        let answer = Delivery::Follow(Input::Answered { op, head: Ok(self.git.head.to_string()) });
+        let delay = self.random.between(10 * MILLI, SECOND);
+        self.after(delay, Event::Deliver(daemon, Box::new(answer)));
+    }
+
+    /// Lets the agents end whose time has come.
+    pub(crate) fn advance_follows(&mut self) {
+        for agent in std::mem::take(&mut self.git.agents) {
+            let host = agent.daemon.host;
+            if agent.ends > self.now || self.host(host).paused_until.is_some() {
+                self.git.agents.push(agent);
+            } else if self.alive_mut(agent.daemon).is_some() {
+                let finding = self.check_commit(host, agent.check);
+                self.deliver(host, Delivery::Follow(Input::Checked { op: agent.op, finding }));
+            }
+        }
+    }
+
+    fn check_commit(&mut self, host: HostId, check: FollowCheck) -> Option<FollowFinding> {
+        let FollowCheck { follow, basis, commit } = check;
+        let name = &follow.deployment;
+        let now = self.clock(host);
+        let at = WallMs(now.wall.0);
+        let state = self.host(host).running()?.published.clone()?;
+        let mut request = match self.decide(state.clone(), at, files(name, commit.parse().ok()?)) {
+            Ok(Command::Apply(request)) => request,
+            Ok(_) => unreachable!("an apply stays an apply"),
+            Err(fault) => return Some(FollowFinding::of_error(&fault, None)),
+        };
+        if follow.hold.is_some() {
+            if changes_nothing(state.current(name)?, &request) {
+                return Some(FollowFinding::Matches { result: commit });
+            }
+            return Some(FollowFinding::Differs(Fault::new(ErrorCode::RevisionConflict, "image")));
+        }
+        request.followed = Some(FollowedCommit { basis, result: commit.clone(), commit });
+        let envelope = Envelope {
+            request_id: RequestId(self.random.id()),
+            identity: Follow::identity_of(name),
+            ..Envelope::offline(at, Command::Apply(request))
+        };
+        self.git.proposals += 1;
+        let process = self.process_mut(host)?;
+        // No request has this key, so the response is dropped.
+        let call = process.call_id(Caller::Client(Attempt { request: RequestKey(0), number: 0 }));
+        let steps = process.member.submit(now, call, &envelope);
+        self.run_steps(host, now, steps);
+        None
+    }
+
+    /// Fails unless each follow that may act has an outcome for the head.
+    pub(crate) fn check_follows_settled(&self) -> Result<(), String> {
+        let head = Some(self.git.head.to_string());
+        for (name, follow) in &self.ledger.newest.follows {
+            if follow.pause.is_none() && (follow.due.is_some() || follow.head != head) {
+                return Err(format!("the follow of {name} is at {:?}, not {head:?}", follow.head));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn files(name: &DeploymentName, image: u64) -> Command {
+    Command::Apply(Box::new(apply(name, 0, image, 2, None)))
+}
