@@ -3,8 +3,6 @@
 
 mod files;
 mod handles;
-mod host_key;
-mod identity;
 mod login;
 
 use crate::retry::Retrier;
@@ -14,11 +12,10 @@ use crate::{Login, Patience, SftpLocation, Store};
 use bytes::Bytes;
 use files::Files;
 use futures_util::future::BoxFuture;
-use host_key::Pin;
-use identity::Identity;
 use jaco_model::Fault;
+use jaco_ssh::{Identity, Pin};
 use jaco_wire::agent::{Answer, StoreRequest};
-use login::log_in;
+use login::{identity_of, log_in};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
@@ -40,7 +37,7 @@ impl Sftp {
         host_key: Option<&str>,
         patience: &Patience,
     ) -> Result<(Sftp, String), Fault> {
-        let identity = Identity::of(login)?;
+        let identity = identity_of(login)?;
         let pin = host_key.map(Pin::parse).transpose()?;
         let retrier = Retrier::new(patience, location);
         let opened = retrier.run(|| log_in(location, &identity, pin.as_ref())).await;

@@ -1,15 +1,15 @@
 //! The requests of a store on one connection, in SFTP version 3 with OpenSSH's extensions.
 
 use super::handles;
-use super::host_key::Verifier;
 use crate::store::{LEFTOVER_AGE_SECONDS, PARTIAL, Sweeps, join, random_text, split};
 use crate::trouble::{Kind, Trouble, extent};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use jaco_ssh::Connection;
 use jaco_wire::agent::{Answer, Entry, StoreRequest};
 use russh::Channel;
-use russh::client::{Handle, Msg};
+use russh::client::Msg;
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::error::Error;
 use russh_sftp::extensions::{FSYNC, HardlinkExtension, STATVFS};
@@ -37,7 +37,7 @@ const READ_ONLY: u64 = 1;
 /// An SFTP session, which ends when it is dropped.
 pub(super) struct Files {
     session: RawSftpSession,
-    _connection: Handle<Verifier>,
+    _connection: Connection,
     root: String,
     extensions: BTreeSet<String>,
     chunks: Semaphore,
@@ -46,7 +46,7 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) async fn start(
-        connection: Handle<Verifier>,
+        connection: Connection,
         channel: Channel<Msg>,
         root: &str,
     ) -> Result<Files, Trouble> {

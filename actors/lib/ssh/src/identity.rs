@@ -1,36 +1,33 @@
 //! [`Identity`]: reads the user's key or password, and proves it to a server.
 
-use super::host_key::Verifier;
-use crate::Login;
-use crate::trouble::{Kind, Trouble};
+use crate::Error;
+use crate::host_key::Verifier;
 use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
 use russh::client::Handle;
 use russh::keys::{self, Algorithm, HashAlg, PrivateKey, PrivateKeyWithHashAlg};
+use std::fmt;
 use std::sync::Arc;
 
-const NEW_KEY: &str = "make a key for the target with: ssh-keygen -t ed25519 -N '' -f backup.key";
+const NEW_KEY: &str = "make a key with: ssh-keygen -t ed25519 -N '' -f jaco.key";
 
 /// The proof of the user's identity.
-pub(super) enum Identity {
+pub enum Identity {
     Key(Arc<PrivateKey>),
     Password(SecretText),
 }
 
 impl Identity {
-    pub(super) fn of(login: &Login) -> Result<Identity, Fault> {
-        match login {
-            Login::SshPassword(password) => Ok(Identity::Password(password.clone())),
-            Login::SshKey(text) => Ok(Identity::Key(Arc::new(read_key(text.reveal())?))),
-            Login::None | Login::S3 { .. } => Err(no_login()),
-        }
+    /// Reads a private key without a passphrase.
+    pub fn of_key(text: &SecretText) -> Result<Identity, Fault> {
+        Ok(Identity::Key(Arc::new(read_key(text.reveal())?)))
     }
 
-    pub(super) async fn prove(
+    pub(crate) async fn prove(
         &self,
         connection: &mut Handle<Verifier>,
         user: &str,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Error> {
         let (is_accepted, proof) = match self {
             Identity::Key(key) => (prove_key(connection, user, key).await?, "key"),
             Identity::Password(password) => {
@@ -41,7 +38,13 @@ impl Identity {
         if is_accepted {
             return Ok(());
         }
-        Err(Kind::LoginRefused.because(format!("the server refuses the user or the {proof}")))
+        Err(Error::LoginRefused { proof })
+    }
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Identity").finish_non_exhaustive()
     }
 }
 
@@ -49,7 +52,7 @@ async fn prove_key(
     connection: &mut Handle<Verifier>,
     user: &str,
     key: &Arc<PrivateKey>,
-) -> Result<bool, Trouble> {
+) -> Result<bool, Error> {
     // Servers announce hashes that their configuration refuses, so both of RFC 8332 are tried.
     let rsa_hashes = [Some(HashAlg::Sha512), Some(HashAlg::Sha256)];
     let hashes = if key.algorithm().is_rsa() { &rsa_hashes[..] } else { &[None] };
@@ -91,18 +94,14 @@ fn is_public_key(text: &str) -> bool {
         || text.split_whitespace().any(|word| keys::parse_public_key_base64(word).is_ok())
 }
 
-fn no_login() -> Fault {
-    refusal("an sftp:// target needs --identity or --ssh-password-file", NEW_KEY)
-}
-
 fn putty_key() -> Fault {
-    let hint = "convert it with: puttygen KEY.ppk -O private-openssh -o backup.key";
+    let hint = "convert it with: puttygen KEY.ppk -O private-openssh -o jaco.key";
     refusal("the SSH key is in the form of PuTTY", hint)
 }
 
 fn key_with_passphrase() -> Fault {
     let hint = "remove it from a copy of the key with: ssh-keygen -p -N '' -f COPY";
-    refusal("the SSH key must have no passphrase, because backups run unattended", hint)
+    refusal("the SSH key must have no passphrase, because the cluster logs in unattended", hint)
 }
 
 fn unsupported_key(kind: &str) -> Fault {

@@ -18,24 +18,24 @@ const ALGORITHMS: [Algorithm; 6] = [
 ];
 
 /// The key that the server must have.
-#[derive(Clone)]
-pub(super) struct Pin {
+#[derive(Clone, Debug)]
+pub struct Pin {
     /// Made with SHA-256.
     fingerprint: Fingerprint,
     /// `None` if the user has given only the fingerprint.
-    pub(super) algorithm: Option<Algorithm>,
+    pub(crate) algorithm: Option<Algorithm>,
 }
 
 /// Accepts the server's key if it is the pinned one, or if none is pinned.
-pub(super) struct Verifier {
-    pub(super) pin: Option<Pin>,
-    pub(super) seen: Arc<OnceLock<PublicKey>>,
+pub(crate) struct Verifier {
+    pub(crate) pin: Option<Pin>,
+    pub(crate) seen: Arc<OnceLock<PublicKey>>,
 }
 
 impl Pin {
     /// Reads a fingerprint, or lines of `known_hosts`, of `ssh-keyscan` or of a `.pub` file. Of
     /// several keys it takes the one with the best algorithm.
-    pub(super) fn parse(text: &str) -> Result<Pin, Fault> {
+    pub fn parse(text: &str) -> Result<Pin, Fault> {
         let rank = |pin: &Pin| {
             let own = pin.algorithm.as_ref()?;
             ALGORITHMS.iter().position(|known| is_same_type(known, own))
@@ -53,11 +53,11 @@ impl Pin {
         is_known.then(|| Pin::of(&key))
     }
 
-    pub(super) fn of(key: &PublicKey) -> Pin {
+    pub(crate) fn of(key: &PublicKey) -> Pin {
         Pin { fingerprint: key.fingerprint(HashAlg::Sha256), algorithm: Some(key.algorithm()) }
     }
 
-    pub(super) fn matches(&self, key: &PublicKey) -> bool {
+    pub(crate) fn matches(&self, key: &PublicKey) -> bool {
         self.fingerprint == key.fingerprint(HashAlg::Sha256)
     }
 }
@@ -70,7 +70,7 @@ impl fmt::Display for Pin {
 
 /// Returns the algorithms to offer. Those of the pinned key come first, because a server with
 /// several keys shows the first one that it has.
-pub(super) fn algorithms(pin: Option<&Pin>) -> Vec<Algorithm> {
+pub(crate) fn algorithms(pin: Option<&Pin>) -> Vec<Algorithm> {
     let mut algorithms = ALGORITHMS.to_vec();
     if let Some(pinned) = pin.and_then(|pin| pin.algorithm.as_ref()) {
         algorithms.sort_by_key(|algorithm| !is_same_type(algorithm, pinned));
@@ -79,7 +79,7 @@ pub(super) fn algorithms(pin: Option<&Pin>) -> Vec<Algorithm> {
 }
 
 /// Returns true if both algorithms use the same key. An RSA key signs with any hash.
-pub(super) fn is_same_type(one: &Algorithm, other: &Algorithm) -> bool {
+pub(crate) fn is_same_type(one: &Algorithm, other: &Algorithm) -> bool {
     one == other || matches!((one, other), (Algorithm::Rsa { .. }, Algorithm::Rsa { .. }))
 }
 
