@@ -96,7 +96,7 @@ impl SftpServer {
     /// Returns the URL for `jaco volume target add`.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("sftp://{USER}@{}{}", self.address, self.directory().display())
+        format!("sftp://{}{}", self.authority(), self.directory().display())
     }
 
     /// Returns the file with the user's private key.
@@ -175,7 +175,11 @@ impl SftpServer {
         self.restart(SftpDisk::Sound)
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn authority(&self) -> String {
+        format!("{USER}@{}", self.address)
+    }
+
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.home.path().join(name)
     }
 }

@@ -36,11 +36,12 @@ const PROGRAMS: [(&str, &str); 16] = [
 
 /// Programs that only tests need. They are separate because the registry package starts a systemd
 /// service, which the demo must not do.
-const TEST_PROGRAMS: [(&str, &str); 13] = [
+const TEST_PROGRAMS: [(&str, &str); 14] = [
     ("age", "age"),
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
     ("docker-registry", "docker-registry"),
+    ("git", "git"),
     ("htpasswd", "apache2-utils"),
     ("minisign", "minisign"),
     ("musl-gcc", "musl-tools"),
