@@ -46,6 +46,9 @@ pub(crate) struct Test {
     /// run the tests with real S3 servers instead; installs SeaweedFS and MinIO with micromamba
     #[argh(switch)]
     s3: bool,
+    /// run the tests with a real forge instead; installs Gitea with micromamba
+    #[argh(switch)]
+    gitea: bool,
     /// run only the compatibility tests, and build every earlier release for them
     #[argh(switch)]
     releases: bool,
@@ -82,6 +85,9 @@ const ENTRY: [&str; 3] = ["--workspace", "--test", "hard_entry"];
 /// A selection of packages would change the features of dependencies, and rebuild them.
 const S3: [&str; 5] = ["--workspace", "--test", "s3", "--test", "remote_targets"];
 
+/// Cargo arguments for the tests that need Gitea.
+const GITEA: [&str; 3] = ["--workspace", "--test", "gitea"];
+
 /// Every compatibility test has this word in its name or module path.
 const RELEASES: &str = "release";
 
@@ -116,7 +122,7 @@ impl Test {
         let env = compiler.map(|compiler| ("RUSTC_WORKSPACE_WRAPPER", compiler));
         let (probe, jaco) = install_and_build(env.as_slice())?;
         phases.end("install tools and build");
-        let runs_own_targets = self.moves || self.standby || self.entry || self.s3;
+        let runs_own_targets = self.moves || self.standby || self.entry || self.s3 || self.gitea;
         let runs_workspace = self.filters.is_empty() && !self.engines && !runs_own_targets;
         if runs_workspace {
             crate::client::test(env.as_slice())?;
@@ -131,6 +137,7 @@ impl Test {
             Self { standby: true, .. } => &STANDBY,
             Self { entry: true, .. } => &ENTRY,
             Self { s3: true, .. } => &S3,
+            Self { gitea: true, .. } => &GITEA,
             _ => &["--workspace"],
         };
         let releases = Releases::choose(self.releases || std::env::var_os("CI").is_some())?;
