@@ -1,8 +1,8 @@
 //! Reaches the git server of a follow.
 
 use jaco_api::Cluster;
-use jaco_endpoints::view::{BranchView, FollowRequest, GitLogin};
-use jaco_git::{Head, Limits, Login, Remote, Url};
+use jaco_endpoints::view::{BranchView, FollowRequest};
+use jaco_git::{Head, Limits, Remote};
 use jaco_model::Fault;
 use jaco_model::entity::FollowSource;
 use jaco_volumes::AgentFile;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Asks for the head of a branch that is not followed yet.
 pub async fn reach_branch(request: FollowRequest) -> Result<BranchView, Fault> {
-    let remote = open(&request.url, request.login, request.host_key.as_deref()).await?;
+    let remote = Remote::new(&request.url.parse()?, &request.login, request.host_key.as_deref())?;
     let Head { commit, host_key } = remote.head(&request.branch).await?;
     Ok(BranchView { head: commit, host_key })
 }
@@ -31,15 +31,5 @@ pub(crate) async fn fetch(
 
 async fn open_stored(cluster: &Cluster, source: &FollowSource) -> Result<Remote, Fault> {
     let login = cluster.read_follow_secret(&source.login).await?;
-    open(&source.url, login, source.host_key.as_deref()).await
-}
-
-async fn open(url: &str, login: GitLogin, host_key: Option<&str>) -> Result<Remote, Fault> {
-    let url: Url = url.parse()?;
-    let login = match login {
-        GitLogin::None => Login::None,
-        GitLogin::Password { user, password } => Login::Password { user, password },
-        GitLogin::SshKey(key) => Login::Key(key),
-    };
-    Remote::new(&url, &login, host_key).await
+    Remote::new(&source.url.parse()?, &login, source.host_key.as_deref())
 }

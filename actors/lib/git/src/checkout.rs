@@ -11,7 +11,7 @@ use gix_hash::ObjectId;
 use gix_object::bstr::ByteSlice;
 use gix_object::tree::EntryKind;
 use gix_object::{CommitRefIter, Kind};
-use jaco_git_core::{Limits, printable};
+use jaco_git_core::Limits;
 use jaco_model::Fault;
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
@@ -24,11 +24,9 @@ use std::path::{Path, PathBuf};
 const LFS_VERSION: &[u8] = b"version https://git-lfs.github.com/spec/v1";
 const LFS_POINTER_BYTES_MAX: u64 = 1024;
 
-/// An unpacked commit. The paths are relative to its directory.
+/// The entries whose content is not in the commit. The paths are relative to its directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkout {
-    /// The first line of the message, shortened and without control characters.
-    pub subject: String,
     /// Each is an empty directory.
     pub submodules: Vec<PathBuf>,
     /// Each has a pointer instead of its content.
@@ -48,7 +46,7 @@ pub fn unpack(
     let mut objects = Objects::open(pack, limits)?;
     let commit = objects.read(id, Kind::Commit)?;
     let root = CommitRefIter::from_bytes(&commit, HASH).tree_id().map_err(damaged)?;
-    let mut checkout = Checkout { subject: subject_of(&commit), ..Checkout::default() };
+    let mut checkout = Checkout::default();
     for listed in list(&mut objects, root, limits)? {
         write(&mut objects, &listed, &directory.join(&listed.path))?;
         if listed.kind == EntryKind::Commit {
@@ -58,12 +56,6 @@ pub fn unpack(
         }
     }
     Ok(checkout)
-}
-
-/// Skips the headers without parsing them, as git tolerates malformed authors and dates.
-fn subject_of(commit: &[u8]) -> String {
-    let mut message = commit.lines().skip_while(|line| !line.is_empty());
-    printable(message.find(|line| !line.is_empty()).unwrap_or_default())
 }
 
 fn write(objects: &mut Objects, listed: &Listed, path: &Path) -> Result<(), Fault> {

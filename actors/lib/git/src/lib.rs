@@ -24,4 +24,4 @@ mod ssh;
 
 pub use checkout::{Checkout, unpack};
 pub use jaco_git_core::{Limits, Scheme, Url, check_branch};
-pub use remote::{Head, Login, Remote};
+pub use remote::{Head, Remote};

@@ -6,7 +6,7 @@ use crate::ssh::Ssh;
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use jaco_git_core::{Exchange, Goal, Limits, Reason, Scheme, Step, Url};
-use jaco_model::spec::SecretText;
+use jaco_model::view::GitLogin;
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_ssh::{Identity, Pin};
 use std::fs::Permissions;
@@ -35,18 +35,6 @@ pub struct Remote {
     roots: Option<PathBuf>,
 }
 
-/// The proof of the right to read a repository.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Login {
-    None,
-    Password {
-        user: String,
-        password: SecretText,
-    },
-    /// A private key for SSH.
-    Key(SecretText),
-}
-
 /// The newest commit of a branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {
@@ -69,16 +57,16 @@ enum Transport {
 
 impl Remote {
     /// Checks that the login fits the URL. Without `host_key`, an SSH server may have any key.
-    pub fn new(url: &Url, login: &Login, host_key: Option<&str>) -> Result<Remote, Fault> {
+    pub fn new(url: &Url, login: &GitLogin, host_key: Option<&str>) -> Result<Remote, Fault> {
         let access = match (url.scheme(), login, host_key) {
-            (Scheme::Ssh, Login::Key(key), _) => Access::Ssh {
+            (Scheme::Ssh, GitLogin::SshKey(key), _) => Access::Ssh {
                 identity: Identity::of_key(key)?,
                 pin: host_key.map(Pin::parse).transpose()?,
             },
             (Scheme::Ssh, ..) => return Err(ssh_without_key()),
-            (_, Login::Key(_), _) | (_, _, Some(_)) => return Err(key_without_ssh()),
-            (_, Login::None, None) => Access::Http { authorization: None },
-            (_, Login::Password { user, password }, None) => {
+            (_, GitLogin::SshKey(_), _) | (_, _, Some(_)) => return Err(key_without_ssh()),
+            (_, GitLogin::None, None) => Access::Http { authorization: None },
+            (_, GitLogin::Password { user, password }, None) => {
                 Access::Http { authorization: Some(http::authorization(user, password)) }
             }
         };

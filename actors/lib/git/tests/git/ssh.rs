@@ -2,11 +2,12 @@
 
 use crate::http::serve_sample;
 use crate::sample::{assert_fails, assert_serves, over_ssh};
-use jaco_git::{Login, Remote};
+use jaco_git::Remote;
 use jaco_kit::task;
 use jaco_lab::{GitSshServer, until};
 use jaco_model::ErrorCode;
 use jaco_model::spec::SecretText;
+use jaco_model::view::GitLogin;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
@@ -50,12 +51,12 @@ async fn a_wrong_setup_is_refused_with_its_cause() {
 
 #[test]
 fn the_login_must_fit_the_url() {
-    let key = Login::Key(SecretText::new("no key"));
+    let key = GitLogin::SshKey(SecretText::new("no key"));
     for (url, login, host_key, code) in [
-        ("git@git.example:shop", &Login::None, None, ErrorCode::Usage),
+        ("git@git.example:shop", &GitLogin::None, None, ErrorCode::Usage),
         ("git@git.example:shop", &key, None, ErrorCode::ValidationFailed),
         ("https://git.example/shop", &key, None, ErrorCode::Usage),
-        ("https://git.example/shop", &Login::None, Some("SHA256:a"), ErrorCode::Usage),
+        ("https://git.example/shop", &GitLogin::None, Some("SHA256:a"), ErrorCode::Usage),
     ] {
         assert_eq!(Remote::new(&url.parse().unwrap(), login, host_key).unwrap_err().code, code);
     }

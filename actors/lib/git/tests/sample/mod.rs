@@ -1,8 +1,9 @@
 //! A repository with every kind of entry, and the comparison of a checkout with git's.
 
-use jaco_git::{Checkout, Head, Limits, Login, Remote, unpack};
+use jaco_git::{Checkout, Head, Limits, Remote, unpack};
 use jaco_lab::{GitRepository, GitServer};
 use jaco_model::spec::SecretText;
+use jaco_model::view::GitLogin;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
@@ -40,7 +41,7 @@ pub(crate) fn fill(repository: &GitRepository) {
         repository.link(name, target).unwrap();
     }
     GitRepository::init(&repository.path().join("vendor/theme")).unwrap().commit("Theme").unwrap();
-    repository.commit("Open the\x07 shop\n\nWith a body.").unwrap();
+    repository.commit("Open the shop").unwrap();
 }
 
 fn noise(bytes: usize) -> Vec<u8> {
@@ -63,11 +64,8 @@ pub(crate) async fn assert_serves(remote: &Remote, repository: &GitRepository) -
 pub(crate) fn assert_unpacks_like_git(pack: &Path, repository: &GitRepository) {
     let commit = repository.git(&["rev-parse", "HEAD"]).unwrap();
     let ours = tempfile::tempdir().unwrap();
-    let expected = Checkout {
-        subject: "Open the shop".to_owned(),
-        submodules: vec!["vendor/theme".into()],
-        lfs_files: vec!["media/film".into()],
-    };
+    let expected =
+        Checkout { submodules: vec!["vendor/theme".into()], lfs_files: vec!["media/film".into()] };
     assert_eq!(unpack(pack, &commit, ours.path(), &LIMITS).unwrap(), expected);
     let theirs = tempfile::tempdir().unwrap();
     let alias = "alias.copy=!umask 022 && git clone .";
@@ -104,7 +102,7 @@ fn entries(root: &Path) -> BTreeMap<PathBuf, (u32, Vec<u8>)> {
 }
 
 pub(crate) fn over_http(url: &str, password: Option<&str>, certificate: &Path) -> Remote {
-    let login = password.map_or(Login::None, |password| Login::Password {
+    let login = password.map_or(GitLogin::None, |password| GitLogin::Password {
         user: GitServer::USER.to_owned(),
         password: SecretText::new(password),
     });
@@ -112,7 +110,7 @@ pub(crate) fn over_http(url: &str, password: Option<&str>, certificate: &Path) -
 }
 
 pub(crate) fn over_ssh(url: &str, identity: &Path, host_key: Option<&str>) -> Remote {
-    let login = Login::Key(SecretText::new(fs::read_to_string(identity).unwrap()));
+    let login = GitLogin::SshKey(SecretText::new(fs::read_to_string(identity).unwrap()));
     Remote::new(&url.parse().unwrap(), &login, host_key).unwrap()
 }
 
