@@ -122,6 +122,12 @@ groups:
         annotations:
           summary: The restore of {{ $labels.subject }} has failed, so its services do not start.
           command: jaco why {{ $labels.deployment }}
+      - alert: JacoFollowStuck
+        expr: cluster:jaco_alarm:max{code="follow_stuck"}
+        labels: {severity: warning}
+        annotations:
+          summary: The newest commit or image of {{ $labels.subject }} is not being deployed.
+          command: jaco why {{ $labels.deployment }}
       - alert: JacoStandbyStale
         expr: cluster:jaco_alarm:max{code="standby_stale"}
         labels: {severity: warning}

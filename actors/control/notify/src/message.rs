@@ -123,6 +123,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::CertificateExpiring => "Certificate expiring",
         ProblemKind::JobFailed => "Job failed",
         ProblemKind::JobOverdue => "Job overdue",
+        ProblemKind::FollowStuck => "Follow stuck",
         ProblemKind::StandbyStale => "Standby stale",
         ProblemKind::DataDiverged => "Data diverged",
         ProblemKind::BackupFailed => "Backup failed",

@@ -48,6 +48,8 @@ pub enum ProblemKind {
     CertificateExpiring,
     JobFailed,
     JobOverdue,
+    /// A follow applies nothing new until a person acts, or has been retrying for long.
+    FollowStuck,
     /// The standby of a data group is older than its `max_age`, or has been absent for that long.
     StandbyStale,
     /// A copy of a data group may have writes that its primary lacks.
@@ -79,6 +81,7 @@ impl ProblemKind {
             ProblemKind::CertificateExpiring => "certificate_expiring",
             ProblemKind::JobFailed => "job_failed",
             ProblemKind::JobOverdue => "job_overdue",
+            ProblemKind::FollowStuck => "follow_stuck",
             ProblemKind::StandbyStale => "standby_stale",
             ProblemKind::DataDiverged => "data_diverged",
             ProblemKind::BackupFailed => "backup_failed",

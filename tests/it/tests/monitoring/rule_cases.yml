@@ -207,6 +207,17 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="JacoRestoreFailed",alertstate="firing",severity="critical",code="restore_failed",subject="shop/db",deployment="shop"}', value: 1}
+  - name: JacoFollowStuck
+    interval: 1m
+    input_series:
+      - {series: 'jaco_alarm{code="follow_stuck",subject="shop",deployment="shop",instance="a"}', values: '1x30'}
+      - {series: 'jaco_alarm{code="follow_stuck",subject="shop",deployment="shop",instance="b"}', values: '1x30'}
+      - {series: 'jaco_raft_has_leader{instance="a"}', values: '1x30'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"} * 1
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="JacoFollowStuck",alertstate="firing",severity="warning",code="follow_stuck",subject="shop",deployment="shop"}', value: 1}
   - name: JacoStandbyStale
     interval: 1m
     input_series:

@@ -43,7 +43,9 @@ pub(crate) struct Delays {
 impl Delays {
     pub(crate) const fn of(kind: ProblemKind) -> Delays {
         let (begin, end) = match kind {
-            ProblemKind::NodeLost | ProblemKind::RolloutFailed => (5, 10),
+            ProblemKind::NodeLost | ProblemKind::RolloutFailed | ProblemKind::FollowStuck => {
+                (5, 10)
+            }
             // The defect itself has lasted before the state lists it.
             ProblemKind::NodeUnfit | ProblemKind::ClockSkew => (10, 10),
             ProblemKind::ServiceDown | ProblemKind::ServiceDegraded => (20, 30),

@@ -1,10 +1,10 @@
 //! `jaco why <deployment>`: one link for each service, about its worst replica, one for each
-//! schedule, those of its backups, and those of an auth service that does not answer.
+//! schedule, those of its backups and follows, and those of an auth service that does not answer.
 
 use crate::chain::{BrokenLink, Chain, Link, broken};
 use crate::checks::Context;
 use crate::replica::{broken_by, in_progress, is_failing, stopped};
-use crate::{backup, job, route, surroundings};
+use crate::{backup, follow, job, route, surroundings};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::view::{SubjectKind, WhyView};
@@ -29,6 +29,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     chain.add_since("manifest", "state", Some(record.applied_at), Ok(applied));
     if summary.status == DeploymentStatus::Stopped {
         chain.add("services", "state", Err(stopped(&stopped_fault(name, None))));
+        follow::links(cx, &mut chain, name);
         return chain.end("");
     }
     auth_links(cx, &mut chain, &record.spec, &summary.services);
@@ -55,6 +56,7 @@ pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     for group in cx.state.groups_of(name) {
         backup::links(cx, &mut chain, &group);
     }
+    follow::links(cx, &mut chain, name);
     let status = summary.status.as_str();
     let running = summary.running;
     let wanted = summary.wanted;

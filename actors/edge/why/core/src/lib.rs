@@ -30,6 +30,7 @@ mod data_move;
 mod deployment;
 mod diverged;
 mod entry;
+mod follow;
 mod ingress;
 mod job;
 mod name;

@@ -13,7 +13,7 @@ pub use workload::{Cause, cause_of};
 use crate::chain::{Chain, Link};
 use crate::checks::Context;
 use crate::facts::Observations;
-use crate::{cert, entry, node};
+use crate::{cert, entry, follow, node};
 use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::prose::list;
@@ -42,6 +42,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
             state.deployments.values().filter(|deployment| deployment.deleting.is_none())
         {
             search.deployment(deployment);
+            search.follows(&deployment.name);
             search.data_groups(deployment);
         }
         search.drop_consequences();
@@ -165,6 +166,13 @@ impl Search<'_> {
             command: "jaco cluster status".to_owned(),
         };
         self.found.insert((kind, subject), problem);
+    }
+
+    fn follows(&mut self, name: &DeploymentName) {
+        let follows = self.cx.state.follow_views(name, self.cx.observed.now);
+        let Some(stuck) = follows.iter().find(|follow| follow.stuck) else { return };
+        let view = conclude(&format!("{name} cannot follow "), follow::link(stuck));
+        self.add(ProblemKind::FollowStuck, (name.as_str(), Some(name)), name.as_str(), view);
     }
 
     fn automatic_certificates(&mut self) {

@@ -2,6 +2,7 @@
 
 use super::{cluster_backup, volumes};
 use crate::endpoint::is_down;
+use crate::follow;
 use crate::rollout::failed_revision;
 use jaco_model::WallMs;
 use jaco_model::entity::{Deployment, Instance, Leaving, RunState, ScheduleKey};
@@ -23,6 +24,7 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
         // These include the backups on a node's own schedule.
         _ if problem.deployment.is_none() => of_node(state, problem)?,
         (_, None) => "was deleted",
+        (ProblemKind::FollowStuck, Some(deployment)) => follow::outcome(state, &deployment.name)?,
         (ProblemKind::RolloutFailed, Some(deployment)) => of_rollout(state, deployment)?,
         (kind, Some(deployment)) if volumes::KINDS.contains(&kind) => {
             volumes::outcome(state, deployment, problem)?

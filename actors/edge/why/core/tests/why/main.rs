@@ -8,6 +8,7 @@
 mod backups;
 mod entry;
 mod fake_facts;
+mod follows;
 mod ingress;
 mod jobs;
 mod ports;

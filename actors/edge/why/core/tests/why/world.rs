@@ -126,6 +126,7 @@ impl World {
             ["ports", ports @ ..] => self.set_ports(ports),
             ["entry", words @ ..] => self.run_entry_command(words),
             ["standby", words @ ..] => self.run_standby_command(words),
+            ["follow", words @ ..] => self.run_follow_command(words),
             ["data", words @ ..] => self.run_data_command(words),
             ["jobs", words @ ..] => self.run_job_command(words),
             _ if self.run_problem_command(&words) => {}
