@@ -220,7 +220,8 @@ fn deployment(state: &State, deployment: &Deployment, ports: &PortReport) -> Ove
         .filter(|data_group| !is_scratch_space(state, data_group))
         .map(|data_group| group(state, data_group))
         .collect();
-    OverviewDeployment { status: deployment_row(state, deployment, ports), services, data }
+    let follows = state.follow_views(&deployment.name, state.cluster_time());
+    OverviewDeployment { status: deployment_row(state, deployment, ports), services, data, follows }
 }
 
 fn group(state: &State, group: &DataGroup) -> OverviewGroup {

@@ -6,6 +6,7 @@ import { filter, path, to } from "./address.js";
 import { backups } from "./backups.js";
 import { rollout, services } from "./blocks.js";
 import { h } from "./dom.js";
+import { follows } from "./follows.js";
 import { count, shell } from "./format.js";
 import { read } from "./live.js";
 import { moves } from "./moves.js";
@@ -47,6 +48,7 @@ export function deploymentView(overview, name) {
     deploymentHeading(deployment),
     problems(own, overview),
     h("div", { class: addressList && "board" }, serviceList, addressList),
+    follows(deployment.follows),
     serviceCharts("Use in the last hour", { deployment: name }, filter("service")),
     requests(name),
     replicaTable({ deployment: name }, overview),

@@ -7,6 +7,7 @@ import { withQuery } from "./api.js";
 import { rollout } from "./blocks.js";
 import { deploymentHeading, noDeployment } from "./deployment.js";
 import { h } from "./dom.js";
+import { version } from "./follows.js";
 import { shell } from "./format.js";
 import { read } from "./live.js";
 import { ago, badge, commands, empty, loaded, note, prose, section } from "./parts.js";
@@ -59,8 +60,9 @@ function revisions(all, shown) {
       return h("a", { href, "aria-current": it === shown && "true" }, `Revision ${it.revision}`);
     },
     State: (it) => badge(it.state ?? it.status),
-    Change: ({ changes, summary, failure }) => [
+    Change: ({ changes, summary, commit, failure }) => [
       changes?.join("; ") ?? summary,
+      commit && note("commit ", version(commit)),
       failure?.message && note(prose(failure.message)),
     ],
     Applied: (it) => [ago(it.applied_at), note(`by ${it.identity}`)],

@@ -36,6 +36,8 @@ pub struct OverviewDeployment {
     /// Its data groups, by name, except those that hold only the anonymous volumes of jobs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data: Vec<OverviewGroup>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub follows: Vec<super::FollowView>,
 }
 
 /// A data group with the state of its backups.

@@ -37,6 +37,7 @@ fn the_page_shows_a_changing_cluster_to_its_user_alone() -> Result<()> {
         fail_a_move(c, browser)?;
         browser.call("showsStandby", json!(["api/cache"]))?;
         browser.call("drawsStandbys", json!([]))?;
+        browser.call("drawsFollows", json!([]))?;
         browser.call("linksAddresses", json!([]))?;
         let entry = c.lab().spare_address(0).to_string();
         c.node(0).ok(&["cluster", "set", &format!("entry.address={entry}")])?;

@@ -326,6 +326,24 @@ export async function drawsStandbys() {
   ]);
 }
 
+/** The reason is markup, as a commit can make it, and must stay text. */
+export async function drawsFollows() {
+  const reason = { message: "<b>bad</b>", details: { next: "push" } };
+  const all = [
+    { source: "git@example.com:shop", head: "0123456789", state: "failed", reason },
+    { source: "nginx:1", running: "sha256:0123456789abcdef", state: "current" },
+  ];
+  const drawn = await tab.page.evaluate(async (all) => {
+    const [{ patch }, { follows }] = await Promise.all(
+      ["/dom.js", "/follows.js"].map((path) => import(path)),
+    );
+    const parent = document.createElement("div");
+    patch(parent, [follows(all)]);
+    return [...parent.querySelectorAll("tbody td")].map((cell) => cell.textContent);
+  }, all);
+  assert.deepEqual(drawn, ["", "0123456", "failed<b>bad</b>push", "0123456789ab", "", "current"]);
+}
+
 export async function everyViewIsAccessible() {
   await audit(VIEWS.slice(0, 2), OTHER_SCREENS);
   await audit(VIEWS, SCREENS);
