@@ -22,7 +22,6 @@ pub(crate) enum AgeKeys {
     /// Only those in the file of `--age-key-file`.
     File(String),
     /// Only those in this text.
-    #[cfg_attr(not(test), expect(dead_code, reason = "only tests have a key without a file"))]
     Text(SecretText),
 }
 

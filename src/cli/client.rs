@@ -288,8 +288,8 @@ impl Client {
         retries: u32,
     ) -> impl Future<Output = Result<Response<'a>, Failure>> {
         use ErrorCode::{
-            ImagePullFailed, NoLeader, NoSpace, NodeLost, QuorumLost, TargetMissing,
-            TargetUnavailable, Unreachable, Unschedulable,
+            ImagePullFailed, NoLeader, NoSpace, NodeLost, QuorumLost, RepositoryUnavailable,
+            TargetMissing, TargetUnavailable, Unreachable, Unschedulable,
         };
         // The box keeps one copy of this large future out of every caller's.
         Box::pin(async move {
@@ -299,10 +299,10 @@ impl Client {
                 let outcome = self.session.send(call, self.limit).await;
                 let code = outcome.as_ref().err().and_then(Failure::fault).map(|fault| fault.code);
                 // An unreachable daemon is reported immediately: its address may be mistyped. The
-                // daemon has already retried a backup target.
+                // daemon has already retried a backup target, and a git server may lock a repeated login.
                 let is_final = |code: ErrorCode| {
                     !code.is_retryable()
-                        || matches!(code, Unreachable | ImagePullFailed)
+                        || matches!(code, Unreachable | ImagePullFailed | RepositoryUnavailable)
                         || matches!(code, TargetUnavailable | TargetMissing | NoSpace)
                         || (call.is_prompt && matches!(code, NodeLost | Unschedulable))
                 };

@@ -22,7 +22,7 @@ pub(crate) fn check_used(loaded: &Loaded, outcome: &Outcome) -> Result<(), Probl
     }
     let mut problems = Problems::default();
     for path in used_files(outcome) {
-        let Some(bytes) = read_if_encrypted(loaded, path) else { continue };
+        let Some(bytes) = read_if_encrypted(loaded, &OsFiles, path) else { continue };
         let file = FileId(u16::try_from(problems.files.len()).unwrap_or(u16::MAX));
         if let Err(problem) = loaded.decryption.open(&bytes, Position { file, line: 0, column: 0 })
         {
@@ -48,14 +48,15 @@ fn used_files(outcome: &Outcome) -> BTreeSet<&str> {
 }
 
 /// Returns a notice for each encrypted secret or config of a project that does not decrypt.
-pub(crate) fn notices(loaded: &Loaded) -> Vec<String> {
+pub(crate) fn notices(loaded: &Loaded, files: &dyn Files) -> Vec<String> {
     if loaded.decryption.is_enabled {
         return Vec::new();
     }
     let sections = ["secrets", "configs"].into_iter().filter_map(|key| loaded.compose.get(key));
     let declared = sections.flat_map(Node::entries);
     let paths = BTreeSet::from_iter(declared.filter_map(|entry| entry.value.get("file")?.text()));
-    let encrypted = paths.into_iter().filter(|path| read_if_encrypted(loaded, path).is_some());
+    let encrypted =
+        paths.into_iter().filter(|path| read_if_encrypted(loaded, files, path).is_some());
     encrypted.map(|path| Decryption::notice(shown(path))).collect()
 }
 
@@ -67,7 +68,7 @@ pub(crate) fn decrypt_build_secrets(loaded: &Loaded, step: &mut BuildStep) -> Re
     }
     for (_, source) in &mut step.secrets {
         let ObjectSource::File(path) = source else { continue };
-        let Some(bytes) = read_if_encrypted(loaded, path) else { continue };
+        let Some(bytes) = read_if_encrypted(loaded, &OsFiles, path) else { continue };
         let file = shown(path);
         let opened = loaded.decryption.open(&bytes, Position::default());
         match String::from_utf8(opened.map_err(|problem| problem.fault(file))?) {
@@ -88,13 +89,13 @@ fn unfit_for_build(file: &str) -> Fault {
 
 /// Leaves out pipes and `/dev/stdin`, which can be read only once. The upload decrypts those, and
 /// reports a file that cannot be read.
-fn read_if_encrypted(loaded: &Loaded, path: &str) -> Option<Vec<u8>> {
+fn read_if_encrypted(loaded: &Loaded, files: &dyn Files, path: &str) -> Option<Vec<u8>> {
     let path = loaded.compose_dir.join(path);
     let is_descriptor = path.starts_with("/dev/stdin") || path.starts_with("/dev/fd");
-    if is_descriptor || OsFiles.kind(&path).ok()? != FileKind::File {
+    if is_descriptor || files.kind(&path).ok()? != FileKind::File {
         return None;
     }
-    OsFiles.read(&path).ok().filter(|bytes| loaded.decryption.is_encrypted(bytes))
+    files.read(&path).ok().filter(|bytes| loaded.decryption.is_encrypted(bytes))
 }
 
 fn shown(path: &str) -> &str {

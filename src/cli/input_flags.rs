@@ -1,6 +1,7 @@
 //! The flags that select a deployment's files, shared by the verbs that read them.
 
 use crate::age_keys::AgeKeys;
+use crate::commit::Commit;
 
 /// The values of the input flags. Fields are named after their flags.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +16,8 @@ pub(crate) struct InputFlags {
     pub(crate) age_keys: AgeKeys,
     pub(crate) strict: bool,
     pub(crate) routes_from_labels: bool,
+    /// Set by a follow, whose paths start at the root of this commit and stay inside it.
+    pub(crate) commit: Option<Commit>,
 }
 
 /// Declares a verb with the input flags before its own, because argh cannot nest a struct of flags.
@@ -42,7 +45,7 @@ macro_rules! with_input_flags {
             #[argh(option, arg_name = "KEY=VALUE")]
             env: Vec<String>,
             /// decrypt the project's files only with the keys in this file (default: the keys that
-            /// SOPS uses)
+            /// SOPS uses, or for a follow none)
             #[argh(option, arg_name = "FILE")]
             age_key_file: Option<String>,
             /// treat warnings as errors
@@ -72,6 +75,7 @@ macro_rules! with_input_flags {
                     age_keys: $crate::age_keys::AgeKeys::of_flag(self.age_key_file.as_ref()),
                     strict: self.strict,
                     routes_from_labels: self.routes_from_labels,
+                    commit: None,
                 }
             }
         }

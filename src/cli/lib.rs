@@ -16,6 +16,7 @@ mod cluster_view;
 #[cfg(test)]
 #[cfg(all(feature = "host", target_os = "linux"))]
 mod commands_doc;
+mod commit;
 mod contexts;
 mod docker;
 mod docker_credentials;

@@ -3,6 +3,7 @@
 
 use super::age_keys::KeyRing;
 use super::client::Client;
+use super::commit::Commit;
 use super::guards::print_warning_line;
 use super::input_flags::InputFlags;
 use super::notices::Notices;
@@ -73,8 +74,10 @@ fn is_absent(error: &io::Error) -> bool {
 
 /// Combines the flags with the working directory and the environment.
 pub(crate) fn load_options(flags: &InputFlags) -> LoadOptions {
-    let current_dir = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
-    let process_env = process_env();
+    let (current_dir, process_env) = match &flags.commit {
+        Some(commit) => (commit.root.clone(), Variables::new()),
+        None => (std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/")), process_env()),
+    };
     LoadOptions {
         path: PathBuf::from(flags.path.as_deref().unwrap_or(".")),
         current_dir,
@@ -93,12 +96,14 @@ pub(crate) fn load_options(flags: &InputFlags) -> LoadOptions {
 
 /// Loads and compiles the files. Problems are returned, not printed.
 pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Problems> {
-    let mut loaded = jaco_manifest::load(&load_options(flags), &OsFiles)?;
+    let commit = flags.commit.as_ref();
+    let files: &dyn Files = if let Some(commit) = commit { commit } else { &OsFiles };
+    let mut loaded = jaco_manifest::load(&load_options(flags), files)?;
     loaded.keep_disabled(rules.level);
-    let mut compiled = compile_with_contents(&loaded, rules)?;
+    let mut compiled = compile_with_contents(&loaded, rules, commit)?;
     if compiled.0.spec.as_ref().is_some_and(|spec| loaded.clear_unstored(spec)) {
         // Their paths must not count as those of the deployment either.
-        compiled = compile_with_contents(&loaded, rules)?;
+        compiled = compile_with_contents(&loaded, rules, commit)?;
     }
     let (mut outcome, Contents { secrets, configs, paths, links }) = compiled;
     let (executables, fingerprints) =
@@ -120,7 +125,7 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
         configs,
     };
     loaded.notices.extend_from_slice(&outcome.notices);
-    loaded.notices.extend(encrypted_files::notices(&loaded));
+    loaded.notices.extend(encrypted_files::notices(&loaded, files));
     encrypted_files::hide_values(&mut loaded, &mut outcome);
     Ok(Checked { loaded, outcome, documents, fingerprints, is_strict: flags.strict })
 }
@@ -166,9 +171,16 @@ struct Contents {
 }
 
 /// Compiles, reads the secrets and configs that routes refer to, and compiles again with them.
-fn compile_with_contents(loaded: &Loaded, rules: &Rules) -> Result<(Outcome, Contents), Problems> {
+fn compile_with_contents(
+    loaded: &Loaded,
+    rules: &Rules,
+    commit: Option<&Commit>,
+) -> Result<(Outcome, Contents), Problems> {
     let mut contents = Contents::default();
     let outcome = compile(loaded, rules, &contents);
+    if let Some(commit) = commit {
+        commit.check(loaded, &outcome, contents.paths.borrow().keys())?;
+    }
     if outcome.problems.errors.is_empty() {
         encrypted_files::check_used(loaded, &outcome)?;
     }
@@ -309,8 +321,10 @@ pub(crate) fn load_valid(globals: &Globals, flags: &InputFlags) -> Result<Checke
 /// Loads and compiles the files for a verb that sends them to the server. Fails on errors, on
 /// unsupported features, and with `--strict` on warnings.
 pub(crate) fn load_silently(globals: &Globals, flags: &InputFlags) -> Result<Checked, Failure> {
-    let checked = check(flags, &Rules::fetch(globals));
-    let mut checked = checked.map_err(|problems| {
+    let mut rules = Rules::fetch(globals);
+    // A commit has no lasting directory, so no mount may be bound to it.
+    rules.is_remote |= flags.commit.is_some();
+    let mut checked = check(flags, &rules).map_err(|problems| {
         let of_service = super::project::service_as_path(globals, flags);
         of_service.unwrap_or_else(|| Failure::manifest(problems.faults()))
     })?;

@@ -61,12 +61,23 @@ fn is_same(origin: &Origin, current: &DeploymentView) -> bool {
 }
 
 fn repository(directory: &Path) -> Option<String> {
-    let git = |args: &[&str]| {
-        let output = Command::new("git").args(args).current_dir(directory).output().ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
-    };
-    let url = git(&["config", "--get", "remote.origin.url"])?;
-    Some(format!("{}//{}", host_and_path(&url), git(&["rev-parse", "--show-prefix"])?))
+    let url = git(directory, &["config", "--get", "remote.origin.url"]).ok()?;
+    let prefix = git(directory, &["rev-parse", "--show-prefix"]).ok()?;
+    Some(in_repository(&url, Path::new(&prefix)))
+}
+
+/// Names the project in a directory of a repository, alike for each checkout and for a follow.
+pub(crate) fn in_repository(url: &str, directory: &Path) -> String {
+    let prefix = String::from_iter(directory.iter().map(|name| format!("{}/", name.display())));
+    format!("{}//{prefix}", host_and_path(url))
+}
+
+/// Runs the user's `git`, and returns its output or its complaint.
+pub(crate) fn git(directory: &Path, args: &[&str]) -> Result<String, String> {
+    let output = Command::new("git").args(args).current_dir(directory).output();
+    let output = output.map_err(|error| format!("cannot run git: {error}"))?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
 /// Strips scheme, credentials and port from a git URL, so that SSH and HTTPS URLs compare equal.

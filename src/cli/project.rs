@@ -140,6 +140,9 @@ pub(crate) fn with_deployment(
 
 /// Returns the error for a PATH that has no project and is the name of a service, as in `up web`.
 pub(crate) fn service_as_path(globals: &Globals, flags: &InputFlags) -> Option<Failure> {
+    if flags.commit.is_some() {
+        return None;
+    }
     let word = flags.path.as_ref()?;
     let find = |flags: &InputFlags| jaco_manifest::identify(&load_options(flags), &OsFiles).ok();
     let project = find(&InputFlags { path: globals.project.path.clone(), ..flags.clone() })?;

@@ -168,7 +168,7 @@ pub(crate) fn survey(loaded: &Loaded, path: &str) -> Survey {
 }
 
 /// Returns the project's `exclude` patterns.
-fn excludes(loaded: &Loaded) -> io::Result<Excludes> {
+pub(crate) fn excludes(loaded: &Loaded) -> io::Result<Excludes> {
     let sources = [loaded.overlay.as_ref(), loaded.compose.get("x-jaco")];
     let written = sources.into_iter().find_map(|source| source?.get("exclude"));
     // `exclude` is either a list or a single pattern.

@@ -8,7 +8,7 @@ use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior,
 ///
 /// Root then owns the files in `/proc/PID`. The process can still follow its own `exe` and `ns`
 /// links, and `cmdline` and `status` stay readable for all.
-pub(crate) fn protect_memory() {
+pub fn protect_memory() {
     let limited = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     if let Err(error) = limited.and(set_dumpable_behavior(DumpableBehavior::NotDumpable)) {
         crate::eprint_line(&format!("warning: cannot disable core dumps: {error}"));

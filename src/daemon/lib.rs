@@ -33,6 +33,7 @@ mod usage;
 mod witness;
 
 pub use api_socket::find_id;
+pub use hardening::protect_memory;
 pub use installation::Installation;
 pub use logging::start as log;
 pub use serve::{Options, run};
@@ -74,7 +75,7 @@ pub fn main(args: &[String]) -> ExitCode {
         }
         // The daemon starts these helper processes itself, so that they survive its restarts.
         [word, rest @ ..] if word == "mesh-helper" => {
-            hardening::protect_memory();
+            protect_memory();
             match jaco_netmesh::helper::run(rest.iter().map(Into::into)) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {
@@ -85,19 +86,19 @@ pub fn main(args: &[String]) -> ExitCode {
         }
         [word, directory] if word == jaco_proxy::VERB => proxy_process::run(Path::new(directory)),
         [word, directory, docker_host] if word == Watchdog::VERB => {
-            hardening::protect_memory();
+            protect_memory();
             actix::System::new().block_on(Watchdog::new(Path::new(directory), docker_host).run());
             ExitCode::SUCCESS
         }
         [word, rest @ ..] if word == Recorder::VERB => {
             let Some(recorder) = Recorder::parse(rest) else { return usage() };
-            hardening::protect_memory();
+            protect_memory();
             actix::System::new().block_on(recorder.run());
             ExitCode::SUCCESS
         }
         // This one runs in a container, without a configuration.
         [word, socket] if word == jaco_wire::agent::VERB => {
-            hardening::protect_memory();
+            protect_memory();
             jaco_agent::run(Path::new(socket))
         }
         [word] if word == jaco_runtime::KEEPER_VERB => loop {

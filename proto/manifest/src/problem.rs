@@ -2,7 +2,7 @@
 
 use crate::node::{FileId, Position};
 use jaco_model::{ErrorCode, Fault};
-use std::fmt;
+use std::{fmt, io};
 
 /// The category of a `validation_failed` error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,6 +69,18 @@ impl Problem {
         let mut problem = Problem::new(ErrorCode::ValidationFailed, at, path, message);
         problem.reason = Some(reason);
         problem
+    }
+
+    /// Creates the problem of a field that names a file which cannot be read.
+    pub fn unreadable(at: Position, path: &str, file: &str, error: &io::Error) -> Problem {
+        let message = format!("{file} cannot be read: {error}");
+        match error.kind() {
+            io::ErrorKind::NotFound => {
+                Problem::invalid(at, path, Reason::Required, format!("{file} not found"))
+            }
+            io::ErrorKind::Unsupported => Problem::new(ErrorCode::Unsupported, at, path, message),
+            _ => Problem::invalid(at, path, Reason::Required, message),
+        }
     }
 
     pub fn new(

@@ -19,6 +19,8 @@ pub(crate) enum WhenMissing {
     Build,
     /// `--no-build`.
     Fail,
+    /// Return the daemon's error, and read no Dockerfile: a follow builds nothing.
+    Report,
 }
 
 impl WhenMissing {
@@ -106,6 +108,7 @@ impl MissingImage {
     fn check_allowed(&self, when_missing: WhenMissing) -> Result<(), Fault> {
         match when_missing {
             WhenMissing::Build => Ok(()),
+            WhenMissing::Report => Err(self.fault.clone()),
             WhenMissing::Fail => Err(self.refusal(
                 "--no-build forbids building it",
                 "leave out --no-build, or send an image with `jaco image push`",

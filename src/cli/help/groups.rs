@@ -19,7 +19,7 @@ impl Group {
 pub(crate) const GROUPS: [Group; 6] = [
     Group {
         title: "Deploy and change",
-        common: &["apply", "plan", "rollback", "scale", "restart", "down"],
+        common: &["apply", "plan", "follow", "rollback", "scale", "restart", "down"],
         others: &["stop", "start", "delete", "rm", "history", "diff", "validate", "config", "wait"],
     },
     Group {

@@ -4,10 +4,9 @@
 //! exports the same names (ADR 0047).
 
 mod checks;
+mod follow_agent;
 pub(crate) mod install;
 mod verbs;
-
-pub use jaco_daemon::main as jacod;
 
 pub(crate) use checks::{boot, checks, warn_about_firewall};
 pub(crate) use install::enable;
@@ -25,6 +24,14 @@ pub(crate) use verbs::up::{Up, run as up};
 
 /// True if this binary can run a node.
 pub(crate) const HAS_DAEMON: bool = true;
+
+/// The entry point of `jacod`. The agent of a follow is a client, which the daemon's crate lacks.
+pub fn jacod(args: &[String]) -> std::process::ExitCode {
+    match args {
+        [word] if word == jaco_endpoints::follow_agent::VERB => follow_agent::main(),
+        _ => jaco_daemon::main(args),
+    }
+}
 
 /// Checks that this binary has a command, such as `node join`.
 pub(crate) fn require(_command: &str) -> crate::Outcome {

@@ -3,7 +3,8 @@
 use super::upper;
 use crate::Globals;
 use jaco_endpoints::view::{
-    CertificateState, DeploymentState, NodeState, ReplicaState, RevisionState, RunState,
+    CertificateState, DeploymentState, FollowState, NodeState, ReplicaState, RevisionState,
+    RunState,
 };
 use std::fmt::Display;
 
@@ -55,6 +56,16 @@ impl HasTone for DeploymentState {
         match self {
             DeploymentState::Active => Tone::Good,
             DeploymentState::Degraded | DeploymentState::Paused => Tone::Bad,
+            _ => Tone::Neutral,
+        }
+    }
+}
+
+impl HasTone for FollowState {
+    fn tone(&self) -> Tone {
+        match self {
+            FollowState::Current => Tone::Good,
+            FollowState::Failed | FollowState::Blocked => Tone::Bad,
             _ => Tone::Neutral,
         }
     }

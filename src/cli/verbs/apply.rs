@@ -2,7 +2,7 @@
 
 mod deletion;
 mod finish;
-pub(super) mod questions;
+pub(crate) mod questions;
 mod recreate;
 mod send;
 
@@ -103,7 +103,7 @@ pub(crate) fn run(globals: &Globals, verb: Apply) -> Outcome {
     let mut notices = Notices::since_last_apply(&client, &checked);
     report(globals, &checked, &mut notices);
     let origin = origin::of(&checked.loaded.compose_dir);
-    questions::confirm_origin(globals, &client, &checked, &origin)?;
+    questions::confirm_origin(globals, &client, &checked.loaded.name, &origin)?;
     confirm_routes(globals, &client, &checked)?;
 
     let built = if verb.build { build::all(globals, &client, &checked)? } else { Built::default() };

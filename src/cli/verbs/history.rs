@@ -6,6 +6,7 @@ use crate::{Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::RevisionView;
 use jaco_endpoints::{GetHistory, client_user};
+use jaco_model::entity::Follow;
 
 /// list the revisions of a deployment
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -33,7 +34,7 @@ fn list(globals: &Globals, client: &Client, name: &str) -> Outcome {
         .column("IDENTITY", |revision| identity(globals, revision))
         .column("STATUS", |revision| state(globals, &revision.status))
         .optional("USER", |revision| revision.os_user.as_ref())
-        .column("CHANGE", change)
+        .column("CHANGE", commit_and_change)
         .piped_only(&["USER"]);
     let failures =
         revisions.iter().map(|revision| failed_revision::text(globals, &revision.failure));
@@ -46,6 +47,13 @@ fn identity<'a>(globals: &Globals, revision: &'a RevisionView) -> &'a str {
     match &revision.os_user {
         Some(user) if globals.width().is_some() => client_user::person(user),
         _ => &revision.identity,
+    }
+}
+
+fn commit_and_change(revision: &RevisionView) -> String {
+    match &revision.commit {
+        Some(commit) => format!("commit {}; {}", Follow::short_commit(commit), change(revision)),
+        None => change(revision),
     }
 }
 

@@ -98,6 +98,7 @@ fn json_fields_stay() {
     let mut list = List::default();
     list_commands(&mut list);
     list_resources_and_hosts(&mut list);
+    list_follows(&mut list);
     list_runs(&mut list);
     list_volume_backups(&mut list);
     list_calls(&mut list);
@@ -230,6 +231,15 @@ fn list_resources_and_hosts(list: &mut List) {
         list.printed(&format!("cluster recovery-key {verb}"), make);
     }
     list.read("version", Fill::make::<VersionView>);
+}
+
+fn list_follows(list: &mut List) {
+    list.read("follow add", Fill::make::<FollowView>);
+    for verb in ["ls", "pause", "resume"] {
+        list.read(&format!("follow {verb}"), Fill::make::<Vec<FollowView>>);
+    }
+    list.read("follow rm", Fill::make::<RemovedView>);
+    list.read("POST /v1/deployments/{name}/follow body", Fill::make::<FollowRequest>);
 }
 
 fn list_runs(list: &mut List) {

@@ -16,6 +16,7 @@ mod diff;
 mod doctor;
 mod events;
 pub(crate) mod exec;
+mod follow;
 mod get;
 mod history;
 mod image;
@@ -76,6 +77,7 @@ enum Verb {
     Validate(validate::Validate),
     History(history::History),
     Rollback(rollback::Rollback),
+    Follow(follow::Follow),
     Delete(delete::Delete),
     Down(delete::Down),
     Rm(delete::Rm),
@@ -144,6 +146,7 @@ pub(super) fn run(globals: &Globals, jaco: Jaco) -> Outcome {
         Verb::Validate(verb) => validate::run(globals, verb),
         Verb::History(verb) => history::run(globals, &client()?, &verb),
         Verb::Rollback(verb) => rollback::run(globals, &client()?, &verb),
+        Verb::Follow(verb) => follow::run(globals, &client()?, &verb),
         Verb::Delete(verb) => delete::run(globals, &client()?, verb.into()),
         Verb::Down(verb) => delete::run(globals, &client()?, verb.into()),
         Verb::Rm(verb) => delete::run(globals, &client()?, verb.into()),

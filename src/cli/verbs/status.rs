@@ -87,6 +87,7 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     if !view.schedules.is_empty() {
         text += &format!("\nSchedules:\n{}", super::cron::table(globals, &view.schedules));
     }
+    text += &paragraphs(globals, &super::follow::table::section(globals, &view.follows));
     text += &paragraphs(globals, &crate::moves::status::section(&view.deployments));
     text += &paragraphs(globals, &crate::standbys::section(&view.deployments));
     text += &paragraphs(globals, &problem_section("Diverged copies", &view.diverged_copies));

@@ -21,7 +21,8 @@ impl Excludes {
         patterns.into_iter().map(parse).collect::<io::Result<_>>().map(Excludes)
     }
 
-    fn contains(&self, path: &Path) -> bool {
+    /// Returns true if an upload leaves this path of the project out.
+    pub fn contains(&self, path: &Path) -> bool {
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
         let last = self.0.iter().rfind(|(pattern, _)| {
             path.ancestors().any(|ancestor| pattern.matches_path_with(ancestor, options))

@@ -193,7 +193,7 @@ impl<'a> Reader<'a> {
             // Omit the variable name: it may be part of a password that contains `$`.
             let message =
                 "a variable in this value is not set and becomes empty; single quotes keep a `$`";
-            problems.warnings.push(syntax(at, message));
+            problems.warnings.push(syntax(at, message).with("variable", ""));
         }
         Ok(expanded.text)
     }

@@ -9,7 +9,6 @@ use crate::problem::{Problem, Problems, Reason};
 use crate::yaml::{self, MAX_NODES, MergeTags, syntax};
 use jaco_model::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -216,11 +215,7 @@ impl<'a> Session<'a> {
             }
             Err(error) => {
                 let shown = self.display(path);
-                let message = match error.kind() {
-                    io::ErrorKind::NotFound => format!("{shown} not found"),
-                    _ => format!("{shown} cannot be read: {error}"),
-                };
-                let problem = Problem::invalid(at, field, Reason::Required, message);
+                let problem = Problem::unreadable(at, field, &shown, &error);
                 self.error(problem.with("value", shown));
                 None
             }

@@ -49,7 +49,7 @@ const NAMESPACE: &str =
 pub(super) const OF_CONTAINERS: &str = "cp|exec|inspect|logs|ps|restart|rm|start|stats|stop";
 
 /// The commands without input flags that take `-p`.
-pub(super) const TAKE_A_PROJECT: &str = "cron ls|cron pause|cron resume|cron run|delete|down|events|get deployment|get jobs|history|inspect|job logs|job ls|ps|restart|rm|rollback|scale|start|stats|status|stop|wait|why";
+pub(super) const TAKE_A_PROJECT: &str = "cron ls|cron pause|cron resume|cron run|delete|down|events|follow pause|follow resume|follow rm|get deployment|get jobs|history|inspect|job logs|job ls|ps|restart|rm|rollback|scale|start|stats|status|stop|wait|why";
 
 /// The commands that take one name where other tools take several.
 pub(super) const TAKE_ONE_NAME: &str = "config inspect|config rm|context rm|image rm|inspect|job cancel|network rm|node add|node cordon|node drain|node inspect|node remove|node uncordon|secret inspect|secret rm|token revoke|volume rm";

@@ -6,13 +6,14 @@ use crate::output::eprint_line;
 use crate::prompt::{has_terminal, require_yes};
 use crate::{Failure, Globals, Outcome, origin};
 use jaco_endpoints::ListRoutes;
+use jaco_manifest::NameChoice;
 use jaco_model::entity::Origin;
 use jaco_model::{ErrorCode, Fault};
 
 /// Returns the questions that only the client asks, in the form of the daemon's objections.
-pub(in crate::verbs) fn all(client: &Client, checked: &Checked) -> Vec<Fault> {
+pub(crate) fn all(client: &Client, checked: &Checked) -> Vec<Fault> {
     let origin = origin::of(&checked.loaded.compose_dir);
-    let other = other_project(client, checked, &origin);
+    let other = other_project(client, &checked.loaded.name, &origin);
     let other = other.map(|fact| name_taken(&checked.documents.name, &fact));
     let risks = route_risks(client, checked).into_iter();
     let risks = risks.map(|risk| Fault::new(ErrorCode::Usage, risk));
@@ -21,17 +22,17 @@ pub(in crate::verbs) fn all(client: &Client, checked: &Checked) -> Vec<Fault> {
 
 /// Asks for confirmation if a name derived from the directory would replace another project's
 /// deployment.
-pub(super) fn confirm_origin(
+pub(crate) fn confirm_origin(
     globals: &Globals,
     client: &Client,
-    checked: &Checked,
+    choice: &NameChoice,
     origin: &Origin,
 ) -> Outcome {
     if globals.yes {
         return Ok(());
     }
-    let Some(fact) = other_project(client, checked, origin) else { return Ok(()) };
-    let name = &checked.documents.name;
+    let Some(fact) = other_project(client, choice, origin) else { return Ok(()) };
+    let name = choice.name.as_str();
     if !has_terminal() {
         return Err(name_taken(name, &fact).into());
     }
@@ -40,11 +41,11 @@ pub(super) fn confirm_origin(
 }
 
 /// Says where the deployment was last applied from, if its name is derived and that is elsewhere.
-fn other_project(client: &Client, checked: &Checked, origin: &Origin) -> Option<String> {
-    if checked.loaded.name.explicit {
+fn other_project(client: &Client, choice: &NameChoice, origin: &Origin) -> Option<String> {
+    if choice.explicit {
         return None;
     }
-    origin::other(client, &checked.documents.name, origin)
+    origin::other(client, choice.name.as_str(), origin)
 }
 
 fn name_taken(name: &str, fact: &str) -> Fault {

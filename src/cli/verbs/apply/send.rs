@@ -31,6 +31,9 @@ pub(crate) fn send(
                 let deletion = deletion.get_or_insert_with(|| Deletion::new(limit));
                 deletion.pause(globals, client, failure)?;
             }
+            Err(failure) if when_missing == WhenMissing::Report => {
+                complete(globals, client, checked, &mut request, failure)?;
+            }
             Err(failure) => match MissingImage::of(checked, &request.documents, &failure)? {
                 Some(image) => {
                     let built = image.build(globals, client, checked, when_missing)?;

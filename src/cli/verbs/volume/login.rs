@@ -83,13 +83,13 @@ fn expiring_keys() -> Failure {
 }
 
 /// Reads a password from a file, or for `-` from standard input.
-pub(super) fn read_passwords(path: &str) -> Result<Passwords, Failure> {
+pub(crate) fn read_passwords(path: &str) -> Result<Passwords, Failure> {
     let passwords = Passwords::read(path).map_err(|error| unreadable(path, &error))?;
     check_size(path, passwords.meant.reveal())?;
     Ok(passwords)
 }
 
-fn read_key(path: &str) -> Result<SecretText, Failure> {
+pub(crate) fn read_key(path: &str) -> Result<SecretText, Failure> {
     let key = user_file::read(path, Form::Lines).map_err(|error| unreadable(path, &error))?;
     check_size(path, &key)?;
     Ok(SecretText::new(key))

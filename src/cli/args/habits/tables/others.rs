@@ -196,6 +196,9 @@ pub(super) const GUESSES: &[Habit] = &[
     ("context|ctx current", Runs("context show")),
     ("job run|start|create", Advice("`jaco run {1:SERVICE}` runs the command of a service once")),
     ("job stop|kill|rm|delete", Advice("use `jaco job cancel {1:RUN}`")),
+    ("follow list|status", Runs("follow ls")),
+    ("follow remove|delete", Names("follow rm")),
+    ("follow sync|reconcile", Names("follow resume")),
     ("cron logs", Names("job logs")),
     ("cron add|create", Advice("add the schedule to the compose file, then run `jaco apply`")),
 ];

@@ -1,0 +1,132 @@
+//! `jaco follow add`: reaches the branch, deploys a new project from the checkout, stores the follow,
+//! and waits until the cluster has compared the head with what runs.
+
+mod request;
+
+use super::checkout::Checkout;
+use super::wait::{Waiter, current_revision, removed, require_applied};
+use crate::build::WhenMissing;
+use crate::client::Client;
+use crate::commit::Commit;
+use crate::input_flags::{InputFlags, with_input_flags};
+use crate::manifest::{load_options, load_valid};
+use crate::notices::Notices;
+use crate::output::{notice, show};
+use crate::progress::parse_timeout;
+use crate::verbs::apply::{confirm_routes, questions, send};
+use crate::{Failure, Globals, Outcome, addresses, origin, upload};
+use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{ApplyRequest, FollowRequest, FollowState};
+use jaco_endpoints::{AddFollow, PlanFollow};
+
+with_input_flags! {
+    /// let a deployment follow a git branch, or change how
+    #[derive(Debug, FromArgs, ArgsInfo)]
+    #[argh(subcommand, name = "add")]
+    pub(crate) struct Add {
+        /// a project directory, a compose file or a jaco.yaml in a git checkout (default: .)
+        #[argh(positional, arg_name = "PATH")]
+        path: Option<String>,
+        /// the address at which the nodes reach the repository (default: the checkout's remote)
+        #[argh(option, arg_name = "URL")]
+        url: Option<String>,
+        /// the branch to follow (default: the one that the checkout tracks)
+        #[argh(option, arg_name = "BRANCH")]
+        branch: Option<String>,
+        /// look for a new commit this often; at least 10s (default: 1m)
+        #[argh(option, arg_name = "DURATION", default = "String::from(\"1m\")")]
+        every: String,
+        /// the user for an https:// address
+        #[argh(option, arg_name = "NAME")]
+        user: Option<String>,
+        /// the file with that user's password or access token, or - for standard input
+        #[argh(option, arg_name = "FILE")]
+        password_file: Option<String>,
+        /// the file with the private key for an SSH address
+        #[argh(option, arg_name = "FILE")]
+        identity: Option<String>,
+        /// the key that the SSH server must have; without it, JACO remembers the key that it sees
+        /// first
+        #[argh(option, arg_name = "KEY")]
+        host_key: Option<String>,
+        /// with deploy, a commit may also add domains and ports, and use the data of other
+        /// deployments (default: deploy:NAME)
+        #[argh(option, arg_name = "SCOPE")]
+        scope: Option<String>,
+        /// let commits change services with access to the host; whoever can push is then root on
+        /// the nodes
+        #[argh(switch)]
+        allow_privileged: bool,
+        /// stop waiting after this time; 0 waits forever (default: 10m)
+        #[argh(option, arg_name = "DURATION", default = "String::from(\"10m\")")]
+        timeout: String,
+    }
+}
+
+pub(super) fn run(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
+    let limit = parse_timeout(&verb.timeout)?;
+    let given = verb.input_flags(globals, verb.path.as_ref());
+    let checkout = Checkout::around(given.path.as_deref().unwrap_or("."))?;
+    let mut body = request::of(globals, verb, &given, &checkout)?;
+    let local = Commit { root: checkout.root, ..Commit::default() };
+    let name = deployment_name(globals, client, &local, given.name.as_deref(), &body)?;
+    body.deploys_all = request::deploys_all(verb.scope.as_deref(), &name)?;
+
+    let waiter = Waiter::new(globals, client, limit);
+    let branch = client.call(PlanFollow { name: name.clone(), body: body.clone() })?;
+    if let (None, Some(key)) = (&body.host_key, branch.host_key) {
+        notice(globals, &format!("Host key: {key}"));
+        body.host_key = Some(key);
+    }
+    if current_revision(client, &name)?.is_none() {
+        let commit = Commit { id: branch.head, ..local };
+        let flags = commit.into_flags(Some(&name), &body.project, &body.values);
+        deploy(globals, client, &waiter, &flags).inspect_err(|_| {
+            notice(globals, "The follow is not added, because the first apply has not succeeded.");
+        })?;
+    }
+    let headline = format!("{name} follows the branch {} of {}\n", body.branch, body.url);
+    client.call(AddFollow { name: name.clone(), body })?;
+
+    let follows = waiter.check(&name)?;
+    let follow =
+        follows.iter().find(|follow| follow.git.is_some()).ok_or_else(|| removed(&name))?;
+    show(globals, follow, || headline);
+    if follow.state == FollowState::Held {
+        notice(globals, "The branch does not have what runs. Is every file committed and pushed?");
+    }
+    require_applied(follow)
+}
+
+/// Returns the name as `apply` would choose it, and asks if it seems to be that of another project.
+fn deployment_name(
+    globals: &Globals,
+    client: &Client,
+    local: &Commit,
+    given: Option<&str>,
+    request: &FollowRequest,
+) -> Result<String, Failure> {
+    let flags = local.clone().into_flags(given, &request.project, &request.values);
+    let project = jaco_manifest::identify(&load_options(&flags), local)
+        .map_err(|problems| Failure::manifest(problems.faults()))?;
+    questions::confirm_origin(globals, client, &project.name, &origin::of(&project.directory))?;
+    Ok(project.name.name.to_string())
+}
+
+/// Applies the checkout with the caller's rights, which gives the deployment its domains and ports.
+fn deploy(globals: &Globals, client: &Client, waiter: &Waiter<'_>, flags: &InputFlags) -> Outcome {
+    let checked = load_valid(globals, flags)?;
+    confirm_routes(globals, client, &checked)?;
+    let request = ApplyRequest {
+        origin: origin::of(&checked.loaded.compose_dir),
+        documents: upload::project(client, &checked, None)?,
+        expect_revision: Some(0),
+        ..ApplyRequest::default()
+    };
+    let notices = &mut Notices::default();
+    let (applied, headline) =
+        send(globals, client, &checked, request, WhenMissing::Report, waiter.time_left(), notices)?;
+    waiter.rollout(&applied.deployment, applied.revision, &headline)?;
+    addresses::print(globals, client, &applied.deployment);
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! The user's checkout, which gives `follow add` its defaults and the paths in the repository.
+
+use crate::input_flags::InputFlags;
+use crate::output::one_line;
+use crate::{Failure, origin};
+use jaco_model::entity::FollowProject;
+use jaco_model::name::normalise_path;
+use jaco_model::{ErrorCode, Fault};
+use std::path::{Path, PathBuf};
+
+/// A working tree of git.
+#[derive(Debug)]
+pub(super) struct Checkout {
+    /// Absolute, and without links.
+    pub(super) root: PathBuf,
+}
+
+impl Checkout {
+    /// Finds the checkout that has this file or directory.
+    pub(super) fn around(path: &str) -> Result<Checkout, Failure> {
+        let found = Path::new(path).canonicalize();
+        let mut directory = found.map_err(|error| Failure::usage(format!("{path}: {error}")))?;
+        if !directory.is_dir() {
+            directory.pop();
+        }
+        let root = origin::git(&directory, &["rev-parse", "--show-toplevel"]).map_err(|cause| {
+            Fault::new(
+                ErrorCode::Usage,
+                format!("found no git checkout at {}", directory.display()),
+            )
+            .with("cause", one_line(&cause))
+            .with("hint", "clone the repository, and run this command in the project's directory")
+        })?;
+        Ok(Checkout { root: jaco_kit::real_path(Path::new(&root)) })
+    }
+
+    /// Returns the upstream of the current branch, or else its own name.
+    pub(super) fn branch(&self) -> Result<String, Failure> {
+        let Some(local) = self.local_branch() else {
+            return Err(Failure::usage("the checkout is on no branch; name one with --branch"));
+        };
+        Ok(self.git(&["config", "--get", &format!("branch.{local}.merge")]).unwrap_or(local))
+    }
+
+    /// Returns the address of the current branch's remote, or else that of `origin`.
+    pub(super) fn url(&self) -> Result<String, Failure> {
+        let remote_of = |local| self.git(&["config", "--get", &format!("branch.{local}.remote")]);
+        let remote = self.local_branch().and_then(remote_of).unwrap_or_else(|| "origin".to_owned());
+        self.git(&["remote", "get-url", "--", &remote]).ok_or_else(|| {
+            Failure::usage("the checkout has no remote; name the repository with --url")
+        })
+    }
+
+    /// Returns the flags with paths from the root of the repository.
+    pub(super) fn project(&self, flags: &InputFlags) -> Result<FollowProject, Failure> {
+        let all = |paths: &[String]| -> Result<Vec<String>, Failure> {
+            paths.iter().map(|path| self.relative(path)).collect()
+        };
+        Ok(FollowProject {
+            path: self.relative(flags.path.as_deref().unwrap_or("."))?,
+            compose: all(&flags.compose)?,
+            jaco: flags.jaco.as_deref().map(|path| self.relative(path)).transpose()?,
+            profiles: flags.profile.clone(),
+            env_files: all(&flags.env_file)?,
+            strict: flags.strict,
+            routes_from_labels: flags.routes_from_labels,
+        })
+    }
+
+    /// Keeps the name of a link inside the checkout, because a commit may change its target.
+    fn relative(&self, path: &str) -> Result<String, Failure> {
+        let absolute = std::path::absolute(path).unwrap_or_default();
+        let written = PathBuf::from(normalise_path(&absolute.to_string_lossy()));
+        let real = jaco_kit::real_path(&written);
+        match written.strip_prefix(&self.root).or_else(|_| real.strip_prefix(&self.root)) {
+            Ok(relative) => Ok(relative.display().to_string()),
+            Err(_) => {
+                let message = format!("{path} is outside the checkout {}", self.root.display());
+                let hint = "a follow reads only committed files; pass other variables with --env";
+                Err(Fault::new(ErrorCode::Usage, message).with("hint", hint).into())
+            }
+        }
+    }
+
+    fn local_branch(&self) -> Option<String> {
+        let reference = self.git(&["symbolic-ref", "HEAD"])?;
+        reference.strip_prefix("refs/heads/").map(str::to_owned)
+    }
+
+    fn git(&self, args: &[&str]) -> Option<String> {
+        origin::git(&self.root, args).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_defaults_are_those_of_the_upstream_and_paths_start_at_the_root() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |path: &str| directory.path().join(path).display().to_string();
+        let git =
+            |line: &str| origin::git(directory.path(), &Vec::from_iter(line.split(' '))).unwrap();
+        std::fs::create_dir(at("shop")).unwrap();
+        assert!(Checkout::around(&at("shop")).unwrap_err().is(ErrorCode::Usage));
+
+        git("init --initial-branch mine");
+        let checkout = Checkout::around(&at("shop")).unwrap();
+        assert!(checkout.url().is_err());
+        git("remote add origin https://example.com/fork");
+        assert_eq!(checkout.url().unwrap(), "https://example.com/fork");
+        assert_eq!(checkout.branch().unwrap(), "mine");
+        git("remote add team https://example.com/team");
+        git("config branch.mine.remote team");
+        git("config branch.mine.merge refs/heads/release/1");
+        assert_eq!(checkout.url().unwrap(), "https://example.com/team");
+        assert_eq!(checkout.branch().unwrap(), "refs/heads/release/1");
+
+        assert_eq!(checkout.relative(&at("shop/")).unwrap(), "shop");
+        assert_eq!(checkout.relative(&at("shop/..")).unwrap(), "");
+        assert!(checkout.relative(&at("../prod.env")).unwrap_err().is(ErrorCode::Usage));
+    }
+}

@@ -1,0 +1,103 @@
+//! Waits for the check that a command has caused, and for its rollout.
+
+use crate::client::Client;
+use crate::output::{eprint_line, notice, print};
+use crate::progress::{self, is_target_stopped, wait_for};
+use crate::{Failure, Format, Globals, Outcome};
+use jaco_endpoints::view::{FollowView, WaitFor};
+use jaco_endpoints::{GetDeployment, ListFollows};
+use jaco_kit::Clock;
+use jaco_model::{ErrorCode, Fault, Millis};
+use std::time::Duration;
+
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+const GOES_ON: &str = "the check continues; `jaco follow ls` shows its result";
+
+/// The waits of one command, which share its `--timeout`.
+pub(super) struct Waiter<'a> {
+    globals: &'a Globals,
+    client: &'a Client,
+    clock: Clock,
+    /// 0 waits forever.
+    limit: Millis,
+}
+
+impl<'a> Waiter<'a> {
+    pub(super) fn new(globals: &'a Globals, client: &'a Client, limit: Millis) -> Waiter<'a> {
+        Waiter { globals, client, clock: Clock::new(), limit }
+    }
+
+    /// Returns the follows of a deployment once none of them owes a check.
+    pub(super) fn check(&self, name: &str) -> Result<Vec<FollowView>, Failure> {
+        self.client.until_interrupted(self.poll(name)).unwrap_or_else(|| {
+            eprint_line(&format!("Interrupted; {GOES_ON}"));
+            Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
+        })
+    }
+
+    async fn poll(&self, name: &str) -> Result<Vec<FollowView>, Failure> {
+        loop {
+            let mut follows = self.client.request(ListFollows {}).await?;
+            follows.retain(|follow| follow.deployment == name);
+            if follows.is_empty() {
+                return Err(removed(name));
+            }
+            if !follows.iter().any(|follow| follow.pending) {
+                return Ok(follows);
+            }
+            if self.limit.0 > 0 && self.clock.mono().0 >= self.limit.0 {
+                let message = format!("the follow of {name} has not finished its check yet");
+                return Err(Fault::new(ErrorCode::WaitTimeout, message)
+                    .with("now", GOES_ON)
+                    .into());
+            }
+            tokio::time::sleep(POLL_EVERY).await;
+        }
+    }
+
+    /// Shows the rollout of a revision as `apply` does. A stopped deployment stays stopped.
+    pub(super) fn rollout(&self, name: &str, revision: u64, headline: &str) -> Outcome {
+        let is_table = self.globals.output == Format::Table;
+        if is_table {
+            print(&format!("{headline}\n"));
+        }
+        let wanted = wait_for(name, WaitFor::Active, Some(revision), self.time_left());
+        let ended = progress::follow(self.globals, self.client, &wanted)?;
+        if let Some(error) = ended.error.filter(|error| !is_target_stopped(error)) {
+            return Err(error.into());
+        }
+        if is_table {
+            notice(self.globals, &format!("Status: {}", ended.status));
+        }
+        Ok(())
+    }
+
+    pub(super) fn time_left(&self) -> Millis {
+        if self.limit.0 == 0 {
+            return self.limit;
+        }
+        Millis(self.limit.0.saturating_sub(self.clock.mono().0).max(1))
+    }
+}
+
+/// Returns the error for a follow that has gone during the wait.
+pub(super) fn removed(name: &str) -> Failure {
+    Fault::new(ErrorCode::NotFound, format!("the follow of {name} was removed meanwhile")).into()
+}
+
+/// Returns the current revision, or `None` if the deployment does not exist.
+pub(super) fn current_revision(client: &Client, name: &str) -> Result<Option<u64>, Failure> {
+    match client.call(GetDeployment { name: name.to_owned(), query: Default::default() }) {
+        Ok(deployment) => Ok(Some(deployment.applied_revision)),
+        Err(failure) if failure.is(ErrorCode::DeploymentNotFound) => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Fails with the reason of a follow that has not applied its head.
+pub(super) fn require_applied(follow: &FollowView) -> Outcome {
+    let (None, Some(reason)) = (follow.revision, &follow.reason) else { return Ok(()) };
+    let now = format!("the follow of {} is in the state {}", follow.deployment, follow.state);
+    Err(reason.clone().with("now", now).with(Failure::EXIT_CODE, 1).into())
+}
