@@ -1,9 +1,10 @@
 //! The guide, run as it is written: in one terminal on a user's machine, with bare hosts.
 //!
 //! `directions.md` has the order of the pages, and what the test does besides their commands. All
-//! of these files are read at run time. Two variables help whoever edits them:
+//! of these files are read at run time. Three variables help whoever edits them:
 //!
 //! - `GUIDE_KEEP_GOING=1` goes on after a step has failed, so that one run shows all differences.
+//! - `GUIDE_PAGES=PAGE,PAGE` leaves out all other pages.
 //! - `GUIDE_STOP_BEFORE=PAGE` runs the earlier pages, and then keeps the lab for trials by hand.
 
 mod coverage;
@@ -55,6 +56,7 @@ fn follow_the_course(site: &Site<'_>, pebble: &Pebble) -> Result<()> {
     let keeps_going = env::var_os("GUIDE_KEEP_GOING").is_some();
     let on_failure = if keeps_going { OnFailure::KeepGoing } else { OnFailure::Stop };
     let last_page = env::var("GUIDE_STOP_BEFORE").ok();
+    let chosen = env::var("GUIDE_PAGES").ok();
     let terminal = open_terminal(site, pebble)?;
     let mut reader = Reader::new(terminal, &course, on_failure);
     reader.set_up()?;
@@ -62,6 +64,9 @@ fn follow_the_course(site: &Site<'_>, pebble: &Pebble) -> Result<()> {
         if last_page.as_ref() == Some(&page.name) {
             keep_for_trials(site)?;
             break;
+        }
+        if chosen.as_ref().is_some_and(|names| !names.split(',').any(|name| name == page.name)) {
+            continue;
         }
         reader.follow(page, &read_page(&page.name)?)?;
     }

@@ -44,7 +44,7 @@ fn without_values(line: &str) -> String {
 }
 
 fn is_value(word: &str) -> bool {
-    let is_id = word.len() >= 8 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_id = word.len() >= 7 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_id || word.bytes().any(|byte| byte.is_ascii_digit())
 }
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Gives the lab what the guide expects of the world: DNS records, a certificate authority, a server
-# for backups and one for alerts. All servers run on the user's machine, and no host has a route out
+# Gives the lab what the guide expects of the world: DNS records, a certificate authority, servers
+# for backups, git and alerts. All servers run on the user's machine, and no host has a route out
 # of the lab. `main.rs` sets the variables whose names start with LAB.
 set -euo pipefail
 source "$LAB_FILES/functions.sh"
@@ -8,7 +8,7 @@ source "$LAB_FILES/functions.sh"
 # These names lead to the first three hosts.
 sites=({shop,www.shop,staging,pr-42.preview,app,blog,www.blog,docs}.example.com)
 # These lead to the user's machine.
-services=({nas,ntfy,hooks,registry}.example.com)
+services=({nas,ntfy,hooks,registry,git}.example.com)
 state=/var/lib/services
 
 # Adds A records for the name $1, to the file `hosts` and to the name server of the authority.
@@ -50,6 +50,19 @@ set_up_backup_server() {
     echo "nas.example.com $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >>~/.ssh/known_hosts
 }
 
+# The user can push to one empty repository.
+set_up_git_server() {
+    userdel git 2>/dev/null || true
+    useradd --create-home --password '*' --shell /usr/bin/git-shell git
+    git config --global user.name Ann
+    git config --global user.email ann@example.com
+    git config --global init.defaultBranch main
+    git init --quiet --bare ~git/blog.git
+    chown --recursive git ~git
+    install -m 644 ~/.ssh/id_ed25519.pub /etc/ssh/authorized_keys/git
+    echo "git.example.com $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >>~/.ssh/known_hosts
+}
+
 # Points the daemon that the guide will install on the host $1 at the lab's servers.
 set_up_host() {
     on "$1" tee --append /etc/hosts <hosts
@@ -70,6 +83,7 @@ cd "$state"
 add_records
 start_receiver
 set_up_backup_server
+set_up_git_server
 cat tls.crt - <<<"$LAB_ISSUER" >trusted.crt
 for server in $LAB_SERVERS; do set_up_host "${server%=*}" >/dev/null; done
 
