@@ -261,6 +261,8 @@ pub const SECRET_SETTINGS: u32 = 7;
 pub const CLUSTER_BACKUPS: u32 = 7;
 
 /// Enables [`crate::entity::Follow`] and [`crate::entity::RevisionRecord::commit`].
+
+/// Enables [`crate::spec::FollowImage`], [`crate::entity::Follow`] and [`crate::entity::RevisionRecord::commit`].
 pub const FOLLOWS: u32 = 7;
 
 /// Enables [`crate::spec::EntrySettings`] and [`crate::entity::Entry`].
@@ -351,6 +353,7 @@ pub(crate) fn needed_by(apply: &ApplyDeployment) -> Option<Feature> {
     // Ordered by descending level, so the first match is the strictest.
     let features = [
         (services().any(|service| service.standby.is_some()), STANDBYS, "a standby"),
+        (!spec.followed_images().is_empty(), FOLLOWS, "following an image"),
         (apply.followed.is_some(), FOLLOWS, "a follow"),
         (
             services().any(|service| service.container.expands_mounts),

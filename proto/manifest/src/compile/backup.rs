@@ -66,7 +66,8 @@ impl Backup {
     }
 
     pub(super) fn resolve(&self, deployment: &DeploymentName, service: &ServiceName) -> BackupSpec {
-        let schedule = self.schedule.clone().unwrap_or_else(|| nightly(deployment, service));
+        let schedule =
+            self.schedule.clone().unwrap_or_else(|| nightly(&format!("{deployment}/{service}")));
         let (prefix, _) = Timetable::split_zone(&schedule);
         BackupSpec {
             to: self.to.clone(),
@@ -85,9 +86,9 @@ impl Backup {
 
 /// Returns a daily time from 02:00 to 04:59, so that the backups of a cluster do not all start at
 /// once. The hash is FNV-1a. Changing it would turn each unchanged manifest into a new revision.
-fn nightly(deployment: &DeploymentName, service: &ServiceName) -> String {
+pub(super) fn nightly(name: &str) -> String {
     let add = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    let minutes = format!("{deployment}/{service}").bytes().fold(0x811c_9dc5, add) % 180;
+    let minutes = name.bytes().fold(0x811c_9dc5, add) % 180;
     format!("{} {} * * *", minutes % 60, 2 + minutes / 60)
 }
 

@@ -58,6 +58,7 @@ services:
       backup: {keep: {last: 1}, dump: {command: ls}}
       capture: {tar: ls}
       cron: [{name: any}]
+      follow_image: {notify: true}
       job: {history: 1}
       on_node_loss: {action: wait}
       partition: {action: run}

@@ -34,6 +34,7 @@ mod dns_providers;
 mod domain;
 mod extension_keys;
 mod file_names;
+mod follow_image;
 mod healthcheck;
 #[cfg(test)]
 mod interface_test;

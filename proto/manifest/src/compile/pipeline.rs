@@ -10,9 +10,9 @@ use super::service_index::Services;
 use super::service_options::Options;
 use super::top_level::{self, TopLevel};
 use super::{
-    Build, Input, Outcome, backup_checks, dependency_graph, disabled, job, networks, port_checks,
-    project_paths, resolve_mounts, route_checks, schedule, secrets_configs, standby_checks,
-    templates, volumes,
+    Build, Input, Outcome, backup_checks, dependency_graph, disabled, follow_image, job, networks,
+    port_checks, project_paths, resolve_mounts, route_checks, schedule, secrets_configs,
+    standby_checks, templates, volumes,
 };
 use crate::{Problem, Problems, Reason};
 use jaco_model::spec::{DeploymentSpec, DnsProvider, NetworkSpec, ServiceSpec};
@@ -107,6 +107,7 @@ pub(super) fn compile_documents(
     };
     backup_checks::check(cx, input, &mut spec, &services);
     standby_checks::check(cx, input, &spec, &services);
+    follow_image::check(cx, input, &spec, &services);
     let RouteSecrets { needed_secrets, needed_configs, .. } = secrets;
     let builds = builds_of(&services);
     let privileged = check_admission(cx, input, &spec, &services);

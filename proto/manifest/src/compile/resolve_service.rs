@@ -4,7 +4,7 @@
 use super::context::{Context, Spanned};
 use super::deploy::{Policy, default_restart};
 use super::service::Draft;
-use super::{job, networks};
+use super::{follow_image, job, networks};
 use crate::Reason;
 use jaco_model::spec::{
     FailureAction, Mount, MountKind, NetworkAttachment, NetworkMode, NetworkSpec, NodeLossAction,
@@ -77,6 +77,7 @@ pub(super) fn resolve(
         capture: options.capture.resolve(cx),
         backup: backup.map(Box::new),
         standby: value(&options.standby),
+        follow_image: follow_image::resolve(draft),
         name: draft.name.clone(),
         mode,
         placement,

@@ -2,7 +2,7 @@
 
 use super::context::{Context, Fields, Item, Spanned};
 use super::schema::{Schema, closed, honoured, refused};
-use super::{backup, capture, constraints, job, probe, schedule, standby};
+use super::{backup, capture, constraints, follow_image, job, probe, schedule, standby};
 use crate::Reason;
 use jaco_model::spec::{
     Constraint, NodeLossAction, NodeLossPolicy, PlacementPolicy, Preference, ProbeSpec, StandbySpec,
@@ -23,6 +23,7 @@ macro_rules! service_keys {
             honoured("constraints"),
             honoured("cron"),
             honoured("drain_timeout"),
+            honoured("follow_image"),
             honoured("hosts"),
             honoured("job"),
             honoured("max_pause"),
@@ -78,6 +79,7 @@ pub(super) struct Options {
     pub(super) capture: capture::CaptureKeys,
     pub(super) backup: Option<Spanned<backup::Backup>>,
     pub(super) standby: Option<Spanned<StandbySpec>>,
+    pub(super) follow_image: Option<Spanned<Option<follow_image::Keys>>>,
 }
 
 impl Options {
@@ -104,6 +106,7 @@ impl Options {
             capture: self.capture.or(lower.capture),
             backup: self.backup.or(lower.backup),
             standby: self.standby.or(lower.standby),
+            follow_image: self.follow_image.or(lower.follow_image),
         }
     }
 }
@@ -143,6 +146,7 @@ pub(super) fn decode(cx: &mut Context, fields: &Fields<'_>) -> Options {
         capture: capture::decode(cx, fields),
         backup: backup::decode(cx, fields),
         standby: standby::decode(cx, fields),
+        follow_image: follow_image::decode(cx, fields),
     }
 }
 

@@ -6,6 +6,7 @@ mod backups;
 mod builds;
 mod compose;
 mod edge_cases;
+mod followed_images;
 mod golden;
 mod jobs;
 mod mounts;

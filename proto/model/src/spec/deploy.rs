@@ -1,8 +1,8 @@
 //! Specs of a deployment and its services: replica counts, placement, updates and restarts.
 
 use super::{
-    BackupSpec, BoundPath, Capture, ContainerSpec, DnsProvider, FileMount, Isolation, JobSpec,
-    Mount, MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule,
+    BackupSpec, BoundPath, Capture, ContainerSpec, DnsProvider, FileMount, FollowImage, Isolation,
+    JobSpec, Mount, MountKind, NetworkMode, NetworkSpec, PortSpec, ProbeSpec, RouteSpec, Schedule,
     SecretText, StandbySpec, VolumeSpec,
 };
 use crate::{DeploymentName, Millis, NodeName, ServiceName};
@@ -132,6 +132,8 @@ pub struct ServiceSpec {
     pub backup: Option<Box<BackupSpec>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<StandbySpec>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follow_image: Option<FollowImage>,
 }
 
 impl ServiceSpec {

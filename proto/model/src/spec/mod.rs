@@ -9,6 +9,7 @@ mod deploy;
 mod dns_provider;
 mod entry;
 mod file;
+mod follow_image;
 mod forward_auth;
 mod health;
 mod job;
@@ -32,6 +33,7 @@ pub use deploy::{
 pub use dns_provider::{DnsMethod, DnsProvider, TsigAlgorithm};
 pub use entry::{DnsChoices, EntryAddress, EntrySettings, parse_host_address};
 pub use file::{FileMount, FileSource, IdShift, OBJECT_MAX, ObjectKind, ObjectRef};
+pub use follow_image::FollowImage;
 pub use forward_auth::{ForwardAuth, matches_header};
 pub use health::{
     Healthcheck, HealthcheckTest, HttpProbe, Probe, ProbeCheck, ProbeSpec, check_limit,

@@ -165,6 +165,7 @@ pub(crate) fn service(image: u64, replicas: u32) -> ServiceSpec {
         capture: None,
         backup: None,
         standby: None,
+        follow_image: None,
     }
 }
 

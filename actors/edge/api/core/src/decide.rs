@@ -59,6 +59,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     proxies::renew(state, &mut spec, &pins.by_service(), project);
     admission.finish(state, &spec, &pins.by_service())?;
     pins.check_platforms(state, &spec)?;
+    images::check_followed(state, &spec, &pins)?;
     findings.warn(pins.warnings());
 
     findings.warn(compile::client_address_warnings(state, &spec));

@@ -47,7 +47,7 @@ fn changed_settings(old: &ServiceSpec, new: &ServiceSpec) -> Vec<&'static str> {
     let ServiceSpec {
         name: _, container, probe, mode, placement, ports, update, rollback, restart,
         start_limit, drain_timeout, depends_on, labels, on_node_loss, singleton, partition_grace,
-        rebalance, job, schedules, capture, backup, standby,
+        rebalance, job, schedules, capture, backup, standby, follow_image,
     } = new;
     // The default of `start_limit` follows from the checks.
     let has_same_checks = old.container.healthcheck == container.healthcheck && old.probe == *probe;
@@ -71,6 +71,7 @@ fn changed_settings(old: &ServiceSpec, new: &ServiceSpec) -> Vec<&'static str> {
         ("capture", old.capture != *capture),
         ("backup", old.backup != *backup),
         ("standby", old.standby != *standby),
+        ("follow_image", old.follow_image != *follow_image),
     ];
     settings.into_iter().filter(|(_, has_changed)| *has_changed).map(|(name, _)| name).collect()
 }

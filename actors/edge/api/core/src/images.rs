@@ -6,8 +6,10 @@ mod platform;
 
 use crate::facts::{Facts, Undecided};
 use crate::request::Request;
+use jaco_model::image::canonical_reference;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{Fault, ServiceName};
+use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_state::State;
 
 pub(crate) use image_ports::resolve_ports;
 pub use pins::{Pins, pin};
@@ -30,4 +32,38 @@ pub(crate) fn pin_for_apply(
 fn is_about_a_build(request: &Request, fault: &Fault) -> bool {
     let Some(service) = fault.detail("service") else { return false };
     request.compiled.built.contains(&ServiceName::new(service))
+}
+
+/// Rejects `follow_image` for an image that does not come from its registry. An update would replace
+/// it by another image of the same name.
+pub(crate) fn check_followed(
+    state: &State,
+    spec: &DeploymentSpec,
+    pins: &Pins,
+) -> Result<(), Fault> {
+    let followed = spec.followed_images();
+    for (service, pin) in pins.by_service() {
+        let image = &pin.reference;
+        if !followed.contains_key(&canonical_reference(image)) {
+            continue;
+        }
+        let stored = state.image_by_reference(image);
+        let is_pushed = stored.is_some_and(|stored| stored.pushed && stored.digest == pin.digest);
+        let (origin, command) = if is_pushed {
+            ("was sent with `jaco image push` or `load`", "jaco image rm")
+        } else if pin.local {
+            ("was built or loaded, and is in no registry", "docker push")
+        } else {
+            continue;
+        };
+        let message = format!(
+            "services.{service}.image: only a tag in a registry can be followed, but {image} {origin}"
+        );
+        return Err(Fault::new(ErrorCode::ValidationFailed, message)
+            .with("service", &service)
+            .with("field", "follow_image")
+            .with("reason", "conflict")
+            .with("hint", format!("remove follow_image, or run `{command} {image}`")));
+    }
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 use super::Candidate;
 use jaco_model::entity::RevisionRecord;
+use jaco_model::image::canonical_reference;
 use jaco_model::spec::{
     Constraint, ConstraintKey, DeploymentSpec, Placement, Schedule, ServiceSpec,
 };
@@ -29,6 +30,8 @@ pub(super) fn of(
         capture: _, backup: _,
         // `backup::added_standbys` compares it for the whole group.
         standby: _,
+        // The key of another service may count for this one, so the deployments are compared.
+        follow_image: _,
         // These decide when and how often it runs, which `timing.rs` compares.
         mode: _, start_limit: _, drain_timeout: _, update: _, rollback: _, restart: _,
         depends_on: _, on_node_loss: _, singleton: _, partition_grace: _, rebalance: _, job: _,
@@ -60,11 +63,21 @@ pub(super) fn of(
     if !stays_within(placement, &old.placement) {
         return Some("move");
     }
+    if is_enabled && follows_anew(new.spec, &current.spec, &container.image) {
+        return Some("follow the image of");
+    }
     // The image of a disabled service is pinned and checked for each run.
     if is_enabled && new.images.is_some_and(|images| images.get(name) != current.images.get(name)) {
         return Some(IMAGE);
     }
     None
+}
+
+/// Returns true if `new` follows an image, and `old` does not follow it in the same way.
+fn follows_anew(new: &DeploymentSpec, old: &DeploymentSpec, image: &str) -> bool {
+    let reference = canonical_reference(image);
+    let setting = new.followed_images().remove(&reference);
+    setting.is_some() && setting != old.followed_images().remove(&reference)
 }
 
 /// Returns true if `new` admits no node that `old` excludes.

@@ -12,7 +12,7 @@ pub(super) fn difference(new: &ServiceSpec, old: &ServiceSpec) -> Option<&'stati
         mode, restart, job, depends_on, singleton, on_node_loss, partition_grace, schedules,
         capture, backup, standby,
         // `difference.rs` compares these.
-        name: _, container: _, probe: _, ports: _, labels: _, placement: _,
+        name: _, container: _, probe: _, ports: _, labels: _, placement: _, follow_image: _,
         // These only pace the replacement of its containers, which `restart` may ask for.
         start_limit: _, drain_timeout: _, update: _, rollback: _, rebalance: _,
     } = new;

@@ -82,6 +82,8 @@ impl Walk<'_> {
             backup,
             // Its copies stay in the cluster, on a node that the placement allows.
             standby: _,
+            // Each new digest is checked as that of an apply is.
+            follow_image: _,
         } = service;
         self.found.extend(backup.iter().map(|backup| ReachItem::backup_target(&backup.to)));
         let replicas = format!("{}-{name}", self.spec.name);
