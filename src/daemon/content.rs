@@ -46,7 +46,13 @@ pub(crate) fn start(
         let store = background.clone();
         async move { store.run().await }
     }));
-    let images = Arc::new(Images::new(cluster.clone(), store.clone(), engine.clone()));
+    let images =
+        Arc::new(Images::new(cluster.clone(), store.clone(), engine.clone(), &config.data_dir));
+    let background = images.clone();
+    actix::spawn(task::restarting(Branch::Node, "pulled-images", move || {
+        let images = background.clone();
+        async move { images.remove_unused().await }
+    }));
     let volumes = Volumes::new(cluster.clone(), store.clone(), engine, &config.data_dir);
     cluster.channels.volumes.send_replace(Some(volumes.clone()));
     let background = volumes.clone();

@@ -131,7 +131,7 @@ impl TestDaemon {
             backend: self.clone(),
             membership: link.membership.subscribe(),
             states: link.state.subscribe().into(),
-            images: Arc::new(Images::new(link.clone(), content.clone(), Arc::default())),
+            images: Arc::new(Images::new(link.clone(), content.clone(), Arc::default(), directory)),
             content,
             uploads: Arc::default(),
             clock: Clock::new(),

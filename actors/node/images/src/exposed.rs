@@ -32,6 +32,7 @@ impl Images {
         let Some(driver) = self.driver.get() else { return Ok(None) };
         let logins = self.logins_for(deployment, reference, &caller.logins).await;
         let engine = self.engine().await?;
+        self.note_pulled(&image.pin).await;
         driver.pulls().fetch(&engine, image, &logins).await.map_err(failed(reference))?;
         Ok(self.find(&exact).await?.and_then(|fetched| fetched.exposed_ports))
     }

@@ -12,6 +12,7 @@ mod logins;
 mod nameless;
 mod peers;
 mod policy;
+mod pulled;
 mod pushed;
 mod resolve;
 mod stored;
@@ -26,6 +27,7 @@ use jaco_runtime::{ArchiveReader, DriverHandle, Engine, PullFault, engine_unavai
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Mutex;
 
@@ -42,6 +44,9 @@ pub struct Images {
     lookups: Mutex<Vec<resolve::Cached>>,
     /// The last known progress of pulls on other nodes.
     progress: Arc<Mutex<BTreeMap<InstanceId, String>>>,
+    pulled: Mutex<pulled::PulledImages>,
+    /// Has a file for each image in `pulled`.
+    notes_dir: PathBuf,
 }
 
 impl Images {
@@ -50,6 +55,7 @@ impl Images {
         cluster: impl Cluster,
         store: Arc<Store>,
         driver: Arc<OnceLock<DriverHandle>>,
+        data_dir: &Path,
     ) -> Images {
         Images {
             cluster: Arc::new(cluster),
@@ -59,6 +65,8 @@ impl Images {
             recording: Arc::default(),
             lookups: Mutex::default(),
             progress: Arc::default(),
+            pulled: Mutex::default(),
+            notes_dir: data_dir.join("pulled"),
         }
     }
 

@@ -182,6 +182,10 @@ impl ImageSources for Images {
         })
     }
 
+    fn note_pull<'a>(&'a self, pin: &'a ImagePin) -> BoxFuture<'a, ()> {
+        Box::pin(self.note_pulled(pin))
+    }
+
     fn archive<'a>(
         &'a self,
         image: &'a WantedImage,

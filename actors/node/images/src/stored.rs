@@ -91,6 +91,7 @@ impl Images {
                 platform: service.container.platform.clone(),
             };
             let engine = self.engine().await?;
+            self.note_pulled(pin).await;
             engine
                 .pull_image(image, std::slice::from_ref(login))
                 .await

@@ -164,6 +164,27 @@ impl Engine {
         }
     }
 
+    /// Removes an image that was pulled as `repository@digest`. One with a tag stays, because a pull
+    /// by digest sets none: somebody else wants it.
+    ///
+    /// # Errors
+    /// Fails while any container uses the image.
+    pub async fn remove_pulled(&self, exact: &str) -> Result<(), PullFault> {
+        let image = match self.inspect_image(exact).await {
+            Ok(image) => image,
+            Err(error) if is_not_found(&error) => return Ok(()),
+            Err(error) => return Err(pull_fault(&error)),
+        };
+        // The containerd store also lists names with a digest as tags.
+        let mut tags = image["RepoTags"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        if tags.any(|tag| !tag.contains('@') && jaco_model::name::repository(tag) != CACHE) {
+            return Ok(());
+        }
+        let removed =
+            self.command_client().remove_image(exact, None::<RemoveImageOptions>, None).await;
+        removed.map(drop).map_err(|error| pull_fault(&error))
+    }
+
     /// The tags and digests that the engine has of a repository.
     pub(crate) async fn names_in(&self, repository: &str) -> Vec<String> {
         let options = ListImagesOptionsBuilder::new()

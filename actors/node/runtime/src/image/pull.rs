@@ -57,6 +57,9 @@ pub trait ImageSources: fmt::Debug + Send + Sync {
     /// The credentials for an image, in the order to try them.
     fn logins<'a>(&'a self, user: &'a ImageUser, pin: &'a ImagePin) -> BoxFuture<'a, Vec<Login>>;
 
+    /// Announces a pull from the registry, so that the image can be removed after its use.
+    fn note_pull<'a>(&'a self, pin: &'a ImagePin) -> BoxFuture<'a, ()>;
+
     /// The image and its size: from the content store or, with `ask_peers`, from another engine.
     fn archive<'a>(
         &'a self,
@@ -241,6 +244,7 @@ impl Pull {
             Some(outcome) => return outcome,
             None => {}
         }
+        sources.note_pull(&self.image.pin).await;
         match self.download(&sources.logins(user, &self.image.pin).await).await {
             Err(fault) if !peers_first => {
                 self.load(sources, true).await.and_then(Result::ok).ok_or(fault)
