@@ -11,6 +11,7 @@ mod data;
 mod description;
 mod entry;
 mod follow;
+mod image_follow;
 mod incident;
 mod recovery;
 mod rekey;
@@ -28,6 +29,7 @@ pub use entry::EntryChange;
 pub use follow::{
     FollowBasis, FollowChange, FollowCheck, FollowFinding, FollowNews, FollowReport, FollowedCommit,
 };
+pub use image_follow::{TagChange, TagStep};
 pub use incident::IncidentChange;
 pub use recovery::{Rescue, Restore};
 pub use rekey::{KeyChangeOutcome, KeyChangeStep, NewKeys, RevocationProgress, RevocationStep};
@@ -251,6 +253,8 @@ pub enum Command {
     ChangeFollow { deployment: DeploymentName, change: FollowChange },
     /// Records news of a followed branch that make no revision.
     ReportFollow { report: Box<FollowReport> },
+    /// Records the look-up of a followed image, or advances its update.
+    ChangeFollowedTag { change: Box<TagChange> },
     /// Cordons, uncordons, drains or labels a node.
     ManageNode { node: NodeId, action: NodeAction },
     /// Removes an unused volume.
@@ -430,6 +434,9 @@ impl Command {
             Command::ChangeEntry { .. } => leader("change_entry").since(level::ENTRY, "the entry"),
             Command::ReportFollow { .. } => {
                 leader("report_follow").since(level::FOLLOWS, "a follow")
+            }
+            Command::ChangeFollowedTag { .. } => {
+                leader("change_followed_tag").since(level::FOLLOWS, "following an image")
             }
             Command::SetClockBack { .. } => {
                 leader("set_clock_back").since(level::CLOCK_STEPS_BACK, "setting cluster time back")

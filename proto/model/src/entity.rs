@@ -16,6 +16,7 @@ mod event;
 mod flap_damping;
 mod follow;
 mod image;
+mod image_follow;
 mod incident;
 mod instance;
 mod keyring;
@@ -64,6 +65,7 @@ pub use follow::{
     Refusal,
 };
 pub use image::{Credential, CredentialKey, StoredImage};
+pub use image_follow::{FollowedTag, ImageFollow, SkippedDigest};
 pub use incident::{Incident, IncidentPhase};
 pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, RunSpec, Slot, Transition,

@@ -33,6 +33,12 @@ pub fn familiar(canonical: &str) -> &str {
         .map_or(canonical, |path| path.strip_prefix("library/").unwrap_or(path))
 }
 
+/// Returns the first digits of a digest, as Docker shows them.
+pub fn short_digest(digest: &str) -> &str {
+    let digits = digest.rsplit(':').next().unwrap_or(digest);
+    digits.get(..12).unwrap_or(digits)
+}
+
 /// Normalises a registry address to `host[:port][/namespace…]`.
 pub fn registry_key(address: &str) -> String {
     let address = address.split_once("://").map_or(address, |(_, rest)| rest).to_lowercase();

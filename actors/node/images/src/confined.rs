@@ -98,7 +98,7 @@ impl Images {
     }
 
     /// Returns true if a registry has answered with the id of an engine's image from elsewhere.
-    async fn is_other_image(
+    pub(crate) async fn is_other_image(
         &self,
         state: &State,
         deployment: &DeploymentName,

@@ -8,6 +8,7 @@ mod calls;
 mod choice;
 mod confined;
 mod exposed;
+mod followed;
 mod logins;
 mod nameless;
 mod peers;

@@ -79,6 +79,11 @@ impl Images {
         let now = Clock::since_boot();
         let key = Lookup { current: None, ..lookup.clone() };
         self.lookups.lock().await.retain(|cached| cached.until > now);
+        // A follow may have moved the service past the remembered answer.
+        let is_outdated = |cached: &Cached| {
+            lookup.current.as_ref().is_some_and(|current| current.digest != cached.found.pin.digest)
+        };
+        self.lookups.lock().await.retain(|cached| cached.lookup != key || !is_outdated(cached));
         if let Some(cached) = self.lookups.lock().await.iter().find(|cached| cached.lookup == key) {
             return Ok(cached.found.clone());
         }

@@ -121,7 +121,7 @@ fn needs_person(fault: &Fault) -> bool {
 }
 
 /// Bounds an error and removes its control characters, because it may quote a commit or a server.
-fn storable(fault: &Fault) -> Fault {
+pub(super) fn storable(fault: &Fault) -> Fault {
     let line =
         |text: &str| text[..text.floor_char_boundary(TEXT_MAX)].replace(char::is_control, " ");
     let details = fault.details.iter().take(DETAILS_MAX);

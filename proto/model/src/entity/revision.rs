@@ -116,6 +116,13 @@ impl RevisionRecord {
             .details
     }
 
+    /// Returns the digest of each service whose image has this canonical reference.
+    pub fn digests_of(&self, reference: &str) -> BTreeMap<&ServiceName, &str> {
+        let services = self.spec.services_with_image(reference).into_iter();
+        let pins = services.filter_map(|service| self.images.get_key_value(&service.name));
+        pins.map(|(service, pin)| (service, pin.digest.as_str())).collect()
+    }
+
     /// Returns true if the service's old containers must stop before the new ones start.
     pub fn is_stop_first(&self, service: &ServiceName) -> bool {
         self.spec.services.get(service).is_some_and(|spec| {

@@ -19,8 +19,8 @@ use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, BackupTarget, Block, Certificate, ChallengeToken,
     ClusterBackup, ClusterEvent, ClusterNetwork, CopyKey, Credential, CredentialKey, DataOperation,
     Deployment, Entry, EntryNode, EventId, ExposedCertificate, ExposedCertificateId, Follow,
-    GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring, Node, Object, ObjectKey,
-    Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
+    GroupKey, GroupRecord, ImageFollow, Incident, Instance, JoinToken, Keyring, Node, Object,
+    ObjectKey, Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run, ScheduleKey,
     ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby, StoredImage,
     Token, Tombstone, Volume, VolumeCopy,
 };
@@ -127,6 +127,9 @@ entities! {
     ExposedCertificate: 57, "exposed_certificates", 8,
         exposed_certificates[ExposedCertificateId] = |exposed| exposed.id();
     Follow: 58, "follows", 8, follows[DeploymentName] = |follow| follow.deployment.clone();
+    Follow: 57, "follows", 8, follows[DeploymentName] = |follow| follow.deployment.clone();
+    ImageFollow: 58, "image_follows", 8,
+        image_follows[DeploymentName] = |follow| follow.deployment.clone();
 }
 
 impl Entity for ScopeRecord {}

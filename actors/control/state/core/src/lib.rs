@@ -33,6 +33,7 @@ pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;
 pub use location::LostData;
 pub use privilege::Candidate;
+pub use query::FollowedImage;
 pub use query::{
     AcmeBudget, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentRoute,
     DeploymentStatus, DeploymentStatusSummary, DesiredCertificate, LimitScope, LocalAddresses,

@@ -10,10 +10,10 @@ use jaco_model::entity::{
     AcmeAccount, AcmeDirectoryState, AcmeOrder, AuditEvent, BackupTarget, Block, Certificate,
     ChallengeToken, ClusterBackup, ClusterEvent, ClusterMeta, ClusterNetwork, CopyKey, Credential,
     CredentialKey, DataOperation, Deployment, Entry, EntryNode, EventId, ExposedCertificate,
-    ExposedCertificateId, Follow, GroupKey, GroupRecord, Incident, Instance, JoinToken, Keyring,
-    Node, Object, ObjectKey, Quarantine, Recovery, Rekey, Replica, RevisionRecord, Rollout, Run,
-    ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby,
-    StoredImage, Token, Tombstone, Volume, VolumeCopy,
+    ExposedCertificateId, Follow, GroupKey, GroupRecord, ImageFollow, Incident, Instance,
+    JoinToken, Keyring, Node, Object, ObjectKey, Quarantine, Recovery, Rekey, Replica,
+    RevisionRecord, Rollout, Run, ScheduleKey, ScheduleRecord, Scope, ScopeRecord, SecretSetting,
+    Slot, SlotAddress, Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::spec::{DeploymentSpec, EntrySettings, ServiceMode, ServiceSpec};
 use jaco_model::{
@@ -105,6 +105,8 @@ pub struct State {
     pub incidents: OrdMap<String, Arc<Incident>>,
     /// The deployments that follow a git branch.
     pub follows: OrdMap<DeploymentName, Arc<Follow>>,
+    /// The deployments that follow image tags.
+    pub image_follows: OrdMap<DeploymentName, Arc<ImageFollow>>,
     /// The places that hold backups of volumes, by name.
     pub backup_targets: OrdMap<String, Arc<BackupTarget>>,
     /// The data groups that have backups, or were restored.

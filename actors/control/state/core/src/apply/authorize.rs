@@ -93,6 +93,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::ChangeEntry { .. }
         | Command::ReportEntry { .. }
         | Command::ReportFollow { .. }
+        | Command::ChangeFollowedTag { .. }
         | Command::SetClockBack { .. }
         | Command::ChangeKeyring { .. }
         | Command::Witness { .. }

@@ -45,6 +45,7 @@ mod switch;
 mod switch_checks;
 mod targets;
 
+pub(super) use backups::start_now as start_backup;
 pub(super) use reports::report;
 pub(super) use restores::start_first;
 

@@ -8,7 +8,9 @@ use super::{
 };
 use crate::{Candidate, being_deleted};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
-use jaco_model::entity::{AuditType, Deployment, Follow, ImagePin, RevisionRecord, RevisionStatus};
+use jaco_model::entity::{
+    AuditType, Deployment, Follow, ImageFollow, ImagePin, RevisionRecord, RevisionStatus,
+};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
 use std::collections::{BTreeMap, BTreeSet};
@@ -228,6 +230,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         },
     );
     jobs::request_for_rollback(tx, name);
+    super::image_follow::note_rollback(tx, name, rollback.cause.as_ref());
     let mut facts = vec![
         ("deployment", name.to_string()),
         ("revision", revision.to_string()),
@@ -291,6 +294,7 @@ pub(super) fn delete(
     deployment.updated_at = tx.now;
     tx.state.put(deployment);
     tx.state.take::<Follow>(name);
+    tx.state.take::<ImageFollow>(name);
     tx.mark_changed(name);
     tx.audit(
         AuditType::Delete,

@@ -2,7 +2,7 @@
 //!
 //! Every change gives the record a new version, which voids the check in progress.
 
-use super::Tx;
+use super::{Tx, image_follow};
 use jaco_model::command::{
     FollowChange, FollowFinding, FollowNews, FollowReport, FollowedCommit, Reply,
 };
@@ -18,9 +18,15 @@ pub(super) fn change(
     change: &FollowChange,
 ) -> Result<Reply, Fault> {
     tx.live_deployment(name)?;
+    let has_branch = tx.state.follows.contains_key(name);
+    let has_images = !tx.state.followed_images(name).is_empty();
     let kind = match change {
         FollowChange::Add(settings) => return add(tx, name, settings),
-        _ if !tx.state.follows.contains_key(name) => return Err(no_follow(name)),
+        _ if !has_branch && !has_images => return Err(no_follow(name)),
+        FollowChange::Remove if !has_branch => {
+            let hint = "to stop following its images, remove follow_image from its files and apply";
+            return Err(no_follow(name).with("hint", hint));
+        }
         FollowChange::Pause => {
             pause(tx, name, format!("paused by {}", tx.identity));
             AuditType::FollowPause
@@ -30,6 +36,7 @@ pub(super) fn change(
                 start_over(follow, FollowDuty::Apply);
                 follow.pause = None;
             });
+            image_follow::resume(tx, name);
             AuditType::FollowResume
         }
         FollowChange::Remove => {
@@ -79,12 +86,13 @@ fn add(tx: &mut Tx<'_>, name: &DeploymentName, settings: &FollowSettings) -> Res
 }
 
 fn pause(tx: &mut Tx<'_>, name: &DeploymentName, cause: String) {
+    image_follow::pause(tx, name, &cause);
     update(tx, name, |follow| follow.pause = Some(cause));
 }
 
-/// Pauses all follows, because their branches may be far ahead of the restored data.
+/// Pauses all follows, because their branches and tags may be far ahead of the restored data.
 pub(super) fn pause_after_restore(tx: &mut Tx<'_>) {
-    for name in tx.state.follows.clone().keys() {
+    for name in tx.state.deployments.clone().keys() {
         pause(tx, name, "the cluster was restored from a backup".to_owned());
     }
 }

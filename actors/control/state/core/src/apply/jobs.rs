@@ -96,6 +96,22 @@ pub(super) fn request_for_apply(tx: &mut Tx<'_>, name: &DeploymentName, before: 
     }
 }
 
+/// Requests the runs of the jobs that an update has given a new image, also if a rollback has skipped
+/// them or they have had that image before.
+pub(super) fn request_for_update(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    is_updated: impl Fn(&ServiceName) -> bool,
+) {
+    let Some(record) = tx.state.current(name).cloned() else { return };
+    for (service, _) in jobs(tx.state, &record).filter(|(service, _)| is_updated(&service.name)) {
+        end_waiver(tx, name, &service.name);
+        repeat(tx, name, &service.name, |state, slot, last| {
+            last.status.state.has_ended() || state.interruption(slot).is_some()
+        });
+    }
+}
+
 /// Returns true if the last run in one of the job's slots had the spec of `record`, and failed.
 fn has_failed(state: &State, record: &RevisionRecord, service: &ServiceName) -> bool {
     let slots = state.replicas_of(&(record.spec.name.clone(), service.clone()));

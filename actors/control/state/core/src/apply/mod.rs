@@ -29,6 +29,8 @@ mod events;
 mod follow;
 mod idempotency;
 mod image;
+mod image_follow;
+mod image_update;
 mod incidents;
 mod jobs;
 mod keyring;
@@ -145,6 +147,7 @@ fn run(tx: &mut Tx<'_>, command: &Command) -> Result<Reply, Fault> {
         Command::ChangeRuns { change } => runs::change(tx, change),
         Command::ChangeFollow { deployment, change } => follow::change(tx, deployment, change),
         Command::ReportFollow { report } => follow::report(tx, report),
+        Command::ChangeFollowedTag { change } => Ok(image_follow::change(tx, change)),
         Command::ReportExec { node, run, report } => runs::report_exec(tx, node, run, report),
         Command::RecordSession { kind, deployment, instance } => {
             Ok(session::record(tx, *kind, deployment, instance))

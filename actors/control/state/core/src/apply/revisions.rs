@@ -69,8 +69,8 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         origin: origin.unwrap_or_default(),
         updated_at: tx.now,
     });
-    if let Some(current) = current {
-        end_revision(tx, &current, content.replaced);
+    if let Some(current) = &current {
+        end_revision(tx, current, content.replaced);
     }
     super::written_file::keep_mounted(tx, &record.spec);
     inherit_counters(tx, &record.spec);
@@ -80,6 +80,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     runs::sync_schedules(tx, &name);
     runs::follow_new_jobs(tx, &name);
     prune_history(tx.state, &name);
+    super::image_follow::follow_revision(tx, &name, current.as_deref());
     tx.mark_changed(&name);
     number
 }

@@ -2,7 +2,7 @@
 
 use crate::state_hash::{DigestSum, forget_text};
 use crate::store::{Entity, Visit};
-use jaco_model::entity::{Follow, Refusal};
+use jaco_model::entity::{Follow, ImageFollow, Refusal};
 
 impl Entity for Follow {
     fn visit_times(&mut self, visit: Visit<'_>) {
@@ -17,6 +17,28 @@ impl Entity for Follow {
             follow.hold.iter_mut().for_each(|hold| hold.cause.clear());
             if let Some(Refusal::Failed(fault)) = &mut follow.refusal {
                 forget_text(fault);
+            }
+        })
+    }
+}
+
+impl Entity for ImageFollow {
+    fn visit_times(&mut self, visit: Visit<'_>) {
+        for tag in self.tags.values_mut() {
+            visit(&mut tag.checked_at);
+            let outages = tag.outage.iter_mut().chain(&mut tag.backup_failure);
+            outages.for_each(|outage| visit(&mut outage.since));
+            let times = [&mut tag.behind_since, &mut tag.limited_until, &mut tag.retry_from];
+            times.into_iter().flatten().for_each(&mut *visit);
+        }
+    }
+
+    fn digest(&self, level: u32) -> DigestSum {
+        DigestSum::with_errors(self, level, |follow| {
+            follow.pause.iter_mut().for_each(String::clear);
+            for tag in follow.tags.values_mut() {
+                tag.skipped.iter_mut().for_each(|skipped| forget_text(&mut skipped.reason));
+                tag.backup_failure.iter_mut().for_each(|failure| forget_text(&mut failure.fault));
             }
         })
     }

@@ -70,7 +70,9 @@ impl State {
 
     /// Returns a row for each thing that a deployment follows.
     pub fn follow_views(&self, name: &DeploymentName, now: WallMs) -> Vec<FollowView> {
-        Vec::from_iter(self.follows.get(name).map(|follow| self.branch_view(follow, now)))
+        let branch = self.follows.get(name).map(|follow| self.branch_view(follow, now));
+        let images = self.followed_images(name).into_iter().map(|image| image.view(now));
+        branch.into_iter().chain(images).collect()
     }
 
     fn branch_view(&self, follow: &Follow, now: WallMs) -> FollowView {
@@ -144,7 +146,7 @@ impl State {
     }
 
     /// Returns true if a service that is not stopped has such a rollout to the current revision.
-    fn has_rollout(&self, name: &DeploymentName, wanted: RolloutState) -> bool {
+    pub(super) fn has_rollout(&self, name: &DeploymentName, wanted: RolloutState) -> bool {
         let Some(current) = self.current(name) else { return false };
         let services = current.spec.services.keys();
         services
@@ -174,7 +176,7 @@ fn hold_reason(hold: Option<&FollowHold>) -> Fault {
     }
 }
 
-fn resume_advice(name: &DeploymentName) -> String {
+pub(super) fn resume_advice(name: &DeploymentName) -> String {
     format!("to apply the head: jaco follow resume {name}")
 }
 

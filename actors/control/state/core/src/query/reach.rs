@@ -201,7 +201,7 @@ impl State {
     }
 
     /// Returns the retained revisions of a deployment, newest first.
-    fn kept_records(
+    pub(crate) fn kept_records(
         &self,
         name: &DeploymentName,
     ) -> impl Iterator<Item = &RevisionRecord> + use<'_> {

@@ -7,8 +7,8 @@ use crate::{AuditLine, State};
 use jaco_model::access::Rights;
 use jaco_model::entity::{
     AcmeOrder, AddressStatus, AuditEvent, BackupTarget, Block, Certificate, ClusterNetwork,
-    DataOperation, Deployment, Entry, EntryNode, Follow, GroupRecord, Instance, Node, Object,
-    Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress,
+    DataOperation, Deployment, Entry, EntryNode, Follow, GroupRecord, ImageFollow, Instance, Node,
+    Object, Replica, RevisionRecord, Rollout, Run, ScheduleRecord, Scope, ScopeRecord, SlotAddress,
     Standby, StoredImage, Token, Tombstone, Volume, VolumeCopy,
 };
 use jaco_model::{ContentId, DeploymentName, Fault};
@@ -103,6 +103,7 @@ impl State {
     /// Adds the follows, and the tokens on which their states depend.
     fn copy_follows(&mut self, whole: &State, is_own: impl Fn(&DeploymentName) -> bool) {
         self.copy(whole, |follow: &Follow| is_own(&follow.deployment));
+        self.copy(whole, |follow: &ImageFollow| is_own(&follow.deployment));
         let used =
             BTreeSet::from_iter(self.follows.values().filter_map(|follow| follow.token.clone()));
         self.copy(whole, |token: &Token| used.contains(&token.id()));

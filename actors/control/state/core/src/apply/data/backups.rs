@@ -11,7 +11,7 @@ use jaco_model::entity::{
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 
-pub(super) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
+pub(in crate::apply) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64, Fault> {
     let group = find(tx, key)?;
     if !tx.rights().privileged {
         tx.state.check_unprivileged_backup(&group)?;

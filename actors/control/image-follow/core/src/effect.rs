@@ -1,0 +1,37 @@
+//! The effects of the core.
+
+use jaco_kit_core::OpId;
+use jaco_model::command::TagChange;
+use jaco_model::{DeploymentName, WallMs};
+use std::collections::BTreeMap;
+
+/// A deployment, and a canonical reference that it follows.
+pub type TagKey = (DeploymentName, String);
+
+/// An action that [`crate::ImageFollowCore`] requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Ask a registry for the digest of a tag.
+    LookUp {
+        op: OpId,
+        lookup: TagLookup,
+    },
+    Propose {
+        op: OpId,
+        change: TagChange,
+    },
+    /// Show the times of this leader's last look-ups, most of which the state does not have.
+    PublishChecks(BTreeMap<TagKey, WallMs>),
+}
+
+/// A question to a registry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TagLookup {
+    /// The deployment whose credentials are used.
+    pub deployment: DeploymentName,
+    /// In canonical form.
+    pub reference: String,
+    pub platform: Option<String>,
+    /// True if the answer must not name an image that an engine has from elsewhere.
+    pub is_confined: bool,
+}

@@ -1,0 +1,20 @@
+//! Decides when the leader looks up followed image tags, and proposes the steps of their updates
+//! (ADR 0084).
+//!
+//! The state machine decides what each step does. `jaco_images` asks the registries.
+//!
+//! Tested by `tests/image_follow` and by the simulator.
+
+#![forbid(unsafe_code)]
+
+mod effect;
+mod input;
+mod settings;
+
+mod core;
+mod lookups;
+mod watch;
+
+pub use crate::core::ImageFollowCore;
+pub use effect::{Effect, TagKey, TagLookup};
+pub use input::Input;

@@ -1,0 +1,21 @@
+//! The delays and limits of look-ups.
+
+use jaco_model::Millis;
+use std::time::Duration;
+
+/// The shortest time between two look-ups of one tag at Docker Hub, which may count each as a pull.
+pub(crate) const HUB_INTERVAL: Millis = Millis::secs(3_600);
+/// The time for which a registry is not asked after it has answered 429.
+pub(crate) const RATE_LIMIT_DELAY: Millis = Millis::secs(3_600);
+/// The first delay after a failed look-up.
+pub(crate) const RETRY_MIN: Millis = Millis::secs(10);
+/// The longest such delay.
+pub(crate) const RETRY_MAX: Millis = Millis::secs(15 * 60);
+/// The shortest time between two records of a look-up without news. Without any, a new leader would
+/// repeat the look-up of the night, and might update in the middle of the day.
+pub(crate) const RECORD_INTERVAL: Millis = Millis::secs(3_600);
+
+/// The longest sleep. Timers are monotonic, while cluster time slews and steps without notice.
+pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The delay after a failed proposal.
+pub(crate) const PROPOSAL_RETRY: Duration = Duration::from_secs(1);

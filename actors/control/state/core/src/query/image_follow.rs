@@ -1,0 +1,247 @@
+//! [`FollowedImage`]: the status of a followed tag, and the next step of its update.
+//!
+//! The leader asks for a step when the status has one, and the state machine reads the status again.
+//! A step that is late or repeated therefore does no harm.
+//!
+//! Tested by the tests of `jaco_image_follow_core`.
+
+use super::DataGroup;
+use crate::State;
+use jaco_model::access::Rights;
+use jaco_model::entity::{
+    DataPhase, FollowDuty, FollowedTag, GroupKey, ImagePin, RevisionRecord, RolloutState,
+    SkippedDigest,
+};
+use jaco_model::spec::{FollowImage, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, ServiceName, WallMs};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time after the last backup of an update from which all are taken again.
+const BACKUP_AGE_MAX: Millis = Millis::secs(15 * 60);
+
+/// A tag that the current revision of a deployment follows.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowedImage<'a> {
+    pub(super) state: &'a State,
+    /// The current revision.
+    pub record: &'a RevisionRecord,
+    /// In canonical form.
+    pub reference: &'a str,
+    pub setting: &'a FollowImage,
+    pub tag: &'a FollowedTag,
+    /// The cause of a pause.
+    pub pause: Option<&'a str>,
+}
+
+/// The status of a followed tag.
+#[derive(Debug)]
+pub(super) enum TagStatus<'a> {
+    Paused(&'a str),
+    /// The look-up or a backup has failed.
+    Retrying(&'a Fault),
+    /// The head runs, or is being rolled out.
+    Current,
+    Skipped(&'a SkippedDigest),
+    /// The head does not run, because of `notify`.
+    Outdated,
+    Held(Fault),
+    Blocked(Fault),
+    /// A look-up, a rollout or an operation on data has yet to end.
+    Waiting,
+    Ready(UpdateStep),
+}
+
+/// The next step of an update.
+#[derive(Debug)]
+pub(crate) enum UpdateStep {
+    BackUp(Vec<GroupKey>),
+    /// Give up this attempt, because the backup of a group has failed.
+    Fail(GroupKey, Fault),
+    /// Make the revision with these new pins.
+    Revise(BTreeMap<ServiceName, ImagePin>),
+}
+
+impl State {
+    /// Returns the tags that a deployment follows.
+    pub fn followed_images(&self, name: &DeploymentName) -> Vec<FollowedImage<'_>> {
+        let Some(follow) = self.image_follows.get(name) else { return Vec::new() };
+        let Some(record) = self.current(name) else { return Vec::new() };
+        let settings = record.spec.followed_images();
+        let pause = follow.pause.as_deref();
+        let followed = follow.tags.iter().filter_map(|(reference, tag)| {
+            let setting = *settings.get(reference)?;
+            Some(FollowedImage { state: self, record, reference, setting, tag, pause })
+        });
+        followed.collect()
+    }
+
+    /// Finds one of [`State::followed_images`] by its canonical reference.
+    pub fn followed_image(
+        &self,
+        name: &DeploymentName,
+        reference: &str,
+    ) -> Option<FollowedImage<'_>> {
+        self.followed_images(name).into_iter().find(|image| image.reference == reference)
+    }
+}
+
+impl<'a> FollowedImage<'a> {
+    pub fn deployment(&self) -> &'a DeploymentName {
+        &self.record.spec.name
+    }
+
+    /// Returns the services and jobs that have the reference.
+    pub fn services(&self) -> Vec<&'a ServiceSpec> {
+        self.record.spec.services_with_image(self.reference)
+    }
+
+    /// Returns true if all of them have this digest.
+    pub fn runs(&self, digest: &str) -> bool {
+        self.record.digests_of(self.reference).values().all(|pinned| *pinned == digest)
+    }
+
+    /// Returns the digest of which `notify` tells, unless it runs or was rolled back.
+    pub fn available_update(&self) -> Option<&'a str> {
+        if !self.setting.notify || self.pause.is_some() || self.tag.skipped_head().is_some() {
+            return None;
+        }
+        self.tag.head.as_deref().filter(|head| !self.runs(head))
+    }
+
+    /// Returns true if [`jaco_model::command::TagStep::Advance`] would have an effect.
+    pub fn can_advance(&self, now: WallMs) -> bool {
+        self.next_step(now).is_some()
+    }
+
+    pub(crate) fn next_step(&self, now: WallMs) -> Option<UpdateStep> {
+        match self.status(now) {
+            TagStatus::Ready(step) => Some(step),
+            _ => None,
+        }
+    }
+
+    /// The first condition that applies gives the status.
+    pub(super) fn status(&self, now: WallMs) -> TagStatus<'a> {
+        let tag = self.tag;
+        if let Some(cause) = self.pause {
+            return TagStatus::Paused(cause);
+        }
+        if let Some(outage) = &tag.outage {
+            return TagStatus::Retrying(&outage.fault);
+        }
+        if tag.due == Some(FollowDuty::Check) {
+            return TagStatus::Waiting;
+        }
+        let pins = self.new_pins();
+        if pins.is_empty() {
+            return self.paused_rollout().map_or(TagStatus::Current, TagStatus::Held);
+        }
+        if let Some(skipped) = tag.skipped_head() {
+            return TagStatus::Skipped(skipped);
+        }
+        if self.setting.notify {
+            return TagStatus::Outdated;
+        }
+        if let Some(reason) = self.hold() {
+            return TagStatus::Held(reason);
+        }
+        if tag.is_confined
+            && let Err(fault) = self.state.check_pins(&Rights::default(), self.deployment(), &pins)
+        {
+            return TagStatus::Blocked(fault);
+        }
+        if let Some(failure) = &tag.backup_failure
+            && tag.retry_from.is_some()
+        {
+            return TagStatus::Retrying(&failure.fault);
+        }
+        self.step_towards(pins, now).map_or(TagStatus::Waiting, TagStatus::Ready)
+    }
+
+    /// Returns the head for each service that has another digest.
+    fn new_pins(&self) -> BTreeMap<ServiceName, ImagePin> {
+        let Some(head) = &self.tag.head else { return BTreeMap::new() };
+        let changed = self.services().into_iter().filter_map(|service| {
+            let old = self.record.images.get(&service.name).filter(|pin| pin.digest != *head)?;
+            Some((service.name.clone(), ImagePin::registry(&old.reference, head)))
+        });
+        changed.collect()
+    }
+
+    fn hold(&self) -> Option<Fault> {
+        let held = |cause: &str| Fault::new(ErrorCode::RevisionConflict, cause);
+        if self.state.is_paused() {
+            return Some(held("the cluster is paused").with("next", "jaco cluster resume"));
+        }
+        if self.tag.due.is_none()
+            && let Some(reason) = self.paused_rollout()
+        {
+            return Some(reason);
+        }
+        if self.state.is_follow_held(self.deployment()) {
+            return Some(held("the follow of the branch is held"));
+        }
+        None
+    }
+
+    fn paused_rollout(&self) -> Option<Fault> {
+        let name = self.deployment();
+        if !self.state.has_rollout(name, RolloutState::Paused) {
+            return None;
+        }
+        let reason = Fault::new(ErrorCode::RolloutFailed, "a rollout is paused");
+        Some(reason.with("next", self.state.ways_after_paused_rollout(name)))
+    }
+
+    fn step_towards(
+        &self,
+        pins: BTreeMap<ServiceName, ImagePin>,
+        now: WallMs,
+    ) -> Option<UpdateStep> {
+        if self.is_deployment_busy() {
+            return None;
+        }
+        let groups = self.groups_to_back_up();
+        let taken = self.tag.backups.iter().filter_map(|id| self.state.data_operations.get(id));
+        let taken = Vec::from_iter(taken);
+        if let Some(failed) = taken.iter().find(|backup| backup.phase == DataPhase::Failed) {
+            return Some(UpdateStep::Fail(failed.group.clone(), failed.fault.clone()?));
+        }
+        // This includes scheduled backups, whose dumps a rollout would interrupt.
+        if groups.iter().any(|group| self.state.open_operation(group).is_some()) {
+            return None;
+        }
+        let covers_all =
+            groups.iter().all(|group| taken.iter().any(|backup| backup.group == *group));
+        let is_recent = taken.iter().any(|backup| backup.changed_at.after(BACKUP_AGE_MAX) > now);
+        if groups.is_empty() || (covers_all && is_recent) {
+            return Some(UpdateStep::Revise(pins));
+        }
+        Some(UpdateStep::BackUp(groups))
+    }
+
+    /// Returns true during a rollout that can end by itself, and during a restore or a move.
+    fn is_deployment_busy(&self) -> bool {
+        let name = self.deployment();
+        let mut operations = self.state.open_operations();
+        (self.state.is_rolling_out(name) && self.paused_rollout().is_none())
+            || operations.any(|open| open.group.deployment == *name && open.replaces_data())
+    }
+
+    /// Includes the data of the services that the updated ones depend on, because a new version of an
+    /// application migrates its database. A group that has never started has no data.
+    fn groups_to_back_up(&self) -> Vec<GroupKey> {
+        let mut concerned = BTreeSet::new();
+        for service in self.services() {
+            concerned.insert(&service.name);
+            concerned.extend(self.record.spec.prerequisites_of(&service.name));
+        }
+        let is_concerned = |group: &DataGroup| {
+            group.backup.is_some()
+                && group.node.is_some()
+                && group.services.iter().any(|service| concerned.contains(service))
+        };
+        let groups = self.state.groups_of(self.deployment());
+        groups.into_iter().filter(is_concerned).map(|group| group.key).collect()
+    }
+}
