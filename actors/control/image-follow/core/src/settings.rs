@@ -11,9 +11,9 @@ pub(crate) const RATE_LIMIT_DELAY: Millis = Millis::secs(3_600);
 pub(crate) const RETRY_MIN: Millis = Millis::secs(10);
 /// The longest such delay.
 pub(crate) const RETRY_MAX: Millis = Millis::secs(15 * 60);
-/// The shortest time between two records of a look-up without news. Without any, a new leader would
-/// repeat the look-up of the night, and might update in the middle of the day.
-pub(crate) const RECORD_INTERVAL: Millis = Millis::secs(3_600);
+/// A look-up without news is recorded only before a longer gap in its schedule. A new leader would
+/// otherwise repeat the look-up of the night, and might update in the middle of the day.
+pub(crate) const LONG_GAP: Millis = Millis::secs(3_600);
 
 /// The longest sleep. Timers are monotonic, while cluster time slews and steps without notice.
 pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(30);

@@ -1,6 +1,6 @@
 //! [`Watch`]: one tag of one deployment, with the time at which it wants its next look-up.
 
-use crate::settings::{RECORD_INTERVAL, RETRY_MAX, RETRY_MIN};
+use crate::settings::{LONG_GAP, RETRY_MAX, RETRY_MIN};
 use jaco_model::command::TagStep;
 use jaco_model::entity::{FollowDuty, FollowedTag};
 use jaco_model::image::{HUB, is_under};
@@ -117,7 +117,7 @@ pub(crate) fn registry_of(reference: &str) -> &str {
 pub(crate) fn must_record(image: &FollowedImage<'_>, result: &TagStep, now: WallMs) -> bool {
     let tag = image.tag;
     // The next leader must keep the distance between two requests to Docker Hub.
-    if registry_of(image.reference) == HUB || tag.checked_at.after(RECORD_INTERVAL) <= now {
+    if registry_of(image.reference) == HUB {
         return true;
     }
     match (result, &tag.outage) {
@@ -125,7 +125,8 @@ pub(crate) fn must_record(image: &FollowedImage<'_>, result: &TagStep, now: Wall
             let is_known =
                 tag.head.as_ref().map_or_else(|| image.runs(digest), |head| head == digest);
             let is_retry_due = tag.retry_from.is_some_and(|from| from <= now);
-            !is_known || is_retry_due || tag.due == Some(FollowDuty::Check)
+            let is_before_gap = next_time(image.setting, now) > Some(now.after(LONG_GAP));
+            !is_known || is_before_gap || is_retry_due || tag.due == Some(FollowDuty::Check)
         }
         // The message may differ each time, as it does by the port of a connection.
         (TagStep::Failed { fault, limited_until }, Some(outage)) => {
