@@ -15,8 +15,8 @@ use jaco_api::{
 };
 use jaco_backup::{Backups, Parts};
 use jaco_endpoints::view::{
-    AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowPolls, FollowRequest,
-    InitView, JoinRequest, JoinTokenView, JoinView, MeshPath, MoveProgressView, MovedPartView,
+    AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowRequest, InitView,
+    JoinRequest, JoinTokenView, JoinView, LastPolls, MeshPath, MoveProgressView, MovedPartView,
     ProjectFiles, ProxyView, RecoverRequest, RecoveryView, SettingsView, SupervisorName,
     UploadBackupRequest, UploadedBackupView, VersionView, WhyQuestion, WhyView,
 };
@@ -219,7 +219,7 @@ impl Backend for DaemonBackend {
         Box::pin(jaco_follow::reach_branch(request))
     }
 
-    fn follow_polls(&self, leader: &NodeId) -> BoxFuture<Result<FollowPolls, Fault>> {
+    fn follow_polls(&self, leader: &NodeId) -> BoxFuture<Result<LastPolls, Fault>> {
         Box::pin(self.channels.rpc.call(leader, ReadFollowPolls))
     }
 

@@ -9,6 +9,7 @@ use jaco_inspect::{
     CheckListeners, CollectFacts, MeasureUsage, ReadLogs, RecallUsage, TakeInventory, VolumeNames,
 };
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
+use jaco_model::view::LastPolls;
 use jaco_model::{Fault, InstanceId, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
@@ -51,8 +52,9 @@ pub(crate) fn table(
         call.serve(engine, VolumeNames { state: &state, node: &me }).await
     });
     handlers.stream(engine.clone(), |driver, _, call: ReadLogs, _| call.serve(driver));
-    handlers.call(channels.follows.clone(), |driver, _, ReadFollowPolls| async move {
-        Ok(driver.polls())
+    let polls = (channels.follows.clone(), channels.tag_checks.subscribe());
+    handlers.call(polls, |(driver, tags), _, ReadFollowPolls| async move {
+        Ok(LastPolls { branches: driver.polls(), tags: tags.borrow().clone() })
     });
     handlers.call((), |(), _, call: MeasureUsage| call.serve());
     handlers.call(channels.usage.clone(), |usage, _, RecallUsage(request)| async move {

@@ -48,6 +48,7 @@ pub(crate) fn start(
     }));
     let images =
         Arc::new(Images::new(cluster.clone(), store.clone(), engine.clone(), &config.data_dir));
+    cluster.channels.images.send_replace(Some(images.clone()));
     let background = images.clone();
     actix::spawn(task::restarting(Branch::Node, "pulled-images", move || {
         let images = background.clone();

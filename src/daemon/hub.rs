@@ -13,6 +13,7 @@ mod follow;
 mod handle;
 mod health;
 mod host_checks;
+mod image_follow;
 mod load_sampling;
 mod membership;
 mod network_drivers;
@@ -171,9 +172,8 @@ impl Inner {
                 self.leader = leader;
                 self.publish_membership();
             }
-            Io::PublishSuspects(suspects) => {
-                self.channels.suspects.send_replace(suspects);
-            }
+            Io::PublishSuspects(suspects) => _ = self.channels.suspects.send_replace(suspects),
+            Io::PublishTagChecks(checks) => _ = self.channels.tag_checks.send_replace(checks),
             Io::PublishHealth(status) => self.publish_health(status),
             Io::Membership(effect) => self.membership.perform(effect),
             Io::Send(messages) => match &self.peers {
@@ -195,6 +195,7 @@ impl Inner {
             | Io::ProbeWitness
             | Io::Check(_)
             | Io::BorrowState(_)
+            | Io::LookUpTag { .. }
             | Io::Notify { .. }
             | Io::NotifyRemoved(_) => {}
         }
@@ -419,6 +420,7 @@ impl Hub {
             Io::ProbeWitness => self.probe_witness(),
             Io::Check(check) => self.run_check(check),
             Io::BorrowState(peer) => self.borrow_state(&peer),
+            Io::LookUpTag { op, lookup } => self.look_up_tag(op, lookup),
             Io::Notify { op, channel, alert } => self.send_alert(op, channel, *alert),
             Io::NotifyRemoved(node) => self.notify_removed(node),
             other => self.inner.borrow_mut().io(other),

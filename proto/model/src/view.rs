@@ -22,6 +22,7 @@ pub use deploy::{
 };
 pub use follow::{
     FollowPoll, FollowPolls, FollowState, FollowValues, FollowView, GitFollowView, GitLogin,
+    LastPolls, TagChecks,
 };
 pub use image::{EngineImage, Login};
 pub use node::{SettingView, SettingsView};

@@ -8,6 +8,7 @@ use jaco_dns_core::DnsCore;
 use jaco_entry_core::EntryCore;
 use jaco_firewall_core::FirewallCore;
 use jaco_follow_core::FollowCore;
+use jaco_image_follow_core::ImageFollowCore;
 use jaco_ingress_core::IngressCore;
 use jaco_kit::{Branch, Clock, DriverFailed, EffectDriver, Entropy, Mailbox, Shell, Supervisor};
 use jaco_kit_core::{Now, Restart};
@@ -39,6 +40,7 @@ pub(crate) struct Mailboxes {
     pub(crate) ingress: Mailbox<jaco_ingress_core::Input>,
     pub(crate) entry: Mailbox<jaco_entry_core::Input>,
     pub(crate) follow: Mailbox<jaco_follow_core::Input>,
+    pub(crate) image_follow: Mailbox<jaco_image_follow_core::Input>,
 }
 
 impl Mailboxes {
@@ -62,6 +64,7 @@ impl Mailboxes {
             Delivery::Ingress(input) => self.ingress.send(input),
             Delivery::Entry(input) => self.entry.send(input),
             Delivery::Follow(input) => self.follow.send(input),
+            Delivery::ImageFollow(input) => self.image_follow.send(input),
         }
         None
     }
@@ -105,6 +108,7 @@ impl Cores {
         self.start(Control, &to.liveness, liveness);
         self.start(Control, &to.membership, move || MembershipCore::new(raft_id));
         self.start(Control, &to.follow, FollowCore::default);
+        self.start(Control, &to.image_follow, ImageFollowCore::default);
         self.start(Control, &to.acme, move || AcmeCore::new(acme.clone()));
         let me = host.node.clone();
         self.start(Control, &to.notify, move || NotifyCore::new(me.clone(), seed));

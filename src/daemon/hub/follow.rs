@@ -3,7 +3,7 @@
 use jaco_follow::Driver;
 use jaco_follow_core::{Effect, Input};
 use jaco_kit::Mailbox;
-use jaco_model::view::FollowPolls;
+use jaco_model::view::{FollowPolls, LastPolls};
 use jaco_peers::rpc::{Call, DecodeError, Method, Payload};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(crate) struct ReadFollowPolls;
 impl Call for ReadFollowPolls {
     const METHOD: Method = Method::FollowPolls;
     const TIMEOUT: Duration = Duration::from_secs(2);
-    type Reply = FollowPolls;
+    type Reply = LastPolls;
 }
 
 impl Payload for ReadFollowPolls {

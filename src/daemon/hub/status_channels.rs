@@ -5,10 +5,12 @@ use crate::metrics::Readings;
 use crate::secret_settings::OpenedSettings;
 use crate::usage::SharedUsage;
 use jaco_api::Membership;
+use jaco_images::Images;
 use jaco_ingress_core::{ListenError, ListenKey};
 use jaco_kit::{Clock, Supervisor};
 use jaco_kit_core::Now;
 use jaco_membership::Exit;
+use jaco_model::view::TagChecks;
 use jaco_model::{NodeId, WallMs};
 use jaco_netmesh_core::MeshView;
 use jaco_peers::rpc::Rpc;
@@ -48,6 +50,9 @@ pub(crate) struct StatusChannels {
     /// This node's work on volumes, which has the ages of its standbys, once it has started.
     pub(crate) volumes: watch::Sender<Option<Volumes>>,
     pub(crate) follows: super::FollowDriver,
+    /// This node's access to registries. It is set before any member starts.
+    pub(crate) images: watch::Sender<Option<Arc<Images>>>,
+    pub(crate) tag_checks: watch::Sender<TagChecks>,
     /// The samples of this node's last hour.
     pub(crate) usage: SharedUsage,
     /// The peer transport, once it has started.
@@ -98,6 +103,8 @@ impl Default for StatusChannels {
             readings: watch::Sender::default(),
             volumes: watch::Sender::new(None),
             follows: super::FollowDriver::default(),
+            images: watch::Sender::new(None),
+            tag_checks: watch::Sender::default(),
             usage: SharedUsage::default(),
             peers: watch::Sender::new(None),
             notify: watch::Sender::default(),

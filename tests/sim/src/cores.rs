@@ -9,6 +9,7 @@ use jaco_dns_core::DnsCore;
 use jaco_entry_core::EntryCore;
 use jaco_firewall_core::FirewallCore;
 use jaco_follow_core::FollowCore;
+use jaco_image_follow_core::ImageFollowCore;
 use jaco_ingress_core::IngressCore;
 use jaco_kit_core::Restart;
 use jaco_liveness_core::LivenessCore;
@@ -46,6 +47,7 @@ pub(crate) struct Cores {
     pub(crate) notify: Shell<NotifyCore>,
     pub(crate) entry: Shell<EntryCore>,
     pub(crate) follow: Shell<FollowCore>,
+    image_follow: Shell<ImageFollowCore>,
     /// The leadership, while the follow core has had no input. Any input would shift the draws of
     /// the scenarios without a follow.
     withheld_from_follow: Option<bool>,
@@ -69,6 +71,7 @@ impl Cores {
         Cores {
             notify,
             follow: Shell::restarting(FollowCore::default),
+            image_follow: Shell::restarting(ImageFollowCore::default),
             withheld_from_follow: Some(false),
             raft: Shell::essential(raft),
             scheduler: Shell::restarting(move || Scheduler::new(Default::default(), seed)),
@@ -106,6 +109,7 @@ impl Cores {
             Delivery::Ingress(input) => self.ingress.push(input),
             Delivery::Notify(input) => self.notify.push(input),
             Delivery::Follow(input) => self.push_to_follow(input),
+            Delivery::ImageFollow(input) => self.image_follow.push(input),
             Delivery::Entry(input) => {
                 if let Some(input) = (self.admit_to_entry)(input) {
                     self.entry.push(input);
@@ -128,7 +132,7 @@ impl Cores {
         }
     }
 
-    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 13] {
+    pub(crate) fn all(&mut self) -> [&mut dyn AnyShell; 14] {
         [
             &mut self.raft,
             &mut self.scheduler,
@@ -143,6 +147,7 @@ impl Cores {
             &mut self.notify,
             &mut self.entry,
             &mut self.follow,
+            &mut self.image_follow,
         ]
     }
 }

@@ -3,8 +3,8 @@
 use futures_util::Stream;
 use jaco_endpoints::ChannelResult;
 use jaco_endpoints::view::{
-    AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowPolls, FollowRequest,
-    InitView, JoinRequest, JoinTokenView, JoinView, MeshPath, MoveProgressView, MovedPartView,
+    AddTargetRequest, BackupRequest, BackupView, BranchView, ChildView, FollowRequest, InitView,
+    JoinRequest, JoinTokenView, JoinView, LastPolls, MeshPath, MoveProgressView, MovedPartView,
     ProjectFiles, ProxyView, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
     UploadedBackupView, WhyQuestion, WhyView,
 };
@@ -168,7 +168,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Asks a git server for the head of a branch.
     fn reach_branch(&self, request: FollowRequest) -> BoxFuture<Result<BranchView, Fault>>;
 
-    fn follow_polls(&self, leader: &NodeId) -> BoxFuture<Result<FollowPolls, Fault>>;
+    fn follow_polls(&self, leader: &NodeId) -> BoxFuture<Result<LastPolls, Fault>>;
 
     /// Reads the backups of a data group from a target. A group that has no repository there has
     /// none.

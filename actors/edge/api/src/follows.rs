@@ -11,10 +11,11 @@ use crate::backend::Membership;
 use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
-use jaco_endpoints::view::{FollowPoll, FollowState, FollowView, RemovedView};
+use jaco_endpoints::view::{FollowPoll, FollowState, FollowView, RemovedView, TagChecks};
 use jaco_endpoints::{ListFollows, PauseFollow, RemoveFollow, ResumeFollow};
 use jaco_model::DeploymentName;
 use jaco_model::command::{Command, FollowChange};
+use jaco_model::image::canonical_reference;
 use std::sync::Arc;
 
 impl Handle for ListFollows {
@@ -25,12 +26,14 @@ impl Handle for ListFollows {
         let mut views = Vec::from_iter(names.flat_map(|name| state.follow_views(name, now)));
         let membership = api.membership.borrow().clone();
         if let Membership::Member { leader: Some(leader), .. } = membership
-            && !state.follows.is_empty()
+            && !views.is_empty()
         {
             // The list is useful without the polls, most of all when the leader is away.
             let polls = api.backend.follow_polls(&leader).await.unwrap_or_default();
-            for view in views.iter_mut().filter(|view| view.git.is_some()) {
-                if let Some(poll) = polls.get(view.deployment.as_str()) {
+            for view in &mut views {
+                if view.git.is_none() {
+                    add_lookup(view, &polls.tags);
+                } else if let Some(poll) = polls.branches.get(view.deployment.as_str()) {
                     add_poll(view, poll);
                 }
             }
@@ -47,6 +50,13 @@ fn add_poll(view: &mut FollowView, poll: &FollowPoll) {
         view.head.clone_from(&poll.head);
         view.state = FollowState::Applying;
     }
+}
+
+/// The state may have a later time, from an apply or from another leader.
+fn add_lookup(view: &mut FollowView, checks: &TagChecks) {
+    let tags = checks.get(view.deployment.as_str());
+    let time = tags.and_then(|tags| tags.get(&canonical_reference(&view.source)));
+    view.checked_at = view.checked_at.take().max(time.map(ToString::to_string));
 }
 
 impl Handle for PauseFollow {

@@ -9,8 +9,8 @@ use crate::backend::{
 use crate::cluster_handle::{Cluster, NodeConfig};
 use jaco_content::Store;
 use jaco_endpoints::view::{
-    AddTargetRequest, BackupRequest, BackupView, BranchView, FollowPolls, FollowRequest, InitView,
-    JoinRequest, JoinTokenView, JoinView, MoveProgressView, MovedPartView, ProjectFiles,
+    AddTargetRequest, BackupRequest, BackupView, BranchView, FollowRequest, InitView, JoinRequest,
+    JoinTokenView, JoinView, LastPolls, MoveProgressView, MovedPartView, ProjectFiles,
     RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest, UploadedBackupView,
     WhyQuestion, WhyView,
 };
@@ -243,9 +243,12 @@ impl Backend for TestDaemon {
         Box::pin(ready(if request.branch == "main" { Ok(branch) } else { Err(missing) }))
     }
 
-    fn follow_polls(&self, _: &NodeId) -> BoxFuture<Result<FollowPolls, Fault>> {
+    fn follow_polls(&self, _: &NodeId) -> BoxFuture<Result<LastPolls, Fault>> {
         let poll = jaco_model::view::FollowPoll { at: WallMs(0), head: Some("c2".to_owned()) };
-        Box::pin(ready(Ok([("shop".into(), poll)].into())))
+        Box::pin(ready(Ok(LastPolls {
+            branches: [("shop".into(), poll)].into(),
+            ..LastPolls::default()
+        })))
     }
 
     fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {

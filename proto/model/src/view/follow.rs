@@ -70,6 +70,16 @@ open_enum! {
 /// The last poll of each follow. Only the leader has it, because a poll writes no log entry.
 pub type FollowPolls = BTreeMap<DeploymentName, FollowPoll>;
 
+/// The time of the leader's last look-up of each followed tag, by canonical reference.
+pub type TagChecks = BTreeMap<DeploymentName, BTreeMap<String, WallMs>>;
+
+/// The leader's last requests to git servers and registries.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastPolls {
+    pub branches: FollowPolls,
+    pub tags: TagChecks,
+}
+
 /// One request for the head of a branch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowPoll {

@@ -1,4 +1,6 @@
 //! A git server and the agents of follows. Commit N has the service `web` with the image N.
+//!
+//! Each commit also moves every tag of the registry.
 
 mod stories;
 
@@ -35,6 +37,13 @@ struct Agent {
     ends: Micros,
 }
 
+impl Git {
+    /// Returns the digest of the head's image.
+    pub(crate) fn digest(&self) -> String {
+        format!("sha256:commit-{}", self.head)
+    }
+}
+
 impl World {
     pub(crate) fn follow_effect(&mut self, daemon: Incarnation, effect: Effect) {
         match effect {
@@ -56,6 +65,12 @@ impl World {
         let answer = Delivery::Follow(Input::Answered { op, head: Ok(self.git.head.to_string()) });
         let delay = self.random.between(10 * MILLI, SECOND);
         self.after(delay, Event::Deliver(daemon, Box::new(answer)));
+    }
+
+    pub(crate) fn send_digest(&mut self, daemon: Incarnation, op: OpId) {
+        let answer = jaco_image_follow_core::Input::LookedUp { op, result: Ok(self.git.digest()) };
+        let delay = self.random.between(10 * MILLI, SECOND);
+        self.after(delay, Event::Deliver(daemon, Box::new(Delivery::ImageFollow(answer))));
     }
 
     /// Lets the agents end whose time has come.

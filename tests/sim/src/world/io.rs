@@ -9,6 +9,7 @@ use jaco_kit_core::{Now, OpId};
 use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
 use jaco_raft_core::{Error as RaftError, Input};
+use jaco_state::State;
 use jaco_wiring::{CallId, Delivery, Error, Io, ProposalResult, encode_state};
 use std::sync::Arc;
 
@@ -57,20 +58,14 @@ impl World {
             Io::Ingress(effect) => self.ingress_effect(incarnation, effect),
             Io::Entry(effect) => self.entry_effect(incarnation, effect),
             Io::Follow(effect) => self.follow_effect(incarnation, effect),
+            Io::LookUpTag { op, .. } => self.send_digest(incarnation, op),
+            Io::PublishTagChecks(_) => {}
             Io::Netmesh(effect) => self.mesh_effect(incarnation, effect),
             Io::Applied(_) | Io::PublishSuspects(_) | Io::PublishHealth(_) | Io::ProbeWitness => {}
             Io::Check(check) => self.run_check(host, check),
             Io::BorrowState(peer) => self.borrow_state(host, &peer),
             Io::Membership(effect) => self.membership_effect(incarnation, effect),
-            Io::Publish { state, .. } => {
-                let index = state.applied_index;
-                self.check_publication(host, &state);
-                if let Some(process) = self.process_mut(host) {
-                    process.published = Some(state);
-                    let input = jaco_liveness_core::Input::Applied(index);
-                    process.cores.push(Delivery::Liveness(input));
-                }
-            }
+            Io::Publish { state, .. } => self.publish_state(host, state),
             Io::PublishLeader(leader) => {
                 if let Some(process) = self.process_mut(host) {
                     process.leader = leader;
@@ -83,6 +78,16 @@ impl World {
                 self.violate(format!("{host} has another state at index {index}"));
             }
             Io::Fatal(error) => self.fatal(host, now, &error),
+        }
+    }
+
+    fn publish_state(&mut self, host: HostId, state: Arc<State>) {
+        let index = state.applied_index;
+        self.check_publication(host, &state);
+        if let Some(process) = self.process_mut(host) {
+            process.published = Some(state);
+            let input = jaco_liveness_core::Input::Applied(index);
+            process.cores.push(Delivery::Liveness(input));
         }
     }
 

@@ -1,12 +1,9 @@
 //! The effects of the core.
 
 use jaco_kit_core::OpId;
+use jaco_model::DeploymentName;
 use jaco_model::command::TagChange;
-use jaco_model::{DeploymentName, WallMs};
-use std::collections::BTreeMap;
-
-/// A deployment, and a canonical reference that it follows.
-pub type TagKey = (DeploymentName, String);
+use jaco_model::view::TagChecks;
 
 /// An action that [`crate::ImageFollowCore`] requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +18,7 @@ pub enum Effect {
         change: TagChange,
     },
     /// Show the times of this leader's last look-ups, most of which the state does not have.
-    PublishChecks(BTreeMap<TagKey, WallMs>),
+    PublishChecks(TagChecks),
 }
 
 /// A question to a registry.

@@ -16,5 +16,5 @@ mod lookups;
 mod watch;
 
 pub use crate::core::ImageFollowCore;
-pub use effect::{Effect, TagKey, TagLookup};
+pub use effect::{Effect, TagLookup};
 pub use input::Input;

@@ -5,16 +5,20 @@
 
 use crate::settings::{HUB_INTERVAL, RATE_LIMIT_DELAY};
 use crate::watch::{Query, Watch, registry_of};
-use crate::{Effect, TagKey, TagLookup};
+use crate::{Effect, TagLookup};
 use jaco_kit_core::{OpId, OpIds};
 use jaco_model::command::{TagChange, TagStep};
 use jaco_model::image::HUB;
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::view::TagChecks;
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 
 /// The `reason` in the error for a 429.
 const RATE_LIMITED: &str = "rate_limited";
+
+/// A deployment, and a canonical reference that it follows.
+type TagKey = (DeploymentName, String);
 
 /// The look-ups of one leader.
 #[derive(Debug, Default)]
@@ -72,11 +76,20 @@ impl Lookups {
             }
         }
         if !effects.is_empty() {
-            let watches = self.watches.iter();
-            let times = watches.filter_map(|(key, watch)| Some((key.clone(), watch.asked_at?)));
-            effects.push(Effect::PublishChecks(times.collect()));
+            effects.push(Effect::PublishChecks(self.checks()));
         }
         effects
+    }
+
+    fn checks(&self) -> TagChecks {
+        let mut checks = TagChecks::new();
+        for ((deployment, reference), watch) in &self.watches {
+            checks
+                .entry(deployment.clone())
+                .or_default()
+                .insert(reference.clone(), watch.checked_at());
+        }
+        checks
     }
 
     fn follow_clock(&mut self, now: WallMs) {

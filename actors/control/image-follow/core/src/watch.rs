@@ -17,7 +17,7 @@ pub(crate) struct Watch {
     pub(crate) tag: FollowedTag,
     setting: FollowImage,
     /// The start of this leader's last look-up.
-    pub(crate) asked_at: Option<WallMs>,
+    asked_at: Option<WallMs>,
     /// The version of the tag at that time.
     asked_version: Option<u64>,
     /// The next time of the schedule.

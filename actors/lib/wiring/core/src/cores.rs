@@ -61,6 +61,7 @@ cores! {
     Ingress(jaco_ingress_core::IngressCore): "ingress", Time::Host, from_ingress;
     Entry(jaco_entry_core::EntryCore): "entry", Time::Cluster, from_entry;
     Follow(jaco_follow_core::FollowCore): "follow", Time::Cluster, from_follow;
+    ImageFollow(jaco_image_follow_core::ImageFollowCore): "image-follow", Time::Cluster, from_image_follow;
 }
 
 impl EffectRouter {
@@ -80,6 +81,7 @@ impl EffectRouter {
         steps
             .chain(self.send_acme_leadership())
             .chain(self.send_entry_state(state, events))
+            .chain(self.send_image_follow_state(state))
             .collect()
     }
 

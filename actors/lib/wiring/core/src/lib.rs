@@ -23,6 +23,7 @@ mod entry_core;
 mod follow;
 mod health;
 mod heartbeat;
+mod image_follow;
 mod member_keys;
 mod membership;
 mod network;

@@ -75,12 +75,23 @@ impl EffectRouter {
 
     /// Proposes a command of the daemon itself, with a new request id.
     pub(crate) fn propose_own(&mut self, now: Now, origin: Origin, command: Command) -> Vec<Step> {
+        self.propose_as(now, origin, Identity::from(authorize::SYSTEM), command)
+    }
+
+    /// Like [`EffectRouter::propose_own`], under the name that the history and the audit log show.
+    pub(crate) fn propose_as(
+        &mut self,
+        now: Now,
+        origin: Origin,
+        identity: Identity,
+        command: Command,
+    ) -> Vec<Step> {
         let serial = self.ops.next_id().0;
         let envelope = Envelope {
             request_id: RequestId(u128::from(self.session) << 64 | u128::from(serial)),
             // `send_proposal` sets the timestamp.
             at: WallMs(0),
-            identity: Identity::from(authorize::SYSTEM),
+            identity,
             os_user: None,
             token: None,
             receipt: None,

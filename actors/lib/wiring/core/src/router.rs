@@ -72,6 +72,8 @@ pub struct EffectRouter {
     /// Upper half of the request ids of this process's own commands.
     pub(crate) session: u64,
     pub(crate) leads: bool,
+    /// True once a state has had a followed image.
+    pub(crate) follows_images: bool,
     /// The leader's raft id.
     pub(crate) leader: Option<u64>,
     pub(crate) leaderless_since: Option<Mono>,
@@ -129,6 +131,7 @@ impl EffectRouter {
             held_reads: BTreeMap::new(),
             session,
             leads: false,
+            follows_images: false,
             leader: None,
             leaderless_since: Some(now.mono),
             catch_up,
@@ -319,6 +322,7 @@ impl EffectRouter {
         if leads != self.leads {
             self.leads = leads;
             steps.extend(self.send_leadership());
+            steps.extend(self.send_image_follow_leadership());
         }
         steps.extend(self.set_leader_term(leads.then_some(status.term)));
         steps.push(crate::notify::send_leader(&status));

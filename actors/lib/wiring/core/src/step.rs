@@ -56,6 +56,12 @@ pub enum Io {
     Entry(jaco_entry_core::Effect),
     /// Any effect but a report.
     Follow(jaco_follow_core::Effect),
+    /// Ask a registry for the digest of a tag, then reply to the core that follows images.
+    LookUpTag {
+        op: OpId,
+        lookup: jaco_image_follow_core::TagLookup,
+    },
+    PublishTagChecks(jaco_model::view::TagChecks),
     /// Call an ACME CA, name server or DNS provider, then reply to the ACME core.
     Acme {
         op: OpId,

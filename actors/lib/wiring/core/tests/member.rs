@@ -176,6 +176,7 @@ impl World {
             | Delivery::Ingress(_)
             | Delivery::Entry(_)
             | Delivery::Follow(_)
+            | Delivery::ImageFollow(_)
             | Delivery::Notify(_)
             | Delivery::Acme(_) => {}
         }
