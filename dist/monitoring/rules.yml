@@ -128,6 +128,12 @@ groups:
         annotations:
           summary: The newest commit or image of {{ $labels.subject }} is not being deployed.
           command: jaco why {{ $labels.deployment }}
+      - alert: JacoImageOutdated
+        expr: cluster:jaco_alarm:max{code="image_outdated"}
+        labels: {severity: warning}
+        annotations:
+          summary: The registry has a new image for {{ $labels.subject }}.
+          command: jaco follow ls
       - alert: JacoStandbyStale
         expr: cluster:jaco_alarm:max{code="standby_stale"}
         labels: {severity: warning}

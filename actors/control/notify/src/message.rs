@@ -130,6 +130,7 @@ const fn label(kind: ProblemKind) -> &'static str {
         ProblemKind::BackupOverdue => "Backup overdue",
         ProblemKind::BackupShrank => "Backup shrank",
         ProblemKind::BackupMaintenanceFailed => "Backup maintenance failed",
+        ProblemKind::ImageOutdated => "Image outdated",
         ProblemKind::ServiceDegraded => "Service degraded",
     }
 }

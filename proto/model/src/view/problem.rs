@@ -60,6 +60,8 @@ pub enum ProblemKind {
     BackupShrank,
     /// The repository of a data group could not be pruned, or is damaged.
     BackupMaintenanceFailed,
+    /// A tag with `follow_image: notify` has another image than the one that runs.
+    ImageOutdated,
     /// Some replicas of a service are stuck or failed while others serve. It raises no alert.
     ServiceDegraded,
 }
@@ -88,6 +90,7 @@ impl ProblemKind {
             ProblemKind::BackupOverdue => "backup_overdue",
             ProblemKind::BackupShrank => "backup_shrank",
             ProblemKind::BackupMaintenanceFailed => "backup_maintenance_failed",
+            ProblemKind::ImageOutdated => "image_outdated",
             ProblemKind::ServiceDegraded => "service_degraded",
         }
     }

@@ -56,6 +56,7 @@ impl Delays {
             | ProblemKind::StandbyStale
             | ProblemKind::DataDiverged
             | ProblemKind::BackupFailed
+            | ProblemKind::ImageOutdated
             | ProblemKind::BackupShrank
             | ProblemKind::BackupMaintenanceFailed => (20, 10),
             ProblemKind::NoLeader

@@ -32,7 +32,7 @@ pub(crate) fn link(follow: &FollowView) -> Link {
         "it is tried again by itself, or now with `jaco follow resume {}`",
         follow.deployment
     );
-    if follow.state == FollowState::Retrying {
+    if follow.state == FollowState::Retrying && follow.git.is_some() {
         advice.push(&retry);
     }
     broken(reason.code, finding, advice.join("; "))
@@ -49,7 +49,7 @@ pub(crate) fn outcome(state: &State, name: &DeploymentName) -> Option<&'static s
         Some("no longer follows anything")
     } else if has(FollowState::Paused) {
         Some("has its follow paused")
-    } else if has(FollowState::Held) {
+    } else if state.is_follow_held(name) {
         Some("was changed by hand, and its follow is held")
     } else {
         Some("follows again")

@@ -4,6 +4,7 @@
 
 mod cluster_backup;
 mod ending;
+mod images;
 mod volumes;
 mod workload;
 
@@ -43,6 +44,7 @@ pub fn problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
         {
             search.deployment(deployment);
             search.follows(&deployment.name);
+            search.outdated_images(&deployment.name);
             search.data_groups(deployment);
         }
         search.drop_consequences();

@@ -176,7 +176,7 @@ fn hold_reason(hold: Option<&FollowHold>) -> Fault {
     }
 }
 
-pub(super) fn resume_advice(name: &DeploymentName) -> String {
+fn resume_advice(name: &DeploymentName) -> String {
     format!("to apply the head: jaco follow resume {name}")
 }
 

@@ -1,6 +1,5 @@
 //! The row of a followed tag in `follow ls`.
 
-use super::follow::resume_advice;
 use super::image_follow::{FollowedImage, TagStatus};
 use jaco_model::entity::Follow;
 use jaco_model::image::familiar;
@@ -16,7 +15,9 @@ impl FollowedImage<'_> {
         if let Some(reason) = &mut reason {
             reason.message = reason.message.replace(char::is_control, " ");
             let next = reason.details.entry("next".to_owned());
-            next.or_insert_with(|| resume_advice(self.deployment()));
+            next.or_insert_with(|| {
+                format!("to look it up and update now: jaco follow resume {}", self.deployment())
+            });
         }
         let head = self.tag.head.as_deref();
         // Of services that differ, one that lags is shown.

@@ -1,6 +1,7 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
 use super::{cluster_backup, volumes};
+use super::{images, volumes};
 use crate::endpoint::is_down;
 use crate::follow;
 use crate::rollout::failed_revision;
@@ -25,6 +26,9 @@ pub fn ending(state: &State, problem: &Problem) -> Option<String> {
         _ if problem.deployment.is_none() => of_node(state, problem)?,
         (_, None) => "was deleted",
         (ProblemKind::FollowStuck, Some(deployment)) => follow::outcome(state, &deployment.name)?,
+        (ProblemKind::ImageOutdated, Some(deployment)) => {
+            images::outcome(state, &deployment.name, subject)
+        }
         (ProblemKind::RolloutFailed, Some(deployment)) => of_rollout(state, deployment)?,
         (kind, Some(deployment)) if volumes::KINDS.contains(&kind) => {
             volumes::outcome(state, deployment, problem)?
@@ -41,7 +45,7 @@ pub fn ended_at(state: &State, problem: &Problem) -> Option<WallMs> {
         let node = state.nodes.values().find(|node| node.name.as_str() == problem.subject)?;
         return node.liveness_since;
     }
-    if volumes::KINDS.contains(&problem.kind) {
+    if volumes::KINDS.contains(&problem.kind) || problem.kind == ProblemKind::ImageOutdated {
         return None;
     }
     let mut parts = problem.subject.splitn(3, '/');
