@@ -61,6 +61,10 @@ listed_enum! {
         Standby = "standby",
         /// The entry on its holder, and the addresses of a node in its names.
         Entry = "entry",
+        /// The polls and checks of a followed branch, which are work on the leader.
+        GitFollow = "git follow",
+        /// The look-ups and updates of a followed tag, which are work on the leader.
+        ImageFollow = "image follow",
     }
 }
 
@@ -117,6 +121,8 @@ listed_enum! {
         Alert = "its error, and an alert",
         /// The audit log has the move.
         Audit = "`cluster status` and the audit log",
+        /// The state of the follow has the cause.
+        FollowState = "`follow ls` and `status`",
         Nothing = "no message",
     }
 }

@@ -33,6 +33,8 @@ fn coverage(kind: WorkKind, disruption: Disruption) -> Coverage {
         | WorkKind::Restore
         | WorkKind::Move
         | WorkKind::Entry
+        | WorkKind::GitFollow
+        | WorkKind::ImageFollow
         | WorkKind::Standby => Coverage::Simulated,
     }
 }

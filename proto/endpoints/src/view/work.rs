@@ -47,6 +47,8 @@ open_enum! {
         Standby = "standby",
         /// It has neither a deployment nor a service.
         Entry = "entry",
+        GitFollow = "git_follow",
+        ImageFollow = "image_follow",
     }
 }
 
@@ -65,6 +67,8 @@ impl From<work::WorkKind> for WorkKind {
             work::WorkKind::Move => WorkKind::Move,
             work::WorkKind::Standby => WorkKind::Standby,
             work::WorkKind::Entry => WorkKind::Entry,
+            work::WorkKind::GitFollow => WorkKind::GitFollow,
+            work::WorkKind::ImageFollow => WorkKind::ImageFollow,
         }
     }
 }

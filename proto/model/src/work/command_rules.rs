@@ -1,10 +1,10 @@
 //! The rules for the disruptions that a user asks for.
 
 use super::Outcome::{Awaited, Continues, Ended, Repeated};
-use super::Report::{Audit, Named, Nothing, Progress, Status};
+use super::Report::{Audit, FollowState, Named, Nothing, Progress, Status};
 use super::WorkKind::{
-    Backup, Entry, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
-    Singleton, Standby,
+    Backup, Entry, GitFollow, ImageFollow, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore,
+    ScheduledRun, Session, Singleton, Standby,
 };
 use super::{Rule, WorkKind};
 
@@ -12,6 +12,8 @@ const AWAITED_RESTORE: Rule = Awaited.rule(
     Named,
     "It runs to its end. The command is refused if the restored service needs the node.",
 );
+const LEADERS_FOLLOW: Rule =
+    Continues.rule(Nothing, "It runs on whichever node leads, even a drained one.");
 const UNTOUCHED_ENTRY: Rule = Continues.rule(Nothing, "It belongs to no deployment.");
 const AWAITED_ENTRY: Rule = Awaited.rule(
     Progress,
@@ -49,6 +51,16 @@ pub(super) const fn new_revision(kind: WorkKind) -> Rule {
             Continues.rule(Status, "It is filled anew if the volumes of its services change.")
         }
         Entry => UNTOUCHED_ENTRY,
+        GitFollow => Ended.rule(
+            FollowState,
+            "It is held until the branch has what runs, or until `jaco follow resume`. A restart \
+             or a scale holds nothing.",
+        ),
+        ImageFollow => Continues.rule(
+            FollowState,
+            "It skips an image that was rolled back. It waits for the rollout, and while a git \
+             follow is held.",
+        ),
     }
 }
 
@@ -74,6 +86,9 @@ pub(super) const fn stop(kind: WorkKind) -> Rule {
         }
         Standby => Continues.rule(Nothing, "It stays, and `auto` does not promote it."),
         Entry => UNTOUCHED_ENTRY,
+        GitFollow | ImageFollow => {
+            Continues.rule(Nothing, "It makes revisions, and the services stay stopped.")
+        }
     }
 }
 
@@ -88,6 +103,7 @@ pub(super) const fn delete(kind: WorkKind) -> Rule {
         Standby => Ended
             .rule(Status, "It is removed. If the node of the data is down, it is retired instead."),
         Entry => UNTOUCHED_ENTRY,
+        GitFollow | ImageFollow => Ended.rule(Nothing, "It is removed with the deployment."),
     }
 }
 
@@ -112,6 +128,7 @@ pub(super) const fn drain(kind: WorkKind) -> Rule {
         }
         Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed."),
         Entry => AWAITED_ENTRY,
+        GitFollow | ImageFollow => LEADERS_FOLLOW,
     }
 }
 
@@ -129,6 +146,7 @@ pub(super) const fn forced_drain(kind: WorkKind) -> Rule {
         Move => Awaited.rule(Named, "It runs to its end, but fails if its new node is drained."),
         Standby => Continues.rule(Nothing, "It stays on the node, and is still refreshed."),
         Entry => FORCED_ENTRY,
+        GitFollow | ImageFollow => LEADERS_FOLLOW,
     }
 }
 
@@ -148,6 +166,7 @@ pub(super) const fn node_remove(kind: WorkKind) -> Rule {
             .rule(Named, "It ends with its replica. A `port-forward` switches to another replica."),
         Standby => Repeated.rule(Status, "A new one is filled on another node."),
         Entry => AWAITED_ENTRY,
+        GitFollow | ImageFollow => LEADERS_FOLLOW,
     }
 }
 
@@ -163,5 +182,6 @@ pub(super) const fn forced_remove(kind: WorkKind) -> Rule {
         Move => Ended.rule(Named, "It fails, unless it has already left the node."),
         Standby => Repeated.rule(Status, "A new one is filled on another node."),
         Entry => FORCED_ENTRY,
+        GitFollow | ImageFollow => LEADERS_FOLLOW,
     }
 }

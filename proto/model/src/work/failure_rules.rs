@@ -1,16 +1,18 @@
 //! The rules for restarts and failures, and for the rescue of a cluster.
 
 use super::Outcome::{Awaited, Continues, Ended, Repeated};
-use super::Report::{Alert, Audit, Client, Nothing, Status};
+use super::Report::{Alert, Audit, Client, FollowState, Nothing, Status};
 use super::WorkKind::{
-    Backup, Entry, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore, ScheduledRun, Session,
-    Singleton, Standby,
+    Backup, Entry, GitFollow, ImageFollow, Job, Move, OneOffRun, Replica, ReplicaCommand, Restore,
+    ScheduledRun, Session, Singleton, Standby,
 };
 use super::{Rule, WorkKind};
 
 const FAILED_BACKUP: Rule = Repeated.rule(Alert, "It fails, and is tried again after 5 minutes.");
 const FAILED_RESTORE: Rule =
     Ended.rule(Alert, "It fails and changes nothing, unless it has switched to the new data.");
+const RESUMED_FOLLOW: Rule =
+    Continues.rule(Nothing, "The next leader goes on with it, and applies nothing twice.");
 const RESUMED_MOVE: Rule = Continues.rule(
     Nothing,
     "It resumes where it was. If its services have stopped, it fails at `--max-downtime`.",
@@ -35,6 +37,7 @@ pub(super) const fn daemon_restart(kind: WorkKind) -> Rule {
         Move => RESUMED_MOVE,
         Standby => Continues.rule(Nothing, "It keeps its data, and its refreshes resume."),
         Entry => Continues.rule(Nothing, "It stays, unless the node is declared down meanwhile."),
+        GitFollow | ImageFollow => RESUMED_FOLLOW,
     }
 }
 
@@ -51,6 +54,8 @@ pub(super) const fn engine_restart(kind: WorkKind) -> Rule {
         Move => RESUMED_MOVE,
         Standby => Continues.rule(Nothing, "It keeps its data, and its refreshes resume."),
         Entry => Continues.rule(Nothing, "It needs no container."),
+        GitFollow | ImageFollow => Continues
+            .rule(FollowState, "It needs the leader's Docker, and retries until that is back."),
     }
 }
 
@@ -70,6 +75,7 @@ pub(super) const fn node_loss(kind: WorkKind) -> Rule {
         ),
         Standby => Repeated.rule(Status, "A new one is filled on another node after 15 minutes."),
         Entry => Repeated.rule(Audit, "It moves to another node. Connections to it are cut."),
+        GitFollow | ImageFollow => RESUMED_FOLLOW,
     }
 }
 
@@ -88,6 +94,7 @@ pub(super) const fn leader_loss(kind: WorkKind) -> Rule {
         ),
         Standby => Continues.rule(Nothing, "Its refreshes need no leader."),
         Entry => Continues.rule(Nothing, "It stays, and cannot move until there is a leader."),
+        GitFollow | ImageFollow => RESUMED_FOLLOW,
     }
 }
 
@@ -106,5 +113,8 @@ pub(super) const fn rescue(kind: WorkKind) -> Rule {
         Standby => Continues
             .rule(Status, "It stays. `auto` does not answer a loss from before the rescue."),
         Entry => Continues.rule(Nothing, "It stays, and its settings are kept."),
+        GitFollow | ImageFollow => {
+            Continues.rule(Nothing, "It goes on. Only a restore of the cluster pauses it.")
+        }
     }
 }

@@ -4,6 +4,7 @@
 
 mod stories;
 
+pub(crate) use stories::settings;
 pub use stories::{FollowStory, play_follow_story};
 
 use crate::client::apply;
@@ -22,7 +23,7 @@ use jaco_wiring::Delivery;
 /// One branch, and the work of all daemons on it.
 #[derive(Debug, Default)]
 pub(crate) struct Git {
-    head: u64,
+    pub(crate) head: u64,
     fetches: u64,
     /// The applies that agents have proposed.
     proposals: u64,

@@ -181,7 +181,7 @@ fn change(change: FollowChange) -> Command {
     Command::ChangeFollow { deployment: DEPLOYMENT.into(), change }
 }
 
-fn settings() -> FollowSettings {
+pub(crate) fn settings() -> FollowSettings {
     let url = "https://git.test/site".to_owned();
     FollowSettings {
         source: FollowSource {

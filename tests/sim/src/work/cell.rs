@@ -11,6 +11,7 @@
 
 mod disruptions;
 mod entry;
+mod follows;
 
 use super::Workload;
 use super::office::{self, Office, Service};
@@ -56,6 +57,9 @@ pub fn observe_cell(kind: WorkKind, disruption: Disruption) -> (Result<Outcome, 
         world.begin();
         if kind == WorkKind::Entry {
             return world.observe_entry(disruption);
+        }
+        if matches!(kind, WorkKind::GitFollow | WorkKind::ImageFollow) {
+            return world.observe_follow(kind, disruption);
         }
         let subject = world.set_up(kind)?;
         world.observe(&subject, disruption)
@@ -345,6 +349,8 @@ fn repeat_time(kind: WorkKind) -> Micros {
         | WorkKind::Restore
         | WorkKind::Move
         | WorkKind::Entry
+        | WorkKind::GitFollow
+        | WorkKind::ImageFollow
         | WorkKind::Standby => 20 * SECOND,
     }
 }

@@ -6,8 +6,8 @@ use crate::client::{apply, service};
 use jaco_model::command::{Command, DataChange, NewRun, RunChange};
 use jaco_model::entity::{ImagePin, ScheduleKey};
 use jaco_model::spec::{
-    BackupSpec, Concurrency, Failover, JobSpec, PlacementPolicy, RestartCondition, RunOptions,
-    Schedule, ServiceMode, ServiceSpec, StandbySpec, UpdateOrder,
+    BackupSpec, Concurrency, Failover, FollowImage, JobSpec, PlacementPolicy, RestartCondition,
+    RunOptions, Schedule, ServiceMode, ServiceSpec, StandbySpec, UpdateOrder,
 };
 use jaco_model::work::WorkKind;
 use jaco_model::{DeploymentName, Millis, ServiceName};
@@ -30,6 +30,8 @@ pub(super) enum Service {
     Archive,
     /// Has a volume with a standby. Only the cells of a standby have it.
     Ledger,
+    /// Follows its tag. Only the cells of such a follow have it.
+    Followed,
 }
 
 /// The contents of the deployment.
@@ -53,7 +55,9 @@ impl Service {
             | WorkKind::OneOffRun
             | WorkKind::ReplicaCommand
             | WorkKind::Entry
+            | WorkKind::GitFollow
             | WorkKind::Session => Service::Web,
+            WorkKind::ImageFollow => Service::Followed,
             WorkKind::Singleton => Service::Singleton,
             WorkKind::Job => Service::Job,
             WorkKind::ScheduledRun => Service::Scheduled,
@@ -72,6 +76,7 @@ impl Service {
             Service::Store => "store",
             Service::Archive => "archive",
             Service::Ledger => "ledger",
+            Service::Followed => "followed",
         })
     }
 
@@ -82,7 +87,8 @@ impl Service {
             | Service::Singleton
             | Service::Store
             | Service::Archive
-            | Service::Ledger => true,
+            | Service::Ledger
+            | Service::Followed => true,
             Service::Job | Service::Scheduled => false,
         }
     }
@@ -96,8 +102,8 @@ impl Office {
         request.spec.services.clear();
         for kind in &self.services {
             let mut spec = self.spec(*kind);
-            if *kind == Service::Archive {
-                // Another image would fail its move.
+            if matches!(kind, Service::Archive | Service::Followed) {
+                // Another image would fail the move, or begin another follow.
                 spec.container.environment.insert("VERSION".to_owned(), version.to_string());
             } else {
                 spec.container.image = format!("web:{version}");
@@ -150,6 +156,14 @@ impl Office {
                 }));
             }
             Service::Archive => spec = records::with_volume(kind.name().as_str(), 1),
+            Service::Followed => {
+                spec.container.image = "registry.test/app:1".to_owned();
+                spec.follow_image = Some(FollowImage {
+                    schedule: "@every 1m".to_owned(),
+                    timezone: "UTC".to_owned(),
+                    notify: false,
+                });
+            }
             Service::Ledger => {
                 spec = records::with_volume(kind.name().as_str(), 1);
                 spec.standby = Some(StandbySpec::new(Failover::Manual));
@@ -211,6 +225,8 @@ pub(super) fn start(kind: WorkKind, state: &State, group: Option<&DataGroup>) ->
         | WorkKind::Session
         | WorkKind::Move
         | WorkKind::Entry
+        | WorkKind::GitFollow
+        | WorkKind::ImageFollow
         | WorkKind::Standby => return None,
         WorkKind::ScheduledRun => run_schedule(""),
         WorkKind::ReplicaCommand => run_schedule(CRON_ENTRY),

@@ -91,7 +91,7 @@ impl Changes {
                 work.node.is_some()
                     && (self.revised.contains(work.deployment) || self.services.contains(&service))
             }
-            WorkKind::Entry => false,
+            WorkKind::Entry | WorkKind::GitFollow | WorkKind::ImageFollow => false,
         }
     }
 
