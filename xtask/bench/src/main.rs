@@ -15,6 +15,7 @@ mod bare;
 mod compare;
 mod dashboard;
 mod entry;
+mod follow;
 mod images;
 mod ingress;
 mod inside;
@@ -58,6 +59,7 @@ enum Suite {
     Dashboard(dashboard::Dashboard),
     Entry(entry::Entry),
     Files(access::Files),
+    Follow(follow::Follow),
     Images(images::Images),
     Ingress(ingress::Ingress),
     IngressHost(ingress::ProxyProcess),
@@ -78,6 +80,7 @@ fn main() -> ExitCode {
         Suite::Dashboard(suite) => suite.run(write),
         Suite::Entry(suite) => suite.run(write),
         Suite::Files(suite) => suite.run(write),
+        Suite::Follow(suite) => suite.run(write),
         Suite::Images(suite) => suite.run(write),
         Suite::Ingress(suite) => suite.run(write),
         Suite::IngressHost(suite) => suite.run(),

@@ -1,14 +1,19 @@
 //! Timers, percentiles and process statistics from /proc.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use jaco_lab::until_every;
 
 /// The pause between polls of a timed wait, and so the resolution of its figure.
 pub(crate) const TIMED_POLL: Duration = Duration::from_millis(10);
+
+/// The kernel keeps the peak of a process, so only its last moment can be missed.
+const MEMORY_POLL: Duration = Duration::from_millis(100);
 
 /// Runs `work` and returns its duration and result.
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
@@ -37,6 +42,30 @@ pub(crate) fn cost_of(command: &mut Command) -> Result<Cost> {
     })?;
     ensure!(status.success(), "{command:?}: {status}");
     Ok(Cost { time, memory_mb })
+}
+
+/// Runs `work`. The cost has the highest peak of the processes with the argument `verb`.
+pub(crate) fn watching_agents<T: Send + 'static>(
+    verb: &str,
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<(Cost, T)> {
+    let run = std::thread::spawn(move || timed(work));
+    let mut memory_mb = 0.0;
+    while !run.is_finished() {
+        memory_mb = agents_peak_mb(verb)?.max(memory_mb);
+        sleep(MEMORY_POLL);
+    }
+    let (time, value) = run.join().map_err(|_| anyhow!("the command panicked"))??;
+    Ok((Cost { time, memory_mb }, value))
+}
+
+fn agents_peak_mb(verb: &str) -> Result<f64> {
+    let names = fs::read_dir("/proc")?.flatten().map(|entry| entry.file_name());
+    let agents = names.filter_map(|name| name.to_str()?.parse().ok()).filter(|pid: &u32| {
+        let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        words.split(|byte| *byte == 0).any(|word| word == verb.as_bytes())
+    });
+    Ok(agents.filter_map(|pid| peak_rss_mb(pid).ok()).fold(0.0, f64::max))
 }
 
 /// Returns a function that gives the time elapsed since this call.
@@ -97,6 +126,16 @@ pub(crate) fn peak_rss_mb(pid: u32) -> Result<f64> {
 /// Resets `VmHWM`; see `clear_refs` in proc(5).
 pub(crate) fn reset_peak(pid: u32) -> Result<()> {
     fs::write(format!("/proc/{pid}/clear_refs"), "5").context("clear_refs")
+}
+
+/// Lets a process allocate only the difference between its resident memory and `total_mb`.
+pub(crate) fn cap_memory(pid: u32, total_mb: f64) -> Result<()> {
+    let bytes = (memory_mb(pid, "VmData")? + total_mb - rss_mb(pid)?) * 1e6;
+    let arguments = [format!("--pid={pid}"), format!("--data={bytes:.0}")];
+    // The user of a process may lower its limits without any capability.
+    let owner = fs::metadata(format!("/proc/{pid}"))?;
+    let mut prlimit = Command::new("prlimit");
+    jaco_lab::site::output(prlimit.uid(owner.uid()).gid(owner.gid()).args(arguments)).map(drop)
 }
 
 /// Proportional set size in MB: a page counts in equal parts for the processes that share it.

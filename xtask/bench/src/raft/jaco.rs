@@ -115,7 +115,7 @@ impl Jaco {
     }
 
     /// The index of the last applied entry at the first member.
-    pub(super) fn index(&self) -> Result<u64> {
+    pub(crate) fn index(&self) -> Result<u64> {
         self.api(0)?.get("/v1/cluster")?["raft_index"].as_u64().context("no raft_index")
     }
 
