@@ -260,8 +260,6 @@ pub const SECRET_SETTINGS: u32 = 7;
 /// Enables [`crate::entity::ClusterBackup`].
 pub const CLUSTER_BACKUPS: u32 = 7;
 
-/// Enables [`crate::entity::Follow`] and [`crate::entity::RevisionRecord::commit`].
-
 /// Enables [`crate::spec::FollowImage`], [`crate::entity::Follow`] and [`crate::entity::RevisionRecord::commit`].
 pub const FOLLOWS: u32 = 7;
 

@@ -127,8 +127,7 @@ entities! {
     ExposedCertificate: 57, "exposed_certificates", 8,
         exposed_certificates[ExposedCertificateId] = |exposed| exposed.id();
     Follow: 58, "follows", 8, follows[DeploymentName] = |follow| follow.deployment.clone();
-    Follow: 57, "follows", 8, follows[DeploymentName] = |follow| follow.deployment.clone();
-    ImageFollow: 58, "image_follows", 8,
+    ImageFollow: 59, "image_follows", 8,
         image_follows[DeploymentName] = |follow| follow.deployment.clone();
 }
 

@@ -12,7 +12,7 @@ impl EffectRouter {
     pub fn from_follow(&mut self, now: Now, effect: Effect) -> Vec<Step> {
         match effect {
             Effect::Report(report) => {
-                self.propose_own(now, Origin::Follow, Command::ReportFollow { report })
+                self.propose_own(now, Origin::Repeated, Command::ReportFollow { report })
             }
             other => vec![Step::Io(Io::Follow(other))],
         }

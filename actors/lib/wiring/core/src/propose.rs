@@ -24,8 +24,6 @@ pub(crate) enum Origin {
     Audit,
     /// A command that its core repeats until the state shows it.
     Repeated,
-    /// A report of the follow core, which repeats one that does not reach the state.
-    Follow,
     /// An API request or a peer's call.
     Call(CallId),
 }
@@ -228,7 +226,6 @@ impl EffectRouter {
                 return Vec::new();
             }
             Origin::Audit | Origin::Repeated => return Vec::new(),
-            Origin::Audit | Origin::Follow => return Vec::new(),
             Origin::Call(call) => Step::Io(Io::Reply { call_id: call, index, result: outcome }),
         }]
     }

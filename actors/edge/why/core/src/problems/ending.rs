@@ -1,7 +1,6 @@
 //! Decides whether a problem that is no longer listed is over, and words its end.
 
-use super::{cluster_backup, volumes};
-use super::{images, volumes};
+use super::{cluster_backup, images, volumes};
 use crate::endpoint::is_down;
 use crate::follow;
 use crate::rollout::failed_revision;
