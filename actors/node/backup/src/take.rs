@@ -305,11 +305,7 @@ fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, b
     let earlier = state.revisions.values().flat_map(|record| record.spec.files());
     let current = state.deployments.keys().filter_map(|name| state.current(name));
     let required = (current.flat_map(|record| record.spec.files()).map(|file| &file.content))
-        .chain(state.objects.values().map(|object| &object.content))
-        .chain(state.credentials.values().map(|credential| &credential.content))
-        .chain(state.backup_targets.values().map(|target| &target.secret))
-        .chain(state.secret_settings.values().map(|setting| &setting.content))
-        .chain(state.follow_secrets())
+        .chain(state.content_of_every_node())
         .chain(stored.map(|image| &image.content));
     earlier.map(|file| (&file.content, false)).chain(required.map(|id| (id, true))).collect()
 }

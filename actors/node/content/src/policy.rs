@@ -31,14 +31,8 @@ pub(crate) fn ranking<'a>(state: &'a State, id: &ContentId) -> Vec<&'a NodeId> {
 pub(crate) fn assigned_content<'a>(state: &'a State, me: &NodeId) -> Vec<&'a ContentId> {
     let files = state.revisions.values().flat_map(|record| record.spec.files());
     let mounted = files.filter(|file| matches!(file.source, FileSource::Object(_)));
-    let everywhere: BTreeSet<_> = mounted
-        .map(|file| &file.content)
-        .chain(state.objects.values().map(|object| &object.content))
-        .chain(state.credentials.values().map(|credential| &credential.content))
-        .chain(state.backup_targets.values().map(|target| &target.secret))
-        .chain(state.secret_settings.values().map(|setting| &setting.content))
-        .chain(state.follow_secrets())
-        .collect();
+    let everywhere: BTreeSet<_> =
+        mounted.map(|file| &file.content).chain(state.content_of_every_node()).collect();
     let is_mine = |id: &&ContentId| {
         everywhere.contains(id)
             || ranking(state, id).into_iter().take(COPIES).any(|node| node == me)

@@ -129,13 +129,19 @@ impl State {
         let mounted = self.revisions.values().flat_map(|record| record.spec.files());
         mounted
             .map(|file| &file.content)
-            .chain(self.objects.values().map(|object| &object.content))
             .chain(self.images.values().map(|image| &image.content))
+            .chain(self.content_of_every_node())
+            .collect()
+    }
+
+    /// Returns the secrets, configs, logins and settings, which every node and every backup keeps.
+    pub fn content_of_every_node(&self) -> impl Iterator<Item = &ContentId> {
+        let objects = self.objects.values().map(|object| &object.content);
+        objects
             .chain(self.credentials.values().map(|credential| &credential.content))
             .chain(self.backup_targets.values().map(|target| &target.secret))
             .chain(self.secret_settings.values().map(|setting| &setting.content))
             .chain(self.follow_secrets())
-            .collect()
     }
 
     /// Returns the stored image with this reference.
