@@ -15,6 +15,9 @@ const TARGETS: &str = "Change the login of each backup target, and add the targe
                        secret";
 const TOKENS: &str = "Issue the tokens again, and replace them everywhere. A client with an old token \
                       still trusts the thief, who would get its uploads";
+const FOLLOWS: &str = "Remove any follow that is not yours. For the others, change the git login, the \
+                       variables, the age key and all that it opens, and repeat `jaco follow add` \
+                       with them";
 const SECRETS: &str = "Change each secret where it is valid, and store the new value";
 const REGISTRIES: &str = "Change the password of each registry login, and log in again";
 const SETTINGS: &str = "Get new credentials for these alert channels, DNS providers and account \
@@ -32,6 +35,7 @@ pub(super) fn list(state: &State, now: WallMs) -> Vec<RekeyStep> {
         (ADDRESSES, rekey.removed.iter().map(ToString::to_string).collect()),
         (TARGETS, state.backup_targets.keys().cloned().collect()),
         (TOKENS, tokens(state, rekey, now)),
+        (FOLLOWS, follows(state)),
         (SECRETS, secrets(state, rekey)),
         (REGISTRIES, registries(state)),
         (SETTINGS, settings(state)),
@@ -82,6 +86,13 @@ fn secrets(state: &State, rekey: &Rekey) -> BTreeSet<String> {
         format!("jaco secret rotate {}{owner} --revoke", shell_quote(&key.name))
     })
     .collect()
+}
+
+fn follows(state: &State) -> BTreeSet<String> {
+    let sources = state.follows.iter().map(|(name, follow)| (name, &follow.settings.source));
+    sources
+        .map(|(name, source)| format!("{name}: branch {} of {}", source.branch, source.url))
+        .collect()
 }
 
 fn registries(state: &State) -> BTreeSet<String> {

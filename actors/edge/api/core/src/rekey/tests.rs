@@ -241,3 +241,15 @@ fn the_list_has_names_but_no_values_and_outlasts_a_second_run() {
     issue(&mut state, "2");
     assert_eq!(status(&state).steps.len(), planned.len() - 1);
 }
+
+#[test]
+fn the_list_names_each_follow_with_its_source() {
+    let mut state = three();
+    commit(&mut state, fixtures::apply(fixtures::deployment("shop", &[])));
+    commit(&mut state, fixtures::follow::add("shop", fixtures::follow::settings("shop")));
+    remove(&mut state, "c");
+    rekey(&mut state, &request("c", "")).unwrap();
+    let steps = steps::list(&state, NOW);
+    let step = steps.iter().find(|step| step.text.contains("jaco follow add")).unwrap();
+    assert_eq!(step.items, ["shop: branch main of https://git.example.com/stacks.git"]);
+}
