@@ -2,7 +2,7 @@
 
 use jaco_endpoints::view::RekeyStep;
 use jaco_kit_core::shell_quote;
-use jaco_model::entity::{Rekey, RevisionRecord, RevokedToken, SecretKey};
+use jaco_model::entity::{Rekey, RevisionRecord, RevokedToken};
 use jaco_model::spec::{FileSource, ObjectKind, TlsMode};
 use jaco_model::{DeploymentName, Identity, WallMs};
 use jaco_state::{State, host_of, routed_specs};
@@ -104,10 +104,8 @@ fn suffix(word: &str, deployment: Option<&DeploymentName>) -> String {
     deployment.map(|name| format!(" {word} {name}")).unwrap_or_default()
 }
 
-/// Leaves out the root certificate of the ACME CA, which is no secret.
 fn settings(state: &State) -> BTreeSet<String> {
-    let root = SecretKey::Root.to_string();
-    state.secret_settings.keys().filter(|key| **key != root).cloned().collect()
+    state.settings_with_credentials().map(|setting| setting.key.clone()).collect()
 }
 
 fn route_keys(state: &State) -> BTreeSet<String> {
