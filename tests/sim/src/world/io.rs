@@ -59,9 +59,12 @@ impl World {
             Io::Entry(effect) => self.entry_effect(incarnation, effect),
             Io::Follow(effect) => self.follow_effect(incarnation, effect),
             Io::LookUpTag { op, .. } => self.send_digest(incarnation, op),
-            Io::PublishTagChecks(_) => {}
             Io::Netmesh(effect) => self.mesh_effect(incarnation, effect),
-            Io::Applied(_) | Io::PublishSuspects(_) | Io::PublishHealth(_) | Io::ProbeWitness => {}
+            Io::Applied(_)
+            | Io::PublishTagChecks(_)
+            | Io::PublishSuspects(_)
+            | Io::PublishHealth(_)
+            | Io::ProbeWitness => {}
             Io::Check(check) => self.run_check(host, check),
             Io::BorrowState(peer) => self.borrow_state(host, &peer),
             Io::Membership(effect) => self.membership_effect(incarnation, effect),
