@@ -21,13 +21,17 @@ pub(crate) enum AgeKeys {
     Usual,
     /// Only those in the file of `--age-key-file`.
     File(String),
-    /// Only those in this text.
+    /// Only those in this text, which a follow has stored.
     Text(SecretText),
 }
 
 impl AgeKeys {
     pub(crate) fn of_flag(file: Option<&String>) -> AgeKeys {
         file.cloned().map_or(AgeKeys::Usual, AgeKeys::File)
+    }
+
+    pub(crate) fn has_stored_key(&self) -> bool {
+        matches!(self, AgeKeys::Text(text) if !text.reveal().is_empty())
     }
 }
 
@@ -57,7 +61,9 @@ impl KeyRing {
             AgeKeys::Usual => usual_sources(environment),
             AgeKeys::File(path) => vec![Source::File(path.clone())],
             AgeKeys::Text(text) if text.reveal().is_empty() => Vec::new(),
-            AgeKeys::Text(text) => vec![Source::Text { name: "the key file", text: text.clone() }],
+            AgeKeys::Text(text) => {
+                vec![Source::Text { name: "the key of `jaco follow add`", text: text.clone() }]
+            }
         };
         KeyRing { sources, found: OnceLock::new() }
     }

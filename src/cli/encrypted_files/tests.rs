@@ -4,6 +4,7 @@ use crate::age_keys::AgeKeys;
 use crate::input_flags::InputFlags;
 use crate::manifest::{Checked, OsFiles, Rules, check, load_options, read_object};
 use jaco_manifest::{ObjectSource, emit, identify, parse_document, redact_deployed};
+use jaco_model::spec::SecretText;
 use jaco_model::{ErrorCode, Fault};
 use std::fs;
 use tempfile::TempDir;
@@ -263,4 +264,18 @@ fn a_comparison_shows_that_a_value_has_changed_but_not_the_old_one() {
     assert!(!shown.contains("marker") && !shown.contains("42"), "{shown}");
     assert!(shown.contains("a:1") && shown.contains("ODD=*** (old)"), "{shown}");
     assert_eq!(shown.matches("(old)").count(), 4, "{shown}");
+}
+
+#[test]
+fn a_follow_with_a_key_deploys_no_ciphertext() {
+    for (compose, file) in [(WITH_ENV_FILE, "app.sops.env"), (WITH_SECRET, "token.age")] {
+        let mut project = Project::without_setting(compose).copy(file, "file");
+        project.flags.age_keys = AgeKeys::Text(SecretText::new(""));
+        project.checked();
+        project.flags.age_keys = AgeKeys::Text(SecretText::new(fixture_text("key.txt")));
+        let Err(problems) = check(&project.flags, &Rules::default()) else { panic!("{file}") };
+        let fault = problems.faults().remove(0);
+        assert_eq!(fault.code, ErrorCode::DecryptFailed);
+        assert!(fault.message.contains("decrypt: true"), "{fault}");
+    }
 }

@@ -34,6 +34,8 @@ pub struct Decryption {
     /// The project has `decrypt: true`.
     pub is_enabled: bool,
     pub values: DecryptedValues,
+    /// The encrypted files of variables that were read as they are.
+    pub skipped_env_files: BTreeSet<String>,
 }
 
 impl Decryption {
@@ -133,7 +135,9 @@ fn read_encrypted(
     if is_enabled {
         record_decrypted(session, &entries, bytes, &text);
     } else {
-        session.notice_once(Decryption::notice(&session.display(path)));
+        let file = session.display(path);
+        session.notice_once(Decryption::notice(&file));
+        session.decryption.skipped_env_files.insert(file);
     }
     record_references(session, &entries, used);
     Ok(entries)

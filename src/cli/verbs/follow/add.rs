@@ -9,7 +9,7 @@ use crate::build::WhenMissing;
 use crate::client::Client;
 use crate::commit::Commit;
 use crate::input_flags::{InputFlags, with_input_flags};
-use crate::manifest::{load_options, load_valid};
+use crate::manifest::{Rules, check, load_options, load_valid};
 use crate::notices::Notices;
 use crate::output::{notice, show};
 use crate::progress::parse_timeout;
@@ -18,6 +18,7 @@ use crate::{Failure, Globals, Outcome, addresses, origin, upload};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ApplyRequest, FollowRequest, FollowState};
 use jaco_endpoints::{AddFollow, PlanFollow};
+use jaco_model::ErrorCode;
 
 with_input_flags! {
     /// let a deployment follow a git branch, or change how
@@ -78,9 +79,10 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
         notice(globals, &format!("Host key: {key}"));
         body.host_key = Some(key);
     }
+    let commit = Commit { id: branch.head, ..local };
+    let flags = commit.into_flags(Some(&name), &body.project, &body.values);
+    check_key_fits(&flags)?;
     if current_revision(client, &name)?.is_none() {
-        let commit = Commit { id: branch.head, ..local };
-        let flags = commit.into_flags(Some(&name), &body.project, &body.values);
         deploy(globals, client, &waiter, &flags).inspect_err(|_| {
             notice(globals, "The follow is not added, because the first apply has not succeeded.");
         })?;
@@ -111,6 +113,18 @@ fn deployment_name(
         .map_err(|problems| Failure::manifest(problems.faults()))?;
     questions::confirm_origin(globals, client, &project.name, &origin::of(&project.directory))?;
     Ok(project.name.name.to_string())
+}
+
+/// Keeps a wrong key from replacing the one that works. The checkout's other errors do not count,
+/// because the head may not have them.
+fn check_key_fits(flags: &InputFlags) -> Outcome {
+    if !flags.age_keys.has_stored_key() {
+        return Ok(());
+    }
+    let Err(problems) = check(flags, &Rules::default()) else { return Ok(()) };
+    let mut faults = problems.faults();
+    faults.retain(|fault| fault.code == ErrorCode::DecryptFailed);
+    if faults.is_empty() { Ok(()) } else { Err(Failure::manifest(faults)) }
 }
 
 /// Applies the checkout with the caller's rights, which gives the deployment its domains and ports.

@@ -171,6 +171,8 @@ fn only_the_key_of_the_follow_decrypts(shop: &Project<'_>) -> Result<()> {
     shop.add(&format!("--name shop --age-key-file {ENCRYPTED}/other-key.txt"))?.exits(1)?;
     shop.is_refused("failed", "decrypt_failed", "shop/.env")?;
     shop.add(&format!("--name shop --age-key-file {ENCRYPTED}/key.txt"))?.exits(1)?;
+    // A key that does not fit must not replace this one.
+    shop.add(&format!("--name shop --age-key-file {ENCRYPTED}/other-key.txt"))?.exits(1)?;
     tells_no_secret(shop)?;
     shop.resume()?.exits(0)?;
     shop.serves("web", "/env?name=VERSION", DECRYPTED)?;

@@ -52,7 +52,10 @@ pub fn check_data_kept(current: &DeploymentSpec, spec: &DeploymentSpec) -> Resul
             "the commit would stop mounting the data that {} has at {}",
             part.service, part.target
         );
-        return Err(Fault::new(ErrorCode::InUse, message).with("service", &part.service));
+        let hint = "if a volume was renamed or dropped by mistake, push a correction; after an \
+                    apply, the service runs without that data";
+        let fault = Fault::new(ErrorCode::InUse, message).with("service", &part.service);
+        return Err(fault.with("hint", hint));
     }
     Ok(())
 }
