@@ -26,6 +26,7 @@ pub fn require_scope(rights: &Rights, who: &Identity, scope: &TokenScope) -> Res
     Err(Fault::new(ErrorCode::Forbidden, message).with("required", scope).with("identity", who))
 }
 
+#[expect(clippy::too_many_lines, reason = "a table with one arm for each command")]
 pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
     let required = match command {
         Command::RecordTokenUse => return Ok(()),
