@@ -17,7 +17,7 @@ const TOKENS: &str = "Issue the tokens again, and replace them everywhere. A cli
                       still trusts the thief, who would get its uploads";
 const FOLLOWS: &str = "Remove any follow that is not yours. For the others, change the git login, the \
                        variables, the age key and all that it opens, and repeat `jaco follow add` \
-                       with them";
+                       with them. If that leaves one held, run `jaco follow resume`";
 const SECRETS: &str = "Change each secret where it is valid, and store the new value";
 const REGISTRIES: &str = "Change the password of each registry login, and log in again";
 const SETTINGS: &str = "Get new credentials for these alert channels, DNS providers and account \
