@@ -32,6 +32,7 @@ const WORDS: &[(&str, &str)] = &[
     ("EntryState", "ready pending down"),
     ("EventKind", "replica rollout deployment node certificate run"),
     ("FailoverMode", "manual auto"),
+    ("FollowState", "current applying retrying failed blocked held paused"),
     ("MeshKind", "kernel userspace"),
     ("MeshPath", "ok one_way dead"),
     (
@@ -74,7 +75,7 @@ const WORDS: &[(&str, &str)] = &[
     (
         "WorkKind",
         "replica singleton job scheduled_run one_off_run replica_command session \
-        backup restore move standby entry",
+        backup restore move standby entry git_follow image_follow",
     ),
     ("WorkOutcome", "continues awaited ended repeated"),
 ];
