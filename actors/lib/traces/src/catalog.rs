@@ -42,7 +42,8 @@ catalog! {
             "One attempt to send that request to a replica, until the head of the response.";
         Acme = "acme.<step>",
             "A step towards a certificate: `new_account`, `preflight`, `new_order`, `challenge`, \
-             `publish`, `propagated`, `validate`, `poll`, `finalize`, `unpublish` or `renewal_info`.";
+             `publish`, `propagated`, `validate`, `poll`, `finalize`, `unpublish`, `renewal_info`, \
+             `change_key` or `revoke`.";
     }
 }
 
