@@ -34,8 +34,10 @@ pub(crate) fn step(name: &str, command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Lists the files with these extensions. Skips hidden directories, those of build tools, and the
-/// examples of the manual.
+/// The output of build tools and generators, and the manual with its examples.
+const SKIPPED_DIRECTORIES: [&str; 4] = ["target", "node_modules", "generated", "docs"];
+
+/// Lists the source files with these extensions, outside hidden directories.
 pub(crate) fn source_files(directory: &Path, extensions: &[&str]) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).with_context(|| format!("{}", directory.display()))? {
@@ -43,7 +45,7 @@ pub(crate) fn source_files(directory: &Path, extensions: &[&str]) -> Result<Vec<
         let (name, path) = (entry.file_name(), entry.path());
         let name = name.to_string_lossy();
         if entry.file_type()?.is_dir() {
-            if !["target", "node_modules", "docs"].contains(&&*name) && !name.starts_with('.') {
+            if !SKIPPED_DIRECTORIES.contains(&&*name) && !name.starts_with('.') {
                 found.extend(source_files(&path, extensions)?);
             }
         } else if path.extension().is_some_and(|own| extensions.iter().any(|wanted| own == *wanted))
