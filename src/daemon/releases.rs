@@ -7,7 +7,7 @@
 use super::boot::initial_state;
 use futures_util::future::BoxFuture;
 use jaco_kit_core::{Core, Now};
-use jaco_model::{ContentId, Fault, NodeId};
+use jaco_model::{ContentId, Fault, NodeId, level};
 use jaco_peers::NodeFiles;
 use jaco_raft::{HostDisk, Loaded, Store};
 use jaco_raft_core::eraftpb::EntryType;
@@ -27,24 +27,36 @@ struct Release {
     level: u32,
     /// The index of the last entry, and the hash of the state after it.
     last: (u64, &'static str),
+    /// Texts in its content store, beyond those that every store has.
+    contents: &'static [&'static str],
 }
 
 const FIRST: Release = Release {
     commit: "a6b64f8",
     level: 1,
     last: (182, "e2b73eeeb4289e499904033bab8ab91b7e785b5ec8288e0a578cea76e72b00ed"),
+    contents: &[],
 };
 
 const SECOND: Release = Release {
     commit: "1049ead8",
     level: 5,
     last: (179, "13268ad945de92ad09ee320f0ae5436fe02b6403ff2635b3d988706676465a77"),
+    contents: &[],
 };
 
 const THIRD: Release = Release {
     commit: "c8c58d2f",
     level: 6,
     last: (257, "bbe3aebc7963886ea774cbefe9f6eab7be6873f051b5f32a20c92dcc724658b1"),
+    contents: &[],
+};
+
+const FOURTH: Release = Release {
+    commit: "955787ee",
+    level: 7,
+    last: (0, "FOURTH_HASH"),
+    contents: &["canary-topic-5561", "canary-wiki-2207"],
 };
 
 impl Release {
@@ -75,7 +87,7 @@ impl Release {
 
 /// Returns each member of each release.
 fn members() -> impl Iterator<Item = (&'static Release, TempDir)> {
-    let releases = [&FIRST, &SECOND, &THIRD].into_iter();
+    let releases = [&FIRST, &SECOND, &THIRD, &FOURTH].into_iter();
     releases.flat_map(|release| release.data_directories().map(|home| (release, home)))
 }
 
@@ -201,7 +213,7 @@ impl jaco_content::Cluster for Alone {
 
 #[tokio::test]
 async fn every_member_opens_its_content_store() {
-    for home in [&SECOND, &THIRD].into_iter().flat_map(Release::data_directories) {
+    for (release, home) in members().filter(|(release, _)| release.level >= level::COMPOSE) {
         let alone = Alone(watch::Sender::new(Arc::new(replay(open(&home)))));
         let store = jaco_content::Store::new(alone, home.path(), home.path());
         let mut all = Vec::new();
@@ -214,8 +226,9 @@ async fn every_member_opens_its_content_store() {
             assert!(all.iter().any(|content| content.trim_end() == value), "{value} is missing");
         }
         // Members of the archives of the project's files and of the image.
-        for file in ["index.html", "manifest.json"] {
-            assert!(all.iter().any(|content| content.contains(file)), "{file} is missing");
+        let files = ["index.html", "manifest.json"];
+        for text in files.iter().chain(release.contents) {
+            assert!(all.iter().any(|content| content.contains(text)), "{text} is missing");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! nothing above the level is written, and a changed state machine rule applies only from its level
 //! on. Each log entry therefore has the same result on every member.
 //!
-//! Each constant names a feature and gives its level. A cluster has level 1, 5, 6 or 7: levels 2 to
+//! Each constant names a feature and gives its level. A cluster has level 1, or 5 to 8: levels 2 to
 //! 4 were never released, so their files can be read, but they have no rules of their own.
 
 use crate::command::ApplyDeployment;
@@ -13,7 +13,7 @@ use crate::spec::{BasicAuth, DnsMethod, RouteTimeouts};
 use crate::{ErrorCode, Fault};
 
 /// The highest level that this version supports.
-pub const NEWEST: u32 = 7;
+pub const NEWEST: u32 = 8;
 
 /// Nodes can be cordoned, drained and labelled, and volumes can be removed.
 pub const MAINTENANCE: u32 = 5;
@@ -267,8 +267,8 @@ pub const FOLLOWS: u32 = 7;
 pub const ENTRY: u32 = 7;
 
 /// The first version that supports each level.
-const SINCE: [((u32, u32, u32), u32); 4] =
-    [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7)];
+const SINCE: [((u32, u32, u32), u32); 5] =
+    [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];
 
 /// A feature that a command uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -404,6 +404,7 @@ mod tests {
             ("v0.5.0-rc1", 5),
             ("v0.6.0", 6),
             ("v0.7.0", 7),
+            ("v0.8.0", 8),
             ("v1.0.0", NEWEST),
             ("", 1),
         ] {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::{
-    Artifact, Engine, EngineRelease, Lab, LabOptions, build_binary, probe_binary, until,
+    Artifact, Engine, EngineRelease, GitServer, Lab, LabOptions, build_binary, probe_binary, until,
 };
 use serde_json::Value;
 
@@ -122,6 +122,17 @@ impl Cluster {
             daemon.start_again()?;
         }
         Ok(())
+    }
+
+    /// Starts a git server, and restarts each daemon so that it trusts the server's certificate.
+    pub fn start_git_server(&mut self) -> Result<GitServer> {
+        let server = GitServer::start(self.lab.address())?;
+        for daemon in self.nodes.iter_mut().map(Node::daemon) {
+            daemon.stop()?;
+            daemon.set_env("SSL_CERT_FILE", &server.certificate().to_string_lossy());
+            daemon.start_again()?;
+        }
+        Ok(server)
     }
 
     /// Makes a cluster of the first `members` hosts, and waits until it is healthy.

@@ -79,7 +79,8 @@ impl Lab {
         self.load_everywhere(&archive_of(&files, config, tag)?)
     }
 
-    pub(crate) fn load_everywhere(&self, archive: &[u8]) -> Result<()> {
+    /// Loads an archive in the format of `docker save` on every host.
+    pub fn load_everywhere(&self, archive: &[u8]) -> Result<()> {
         thread::scope(|scope| {
             let load = |host: &Host| host.engine().load(archive);
             let loads: Vec<_> =

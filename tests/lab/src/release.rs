@@ -1,5 +1,6 @@
 //! Provides the binaries of earlier releases for upgrade tests.
 
+use std::env;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,9 @@ use anyhow::{Context, Result, ensure};
 
 use crate::artifacts::{WORKSPACE, build_in};
 use crate::run::run;
+
+/// The variable that names a directory with a file `COMMIT/jaco.xz` for each release.
+const PACKED_RELEASES: &str = "JACO_TEST_RELEASES";
 
 /// A released version of JACO.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,17 +32,13 @@ impl Release {
         Self { commit: "1049ead8", version: "v0.5.0", level: 5, test_word: "release_0_5" };
     pub const THIRD: Self =
         Self { commit: "c8c58d2f", version: "v0.6.0", level: 6, test_word: "release_0_6" };
-    pub const LATEST: Self = Self::THIRD;
-    pub const ALL: [Self; 3] = [Self::FIRST, Self::SECOND, Self::THIRD];
+    pub const FOURTH: Self =
+        Self { commit: "955787ee", version: "v0.7.0", level: 7, test_word: "release_0_7" };
+    pub const ALL: [Self; 4] = [Self::FIRST, Self::SECOND, Self::THIRD, Self::FOURTH];
 
     /// Returns true if the binary needs no build.
     pub fn is_at_hand(self) -> Result<bool> {
-        Ok(self.directory()?.join("jaco").try_exists()? || self.packed()?.try_exists()?)
-    }
-
-    /// Returns false in a shallow clone, or without git's files.
-    pub fn can_be_built(self) -> Result<bool> {
-        is_in_history(Path::new(WORKSPACE), self.commit)
+        Ok(self.directory()?.join("jaco").try_exists()? || self.packed()?.is_some())
     }
 
     /// Returns the release's binary, which the first call unpacks from an archive or builds from
@@ -51,15 +51,17 @@ impl Release {
         }
         fs::create_dir_all(&directory)?;
         let new = directory.join(format!("jaco.{}", std::process::id()));
-        let packed = self.packed()?;
-        if packed.try_exists()? {
+        if let Some(packed) = self.packed()? {
             let mut unpack = Command::new("xz");
             unpack.args(["--decompress", "--stdout"]).arg(&packed).stdout(File::create(&new)?);
             ensure!(unpack.status().context("cannot start xz")?.success(), "xz cannot unpack it");
             fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
         } else {
             let commit = self.commit;
-            ensure!(self.can_be_built()?, "this clone lacks {commit}; run `git fetch --unshallow`");
+            ensure!(
+                is_in_history(Path::new(WORKSPACE), commit)?,
+                "this clone lacks {commit}; run `git fetch --unshallow`, or set {PACKED_RELEASES}"
+            );
             build(&Path::new(WORKSPACE).canonicalize()?, commit, &directory.join("source"), &new)?;
         }
         fs::rename(&new, &binary)?;
@@ -70,12 +72,14 @@ impl Release {
         Ok(Path::new(WORKSPACE).canonicalize()?.join("target/releases").join(self.commit))
     }
 
-    fn packed(self) -> Result<PathBuf> {
-        let releases = Path::new(WORKSPACE).canonicalize()?.join("../shared/releases");
-        Ok(releases.join(self.commit).join("jaco.xz"))
+    fn packed(self) -> Result<Option<PathBuf>> {
+        let Some(releases) = env::var_os(PACKED_RELEASES) else { return Ok(None) };
+        let packed = Path::new(&releases).join(self.commit).join("jaco.xz");
+        Ok(packed.try_exists()?.then_some(packed))
     }
 }
 
+/// Returns false in a shallow clone, or without git's files.
 fn is_in_history(workspace: &Path, commit: &str) -> Result<bool> {
     let mut command = Command::new("git");
     command.current_dir(workspace).args(["cat-file", "-e"]).arg(format!("{commit}^{{commit}}"));

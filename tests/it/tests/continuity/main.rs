@@ -5,10 +5,13 @@
 
 #![expect(clippy::print_stdout, reason = "a wait is reported, and never asserted")]
 
+mod streams;
+mod way_back;
+
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
@@ -16,15 +19,11 @@ use anyhow::{Context, Result, anyhow, ensure};
 use jaco_it::release::{CRASH, Publisher};
 use jaco_it::site::{script, shell};
 use jaco_it::{Run, jaco_binary};
-use jaco_lab::{Daemon, Host, ImageFiles, Lab, LabOptions, until};
+use jaco_lab::{Daemon, Host, Lab, LabOptions, until};
+
+use crate::streams::{COMPOSE, Clients};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
-
-const IMAGE: &str = "streams:1";
-const COMPOSE: &str = include_str!("compose.yaml");
-
-/// Seconds between two exchanges of a client. New requests and datagrams are four times as frequent.
-const INTERVAL: &str = "0.04";
 
 /// Lists the sockets at the ports of the routes and of [`COMPOSE`].
 const LISTENERS: &str = "ss -Hnltu 'sport = 80 or sport = 5432 or sport = 9080 or sport = 9082'";
@@ -63,13 +62,12 @@ impl Files {
         let publisher = Publisher::new()?;
         let [first, next, image] =
             ["first", "next", "image"].map(|name| publisher.dir().join(name));
-        Run::of(Command::new("strip").arg("-o").arg(&first).arg(jaco_binary()?))?.exits(0)?;
+        fs::copy(jaco_binary()?, &first)?;
         fs::copy(&first, &next)?;
         // `install` does nothing for equal bytes.
         fs::File::options().append(true).open(&next)?.write_all(b"\n")?;
         let broken = publisher.with_proxy(&first, CRASH)?;
-        let texts = [("streams.py", include_str!("streams.py")), ("password", "secret")];
-        fs::write(&image, ImageFiles::plain_python()?.into_postgres_image(&texts, IMAGE)?)?;
+        fs::write(&image, streams::image()?)?;
         Ok(Files { _publisher: publisher, first, next, broken, image })
     }
 }
@@ -78,7 +76,7 @@ fn run_on(host: &Host, has_unit: bool, files: &Files) -> Result<()> {
     let log = if has_unit { "/var/log/jaco.log".into() } else { host.data_dir().join("jacod.log") };
     let run = || {
         let mut node = Node::start(host, has_unit, files)?;
-        let mut clients = Clients::start(host)?;
+        let mut clients = Clients::start(host, Ipv4Addr::LOCALHOST.into())?;
         clients.tell("check", "the start")?;
         a_new_daemon_adopts_the_proxy(&mut node, &mut clients)?;
         another_build_retires_the_proxy(&mut node, &mut clients)?;
@@ -241,40 +239,5 @@ impl<'a> Node<'a> {
             Some(daemon) => daemon.stop_for_good(),
             None => shell(self.host, "systemctl stop jaco").map(drop),
         }
-    }
-}
-
-/// The clients of `streams.py`, in a container on the host's network.
-struct Clients {
-    host: String,
-    process: Child,
-    answers: BufReader<ChildStdout>,
-}
-
-impl Clients {
-    fn start(host: &Host) -> Result<Clients> {
-        let mut run = host.docker(["run", "--rm", "--interactive", "--network", "host"]);
-        run.args(["--env", "PGPASSWORD=secret", IMAGE]);
-        run.args(["python3", "/streams.py", "clients", INTERVAL]);
-        let mut process = run.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let answers = BufReader::new(process.stdout.take().context("no stdout")?);
-        Ok(Clients { host: host.name().to_owned(), process, answers })
-    }
-
-    /// Sends a command, and fails if a client has failed before or during `event`.
-    fn tell(&mut self, command: &str, event: &str) -> Result<()> {
-        writeln!(self.process.stdin.as_mut().context("no stdin")?, "{command}")?;
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer)?;
-        ensure!(answer.starts_with("ok"), "{event}: the clients answered {answer:?}");
-        print!("{}, {event}: {answer}", self.host);
-        Ok(())
-    }
-}
-
-impl Drop for Clients {
-    fn drop(&mut self) {
-        // This closes their input, at which they exit.
-        let _ = self.process.wait();
     }
 }

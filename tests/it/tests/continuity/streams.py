@@ -1,6 +1,6 @@
 """Both ends of connections that must outlast a daemon, for a lab and for the guest with systemd.
 
-`serve` is the replica. `clients SECONDS` opens each kind of connection through 127.0.0.1, uses it
+`serve` is the replica. `clients SECONDS` opens each kind of connection through $SERVER, uses it
 every SECONDS, and never reconnects or retries. It answers each line of its input with one line:
 
     check        `ok …` once every client has gone on, or `failed …`
@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import BinaryIO
 
-HOST = "127.0.0.1"
+HOST = os.environ.get("SERVER", "127.0.0.1")
 HTTP_PORT, GRPC_PORT, UDP_PORT = 9080, 9081, 9082
 TIMEOUT = 90
 

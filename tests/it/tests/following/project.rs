@@ -21,13 +21,7 @@ pub(crate) struct Git {
 impl Git {
     /// Starts the server, lets all daemons trust it, and forms a cluster of the first `members`.
     pub(crate) fn start(cluster: &mut Cluster, members: usize) -> Result<Git> {
-        let server = GitServer::start(cluster.lab().address())?;
-        for index in 0..cluster.nodes().len() {
-            let daemon = cluster.node_mut(index).daemon();
-            daemon.stop()?;
-            daemon.set_env("SSL_CERT_FILE", &server.certificate().to_string_lossy());
-            daemon.start_again()?;
-        }
+        let server = cluster.start_git_server()?;
         cluster.form("home", members)?;
         Ok(Git { checkout: server.create(REPOSITORY)?, server })
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{Cluster, Container, Stack, keeper_on, list, probe, resident};
-use jaco_lab::until;
+use jaco_lab::{Release, until};
 use serde_json::{Value, json};
 
 use crate::{TIMEOUT, run};
@@ -21,11 +21,13 @@ pub(crate) struct Ledger {
     /// A deployment whose only purpose is to be deleted with its volume.
     scratch: Stack,
     token: String,
+    /// The release creates volumes without the option that protects them from prunes.
+    needs_keeper: bool,
     containers: Vec<(usize, Container, Value)>,
 }
 
 impl Ledger {
-    pub(crate) fn begin(c: &Cluster) -> Result<Ledger> {
+    pub(crate) fn begin(c: &Cluster, release: Release) -> Result<Ledger> {
         let (home, store) = (c.node(HOME), c.node(1));
         let target = store.host().data_dir().join("target");
         fs::create_dir(&target)?;
@@ -54,16 +56,19 @@ impl Ledger {
 
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "first")?;
         home.ok(&["volume", "backup", GROUP])?;
-        Ok(Ledger { stack, scratch, token, containers: c.start_times("ledger")? })
+        let needs_keeper = release.level < 7;
+        Ok(Ledger { stack, scratch, token, needs_keeper, containers: c.start_times("ledger")? })
     }
 
     /// Lets this version do what might leave something that the release cannot handle.
     pub(crate) fn use_before_the_raise(&self, c: &Cluster, new: &Path) -> Result<()> {
         fs::write(data_of(c, "jaco_ledger_data")?.join("rows"), "second")?;
-        until("a keeper for the volumes of the release", TIMEOUT, || {
-            let volumes = keeper_on(c.node(HOME).host())?.unwrap_or_default();
-            Ok(volumes.contains("jaco_scratch_data").then_some(()))
-        })?;
+        if self.needs_keeper {
+            until("a keeper for the volumes of the release", TIMEOUT, || {
+                let volumes = keeper_on(c.node(HOME).host())?.unwrap_or_default();
+                Ok(volumes.contains("jaco_scratch_data").then_some(()))
+            })?;
+        }
         run(c, 2, new, &["volume", "backup", GROUP])?;
         self.is_untouched(c)
     }
@@ -93,7 +98,7 @@ impl Ledger {
             let rows = data_of(c, &format!("jaco_ledger_data.c{copy}"))?.join("rows");
             ensure!(fs::read_to_string(rows)? == expected, "the {expected} backup has other rows");
         }
-        // The keeper has the original, which the release has created.
+        // A keeper may have the original, which the release has created.
         run(c, 2, new, &["--yes", "delete", self.stack.name(), "--volumes"])?;
         until("the removal of the original", TIMEOUT, || {
             Ok(data_of(c, "jaco_ledger_data").is_err().then_some(()))

@@ -50,6 +50,9 @@ const READS_OF_LEVEL_6: [&[&str]; 8] = [
     &["volume", "backups", "ledger/db"],
 ];
 
+/// The same for those of feature level 7.
+const READS_OF_LEVEL_7: [&[&str]; 2] = [&["cluster", "get"], &["follow", "ls"]];
+
 #[test]
 fn release_0_1_is_upgraded_under_load_and_taken_back() -> Result<()> {
     upgrade(Release::FIRST)
@@ -65,20 +68,28 @@ fn release_0_6_is_upgraded_under_load_and_taken_back() -> Result<()> {
     upgrade(Release::THIRD)
 }
 
+#[test]
+fn release_0_7_is_upgraded_under_load_and_taken_back() -> Result<()> {
+    upgrade(Release::FOURTH)
+}
+
 fn upgrade(release: Release) -> Result<()> {
     let old = release.binary()?;
     let new = jaco_binary()?;
     with_cluster_of(&old, "upgrade", 3, 0, |c| {
-        let channel = if release.level >= 6 { Some(FileChannel::configure(c)?) } else { None };
+        let channel =
+            if release.level >= 6 { Some(FileChannel::configure(c, release)?) } else { None };
         c.form("upgrade", ALL.len())?;
         let trial = Trial::begin(c, release, [old.clone(), new.clone()])?;
-        let ledger = if release.level >= 6 { Some(Ledger::begin(c)?) } else { None };
+        let ledger = if release.level >= 6 { Some(Ledger::begin(c, release)?) } else { None };
         let fields = json_fields(c, release, &old)?;
 
         replace(c, 2, &new)?;
         trial.nothing_changes(c)?;
         if let Some(channel) = &channel {
-            channel.cannot_move_yet(c, &new)?;
+            if release.level < 7 {
+                channel.cannot_move_yet(c, &new)?;
+            }
             channel.works(c)?;
         }
         pass_a_checkpoint(c)?;
@@ -281,9 +292,15 @@ fn run(c: &Cluster, node: usize, client: &Path, args: &[&str]) -> Result<Value> 
 
 /// Returns the path of every field in the output of the reads that `release` has.
 fn json_fields(c: &Cluster, release: Release, client: &Path) -> Result<BTreeSet<String>> {
-    let later = if release.level >= 6 { READS_OF_LEVEL_6.as_slice() } else { &[] };
+    let mut reads = READS.to_vec();
+    if release.level >= 6 {
+        reads.extend(READS_OF_LEVEL_6);
+    }
+    if release.level >= 7 {
+        reads.extend(READS_OF_LEVEL_7);
+    }
     let mut open = Vec::new();
-    for args in READS.iter().chain(later) {
+    for args in reads {
         open.push((args.join(" "), run(c, 0, client, args)?));
     }
     let mut paths = BTreeSet::new();
