@@ -1,7 +1,5 @@
 //! Test harness: one scheduler, the real state machine, simulated nodes and a manual clock.
 
-#![expect(dead_code, reason = "each test binary uses a part of it")]
-
 pub(crate) mod data;
 pub(crate) mod moves;
 pub(crate) mod runs;

@@ -1,10 +1,7 @@
 //! Property tests that the users of the model of data agree with each other.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod manifests;
-mod world;
-
+use crate::manifests::{Service, any_services, compile, compose};
+use crate::world::{World, data, shop};
 use jaco_fixtures::data as fixtures;
 use jaco_model::command::{DataChange, NewRestore};
 use jaco_model::entity::{Desired, RestoreOptions};
@@ -12,11 +9,9 @@ use jaco_model::spec::{Capture, DeploymentSpec, ServiceMode};
 use jaco_model::view::ProblemKind;
 use jaco_model::{NodeId, WallMs};
 use jaco_state::{DataGroup, State};
-use manifests::{Service, any_services, compile, compose};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use world::{World, data, shop};
 
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 const WEEK_MS: u64 = 7 * 86_400_000;

@@ -1,9 +1,6 @@
 //! The times that the scheduler proposes to record, as a clock runs and steps.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
+use crate::world::{World, shop, specs};
 use jaco_kit_core::{Core, Now, Wall};
 use jaco_model::command::{Command, RunChange, RunStep, Step};
 use jaco_model::entity::{RunState, ScheduleKey};
@@ -11,7 +8,6 @@ use jaco_model::spec::{Concurrency, JobSpec, Schedule, ServiceMode};
 use jaco_model::{Millis, WallMs};
 use jaco_scheduler::{Dirty, Effect, Input};
 use proptest::prelude::*;
-use world::{World, shop, specs};
 
 const MINUTE: u64 = 60_000;
 const HISTORY: u32 = 4;

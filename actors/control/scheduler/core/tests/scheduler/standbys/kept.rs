@@ -1,6 +1,6 @@
 //! Tests of the standbys that are given up while they may be the last copy.
 
-use crate::{Cluster, MANUAL};
+use super::{Cluster, MANUAL};
 use jaco_model::Millis;
 use jaco_model::entity::{Role, Unsaved};
 

@@ -1,7 +1,7 @@
 //! Tests of `standby.node`, and of the standbys that cannot be filled.
 
+use super::{Cluster, MANUAL};
 use crate::world::{fault, shop};
-use crate::{Cluster, MANUAL};
 use jaco_fixtures::data as fixtures;
 use jaco_model::command::{Command, DataReport, Rollback, StandbyReport};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Tests of the written files and the jobs of a group whose standby is promoted.
 
-use crate::Cluster;
+use super::Cluster;
 use jaco_fixtures::data::{self as fixtures, group_key};
 use jaco_model::WallMs;
 use jaco_model::command::{Command, DataChange, DataReport};

@@ -1,6 +1,7 @@
 //! Tests of the promotions that `jaco plan --without-node` shows.
 
-use crate::{AUTO, Cluster, MANUAL, revision, world};
+use super::{AUTO, Cluster, MANUAL, revision};
+use crate::world;
 use jaco_model::NodeName;
 use jaco_model::entity::Drain;
 use jaco_model::view::{PlanView, ReplicaAction};

@@ -190,7 +190,7 @@ struct KeptSeed {
 
 fn kept_seeds() -> Vec<KeptSeed> {
     let mut kept = Vec::new();
-    for line in include_str!("../regressions.txt").lines() {
+    for line in include_str!("../../regressions.txt").lines() {
         let (entry, bug) = line.split_once('#').unwrap_or((line, ""));
         let entry = entry.trim();
         if entry.is_empty() {

@@ -1,10 +1,7 @@
 //! Property test of backups, restores, moves and standbys among applies, stops, deletions, drains
 //! and lost nodes.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
+use crate::world::{World, data, moves, shop, specs, standbys};
 use jaco_fixtures::data::group_key;
 use jaco_model::command::{Command, DataStep, NodeAction, Step};
 use jaco_model::entity::{DataPhase, Desired, NodeStatus, Role};
@@ -13,7 +10,6 @@ use jaco_model::{NodeId, ReplicaId};
 use jaco_state::State;
 use proptest::prelude::*;
 use std::time::Duration;
-use world::{World, data, moves, shop, specs, standbys};
 
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 

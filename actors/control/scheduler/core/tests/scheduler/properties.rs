@@ -1,10 +1,7 @@
 //! Property tests: decisions are deterministic, placements pass the filters, nothing moves
 //! needlessly, `max_unavailable` is kept, and every history converges.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
+use crate::world::{self, World, shop, specs};
 use jaco_kit_core::{Core, Now};
 use jaco_model::command::{Command, RestartTarget, Step};
 use jaco_model::entity::{
@@ -17,7 +14,6 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use world::{World, shop, specs};
 
 /// One action of a random history.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Tests of `auto` at awkward moments: during a rollout, beside other losses, and around a rescue.
 
+use super::{AUTO, Cluster};
 use crate::world::shop;
-use crate::{AUTO, Cluster};
 use jaco_model::command::{Command, Rescue};
 use jaco_model::entity::{
     ClusterMeta, DataPhase, InstanceState, Lineage, LogOutline, Node, Recovery, RecoveryKind,

@@ -3,10 +3,7 @@
 //! Each block in `testdata/*.txt` has commands, `----` and the expected output. `UPDATE_GOLDEN=1`
 //! rewrites the output. Commands that only change the state print nothing unless they are rejected.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
+use crate::world::{self, World, specs};
 use jaco_fixtures::golden;
 use jaco_kit_core::Core;
 use jaco_model::command::{
@@ -21,7 +18,6 @@ use jaco_scheduler::{Dirty, Input, Preview};
 use jaco_state::Goal;
 use std::fmt::Write;
 use std::time::Duration;
-use world::{World, specs};
 
 #[test]
 fn scripts_give_the_expected_output() {

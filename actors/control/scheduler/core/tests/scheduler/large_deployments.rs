@@ -1,14 +1,10 @@
 //! Deployments whose steps do not fit into one command.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-mod world;
-
+use crate::world::{World, shop, specs};
 use jaco_model::command::Command;
 use jaco_model::entity::{Instance, InstanceState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use world::{World, shop, specs};
 
 #[test]
 fn a_thousand_replicas_spread_over_fifty_nodes() {

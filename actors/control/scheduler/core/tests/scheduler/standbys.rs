@@ -1,19 +1,12 @@
 //! Tests of standbys: their place, their fate among other changes, and their promotion.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
-#[path = "standbys/kept.rs"]
 mod kept;
-#[path = "standbys/losses.rs"]
 mod losses;
-#[path = "standbys/places.rs"]
 mod places;
-#[path = "standbys/plans.rs"]
 mod plans;
-#[path = "standbys/services.rs"]
 mod services;
-mod world;
 
+use crate::world::{World, data, moves, shop, specs, standbys};
 use jaco_fixtures::data::{self as fixtures, group_key};
 use jaco_model::command::{Command, DataReport, FoundCopy, NodeAction, StandbyReport};
 use jaco_model::entity::{DataPhase, Drain, Marker, Node, Role};
@@ -21,7 +14,6 @@ use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, WallMs};
 use jaco_state::host_of;
 use std::time::Duration;
-use world::{World, data, moves, shop, specs, standbys};
 
 const AUTO: &str = "db volume=data standby=auto";
 const MANUAL: &str = "db volume=data standby=manual";

@@ -1,0 +1,13 @@
+//! Tests of the scheduler, which all run in the cluster of `world`.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod data;
+mod data_model;
+mod golden;
+mod large_deployments;
+mod manifests;
+mod properties;
+mod schedules;
+mod standbys;
+mod world;
