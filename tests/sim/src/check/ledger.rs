@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum error of cluster time, in milliseconds. It allows for skew of many wall clocks plus the
-/// commit latency of an entry.
+/// time until an entry is on a disk.
 const TIME_OFF_MAX: u64 = 240_000;
 
 /// Observations from all members, against which each new one is checked.
@@ -17,6 +17,8 @@ pub(crate) struct Ledger {
     leaders: BTreeMap<u64, u64>,
     /// Term of the entry before and hash of the content, by index and term.
     entries: BTreeMap<(u64, u64), (u64, u64)>,
+    /// The true time at which an entry first reached a disk, by index and term.
+    written_at: BTreeMap<(u64, u64), u64>,
     /// For each committed index: the entry's term, and the earliest term in which it was committed.
     committed: BTreeMap<u64, (u64, u64)>,
     /// Highest committed index known to be durable on a majority.
@@ -87,9 +89,15 @@ impl Ledger {
     }
 
     /// Checks a newly durable batch against all other logs (invariants 2 and 5).
-    pub(crate) fn written(&mut self, batch: &Batch, log: &DurableLog) -> Result<(), String> {
+    pub(crate) fn written(
+        &mut self,
+        batch: &Batch,
+        log: &DurableLog,
+        now: u64,
+    ) -> Result<(), String> {
         log.validate().map_err(|error| format!("invariant 5: {error}"))?;
         for entry in &batch.entries {
+            self.written_at.entry((entry.index, entry.term)).or_insert(now);
             // The batch may have compacted the preceding entry.
             let Some(before) = log.term(entry.index - 1) else { continue };
             let content = (before, hash(entry));
@@ -147,7 +155,7 @@ impl Ledger {
     }
 
     /// Checks that states at the same index are equal (invariant 6) and that cluster time is
-    /// monotonic and close to `now`, if that is given (invariant 25).
+    /// monotonic (invariant 25). If `now` is given, cluster time must also be close to true time.
     pub(crate) fn record_state(&mut self, state: &State, now: Option<u64>) -> Result<(), String> {
         let Some(cluster) = &state.cluster else { return Ok(()) };
         let (index, time) = (state.applied_index, cluster.cluster_time.0);
@@ -161,7 +169,7 @@ impl Ledger {
             return Err(format!("invariant 25: cluster time goes back at index {index}"));
         }
         if index > self.newest.applied_index {
-            let off = now.map_or(0, |now| time.abs_diff(now));
+            let off = now.map_or(0, |now| time.abs_diff(self.time_of_entry(index).unwrap_or(now)));
             if self.is_time_right && off > TIME_OFF_MAX {
                 return Err(format!("invariant 25: cluster time is {off} ms off at index {index}"));
             }
@@ -169,6 +177,13 @@ impl Ledger {
             self.newest = Arc::new(state.clone());
         }
         Ok(())
+    }
+
+    /// Returns the true time at which a committed entry was first written. It got its cluster time
+    /// just before, and may have waited for a majority for any time since.
+    fn time_of_entry(&self, index: u64) -> Option<u64> {
+        let (term, _) = self.committed.get(&index)?;
+        self.written_at.get(&(index, *term)).copied()
     }
 }
 

@@ -98,7 +98,7 @@ impl World {
     pub(crate) fn became_durable(&mut self, host: HostId, batch: &Batch) {
         self.with_ledger_of(host, |world| {
             let Some(disk) = &world.hosts[host.0].disk else { return };
-            let check = world.ledger.written(batch, &disk.durable);
+            let check = world.ledger.written(batch, &disk.durable, world.true_time());
             world.require(check);
         });
     }
@@ -133,9 +133,8 @@ impl World {
     }
 
     fn check_state(&mut self, host: HostId) {
-        // In the scenario of schedules all clocks jump at once, and cluster time follows them. In that
-        // of the entry, a command may wait for a majority for many minutes after it got its time.
-        let now = (self.schedules.is_none() && self.entry.is_none()).then(|| self.true_time());
+        // In the scenario of schedules all clocks jump at once, and cluster time follows them.
+        let now = self.schedules.is_none().then(|| self.true_time());
         let World { hosts, ledger, trace, .. } = self;
         let Some(process) = hosts[host.0].process.as_deref() else { return };
         let state = process.member.state();
