@@ -21,6 +21,8 @@ pub(crate) struct Lan {
     pub(crate) hosts: Vec<Host>,
     /// The address of a machine that is no node.
     pub(crate) stranger: Option<IpAddr>,
+    /// The number of times that a host has added an address.
+    pub(crate) n_additions: usize,
     now: Mono,
     doubles_tolerated_until: Mono,
     /// Each line with its first time and its repetitions.
@@ -35,6 +37,7 @@ impl Lan {
             state,
             hosts,
             stranger: None,
+            n_additions: 0,
             now: Mono(0),
             doubles_tolerated_until: Mono(0),
             log: Vec::new(),
@@ -212,6 +215,7 @@ impl Lan {
 
     fn assign(&mut self, at: usize, Binding { address, .. }: Binding, announces: bool) {
         if self.hosts[at].assigned.insert(address, self.now.plus(LIFETIME)).is_none() {
+            self.n_additions += 1;
             self.note(at, &format!("adds {address}"));
             let others = self.others_with(at, address);
             let is_exempt = !announces || self.now < self.doubles_tolerated_until;

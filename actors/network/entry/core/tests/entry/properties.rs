@@ -29,6 +29,9 @@ const ACTIONS: [&str; 16] = [
 
 const WAITS: [&str; 4] = ["wait 0.05", "wait 1", "wait 4", "wait 35"];
 
+/// The repairs that [`play`] leaves out.
+const RECONNECTION: [&str; 5] = ["n0 connected", "n1 connected", "n0 up", "n1 up", "wait 10"];
+
 fn faults() -> impl Strategy<Value = Vec<(usize, &'static str, &'static str)>> {
     let action = proptest::sample::select(&ACTIONS[..]);
     let wait = proptest::sample::select(&WAITS[..]);
@@ -72,7 +75,7 @@ proptest! {
         let with_ipv4 = lan.hosts.iter().filter(|host| host.assigned.keys().any(|ip| ip.is_ipv4()));
         let n_answering = with_ipv4.count();
         prop_assert!(n_answering <= 1, "{}", lan.take_log());
-        for line in ["n0 connected", "n1 connected", "n0 up", "n1 up", "wait 10"] {
+        for line in RECONNECTION {
             run(&mut lan, line);
         }
         let log = lan.take_log();
@@ -89,8 +92,20 @@ proptest! {
         // A host that is cut off from the stranger cannot know of it.
         let is_seen = |(_, action, _): &(usize, &str, &str)| *action != "split";
         play(&mut lan, &Vec::from_iter(faults.into_iter().filter(is_seen)));
+        for line in RECONNECTION {
+            run(&mut lan, line);
+        }
         let log = lan.take_log();
-        prop_assert!(!log.contains("adds"), "{}", log);
+        prop_assert_eq!(lan.n_additions, 0, "{}", log);
+        prop_assert!(log.contains("Conflict { address: 192.168.1.50"), "{}", log);
+
+        // Nothing but the stranger has kept the holder from the address.
+        run(&mut lan, "stranger none");
+        run(&mut lan, "wait 5");
+        let log = lan.take_log();
+        let holder = lan.state.entry_holder().unwrap().name.to_string();
+        prop_assert_eq!(lan.answering(), [holder.as_str()], "{}", log);
+        prop_assert_eq!(lan.n_additions, 2, "one for IPv4 and one for IPv6: {}", log);
     }
 }
 
