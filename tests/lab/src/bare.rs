@@ -18,10 +18,9 @@ impl Host {
     pub fn make_bare(&self) -> Result<()> {
         self.set_up_sshd()?;
         file_system::separate_state(&self.layout)?;
-        // Programs recognise a running systemd by this directory: sd_booted(3).
-        fs::create_dir_all(self.path("/run/systemd/system"))?;
         let systemctl = self.path("/usr/local/bin/systemctl");
         fs::write(&systemctl, SYSTEMCTL)?;
-        Ok(fs::set_permissions(systemctl, Permissions::from_mode(0o755))?)
+        fs::set_permissions(systemctl, Permissions::from_mode(0o755))?;
+        self.run_at_each_boot("/usr/local/bin/systemctl default")
     }
 }

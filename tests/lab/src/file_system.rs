@@ -60,6 +60,14 @@ mount -t tmpfs -o mode=755 net /dev/net
 mknod -m 666 /dev/net/tun c 10 200
 ";
 
+/// Covers the machine's boot id. A container mounts its own `/proc`, and still reads the machine's.
+const NEW_BOOT_ID: &str = "
+ids=/proc/sys/kernel/random
+cat $ids/uuid >/dev/net/boot_id
+chmod 444 /dev/net/boot_id
+test /dev/net/boot_id -ef $ids/boot_id || mount --no-mtab --bind /dev/net/boot_id $ids/boot_id
+";
+
 impl Host {
     /// Returns the path under which the caller reaches the host's absolute path `inside`.
     #[must_use]
@@ -134,8 +142,32 @@ fn shared_directories(host: &HostLayout) -> Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// Removes what a loss of power would: the mounts below `directories`, and the files in memory.
+/// Removes what a loss of power would: the mounts below `directories`, the files in memory, and the
+/// boot id.
 pub(crate) fn reset(host: &HostLayout, directories: &[PathBuf]) -> Result<()> {
-    let script = format!("{UNMOUNT_BELOW}find /dev/shm -mindepth 1 -delete");
-    run(enter(host, "sh").args(["-ec", &script, "sh"]).args(directories))
+    let script = format!("{UNMOUNT_BELOW}{NEW_BOOT_ID}find /dev/shm -mindepth 1 -delete");
+    run(enter(host, "sh").args(["-ec", &script, "sh"]).args(directories))?;
+    empty_own_run(host)
+}
+
+/// Works from outside the host, where the shared directories are only empty mount points.
+fn empty_own_run(host: &HostLayout) -> Result<()> {
+    let own_run = host.private_root().join("run");
+    if !own_run.try_exists()? {
+        return Ok(());
+    }
+    let shared = shared_directories(host)?;
+    for entry in fs::read_dir(own_run)? {
+        let entry = entry?;
+        let inside = Path::new("/run").join(entry.file_name());
+        if shared.iter().any(|directory| directory.starts_with(&inside)) {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
 }

@@ -1,8 +1,10 @@
 //! Simulates a power cycle of a host: in-memory state is lost, and the disk is kept.
 
+use std::fs::File;
+use std::io::Write;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -18,10 +20,13 @@ use crate::wait::until;
 /// Timeout for killed processes to disappear.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Does the work of systemd on a host with its own system directories.
+const BOOT_SCRIPT: &str = "/etc/lab-boot.sh";
+
 impl Host {
     /// Kills the host's processes and removes the state that a reboot clears: links, addresses,
-    /// routes, firewall rules, `/dev/shm` and the engine's runtime state. The caller's own children
-    /// are spared, so it must stop the daemon first.
+    /// routes, firewall rules, `/dev/shm`, its own `/run`, the boot id and the engine's runtime state.
+    /// The caller's own children are spared, so it must stop the daemon first.
     pub fn power_off(&self) -> Result<()> {
         let containers = self.init_processes();
         let mine = std::process::id();
@@ -40,10 +45,28 @@ impl Host {
         self.reset_network()
     }
 
-    /// Starts the engine after [`Host::power_off`] and waits until it responds.
+    /// Boots the host after [`Host::power_off`]: starts its engine, its sshd if it has one, and on a
+    /// bare host the daemon if that is enabled.
     pub fn power_on(&self) -> Result<()> {
+        ensure!(self.engine_pid().is_err(), "{} is already running", self.name());
         engine::start_containerd(&self.layout)?;
-        self.start_engine()
+        self.start_engine()?;
+        if self.has_sshd() {
+            self.run_boot_script()?;
+            self.start_sshd()?;
+        }
+        Ok(())
+    }
+
+    /// Runs a line of shell now, and at each later boot. The host must have its own `/etc`.
+    pub(crate) fn run_at_each_boot(&self, line: &str) -> Result<()> {
+        let mut script = File::options().create(true).append(true).open(self.path(BOOT_SCRIPT))?;
+        writeln!(script, "{line}")?;
+        run(enter(&self.layout, "sh").args(["-ec", line]))
+    }
+
+    fn run_boot_script(&self) -> Result<()> {
+        run(enter(&self.layout, "sh").args(["-e", BOOT_SCRIPT]))
     }
 
     /// Returns the init processes of running containers, or nothing if the engine is down.

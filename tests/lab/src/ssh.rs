@@ -43,8 +43,7 @@ root ALL=(ALL:ALL) ALL
 $user ALL=(ALL:ALL) NOPASSWD: ALL
 END
 chmod 440 /etc/sudoers
-mkdir -p /usr/local/bin /etc/ssh/authorized_keys /run/sshd
-ln -s "$engine" /run/docker.sock
+mkdir -p /usr/local/bin /etc/ssh/authorized_keys
 "#;
 
 impl Host {
@@ -53,22 +52,28 @@ impl Host {
     ///
     /// The host gets its own `/run`, so no container should run there yet.
     pub fn serve_ssh(&self, jaco: &Path) -> Result<()> {
-        const LINK: &str = r#"mkdir -p /run/jaco
-            ln -sf "$1" /usr/local/bin/jaco
-            ln -sf "$2" /run/jaco/jaco.sock"#;
         self.set_up_sshd()?;
         let jaco = std::path::absolute(jaco)?;
-        run(enter(&self.layout, "sh").args(["-ec", LINK, "sh"]).args([jaco, self.daemon_socket()]))
+        run(enter(&self.layout, "ln").arg("-sf").arg(jaco).arg("/usr/local/bin/jaco"))?;
+        let socket = self.daemon_socket();
+        self.run_at_each_boot(&format!("mkdir -p /run/jaco; ln -sf {} /run/jaco", socket.display()))
+    }
+
+    pub(crate) fn has_sshd(&self) -> bool {
+        self.layout.private_root().join("etc").is_dir()
     }
 
     /// Gives the host its own system directories and users, and starts sshd, unless that is done.
     pub(crate) fn set_up_sshd(&self) -> Result<()> {
-        if self.layout.private_root().join("etc").is_dir() {
+        if self.has_sshd() {
             return Ok(());
         }
         file_system::separate_system(&self.layout)?;
         let mut prepare = enter(&self.layout, "sh");
         run(prepare.args(["-ec", PREPARE, "sh", SUDO_USER]).arg(self.docker_socket()))?;
+        let engine = self.docker_socket();
+        self.run_at_each_boot(&format!("ln -s {} /run/docker.sock", engine.display()))?;
+        self.run_at_each_boot("mkdir /run/sshd")?;
         generate_key(&self.path(HOST_KEY))?;
         fs::write(self.path("/etc/ssh/sshd_config"), configuration(&Program::sshd()?))?;
         self.start_sshd()

@@ -63,6 +63,12 @@ stop() {
     while is_active; do sleep 0.05; done
 }
 
+boot() {
+    # Programs recognise a running systemd by this directory: sd_booted(3).
+    mkdir -p /run/systemd/system
+    if test -L "$enabled"; then start; fi
+}
+
 fail() {
     echo "$1" >&2
     exit 1
@@ -70,6 +76,7 @@ fail() {
 
 case "$*" in
     supervise) supervise ;;
+    default) boot ;;
     daemon-reload | "reset-failed jaco"*) ;;
     is-system-running) echo running ;;
     "start jaco"*) start ;;

@@ -1,6 +1,7 @@
 //! `cargo xtask lab`: manages lab hosts for manual testing.
 
 mod faults;
+mod power;
 mod status;
 
 use std::os::unix::process::CommandExt;
@@ -29,6 +30,8 @@ enum Action {
     Cut(faults::Cut),
     Isolate(faults::Isolate),
     Heal(faults::Heal),
+    PowerOff(power::PowerOff),
+    PowerOn(power::PowerOn),
 }
 
 /// Bring up a lab that stays until `lab down`.
@@ -101,6 +104,8 @@ impl Lab {
             Action::Cut(cut) => cut.run()?,
             Action::Isolate(isolate) => isolate.run()?,
             Action::Heal(heal) => heal.run()?,
+            Action::PowerOff(power_off) => power_off.run()?,
+            Action::PowerOn(power_on) => power_on.run()?,
         }
         Ok(ExitCode::SUCCESS)
     }
