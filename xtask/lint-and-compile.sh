@@ -6,10 +6,7 @@
 # the tests: they analyse all dependencies again.
 set -euo pipefail
 
-# Cargo optimises a package's tests along with its library, which takes longer than they run.
-[[ " $* " != *" --test "* ]] || set -- "$@" -C opt-level=0
-
-clippy-driver "$@" --deny warnings
+"${0%/*}/compile.sh" clippy-driver "$@" --deny warnings
 shift
 
 flags=(--deny warnings)

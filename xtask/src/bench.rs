@@ -3,10 +3,11 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use argh::FromArgs;
+use jaco_lab::DevBuild;
 
 /// Run a benchmark suite and print one JSON line per figure.
 #[derive(Debug, FromArgs)]
@@ -17,7 +18,7 @@ pub(crate) struct Bench {}
 pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Result<ExitCode> {
     // argh accepts a top-level switch only before the subcommand.
     let (write, rest): (Vec<_>, Vec<_>) = args.partition(|arg| arg == "--write");
-    let mut command = jaco_lab::cargo();
-    command.args(["run", "--quiet", "--package", "jaco-bench", "--"]).args(write).args(rest);
+    let mut command = Command::new(DevBuild::Plain.program("jaco-bench")?);
+    command.args(write).args(rest);
     Err(command.exec()).context("cannot start the benchmarks")
 }

@@ -6,11 +6,10 @@ use anyhow::Result;
 use argh::FromArgs;
 
 use crate::phases::Phases;
-use crate::test::Test;
-use crate::workspace::{cargo, root};
-use crate::{scripts, tidy};
+use crate::workspace::cargo;
+use crate::{scripts, test, tidy};
 
-/// Check the format, lints, layering and documentation, and run all but the slow tests.
+/// Check the format, lints, layering and documentation, and run the default suite.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "ci")]
 pub(crate) struct Ci {}
@@ -25,6 +24,6 @@ impl Ci {
         phases.end("tidy");
         scripts::check()?;
         phases.end("scripts");
-        Test::default().run_after(phases, Some(&root()?.join("xtask/lint-and-compile.sh")))
+        test::lint_and_test(phases)
     }
 }

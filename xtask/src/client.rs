@@ -1,10 +1,10 @@
 //! `cargo xtask client`: the client form, which is `jaco` without the daemon (ADR 0047).
 
-use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use argh::FromArgs;
+use jaco_lab::DevBuild;
 
 use crate::workspace::{cargo, step, target_dir};
 
@@ -35,15 +35,19 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn run(self) -> Result<ExitCode> {
-        if self.macos { check_for_macos() } else { test(&[]) }.map(|()| ExitCode::SUCCESS)
+        if self.macos { check_for_macos() } else { test(DevBuild::Plain) }
+            .map(|()| ExitCode::SUCCESS)
     }
 }
 
-/// Builds the client form as `target/debug/jaco` and runs `tests/client`. Selecting the whole
-/// workspace keeps the features of all dependencies, so only the command line is compiled again.
-pub(crate) fn test(env: &[(&str, &Path)]) -> Result<()> {
-    let mut command = cargo(["test", "--workspace", "--no-default-features", "--test", "client"])?;
-    step("test the client form", command.envs(env.iter().copied()))
+/// Builds the client form and runs `tests/client`. Selecting the whole workspace
+/// keeps the features of all dependencies, so only the command line is compiled again.
+pub(crate) fn test(build: DevBuild) -> Result<()> {
+    let mut command =
+        build.cargo(&["test", "--workspace", "--no-default-features", "--test", "client"])?;
+    step("test the client form", &mut command)?;
+    // Puts the full form back in the place that both share.
+    build.program("jaco").map(drop)
 }
 
 /// Nothing is linked, so Apple's SDK is not needed, and `ring` compiles its C without system headers.

@@ -1,7 +1,7 @@
 //! Developer tasks of JACO: `cargo xtask <task>`, one file per task.
 //!
 //! It builds on a bare machine, without any of the tools that it installs. Of the product it links
-//! only the form of a release, so it builds in seconds.
+//! only the form of a release, so it builds within a minute.
 
 #![forbid(unsafe_code)]
 #![expect(
@@ -23,11 +23,9 @@ mod lab;
 mod lines;
 mod phases;
 mod plug;
-mod releases;
 mod scripts;
 mod setup;
 mod sim;
-mod slow_tests;
 mod soak;
 mod sweep;
 mod test;
@@ -68,9 +66,12 @@ enum Task {
 
 fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
-    if args.next().is_some_and(|word| word == "bench") {
-        // `jaco-bench` parses its own options, including `--help`.
-        return finish(bench::run(args));
+    match args.next().as_ref().and_then(|task| task.to_str()) {
+        // These parse their own options, including `--help`.
+        Some("bench") => return finish(bench::run(args)),
+        Some("test") => return finish(test::run(args)),
+        Some(test::WRAPPER_TASK) => return finish(test::run_in_group(args)),
+        _ => {}
     }
     finish(match argh::from_env::<Args>().task {
         Task::Bench(bench::Bench {}) => bench::run(args),

@@ -72,7 +72,7 @@ impl Sim {
     }
 
     fn args(&self) -> Vec<String> {
-        let build = ["run", "--quiet", "--profile", "sim", "--package", "jaco-sim", "--"];
+        let build = ["run", "--profile", "sim", "--package", "jaco-sim", "--"];
         let mut args: Vec<String> = build.map(str::to_owned).into();
         let numbers = [("--seeds", Some(self.seeds)), ("--first", Some(self.first))];
         for (name, value) in numbers.into_iter().chain([("--seed", self.seed)]) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use argh::FromArgs;
 use jaco_it::{Bounds, jaco_binary, run_cluster_kills, run_node_kills, with_cluster_of};
-use jaco_lab::{Artifact, build_binary};
+use jaco_lab::{Profile, build_static};
 
 /// Kill daemons at random during changes and check that nothing is lost. With --applies, check for
 /// memory leaks instead.
@@ -50,7 +50,7 @@ impl Soak {
         let jaco = if let Some(path) = self.jaco {
             std::path::absolute(path)?
         } else if self.release {
-            build_binary(Artifact { package: "jaco", is_static: false, is_release: true })?
+            build_static("jaco", Profile::Release, &[])?
         } else {
             jaco_binary()?
         };

@@ -76,6 +76,11 @@ pub(crate) fn metadata() -> Result<Value> {
     metadata_with(&[])
 }
 
+/// Like [`metadata`], without resolving or downloading any dependency.
+pub(crate) fn metadata_of_members() -> Result<Value> {
+    metadata_with(&["--no-deps"])
+}
+
 fn metadata_with(flags: &[&str]) -> Result<Value> {
     let output = cargo(["metadata", "--format-version=1"])?
         .args(flags)
@@ -87,8 +92,7 @@ fn metadata_with(flags: &[&str]) -> Result<Value> {
 }
 
 pub(crate) fn target_dir() -> Result<PathBuf> {
-    // `--no-deps` avoids resolving and downloading dependencies.
-    let metadata = metadata_with(&["--no-deps"])?;
+    let metadata = metadata_of_members()?;
     let directory = metadata.get("target_directory").and_then(Value::as_str);
     Ok(directory.context("cargo metadata names no target directory")?.into())
 }

@@ -2,7 +2,8 @@
 //!
 //! The build script of raft-rs calls `prost-build` 0.11, which runs `protoc`, so `cargo install`
 //! would fail on a machine without it. This crate takes its place and has the three functions that
-//! the script calls. It hands over code that is checked in, and that its test keeps current.
+//! the script calls. It hands over code that is checked in, and that
+//! `proto/wire/tests/generated_code.rs` keeps current.
 
 #![forbid(unsafe_code)]
 

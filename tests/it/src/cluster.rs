@@ -6,9 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::{
-    Artifact, Engine, EngineRelease, GitServer, Lab, LabOptions, build_binary, probe_binary, until,
-};
+use jaco_lab::{DevBuild, Engine, EngineRelease, GitServer, Lab, LabOptions, probe_binary, until};
 use serde_json::Value;
 
 use crate::container::Container;
@@ -352,10 +350,7 @@ impl Cluster {
 
 /// Returns the binary under test: `JACO_TEST_BIN` (set by `cargo xtask test`), or a fresh build.
 pub fn jaco_binary() -> Result<PathBuf> {
-    match std::env::var_os("JACO_TEST_BIN") {
-        Some(path) => Ok(path.into()),
-        None => build_binary(Artifact { package: "jaco", is_static: false, is_release: false }),
-    }
+    DevBuild::Plain.jaco()
 }
 
 /// Returns the expected number of voters in a cluster of this size.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use jaco_lab::symbols_of;
 use tempfile::TempDir;
 
 use crate::{Run, jaco_binary};
@@ -65,7 +66,8 @@ impl Publisher {
     fn patch(&self, stripped: &Path, symbol: &str, code: &[u8]) -> Result<PathBuf> {
         let copy = tempfile::NamedTempFile::new_in(self.dir())?.into_temp_path().keep()?;
         fs::copy(stripped, &copy)?;
-        let (symbols, copy_path) = (jaco_binary()?, copy.display());
+        let symbols = symbols_of(&jaco_binary()?);
+        let copy_path = copy.display();
         let numbers = self.run(&format!(
             "nm --no-sort {} | awk '/{symbol}(17h[0-9a-f]*E)?$/ {{ print $1 }}'
             objdump -h {copy_path} | awk '$2 == \".text\" {{ print $4, $6 }}'",

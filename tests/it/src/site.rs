@@ -35,9 +35,8 @@ impl Site<'_> {
         // The laptop too, so that it has its own `/etc`.
         lab.hosts().iter().try_for_each(Host::make_bare)?;
         lab.import_probe_everywhere(&probe_binary()?, IMAGE)?;
-        // The binary is copied and hashed many times, and symbols are half of it.
-        let jaco = laptop.data_dir().join("stripped");
-        Run::of(Command::new("strip").arg("-o").arg(&jaco).arg(jaco_binary()?))?.exits(0)?;
+        let jaco = laptop.data_dir().join("today");
+        std::fs::copy(jaco_binary()?, &jaco)?;
         let laptop = Laptop::new(laptop, &servers.iter().collect::<Vec<_>>())?;
         Ok(Site { jaco, laptop, servers })
     }

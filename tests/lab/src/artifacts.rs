@@ -1,4 +1,4 @@
-//! Builds and locates the binaries that a lab runs.
+//! Builds the static binaries, and those of other checkouts. `dev_build` has the others.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -13,13 +13,22 @@ use crate::build_paths::BuildPaths;
 /// `crt-static` would also apply to procedural macros, which cannot be static.
 pub const STATIC_TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// A binary to build.
+/// An optimised profile of the root manifest.
 #[derive(Debug, Clone, Copy)]
-pub struct Artifact<'a> {
-    /// The package, whose binary has the same name.
-    pub package: &'a str,
-    pub is_static: bool,
-    pub is_release: bool,
+pub enum Profile {
+    /// Quick to build.
+    Release,
+    /// For packages and published figures.
+    Dist,
+}
+
+impl Profile {
+    fn flag(self) -> &'static str {
+        match self {
+            Profile::Release => "--profile=release",
+            Profile::Dist => "--profile=dist",
+        }
+    }
 }
 
 pub(crate) const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -45,88 +54,51 @@ pub fn probe_binary() -> Result<PathBuf> {
     if let Some(path) = env::var_os("JACO_TEST_PROBE") {
         return Ok(path.into());
     }
-    build_binary(Artifact { package: "jaco-probe", is_static: true, is_release: false })
+    let mut command = build_command(Path::new(WORKSPACE), "jaco-probe");
+    command.args(["--target", STATIC_TARGET]);
+    command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags());
+    run_build(&mut command, "jaco-probe")
 }
 
-/// Builds a binary of this workspace and returns its path. Diagnostics go to stderr.
-pub fn build_binary(artifact: Artifact<'_>) -> Result<PathBuf> {
-    run_build(&mut binary_command(Path::new(WORKSPACE), artifact)?, artifact.package)
-}
-
-/// Builds the static release of `jaco`, with variables for the compiler, and returns its path.
-pub fn build_release(env: &[(&str, &str)]) -> Result<PathBuf> {
-    let artifact = Artifact { package: "jaco", is_static: true, is_release: true };
-    run_build(binary_command(Path::new(WORKSPACE), artifact)?.envs(env.iter().copied()), "jaco")
+/// Builds the static binary of a package, with variables for the compiler, and returns its path.
+pub fn build_static(package: &str, profile: Profile, env: &[(&str, &str)]) -> Result<PathBuf> {
+    let mut command = build_command(Path::new(WORKSPACE), package);
+    command.args([profile.flag(), "--target", STATIC_TARGET]).envs(env.iter().copied());
+    command.env("CARGO_ENCODED_RUSTFLAGS", release_flags(&size_flags(glibc_version()))?);
+    run_build(&mut command, package)
 }
 
 /// Returns the command that builds the static release of `jaco` for another processor.
 pub fn release_command(target: &str) -> Result<Command> {
-    let mut command = cargo();
-    command.current_dir(WORKSPACE).args(["build", "--quiet", "--release", "--package=jaco"]);
-    command.args(["--bin=jaco", "--target", target]);
+    let mut command = build_command(Path::new(WORKSPACE), "jaco");
+    command.args([Profile::Dist.flag(), "--target", target]);
     command.env("CARGO_ENCODED_RUSTFLAGS", release_flags("")?);
     Ok(command)
 }
 
-/// Builds all programs and tests of the workspace and returns the path of `jaco`. A separate build
-/// of `jaco` would enable different dependency features and compile many crates twice.
-pub fn build_jaco_and_tests(env: &[(&str, &Path)]) -> Result<PathBuf> {
-    let build = |targets: &[&str]| {
-        let mut command = build_command(Path::new(WORKSPACE));
-        command.args(["--workspace", "--bins"]).args(targets).envs(env.iter().copied());
-        run_build(&mut command, "jaco")
-    };
-    build(&["--tests"])?;
-    // Only flags of `cargo xtask test` run these, but each build must compile and lint them. Beside
-    // `--tests`, cargo ignores their names.
-    build(&[
-        "--test=hard_*",
-        "--test=points",
-        "--test=remote_targets",
-        "--test=s3",
-        "--test=standby_databases",
-    ])
+/// Builds `jaco` of another checkout into the given target directory.
+pub(crate) fn build_in(workspace: &Path, target: &Path) -> Result<PathBuf> {
+    let mut command = build_command(workspace, "jaco");
+    command.env("CARGO_TARGET_DIR", target).env("CARGO_INCREMENTAL", "0");
+    // Match this workspace's profile so that compiled dependencies are shared.
+    command.env("CARGO_PROFILE_DEV_LTO", "off").env("CARGO_PROFILE_DEV_DEBUG", "0");
+    command.args(["--config", r#"profile.dev.package."*".codegen-units=1"#]);
+    run_build(&mut command, "jaco")
 }
 
-fn build_command(workspace: &Path) -> Command {
+fn build_command(workspace: &Path, package: &str) -> Command {
     let mut command = cargo();
-    command.current_dir(workspace).stderr(Stdio::inherit());
-    command.args(["build", "--quiet", "--message-format=json-render-diagnostics"]);
+    command.current_dir(workspace).args(["build", "--package", package, "--bin", package]);
     command
 }
 
-fn run_build(command: &mut Command, binary: &str) -> Result<PathBuf> {
+/// Runs a build and returns the path of `binary`. Progress and diagnostics go to stderr.
+pub(crate) fn run_build(command: &mut Command, binary: &str) -> Result<PathBuf> {
+    command.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
     let output = command.output().context("cannot start cargo")?;
     ensure!(output.status.success(), "cargo build of {binary}: {}", output.status);
     executable(&String::from_utf8_lossy(&output.stdout), binary)
         .with_context(|| format!("cargo named no binary of {binary}"))
-}
-
-/// Builds `jaco` of another checkout into the given target directory.
-pub(crate) fn build_in(workspace: &Path, target: &Path) -> Result<PathBuf> {
-    let artifact = Artifact { package: "jaco", is_static: false, is_release: false };
-    let mut command = binary_command(workspace, artifact)?;
-    command.env("CARGO_TARGET_DIR", target);
-    // Match this workspace's profile so that compiled dependencies are shared.
-    command.env("CARGO_PROFILE_DEV_LTO", "off").env("CARGO_PROFILE_DEV_DEBUG", "0");
-    run_build(&mut command, "jaco")
-}
-
-fn binary_command(workspace: &Path, artifact: Artifact<'_>) -> Result<Command> {
-    let mut command = build_command(workspace);
-    command.args(["--package", artifact.package, "--bin", artifact.package]);
-    if artifact.is_release {
-        command.arg("--release");
-    }
-    if artifact.is_static {
-        command.args(["--target", STATIC_TARGET]);
-        if artifact.is_release {
-            command.env("CARGO_ENCODED_RUSTFLAGS", release_flags(&size_flags(glibc_version()))?);
-        } else {
-            command.env_remove("CARGO_ENCODED_RUSTFLAGS").env("RUSTFLAGS", static_flags());
-        }
-    }
-    Ok(command)
 }
 
 /// Returns the flags of a static release in cargo's encoded form, which allows spaces in paths.
@@ -137,8 +109,7 @@ fn release_flags(extra: &str) -> Result<String> {
 }
 
 /// Returns the caller's `RUSTFLAGS` plus the flags for static linking.
-#[must_use]
-pub fn static_flags() -> String {
+fn static_flags() -> String {
     let given = env::var("RUSTFLAGS").unwrap_or_default();
     format!("{given} -C target-feature=+crt-static").trim_start().to_owned()
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::cpu_log::{Consumer, counted};
 use crate::fd_store::FdStore;
 use crate::host::Host;
 use crate::wait::until;
@@ -61,6 +62,7 @@ impl Daemon {
     pub fn spawn(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.log())?;
         let service = self.host.service_command(&self.binary)?;
+        let service = counted(&self.host.layout, Consumer::Daemons, service)?;
         let (mut command, _passed) = match &self.store {
             Some(store) => store.activate(&service)?,
             None => (service, Vec::new()),
@@ -72,6 +74,7 @@ impl Daemon {
             // The daemon warns about unknown `JACO_` variables.
             .env_remove("JACO_TEST_BIN")
             .env_remove("JACO_TEST_PROBE")
+            .env_remove("JACO_TEST_RELEASES")
             .envs(self.env.iter().map(|(key, value)| (key, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

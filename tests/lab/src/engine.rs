@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use serde_json::json;
 
+use crate::cpu_log::{Consumer, counted};
 use crate::engine_api::Engine;
 use crate::engine_release::version_of;
 use crate::host::enter;
@@ -107,7 +108,7 @@ fn major(version: &str) -> Option<u32> {
 /// Starts a detached daemon, which outlives this process and is reaped by init.
 fn start_daemon(host: &HostLayout, program: &str, args: &[String]) -> Result<()> {
     let log = File::options().create(true).append(true).open(host.log(program))?;
-    let inner = enter(host, program);
+    let inner = counted(host, Consumer::Engines, enter(host, program))?;
     let status = Command::new("setsid")
         .arg("--fork")
         .arg(inner.get_program())

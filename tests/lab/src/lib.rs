@@ -43,6 +43,7 @@ mod browser;
 mod build_paths;
 mod daemon;
 mod debian;
+mod dev_build;
 mod dialogue;
 mod engine_api;
 mod fd_store;
@@ -65,6 +66,10 @@ mod tmux;
 mod tools;
 mod visitor;
 
+// CPU time.
+mod cpu_group;
+pub mod cpu_log;
+
 mod port;
 mod process;
 mod report;
@@ -72,16 +77,15 @@ mod run;
 mod wait;
 
 pub use addresses::ipv6_of;
-pub use artifacts::{
-    Artifact, STATIC_TARGET, build_binary, build_jaco_and_tests, build_release, cargo,
-    probe_binary, release_command, static_flags,
-};
+pub use artifacts::{Profile, STATIC_TARGET, build_static, cargo, probe_binary, release_command};
 pub use browser::{Browser, Ui, dashboard_tools};
 pub use build_paths::BuildPaths;
 pub use container_process::ContainerProcess;
+pub use cpu_group::CpuGroup;
 pub use daemon::Daemon;
 pub use debian::Program;
 pub use debian_suite::unpack_packages;
+pub use dev_build::{DevBuild, FEATURE_PACKAGES, symbols_of};
 pub use disk::{Frozen, SmallDisk};
 pub use engine_api::{Engine, Response};
 pub use engine_release::EngineRelease;

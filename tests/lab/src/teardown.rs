@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use rustix::process::Signal;
 
+use crate::cpu_log;
 use crate::layout::{LabLayout, NUMBERS, RUN_ROOT};
 use crate::network;
 use crate::process::{self, Namespace, Process};
@@ -38,6 +39,7 @@ pub(crate) fn clear(lab: &LabLayout) -> Result<()> {
         remove_links(lab),
         unmount_below(&lab.run_dir()),
         unmount_below(&lab.data_dir),
+        cpu_log::record_lab(lab),
         remove_control_groups(lab),
         remove_directory(&lab.data_dir),
     ];
@@ -157,7 +159,14 @@ fn remove_control_groups(lab: &LabLayout) -> Result<()> {
 /// Removes cgroups bottom-up with `rmdir`, because their files cannot be deleted.
 fn remove_group(group: &Path) -> Result<()> {
     process::directories_in(group).iter().try_for_each(|child| remove_group(child))?;
-    ignore_not_found(fs::remove_dir(group)).with_context(|| format!("{}", group.display()))
+    // The threads of a process can outlive its entry in /proc for a moment.
+    until("an empty control group", KILL_TIMEOUT, || {
+        match ignore_not_found(fs::remove_dir(group)) {
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => Ok(None),
+            removed => Ok(Some(removed?)),
+        }
+    })
+    .with_context(|| format!("{}", group.display()))
 }
 
 pub(crate) fn remove_directory(directory: &Path) -> Result<()> {

@@ -36,7 +36,7 @@ const PROGRAMS: [(&str, &str); 16] = [
 
 /// Programs that only tests need. They are separate because the registry package starts a systemd
 /// service, which the demo must not do.
-const TEST_PROGRAMS: [(&str, &str); 14] = [
+const TEST_PROGRAMS: [(&str, &str); 15] = [
     ("age", "age"),
     (apt::KEYS, "debian-archive-keyring"),
     ("dig", "bind9-dnsutils"),
@@ -52,6 +52,7 @@ const TEST_PROGRAMS: [(&str, &str); 14] = [
     (python::PIP, "python3-pip"),
     ("python3", "python3"),
     ("tmux", "tmux"),
+    ("xz", "xz-utils"),
 ];
 
 /// Programs for hosts with sshd. The server itself is unpacked, because its package starts it.

@@ -35,7 +35,7 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result};
 use argh::FromArgs;
 use jaco_lab::site::PROBE_IMAGE;
-use jaco_lab::{Artifact, Host, Lab, LabOptions, build_binary, ensure_tools, probe_binary};
+use jaco_lab::{Host, Lab, LabOptions, Profile, build_static, ensure_tools, probe_binary};
 
 use crate::reporter::{PartSpec, Reporter, parse_part};
 use xtask_report::{Figure, Goal};
@@ -43,7 +43,8 @@ use xtask_report::{Figure, Goal};
 /// Run a benchmark suite and print one JSON line per figure.
 #[derive(Debug, FromArgs)]
 struct Bench {
-    /// record the figures in docs/internals/measurements.md; goes before the suite
+    /// build with the profile dist, and record the figures in docs/internals/measurements.md;
+    /// goes before the suite
     #[argh(switch)]
     write: bool,
     #[argh(subcommand)]
@@ -100,15 +101,20 @@ fn main() -> ExitCode {
 /// Replaces this process with its release build, for suites whose own speed affects the figures.
 fn exec_release_build() -> Result<ExitCode> {
     // Static like the release of `jaco`, so that both share their compiled dependencies.
-    let release = Artifact { package: "jaco-bench", is_static: true, is_release: true };
-    let error = Command::new(build_binary(release)?).args(std::env::args_os().skip(1)).exec();
+    let error =
+        Command::new(build_optimised("jaco-bench")?).args(std::env::args_os().skip(1)).exec();
     Err(error).context("cannot start the release build")
 }
 
 /// Returns the absolute path of `--jaco`, or builds the release.
 fn given_or_release(jaco: Option<PathBuf>) -> Result<PathBuf> {
-    let release = Artifact { package: "jaco", is_static: true, is_release: true };
-    jaco.map_or_else(|| build_binary(release), |path| Ok(std::path::absolute(path)?))
+    jaco.map_or_else(|| build_optimised("jaco"), |path| Ok(std::path::absolute(path)?))
+}
+
+/// Figures that are recorded come from the profile of the packages, which takes longer to build.
+fn build_optimised(package: &str) -> Result<PathBuf> {
+    let Bench { write, .. } = argh::from_env();
+    build_static(package, if write { Profile::Dist } else { Profile::Release }, &[])
 }
 
 /// Runs `measure` on a new lab with the probe image. Builds a release binary if `jaco` is `None`.

@@ -8,7 +8,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use jaco_lab::site::output;
-use jaco_lab::{BuildPaths, build_release, ensure_programs, release_command, unpack_packages};
+use jaco_lab::{
+    BuildPaths, Profile, build_static, ensure_programs, release_command, unpack_packages,
+};
 use jaco_release::Processor;
 
 use crate::workspace::{cargo, root, step, target_dir};
@@ -57,7 +59,7 @@ impl Toolchain {
     /// Builds the static release of `jaco`, with variables for the compiler, and returns its path.
     pub(super) fn build(&self, env: &[(&str, &str)]) -> Result<PathBuf> {
         if self.processor == Processor::Amd64 {
-            return build_release(env);
+            return build_static("jaco", Profile::Dist, env);
         }
         // With its own directory, this build does not wait for the lock of the other one.
         let (target, directory) = (self.target(), target_dir()?.join("cross"));
@@ -76,7 +78,7 @@ impl Toolchain {
             "build for arm64",
             build.env("CARGO_TARGET_DIR", &directory).envs(env.iter().copied()),
         )?;
-        Ok(directory.join(target).join("release/jaco"))
+        Ok(directory.join(target).join("dist/jaco"))
     }
 
     pub(super) fn gcc(&self) -> &'static str {

@@ -103,10 +103,7 @@ fn populate_root(root: &Path, system: &System, old: Release) -> Result<()> {
     let legacy = ["update-alternatives", "--set", "iptables", "/usr/sbin/iptables-legacy"];
     output(Command::new("chroot").arg(root).args(legacy))?;
     let old = old.binary()?;
-    let new = match std::env::var_os("JACO_TEST_BIN") {
-        Some(built) => built.into(),
-        None => jaco_lab::build_jaco_and_tests(&[])?,
-    };
+    let new = jaco_it::jaco_binary()?;
     for (binary, place) in [(old, "opt/jaco-old"), (new, "opt/jaco-new")] {
         output(Command::new("strip").arg("-o").args([root.join(place), binary]))?;
     }

@@ -18,45 +18,65 @@ mod report;
 mod systemd;
 
 use std::path::Path;
-use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::workspace::target_dir;
 
-pub(crate) use power_cut::RUN as POWER_CUT;
+/// One boot of a guest, or several on one disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guest {
+    Drivers,
+    Systemd,
+    Stops,
+    Deb,
+    Luks,
+    PowerCut,
+}
 
-/// Runs the tests in the guests. `filters` select runs or tests by name.
-pub(crate) fn test(filters: &[String]) -> Result<ExitCode> {
-    jaco_lab::ensure_tools()?;
-    jaco_lab::ensure_test_tools()?;
-    let cache = target_dir()?.join("kernel");
-    println!("==> unpack qemu and a kernel");
-    let system = packages::fetch(&cache)?;
-    let own_guests = [systemd::RUN, systemd::STOPS_RUN, deb::RUN, luks::RUN, power_cut::RUN];
-    let is_other = |filter: &&String| !own_guests.contains(&filter.as_str());
-    let others: Vec<String> = filters.iter().filter(is_other).cloned().collect();
-    let is_selected = |run| filters.is_empty() || filters.iter().any(|filter| filter == run);
-    let mut is_success = true;
-    if filters.is_empty() || !others.is_empty() {
-        is_success &= drivers(&cache, &system, &others)?;
+impl Guest {
+    const ALL: [Self; 6] =
+        [Self::Drivers, Self::Systemd, Self::Stops, Self::Deb, Self::Luks, Self::PowerCut];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Drivers => "drivers",
+            Self::Systemd => systemd::RUN,
+            Self::Stops => systemd::STOPS_RUN,
+            Self::Deb => deb::RUN,
+            Self::Luks => luks::RUN,
+            Self::PowerCut => power_cut::RUN,
+        }
     }
-    if is_selected(systemd::RUN) {
-        is_success &= systemd::test(&cache, &system)?;
+
+    pub(crate) fn is_selected_by(self, filters: &[String]) -> bool {
+        let has_selected_tests = self == Self::Drivers && !filters_of_drivers(filters).is_empty();
+        filters.is_empty() || has_selected_tests || filters.iter().any(|name| name == self.name())
     }
-    if is_selected(systemd::STOPS_RUN) {
-        is_success &= systemd::test_stops(&cache, &system)?;
+
+    pub(crate) fn test(self, filters: &[String]) -> Result<()> {
+        jaco_lab::ensure_tools()?;
+        jaco_lab::ensure_test_tools()?;
+        let cache = target_dir()?.join("kernel");
+        println!("==> unpack qemu and a kernel");
+        let system = packages::fetch(&cache)?;
+        let has_passed = match self {
+            Self::Drivers => drivers(&cache, &system, &filters_of_drivers(filters))?,
+            Self::Systemd => systemd::test(&cache, &system)?,
+            Self::Stops => systemd::test_stops(&cache, &system)?,
+            Self::Deb => deb::test(&cache, &system)?,
+            Self::Luks => luks::test(&cache, &system)?,
+            Self::PowerCut => return power_cut::test(&cache, &system),
+        };
+        ensure!(has_passed, "a test in the guest has failed");
+        Ok(())
     }
-    if is_selected(deb::RUN) {
-        is_success &= deb::test(&cache, &system)?;
-    }
-    if is_selected(luks::RUN) {
-        is_success &= luks::test(&cache, &system)?;
-    }
-    if is_selected(power_cut::RUN) {
-        power_cut::test(&cache, &system)?;
-    }
-    Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns the filters that name no guest. They select runs or tests of the drivers.
+fn filters_of_drivers(filters: &[String]) -> Vec<String> {
+    let names_guest = |filter: &str| Guest::ALL.iter().any(|guest| guest.name() == filter);
+    filters.iter().filter(|filter| !names_guest(filter)).cloned().collect()
 }
 
 /// Runs the drivers' test binaries and returns true if they passed.

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
+use jaco_lab::DevBuild;
 use serde_json::Value;
-
-use crate::workspace::cargo;
 
 /// One run of a test binary in the guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +85,8 @@ const ROWS: [Row; 7] = [
 
 /// Builds the test binaries and returns the selected runs.
 pub(super) fn runs(filters: &[String]) -> Result<Vec<Run>> {
-    let mut command = cargo(["test", "--no-run", "--message-format=json-render-diagnostics"])?;
+    let mut command =
+        DevBuild::Plain.cargo(&["test", "--no-run", "--message-format=json-render-diagnostics"])?;
     for (package, target) in TARGETS {
         command.args(["--package", package, "--test", target]);
     }

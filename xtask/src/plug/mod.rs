@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use jaco_it::{Cluster, Random, entry, jaco_binary, unix_ms, with_cluster_of};
+use jaco_it::{Cluster, Random, entry, unix_ms, with_cluster_of};
 use jaco_lab::ledger::Database;
 use jaco_lab::{ensure_tools, probe_binary};
 use serde_json::json;
@@ -50,17 +50,15 @@ const METHOD: &str = "Three hosts run the example `plug`: three replicas of an a
     clusters run at once. JACO is a development build, unless `JACO_TEST_BIN` names another.";
 
 /// Runs all rounds, or the first `ROUNDS=N`. `write` records the figures of a whole run.
-pub(crate) fn test(write: bool) -> Result<()> {
+pub(crate) fn test(jaco: &Path, write: bool) -> Result<()> {
     let count = usize::try_from(variable("ROUNDS", ROUNDS.len() as u64)?)?;
     ensure!((1..=ROUNDS.len()).contains(&count), "ROUNDS must be 1 to {}", ROUNDS.len());
     ensure!(!write || count == ROUNDS.len(), "--write needs all rounds");
     let seed = variable("SEED", unix_ms())?;
     ensure_tools()?;
-    let jaco = std::path::absolute(jaco_binary()?)?;
     probe_binary()?;
     println!("==> {count} rounds with SEED={seed}");
     let results: Vec<_> = thread::scope(|scope| {
-        let jaco = jaco.as_path();
         let spawn = |first| scope.spawn(move || run_lab(jaco, (first..count).step_by(LABS), seed));
         let labs = Vec::from_iter((0..LABS.min(count)).map(spawn));
         labs.into_iter().map(|lab| lab.join().map_err(|_| anyhow!("a lab panicked"))?).collect()

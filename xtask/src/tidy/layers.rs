@@ -70,6 +70,13 @@ impl Workspace {
         self.members.values().map(String::as_str)
     }
 
+    /// Returns the name of the innermost member that has this file, relative to the root.
+    pub(super) fn package_of(&self, file: &Path) -> Option<&str> {
+        let around = self.members.iter().filter(|(_, directory)| file.starts_with(directory));
+        let (id, _) = around.max_by_key(|(_, directory)| directory.len())?;
+        self.names.get(id).map(String::as_str)
+    }
+
     pub(super) fn violations(&self) -> Vec<String> {
         self.members.iter().flat_map(|(id, directory)| self.check_member(id, directory)).collect()
     }

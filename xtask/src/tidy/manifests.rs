@@ -35,6 +35,17 @@ pub(super) fn unexplained(manifest: &str, reasons: &str) -> Vec<String> {
         .collect()
 }
 
+/// Reports each level of optimisation for `"*"`, which even a `build-override` cannot keep from
+/// the macros and build scripts.
+pub(super) fn optimised_wildcards(manifest: &str) -> Vec<String> {
+    let settings = lines(manifest).map(|(section, line)| format!("[{section}] {line}"));
+    settings
+        .filter(|setting| setting.starts_with("[profile."))
+        .filter(|setting| setting.contains('*') && setting.contains("opt-level"))
+        .map(|setting| format!("Cargo.toml: {setting}: also optimises all macros; name the crates"))
+        .collect()
+}
+
 /// Returns true if a section lists dependencies or is the table of one dependency.
 fn is_dependency(section: &str) -> bool {
     let of_workspace = section.starts_with("workspace.");
@@ -75,6 +86,18 @@ mod tests {
         }
         let table = "[lints]\nworkspace = true\n[dependencies.serde]\nversion = \"1\"\n";
         assert_eq!(member_violations(table).len(), 1);
+    }
+
+    #[test]
+    fn a_wildcard_may_set_anything_but_the_optimisation() {
+        for (manifest, n_violations) in [
+            ("[profile.release.package]\n\"*\".opt-level = 3", 1),
+            ("[profile.dev.package]\n'*' = { debug = false, opt-level = 1 }", 1),
+            ("[profile.dist.package.\"*\"]\nopt-level = 3", 1),
+            ("[profile.dev.package]\n\"*\".debug = false\nring.opt-level = 3", 0),
+        ] {
+            assert_eq!(optimised_wildcards(manifest).len(), n_violations, "{manifest}");
+        }
     }
 
     #[test]

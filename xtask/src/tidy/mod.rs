@@ -1,5 +1,6 @@
 //! `cargo xtask tidy`: checks the project's rules that no compiler lint covers.
 
+mod assertions;
 mod doc_comments;
 mod layers;
 mod links;
@@ -35,16 +36,20 @@ impl Tidy {
 pub(crate) fn check() -> Result<()> {
     let root = root()?;
     let workspace = layers::Workspace::from_metadata(&metadata()?, root)?;
+    let manifest = read(&root.join("Cargo.toml"))?;
     let mut violations = workspace.violations();
     violations.extend(crate::client::violations()?);
-    violations.extend(crate::slow_tests::violations()?);
-    violations.extend(check_manifests(root, &workspace)?);
+    violations.extend(crate::test::violations()?);
+    violations.extend(check_manifests(root, &manifest, &workspace)?);
     violations.extend(check_links(root)?);
     for path in source_files(root, &["rs", "js", "css", "py"])? {
         let text = read(&path)?;
         let shown = path.strip_prefix(root).unwrap_or(&path).display().to_string();
         let is_rust = path.extension().is_some_and(|extension| extension == "rs");
-        let found = if is_rust { check_rust(&shown, &text) } else { sources::in_script(&text) };
+        let mut found = if is_rust { check_rust(&shown, &text) } else { sources::in_script(&text) };
+        if let Some(package) = workspace.package_of(Path::new(&shown)) {
+            found.extend(assertions::violation(package, &text, &manifest));
+        }
         violations.extend(found.iter().map(|violation| format!("{shown}{violation}")));
     }
     for violation in &violations {
@@ -71,7 +76,11 @@ fn check_rust(path: &str, text: &str) -> Vec<String> {
     found
 }
 
-fn check_manifests(root: &Path, workspace: &layers::Workspace) -> Result<Vec<String>> {
+fn check_manifests(
+    root: &Path,
+    manifest: &str,
+    workspace: &layers::Workspace,
+) -> Result<Vec<String>> {
     let mut violations = Vec::new();
     for directory in workspace.directories() {
         let path = root.join(directory).join("Cargo.toml");
@@ -81,7 +90,8 @@ fn check_manifests(root: &Path, workspace: &layers::Workspace) -> Result<Vec<Str
     }
     let list = root.join("docs/dependencies.md");
     let reasons = read(&list).unwrap_or_default();
-    violations.extend(manifests::unexplained(&read(&root.join("Cargo.toml"))?, &reasons));
+    violations.extend(manifests::unexplained(manifest, &reasons));
+    violations.extend(manifests::optimised_wildcards(manifest));
     Ok(violations)
 }
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 #[test]
 fn the_types_of_our_formats_are_current() {
-    let wire = Path::new(env!("CARGO_MANIFEST_DIR")).join("../wire");
+    let wire = Path::new(env!("CARGO_MANIFEST_DIR"));
     for name in ["log", "peer", "snapshot"] {
         let checked_in = wire.join(format!("generated/jaco.{name}.v1.rs"));
         assert_current(&checked_in, &format!("{name}.proto"), &[wire.join("proto")]);
@@ -20,7 +20,7 @@ fn the_types_of_our_formats_are_current() {
 
 #[test]
 fn the_types_of_raft_are_current() {
-    let checked_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("generated/eraftpb.rs");
+    let checked_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("../codegen/generated/eraftpb.rs");
     let [raft, builder] = source_directories(["raft-proto", "protobuf-build"]);
     assert_current(&checked_in, "eraftpb.proto", &[raft.join("proto"), builder.join("include")]);
 }

@@ -1,0 +1,170 @@
+//! `cargo xtask test`: the command line, which chooses suites and tests.
+
+mod cpu;
+mod journal;
+mod names;
+mod nextest;
+mod rules;
+mod runner;
+mod selection;
+mod suites;
+mod targets;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use anyhow::{Result, bail, ensure};
+use argh::{EarlyExit, FromArgs};
+use jaco_lab::DevBuild;
+
+use self::journal::Journal;
+use self::runner::Runner;
+use self::selection::Filter;
+use self::suites::{DEFAULT, RELEASES, SUITES, Suite};
+use crate::phases::Phases;
+
+pub(crate) use cpu::{WRAPPER_TASK, run_in_group};
+pub(crate) use rules::violations;
+
+/// Install missing tools, then build and run tests: the default suite, unless you name others.
+#[derive(Debug, Default, FromArgs)]
+#[argh(subcommand, name = "test")]
+pub(crate) struct Test {
+    /// print the table of suites
+    #[argh(switch)]
+    list: bool,
+    /// run this suite; may be repeated, and --NAME is short for --suite NAME
+    #[argh(option, from_str_fn(suites::find))]
+    suite: Vec<&'static Suite>,
+    /// run every suite, which takes hours, and print a line for each
+    #[argh(switch)]
+    all: bool,
+    /// with --all: leave out this suite; may be repeated
+    #[argh(option, from_str_fn(suites::find))]
+    without: Vec<&'static Suite>,
+    /// with --all: go on with the last run, and do not repeat what it has passed
+    #[argh(switch)]
+    resume: bool,
+    /// compile with clippy and rustdoc, as `cargo xtask ci` does
+    #[argh(switch)]
+    lint: bool,
+    /// with --plug: record the figures in docs/internals/measurements.md
+    #[argh(switch)]
+    write: bool,
+    /// build and run only the tests of this package; may be repeated
+    #[argh(option, short = 'p')]
+    package: Vec<String>,
+    /// build and run only the tests whose name contains one of these, also slow ones
+    #[argh(positional)]
+    filters: Vec<String>,
+}
+
+/// Runs the task with the arguments after its name.
+pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Result<ExitCode> {
+    let args = Vec::from_iter(args.map(|arg| arg.to_string_lossy().into_owned()));
+    match Test::parse(args.iter().map(String::as_str)) {
+        Ok(test) => test.run(),
+        Err(EarlyExit { output, status: Ok(()) }) => {
+            println!("{output}");
+            Ok(ExitCode::SUCCESS)
+        }
+        Err(EarlyExit { output, status: Err(()) }) => bail!("{}", output.trim_end()),
+    }
+}
+
+/// Lints all code and runs the default suite, as the last phases of a longer run.
+pub(crate) fn lint_and_test(phases: Phases) -> Result<ExitCode> {
+    Test { lint: true, ..Test::default() }.run_after(phases)
+}
+
+impl Test {
+    fn parse<'a>(args: impl Iterator<Item = &'a str>) -> Result<Test, EarlyExit> {
+        let mut words = Vec::new();
+        for arg in args {
+            match arg.strip_prefix("--").map(suites::find) {
+                Some(Ok(suite)) => words.extend(["--suite", suite.name]),
+                _ => words.push(arg),
+            }
+        }
+        Test::from_args(&["cargo", "xtask", "test"], &words)
+    }
+
+    pub(crate) fn run(self) -> Result<ExitCode> {
+        if self.list {
+            SUITES.iter().for_each(|suite| println!("{:<9} {}", suite.name, suite.about));
+            return Ok(ExitCode::SUCCESS);
+        }
+        self.run_after(Phases::begin())
+    }
+
+    fn run_after(self, phases: Phases) -> Result<ExitCode> {
+        let suites = self.suites()?;
+        let journal = if self.runs_all() { Journal::open(self.resume)? } else { Journal::none() };
+        let is_ci = std::env::var_os("CI").is_some();
+        let runner = Runner {
+            build: if self.lint { DevBuild::Linted } else { DevBuild::Plain },
+            builds_releases: self.all || is_ci || suites.contains(&&RELEASES),
+            writes_figures: self.write,
+            filter: Filter { packages: self.package, words: self.filters },
+            journal,
+            phases,
+        };
+        runner.run(&suites, &self.without)
+    }
+
+    /// A filter or a suite beside `--all` narrows the run as it does alone.
+    fn runs_all(&self) -> bool {
+        self.all && self.suite.is_empty() && self.package.is_empty() && self.filters.is_empty()
+    }
+
+    fn suites(&self) -> Result<Vec<&'static Suite>> {
+        let has_plug = self.runs_all() || self.suite.iter().any(|suite| suite.name == "plug");
+        ensure!(has_plug || !self.write, "--write needs --plug");
+        if self.runs_all() {
+            // The default and the slow suite have all of its tests.
+            return Ok(SUITES.iter().filter(|suite| **suite != RELEASES).collect());
+        }
+        ensure!(
+            !self.resume && self.without.is_empty(),
+            "--resume and --without need --all, without a suite, a package or a filter"
+        );
+        Ok(if self.suite.is_empty() { vec![&DEFAULT] } else { self.suite.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn suites_of(line: &str) -> Result<String> {
+        let suites = Test::parse(line.split_whitespace()).unwrap().suites()?;
+        Ok(Vec::from_iter(suites.iter().map(|suite| suite.name)).join(" "))
+    }
+
+    #[test]
+    fn each_suite_has_a_switch() {
+        for name in
+            "engines moves standby entry plug points s3 gitea releases api kernel".split(' ')
+        {
+            assert_eq!(suites_of(&format!("--{name} word")).unwrap(), name);
+        }
+        assert_eq!(suites_of("--suite s3 --plug --write").unwrap(), "s3 plug");
+        assert_eq!(suites_of("").unwrap(), "default");
+    }
+
+    #[test]
+    fn all_has_the_plug_and_the_guests() {
+        let expected = "default slow gitea entry engines s3 api plug points moves standby kernel";
+        assert_eq!(suites_of("--all").unwrap(), expected);
+        assert_eq!(suites_of("--all word").unwrap(), "default");
+    }
+
+    #[test]
+    fn a_flag_that_would_do_nothing_is_refused() {
+        for line in ["--write", "--resume", "--without kernel", "--all --resume word"] {
+            assert!(suites_of(line).is_err(), "{line}");
+        }
+        let unknown = Test::parse(["--suite", "move"].into_iter()).unwrap_err();
+        assert!(unknown.output.contains("moves, standby"), "{}", unknown.output);
+    }
+}

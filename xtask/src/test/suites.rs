@@ -1,0 +1,118 @@
+//! The table of suites. Every test is in one, which `cargo xtask tidy` checks (ADR 0078).
+
+use super::selection::Scope;
+use crate::kernel::Guest;
+
+/// Tests that are asked for by one name.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Suite {
+    pub(super) name: &'static str,
+    pub(super) about: &'static str,
+    pub(super) parts: &'static [Part],
+}
+
+/// A piece of a suite that passes or fails as one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Tests(Scope),
+    Api,
+    Plug,
+    Guest(Guest),
+}
+
+pub(super) const DEFAULT: Suite = Suite {
+    name: "default",
+    about: "the tests for each change, which CI runs",
+    parts: &[Part::Tests(Scope::Default)],
+};
+
+pub(super) const RELEASES: Suite = Suite {
+    name: "releases",
+    about: "the tests of compatibility in the two suites above; builds the missing releases",
+    parts: &[Part::Tests(Scope::Releases)],
+};
+
+/// In the order in which `--all` runs them.
+pub(super) static SUITES: [Suite; 13] = [
+    DEFAULT,
+    Suite {
+        name: "slow",
+        about: "the labs and seeds in tests/slow.txt",
+        parts: &[Part::Tests(Scope::Slow)],
+    },
+    RELEASES,
+    Suite {
+        name: "gitea",
+        about: "fetches from a real forge; needs micromamba",
+        parts: &[Part::Tests(Scope::Targets(&["gitea"]))],
+    },
+    Suite {
+        name: "entry",
+        about: "the entry with two nodes, a command, names, an upgrade and a removal",
+        parts: &[Part::Tests(Scope::Targets(&["hard_entry"]))],
+    },
+    Suite {
+        name: "engines",
+        about: "networks and upgrades with Docker Engine 26.1 and 28.5",
+        parts: &[Part::Tests(Scope::Targets(&["engines"]))],
+    },
+    Suite {
+        name: "s3",
+        about: "backups to SeaweedFS, MinIO and sshd, and their outages; needs micromamba",
+        parts: &[Part::Tests(Scope::Targets(&["s3", "remote_targets"]))],
+    },
+    Suite {
+        name: "api",
+        about: "the OpenAPI document, and generated requests to a node",
+        parts: &[Part::Api],
+    },
+    Suite {
+        name: "plug",
+        about: "a host loses its power under a site with a database, 12 times",
+        parts: &[Part::Plug],
+    },
+    Suite {
+        name: "points",
+        about: "50 backups of databases under load, each restored with restic",
+        parts: &[Part::Tests(Scope::Targets(&["points"]))],
+    },
+    Suite {
+        name: "moves",
+        about: "moves of databases of 1 GB, and moves under faults; needs 10 GB of disk",
+        parts: &[Part::Tests(Scope::Targets(&["hard_moves"]))],
+    },
+    Suite {
+        name: "standby",
+        about: "standbys under load and under faults; needs micromamba and 10 GB of disk",
+        parts: &[
+            Part::Tests(Scope::Targets(&["hard_standbys", "standby_databases"])),
+            Part::Guest(Guest::PowerCut),
+        ],
+    },
+    Suite {
+        name: "kernel",
+        about: "guests with Debian's kernel, systemd, the deb and an encrypted disk",
+        parts: &[
+            Part::Guest(Guest::Drivers),
+            Part::Guest(Guest::Systemd),
+            Part::Guest(Guest::Stops),
+            Part::Guest(Guest::Deb),
+            Part::Guest(Guest::Luks),
+            Part::Guest(Guest::PowerCut),
+        ],
+    },
+];
+
+pub(super) fn find(name: &str) -> Result<&'static Suite, String> {
+    SUITES.iter().find(|suite| suite.name == name).ok_or_else(|| {
+        let names = Vec::from_iter(SUITES.iter().map(|suite| suite.name));
+        format!("the suites are {}", names.join(", "))
+    })
+}
+
+/// Returns the suite of a test target that has `test = false`.
+pub(super) fn of_target(target: &str) -> Option<&'static Suite> {
+    let has_target =
+        |part: &Part| matches!(part, Part::Tests(Scope::Targets(names)) if names.contains(&target));
+    SUITES.iter().find(|suite| suite.parts.iter().any(has_target))
+}
