@@ -55,7 +55,7 @@ const THIRD: Release = Release {
 const FOURTH: Release = Release {
     commit: "955787ee",
     level: 7,
-    last: (0, "FOURTH_HASH"),
+    last: (345, "c78bbf4222bf90c75b438a600a0dfa137bedecb22ff51200da06ac3add485a97"),
     contents: &["canary-topic-5561", "canary-wiki-2207"],
 };
 

@@ -76,7 +76,8 @@ fn run_on(host: &Host, has_unit: bool, files: &Files) -> Result<()> {
     let log = if has_unit { "/var/log/jaco.log".into() } else { host.data_dir().join("jacod.log") };
     let run = || {
         let mut node = Node::start(host, has_unit, files)?;
-        let mut clients = Clients::start(host, Ipv4Addr::LOCALHOST.into())?;
+        let mut clients =
+            Clients::start(host, Ipv4Addr::LOCALHOST.into(), Duration::from_millis(40))?;
         clients.tell("check", "the start")?;
         a_new_daemon_adopts_the_proxy(&mut node, &mut clients)?;
         another_build_retires_the_proxy(&mut node, &mut clients)?;

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::IpAddr;
 use std::process::{Child, ChildStdout, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_lab::{Host, ImageFiles};
@@ -10,9 +11,6 @@ use jaco_lab::{Host, ImageFiles};
 pub(crate) const COMPOSE: &str = include_str!("compose.yaml");
 
 const IMAGE: &str = "streams:1";
-
-/// Seconds between two exchanges of a client. New requests and datagrams are four times as frequent.
-const INTERVAL: &str = "0.04";
 
 /// Returns the image as an archive for `docker load`.
 pub(crate) fn image() -> Result<Vec<u8>> {
@@ -28,10 +26,12 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn start(host: &Host, server: IpAddr) -> Result<Clients> {
+    /// `interval` is the time between two exchanges of a client. New requests and datagrams are four
+    /// times as frequent.
+    pub(crate) fn start(host: &Host, server: IpAddr, interval: Duration) -> Result<Clients> {
         let mut run = host.docker(["run", "--rm", "--interactive", "--network", "host"]);
         run.args(["--env", "PGPASSWORD=secret", "--env", &format!("SERVER={server}"), IMAGE]);
-        run.args(["python3", "/streams.py", "clients", INTERVAL]);
+        run.args(["python3", "/streams.py", "clients", &interval.as_secs_f64().to_string()]);
         let mut process = run.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let answers = BufReader::new(process.stdout.take().context("no stdout")?);
         Ok(Clients { host: host.name().to_owned(), process, answers })

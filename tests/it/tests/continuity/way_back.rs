@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::bank::{Bank, GROUP, Storage};
@@ -88,7 +89,9 @@ fn serve_streams(c: &Cluster) -> Result<Clients> {
     visitor.power_on()?;
     let image = streams::image()?;
     c.lab().load_everywhere(&image)?;
-    visitor.engine().load(&image)?;
+    let archive = visitor.data_dir().join("image.tar");
+    fs::write(&archive, image)?;
+    visitor.run_docker(&["load", "--input", &archive.display().to_string()])?;
     let compose = node.host().data_dir().join("compose.yaml");
     fs::write(&compose, COMPOSE)?;
     node.ok(&["apply", &compose.display().to_string()])?;
@@ -96,7 +99,7 @@ fn serve_streams(c: &Cluster) -> Result<Clients> {
     let address = entry::address(c.lab());
     node.ok(&["cluster", "set", &format!("entry.address={address}")])?;
     entry::await_holder(c.lab(), address, |_| true)?;
-    let mut clients = Clients::start(&visitor, address)?;
+    let mut clients = Clients::start(&visitor, address, Duration::from_millis(200))?;
     clients.tell("check", "the start")?;
     Ok(clients)
 }

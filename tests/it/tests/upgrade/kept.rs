@@ -53,7 +53,7 @@ fn restore(c: &mut Cluster, manual: &Runbook, release: Release, old_server: &str
 }
 
 fn the_repository_and_its_key_give_the_restored_secret(
-    c: &Cluster,
+    c: &mut Cluster,
     manual: &Runbook,
 ) -> Result<()> {
     let node = c.node(0);
