@@ -21,7 +21,7 @@ concurrency:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.command && 240 || 120 }}
+    timeout-minutes: ${{ inputs.command && 360 || 120 }}
     # The labs make namespaces and control groups, and keep their engines outside the overlay.
     container:
       image: rust:1.95-bookworm
@@ -40,8 +40,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: |
-            /usr/local/cargo/bin/cargo-nextest
+            target/tools
             target/releases/*/jaco
-          key: tools-${{ hashFiles('tests/lab/src/release.rs', '.config/nextest.toml') }}
-      - run: command -v cargo-nextest || cargo install --locked cargo-nextest
+          key: tools-${{ hashFiles('tests/lab/src/release.rs', 'xtask/src/test/nextest.rs') }}
       - run: ${{ inputs.command || 'bash .ci/run' }}

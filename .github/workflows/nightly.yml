@@ -1,4 +1,4 @@
-# Runs the slow tests, tries new seeds of the simulator and of the property tests, and fuzzes.
+# Runs all suites, tries new seeds of the simulator and of the property tests, and fuzzes.
 # See CONTRIBUTING.md.
 name: nightly
 
@@ -11,10 +11,10 @@ permissions:
   contents: read
 
 jobs:
-  slow-tests:
+  suites:
     uses: ./.github/workflows/checks.yml
     with:
-      command: CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo xtask test --all
+      command: cargo xtask test --all
 
   sweep:
     runs-on: ubuntu-24.04
