@@ -12,7 +12,7 @@
 //!
 //! A clock votes only after it has been stable for a while (see [`ClockSettings`]). Shortly after
 //! startup, clocks without a vote may also move time forward, because nothing else shows how long
-//! the cluster was off.
+//! the cluster was off. A new leader whose own clock suggests such a gap first waits for the others.
 
 use crate::propose::Origin;
 use crate::router::EffectRouter;
@@ -35,6 +35,13 @@ const CORRECT_EVERY: Duration = Duration::from_secs(1);
 
 /// Older readings of a peer's clock are ignored.
 const READING_MAX_AGE: Duration = Duration::from_secs(5);
+
+/// A restarted member whose wall clock is further ahead of cluster time suspects a downtime; in
+/// milliseconds.
+const DOWNTIME_MIN_MS: i64 = 10_000;
+
+/// A new leader waits this long for the other voters' clocks. The first release sends none.
+const READINGS_WAIT: Duration = Duration::from_secs(3);
 
 /// The time for which a wall clock must run without a jump before it has a vote.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +75,10 @@ pub(crate) struct ClusterClock {
     stamp: i64,
     /// More than half of the voters' clocks agree with this one.
     is_agreed: bool,
+    /// Only this host's clock shows a downtime, because too few others have arrived.
+    suspects_downtime: bool,
+    /// The end of [`READINGS_WAIT`] after this member's last election.
+    awaits_readings_until: Mono,
     /// This host's wall clock minus its monotonic clock; a change reveals a jump.
     wall_offset: i64,
     is_synchronised: bool,
@@ -88,6 +99,8 @@ impl ClusterClock {
             slew_remaining: 0,
             stamp: signed(stamp.0),
             is_agreed: false,
+            suspects_downtime: false,
+            awaits_readings_until: now.mono,
             wall_offset: wall_offset(now),
             is_synchronised: false,
             votes_from,
@@ -100,6 +113,16 @@ impl ClusterClock {
     /// Cluster time at a moment since the last correction.
     pub(crate) fn read(&self, at: Mono) -> WallMs {
         WallMs(u64::try_from(self.time_at(at)).unwrap_or(0))
+    }
+
+    pub(crate) fn begin_leading(&mut self, now: Mono) {
+        self.awaits_readings_until = now.plus(READINGS_WAIT);
+    }
+
+    /// Returns true if the next heartbeats will probably move cluster time past a downtime. Whatever
+    /// was stamped before that step would age by the whole downtime at once.
+    pub(crate) fn expects_step(&self, now: Mono) -> bool {
+        self.suspects_downtime && now < self.awaits_readings_until
     }
 
     fn time_at(&self, at: Mono) -> i64 {
@@ -184,6 +207,9 @@ impl ClusterClock {
             self.slew_remaining = if step == 0 { offset } else { 0 };
         }
         self.is_agreed = has_majority && (offset - step).abs() <= STEP_THRESHOLD_MS;
+        let has_heard_majority = clocks.iter().flatten().count() * 2 > clocks.len();
+        let is_own_ahead = signed(now.wall.0) - time > DOWNTIME_MIN_MS;
+        self.suspects_downtime = is_new && is_own_ahead && voters.len() > 1 && !has_heard_majority;
         self.wake_at = self.wake_at.filter(|at| *at > now.mono);
     }
 }

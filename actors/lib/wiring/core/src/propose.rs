@@ -123,6 +123,9 @@ impl EffectRouter {
         {
             return self.reply(origin, 0, Err(self.no_leader()));
         }
+        if self.leads && self.clock.expects_step(now.mono) {
+            return self.reply(origin, 0, Err(self.no_leader()));
+        }
         let data = match encode_at(envelope, self.clock.read(now.mono), level) {
             Ok(data) => data,
             Err(error) => {

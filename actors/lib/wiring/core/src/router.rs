@@ -321,6 +321,9 @@ impl EffectRouter {
         let leads = status.role == Role::Leader;
         if leads != self.leads {
             self.leads = leads;
+            if leads {
+                self.clock.begin_leading(now.mono);
+            }
             steps.extend(self.send_leadership());
             steps.extend(self.send_image_follow_leadership());
         }

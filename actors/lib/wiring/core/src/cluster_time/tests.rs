@@ -87,6 +87,19 @@ impl Hosts {
         }
     }
 
+    /// Lets the first host win an election before any heartbeat has arrived.
+    fn elect_first(&mut self) {
+        let now = self.now(0);
+        let voters = Vec::from_iter(self.hosts.iter().map(|host| host.node.clone()));
+        let clock = &mut self.hosts[0].clock;
+        clock.begin_leading(now.mono);
+        clock.correct(now, &voters[0], &Vec::from_iter(&voters), self.may_go_back);
+    }
+
+    fn first_expects_step(&self) -> bool {
+        self.hosts[0].clock.expects_step(self.now(0).mono)
+    }
+
     /// Returns each member's offset of cluster time from the true time.
     fn offset(&self) -> Vec<i64> {
         let mono = self.now(0).mono;
@@ -246,4 +259,30 @@ fn two_voters_must_agree() {
     assert_eq!(known(&[-1, -2, -3, 4, 5]), -1);
     assert_eq!(majority_offset(&[Some((true, 7)), None, None]), 0);
     assert_eq!(majority_offset(&[]), 0);
+}
+
+#[test]
+fn a_leader_stamps_nothing_until_it_has_skipped_the_downtime() {
+    let mut hosts = Hosts::new(3, HOUR);
+    hosts.elect_first();
+    assert_eq!((hosts.offset()[0], hosts.first_expects_step()), (-HOUR, true));
+    hosts.run(SECOND / 2);
+    assert_eq!((hosts.offset()[0], hosts.first_expects_step()), (0, false));
+}
+
+#[test]
+fn a_leader_does_not_wait_alone_after_a_short_restart_or_for_long() {
+    for (count, age) in [(1, HOUR), (3, 5 * SECOND)] {
+        let mut hosts = Hosts::new(count, age);
+        hosts.elect_first();
+        assert!(!hosts.first_expects_step(), "{count} voters after {age} ms");
+    }
+    let mut hosts = Hosts::new(3, HOUR);
+    hosts.hosts[1].is_old = true;
+    hosts.hosts[2].is_old = true;
+    hosts.elect_first();
+    hosts.run(2 * SECOND);
+    assert!(hosts.first_expects_step());
+    hosts.run(SECOND);
+    assert!(!hosts.first_expects_step());
 }
