@@ -143,11 +143,14 @@ fn moves_meet_a_fault_in_each_phase_and_lose_no_write() {
 /// Invariants 251 to 258 say little unless the seeds get to the events that they are about.
 #[test]
 fn standbys_meet_each_loss_and_keep_their_promises() {
-    const SHARDS_MAX: u64 = 12;
+    // These come first, because they meet the rare milestones. An outdated entry only costs time.
+    const RARE: [u64; 4] = [19, 37, 47, 70];
+    const SEEDS_MAX: u64 = 96;
+    let numbers = RARE.into_iter().chain((1..=SEEDS_MAX).filter(|number| !RARE.contains(number)));
+    let seeds = Vec::from_iter(numbers.map(|number| STANDBY_SEEDS.start + number));
     let mut missed = Vec::from(Milestone::ALL);
-    for shard in 0..SHARDS_MAX {
-        let first = STANDBY_SEEDS.start + 1 + shard * SHARD;
-        for outcome in passing(first..first + SHARD) {
+    for shard in seeds.chunks(SHARD as usize) {
+        for outcome in passing(shard.iter().copied()) {
             missed.retain(|milestone| !outcome.milestones.contains_key(milestone));
         }
         if missed.is_empty() {
