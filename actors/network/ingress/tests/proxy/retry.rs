@@ -1,6 +1,7 @@
 //! Retries, request timeouts and the wait queue.
 
 use crate::support::{Proxy, TIMEOUT, read_all, read_head, scripted, table};
+use jaco_kit::PausedClock;
 use jaco_model::Millis;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -73,7 +74,7 @@ async fn the_last_response_is_forwarded_and_other_statuses_are_not_retried() {
 
 #[tokio::test]
 async fn the_budget_limits_retries_to_a_failing_service() {
-    let proxy = Proxy::start(|_| {});
+    let proxy = Proxy::start(|config| config.clock = PausedClock::at_zero().clock());
     let (port, seen) = always("127.0.0.1:0", "503 Down").await;
     proxy.serve(table(&[LOCALHOST], port, |spec| {
         spec.options.lb.retry_on = BTreeSet::from([503]);
@@ -85,8 +86,7 @@ async fn the_budget_limits_retries_to_a_failing_service() {
         assert!(head.starts_with("HTTP/1.1 503"), "{head}");
     }
     let seen = seen.load(Ordering::SeqCst);
-    // A slow machine may take several seconds, and each second allows three retries.
-    assert!((203..300).contains(&seen), "{seen}");
+    assert_eq!(seen, 240, "a fifth of the requests is retried");
     assert_eq!(proxy.handle.counts().retries, seen as u64 - 200);
 }
 

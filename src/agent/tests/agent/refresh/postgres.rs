@@ -247,17 +247,36 @@ fn a_minimal_log_is_not_followed() {
     assert_eq!(rows, "1|1");
 }
 
-#[test]
-fn a_restart_ends_the_log_and_makes_a_point_due() {
+/// Returns a server that has the rows up to 10 from before a restart, and those up to 20 since.
+fn restarted_trial() -> Trial {
     let mut trial = Trial::start("");
     trial.server.insert(2, 10);
     trial.await_log();
     assert!(!trial.agents.log_state().is_point_due);
     trial.server.restart();
     trial.server.insert(11, 20);
-    assert_eq!(trial.look(), Finding::Busy);
+    trial
+}
+
+#[test]
+fn a_restart_ends_the_log_and_makes_a_point_due() {
+    let mut trial = restarted_trial();
+    // Otherwise the finding would depend on the time since the last insert.
+    let order = Look { is_quiet_allowed: false, ..trial.order() };
+    assert_eq!(trial.agents.look(&order), Ok(Finding::Busy));
     assert!(trial.agents.log_state().is_point_due);
     assert_eq!(trial.promote().1, "10|10");
+}
+
+#[test]
+fn after_a_restart_a_look_finds_the_rows_that_the_log_lacks() {
+    let mut trial = restarted_trial();
+    trial.server.signal(Signal::STOP);
+    rest();
+    let finding = trial.look();
+    trial.server.signal(Signal::CONT);
+    assert_eq!(finding, Finding::Quiet);
+    assert_eq!(trial.promote().1, "20|20");
 }
 
 #[test]
