@@ -214,7 +214,13 @@ async fn attached(
         (_, code) = signals.next() => Ok(End::Signalled { code, exit: None }),
         opened = open => match opened {
             Ok(session) => {
-                relay(globals, session, input, terminal, &mut signals, canceled.as_mut()).await
+                let canceled = canceled.as_mut();
+                match relay(globals, session, input, terminal, &mut signals, canceled).await {
+                    // A closed terminal can fail a read before its SIGHUP arrives. The node then
+                    // hangs the run up, and a cancellation would overtake that.
+                    Err(failure) if has_terminal => Ok(End::Cut(failure)),
+                    end => end,
+                }
             }
             Err(failure) => Err(failure),
         },
