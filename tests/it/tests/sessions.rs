@@ -238,9 +238,14 @@ fn a_forward_outlives_a_rollout(c: &Cluster, team: &Team) -> Result<()> {
     let taken = team.run(c, Way::Tls, "jaco port-forward db 15432")?.exits(1)?;
     ensure!(taken.stderr.contains("port_conflict"), "{taken:?}");
     let program = Program::fetch("postgresql", "psql")?;
+    // A package that is only unpacked needs the path of its libraries.
+    let mut variables = String::from("PGPASSWORD=secret");
+    for (name, value) in program.command().get_envs() {
+        variables += &format!(" {}={}", name.display(), value.unwrap_or_default().display());
+    }
     let psql = |port| {
         format!(
-            "PGPASSWORD=secret {} -h 127.0.0.1 -p {port} -U postgres -Atc 'SELECT count(*) FROM t'",
+            "{variables} {} -h 127.0.0.1 -p {port} -U postgres -Atc 'SELECT count(*) FROM t'",
             program.path().display()
         )
     };

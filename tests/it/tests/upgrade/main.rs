@@ -168,8 +168,7 @@ impl Trial {
     fn begin(c: &Cluster, release: Release, clients: [PathBuf; 2]) -> Result<Trial> {
         let mut web = resident(json!({ "deploy": { "replicas": 3 } }));
         web["x-jaco"]["routes"] = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
-        let store =
-            checked(json!({ "volumes": ["data:/data"], "healthcheck": { "interval": "4s" } }));
+        let store = checked(json!({ "volumes": ["data:/data"] }));
         let services = json!({ "web": web, "store": store });
         let mut compose = json!({ "services": services, "volumes": { "data": {} } });
         let stack = Stack::new("shop", json!({}))?;
