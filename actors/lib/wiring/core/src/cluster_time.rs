@@ -65,7 +65,8 @@ impl Default for ClockSettings {
 #[derive(Debug)]
 pub(crate) struct ClusterClock {
     settings: ClockSettings,
-    started: Mono,
+    /// The first time at which this daemon had the clocks of a majority of the voters.
+    first_majority_at: Option<Mono>,
     /// The monotonic time at which cluster time was `time`.
     at: Mono,
     time: i64,
@@ -93,7 +94,7 @@ impl ClusterClock {
     pub(crate) fn new(now: Now, settings: ClockSettings, stamp: WallMs) -> ClusterClock {
         let votes_from = now.mono.plus(settings.other);
         ClusterClock {
-            started: now.mono,
+            first_majority_at: None,
             at: now.mono,
             time: signed(stamp.0),
             slew_remaining: 0,
@@ -190,7 +191,13 @@ impl ClusterClock {
         let any = majority_offset(&clocks);
         let offset = majority_offset(&votes);
 
-        let is_new = now.mono.since(self.started) < self.settings.synchronised;
+        let has_heard_majority = clocks.iter().flatten().count() * 2 > clocks.len();
+        if has_heard_majority {
+            self.first_majority_at.get_or_insert(now.mono);
+        }
+        // After a power cut, the first host may wait for the others for any time.
+        let is_new =
+            self.first_majority_at.is_none_or(|at| now.mono.since(at) < self.settings.synchronised);
         let step = match offset {
             // Just after startup, skip the downtime without waiting for clocks to gain a vote.
             _ if is_new && any > 0 => any,
@@ -207,7 +214,6 @@ impl ClusterClock {
             self.slew_remaining = if step == 0 { offset } else { 0 };
         }
         self.is_agreed = has_majority && (offset - step).abs() <= STEP_THRESHOLD_MS;
-        let has_heard_majority = clocks.iter().flatten().count() * 2 > clocks.len();
         let is_own_ahead = signed(now.wall.0) - time > DOWNTIME_MIN_MS;
         self.suspects_downtime = is_new && is_own_ahead && voters.len() > 1 && !has_heard_majority;
         self.wake_at = self.wake_at.filter(|at| *at > now.mono);

@@ -286,3 +286,13 @@ fn a_leader_does_not_wait_alone_after_a_short_restart_or_for_long() {
     hosts.run(SECOND);
     assert!(!hosts.first_expects_step());
 }
+
+#[test]
+fn a_host_that_has_long_waited_for_the_others_skips_the_downtime() {
+    let mut hosts = Hosts::new(3, 300 * SECOND);
+    hosts.time += HOUR;
+    hosts.elect_first();
+    assert!(hosts.first_expects_step());
+    hosts.run(SECOND / 2);
+    assert_eq!(hosts.offset(), [0; 3]);
+}
