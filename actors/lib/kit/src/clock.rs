@@ -2,10 +2,11 @@
 
 use jaco_kit_core::{Mono, Now, Wall};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::time::Instant;
 
 /// Source of monotonic and wall-clock time. Copies share the same origin, so their monotonic times
-/// are comparable.
+/// are comparable. It is the time of tokio's timers, so a test that pauses those pauses it too.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Instant,
@@ -15,7 +16,6 @@ pub struct Clock {
 
 impl Clock {
     /// Creates a clock whose monotonic time starts at zero.
-    #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     #[expect(clippy::new_without_default, reason = "a default that reads a clock would surprise")]
     pub fn new() -> Clock {
         Clock { start: Instant::now(), paused_at: None }
@@ -26,16 +26,15 @@ impl Clock {
     }
 
     /// Monotonic milliseconds since this clock was made.
-    #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     pub fn mono(&self) -> Mono {
         self.mono_at(Instant::now())
     }
 
     /// Converts an instant, for callers that also need a finer resolution than milliseconds.
-    pub fn mono_at(&self, instant: impl Into<Instant>) -> Mono {
+    pub fn mono_at(&self, instant: Instant) -> Mono {
         match self.paused_at {
             Some(time) => Mono(time.load(Ordering::SeqCst)),
-            None => Mono(millis(instant.into().saturating_duration_since(self.start))),
+            None => Mono(millis(instant.saturating_duration_since(self.start))),
         }
     }
 

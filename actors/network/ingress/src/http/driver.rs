@@ -13,7 +13,7 @@ use super::tls::certificates::CertificateResolver;
 use super::tls::session_tickets::Ticketer;
 use super::upstream::connect::UpstreamTls;
 use super::upstream::registry::UpstreamRegistry;
-use super::worker::{self, Command};
+use super::worker::{self, Command, Thread};
 use crate::tcp_socket;
 use arc_swap::ArcSwap;
 use jaco_ingress_core::{ListenKey, Table};
@@ -49,6 +49,18 @@ impl DriverHandle {
     /// Fails if a thread, a runtime or the TLS configuration cannot be created, or randomness is
     /// unavailable.
     pub fn spawn(config: Config) -> Result<DriverHandle, Error> {
+        DriverHandle::start(config, Thread::Own)
+    }
+
+    /// Starts the workers in the caller's `LocalSet`, so that a test controls their time.
+    ///
+    /// # Errors
+    /// Like [`DriverHandle::spawn`].
+    pub fn spawn_local(config: Config) -> Result<DriverHandle, Error> {
+        DriverHandle::start(config, Thread::Current)
+    }
+
+    fn start(config: Config, thread: Thread) -> Result<DriverHandle, Error> {
         let count = config.workers.max(1);
         let limiter = Arc::new(ConnectionLimiter::new(config.connections));
         let upstream_tls = UpstreamTls::new(config.upstream_roots.as_deref())?;
@@ -74,7 +86,7 @@ impl DriverHandle {
         let mut workers = Vec::new();
         for _ in 0..count {
             let (commands, inbox) = DriverQueue::new(QUEUE_CAPACITY);
-            worker::start(shared.clone(), inbox, phase.clone(), Entropy.seed()?)?;
+            worker::start(thread, shared.clone(), inbox, phase.clone(), Entropy.seed()?)?;
             workers.push(commands);
         }
         drop(phase);

@@ -32,21 +32,34 @@ pub(crate) enum Command {
 /// Limits for emptying the accept queue at shutdown: the wait per connection, and the total.
 const BACKLOG_DRAIN: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
-/// Spawns a worker thread with its own single-threaded runtime.
+/// Where a worker runs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Thread {
+    /// A new one, with its own single-threaded runtime.
+    Own,
+    Current,
+}
+
 pub(crate) fn start(
+    thread: Thread,
     shared: Arc<Shared>,
     inbox: mpsc::Receiver<Command>,
     phase: watch::Receiver<Phase>,
     seed: u64,
 ) -> Result<(), Error> {
+    const NAME: &str = "ingress-http";
     let tls = shared.certificates.server(&shared.tickets)?;
-    task::event_loop(Branch::Network, "ingress-http", move || {
+    let serve = move || {
         let pool = Rc::new(Pool::new(shared.config.clock));
         let routes = RouteCache::default();
         // The state of xorshift must not be zero.
         let random = Cell::new(seed | 1);
         run(Rc::new(Worker { shared, pool, tls, phase, routes, random }), inbox)
-    })?;
+    };
+    match thread {
+        Thread::Own => task::event_loop(Branch::Network, NAME, serve)?,
+        Thread::Current => drop(spawn_local(task::essential(Branch::Network, NAME, serve()))),
+    }
     Ok(())
 }
 

@@ -35,3 +35,4 @@ mod tls;
 mod tls_resumption;
 mod upstream;
 mod upstream_pool;
+mod virtual_time;

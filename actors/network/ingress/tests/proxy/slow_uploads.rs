@@ -1,7 +1,7 @@
 //! Timeouts of slow uploads and bidirectional streams.
 
 use crate::support::{Proxy, TIMEOUT, certify, read_all, table};
-use crate::tls;
+use crate::{tls, virtual_time};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming};
@@ -164,7 +164,7 @@ async fn with_all<Fut: Future<Output = ()>>(
     let mut all = Vec::new();
     for protocol in PROTOCOLS {
         for is_http2 in [false, true] {
-            let proxy = Proxy::start(|config| {
+            let proxy = virtual_time::proxy(|config| {
                 config.min_rate_grace = 3 * PAUSE;
                 config.access_log_file = log.map(Path::to_owned);
             });
@@ -183,85 +183,95 @@ async fn with_all<Fut: Future<Output = ()>>(
     tokio::join!(a, b, c, d);
 }
 
-#[tokio::test]
-async fn the_minimum_rate_ends_when_the_response_starts() {
-    let run = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
-        let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/echo").await;
-        duplex.assert_receives("first").await;
-        for _ in 0..6 {
-            sleep(PAUSE).await;
-            duplex.send_bytes("line").await;
-            duplex.assert_receives("line").await;
-        }
-        sleep(6 * PAUSE).await;
-        duplex.send_bytes("last").await;
-        duplex.assert_receives("last").await;
-        drop(duplex.sender);
-        let rest = timeout(TIMEOUT, duplex.response.collect()).await.expect("the stream ends");
-        assert!(rest.expect("a clean end of stream").to_bytes().is_empty());
-    };
-    with_all(None, |_| {}, run).await;
+#[test]
+fn the_minimum_rate_ends_when_the_response_starts() {
+    virtual_time::run(async {
+        let run = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
+            let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/echo").await;
+            duplex.assert_receives("first").await;
+            for _ in 0..6 {
+                sleep(PAUSE).await;
+                duplex.send_bytes("line").await;
+                duplex.assert_receives("line").await;
+            }
+            sleep(6 * PAUSE).await;
+            duplex.send_bytes("last").await;
+            duplex.assert_receives("last").await;
+            drop(duplex.sender);
+            let rest = timeout(TIMEOUT, duplex.response.collect()).await.expect("the stream ends");
+            assert!(rest.expect("a clean end of stream").to_bytes().is_empty());
+        };
+        with_all(None, |_| {}, run).await;
+    });
 }
 
 /// Covers a client that only receives after its first message, and one that receives nothing until
 /// it has finished.
-#[tokio::test]
-async fn a_stream_is_idle_only_if_neither_side_sends() {
-    let idle = |spec: &mut RouteSpec| {
-        spec.options.timeouts.stream_idle = pauses(4);
-    };
-    let watches = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
-        let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/watch").await;
-        for _ in 0..10 {
-            duplex.assert_receives("event").await;
-        }
-    };
-    let ships = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
-        let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/count").await;
-        for _ in 0..10 {
-            sleep(PAUSE).await;
-            duplex.send_bytes("lines").await;
-        }
-        drop(std::mem::replace(&mut duplex.sender, mpsc::channel(1).0));
-        duplex.assert_receives("55").await;
-    };
-    tokio::join!(with_all(None, idle, watches), with_all(None, idle, ships));
+#[test]
+fn a_stream_is_idle_only_if_neither_side_sends() {
+    virtual_time::run(async {
+        let idle = |spec: &mut RouteSpec| {
+            spec.options.timeouts.stream_idle = pauses(4);
+        };
+        let watches = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
+            let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/watch").await;
+            for _ in 0..10 {
+                duplex.assert_receives("event").await;
+            }
+        };
+        let ships = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, _| async move {
+            let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/count").await;
+            for _ in 0..10 {
+                sleep(PAUSE).await;
+                duplex.send_bytes("lines").await;
+            }
+            drop(std::mem::replace(&mut duplex.sender, mpsc::channel(1).0));
+            duplex.assert_receives("55").await;
+        };
+        tokio::join!(with_all(None, idle, watches), with_all(None, idle, ships));
+    });
 }
 
 /// The client sees a truncated response, the service sees a disconnect, and the log has the reason.
-#[tokio::test]
-async fn an_aborted_upload_aborts_the_response() {
-    for (word, reason) in [("much more than ten", "body_limit"), ("", "client_timeout")] {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("access.log");
-        let limits = |spec: &mut RouteSpec| {
-            spec.options.body_limit = Some(10);
-            spec.options.timeouts.stream_idle = pauses(4);
-        };
-        let run = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, over: Arc<Semaphore>| async move {
-            let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/echo").await;
-            duplex.assert_receives("first").await;
-            if !word.is_empty() {
-                duplex.send_bytes(word).await;
-            }
-            let end = duplex.receive().await.expect("an error instead of EOF");
-            assert!(end.is_err(), "{end:?}");
-            timeout(TIMEOUT, over.acquire()).await.expect("the service sees it").unwrap().forget();
-        };
-        with_all(Some(&path), limits, run).await;
-        let says = format!("\"reason\":\"{reason}\"");
-        let logged = async {
-            while std::fs::read_to_string(&path).unwrap().matches(&says).count() < 4 {
-                sleep(PAUSE / 10).await;
-            }
-        };
-        timeout(TIMEOUT, logged).await.expect("each is in the log");
-    }
+#[test]
+fn an_aborted_upload_aborts_the_response() {
+    virtual_time::run(async {
+        for (word, reason) in [("much more than ten", "body_limit"), ("", "client_timeout")] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("access.log");
+            let limits = |spec: &mut RouteSpec| {
+                spec.options.body_limit = Some(10);
+                spec.options.timeouts.stream_idle = pauses(4);
+            };
+            let run = |proxy: Arc<Proxy>, root: Option<Vec<u8>>, over: Arc<Semaphore>| async move {
+                let mut duplex = Duplex::begin(&proxy, root.as_deref(), "/echo").await;
+                duplex.assert_receives("first").await;
+                if !word.is_empty() {
+                    duplex.send_bytes(word).await;
+                }
+                let end = duplex.receive().await.expect("an error instead of EOF");
+                assert!(end.is_err(), "{end:?}");
+                timeout(TIMEOUT, over.acquire())
+                    .await
+                    .expect("the service sees it")
+                    .unwrap()
+                    .forget();
+            };
+            with_all(Some(&path), limits, run).await;
+            let says = format!("\"reason\":\"{reason}\"");
+            let logged = async {
+                while std::fs::read_to_string(&path).unwrap().matches(&says).count() < 4 {
+                    sleep(PAUSE / 10).await;
+                }
+            };
+            timeout(TIMEOUT, logged).await.expect("each is in the log");
+        }
+    });
 }
 
 /// Sends a body byte by byte for ten pauses, and then its end.
 async fn drips(min_rate: Option<u64>) -> String {
-    let proxy = Proxy::start(|config| config.min_rate_grace = 3 * PAUSE);
+    let proxy = virtual_time::proxy(|config| config.min_rate_grace = 3 * PAUSE);
     let service = crate::support::echo("127.0.0.1:0").await;
     proxy.serve(table(&[LOCALHOST], service.port(), |spec| {
         let timeouts = &mut spec.options.timeouts;
@@ -278,39 +288,43 @@ async fn drips(min_rate: Option<u64>) -> String {
     read_all(&mut stream).await
 }
 
-#[tokio::test]
-async fn the_route_sets_the_minimum_rate() {
-    let (usual, low, none) = tokio::join!(drips(None), drips(Some(5)), drips(Some(0)));
-    assert!(usual.is_empty() || usual.starts_with("HTTP/1.1 408"), "{usual}");
-    assert!(low.contains("body 20\n"), "{low}");
-    assert!(none.contains("body 20\n"), "{none}");
+#[test]
+fn the_route_sets_the_minimum_rate() {
+    virtual_time::run(async {
+        let (usual, low, none) = tokio::join!(drips(None), drips(Some(5)), drips(Some(0)));
+        assert!(usual.is_empty() || usual.starts_with("HTTP/1.1 408"), "{usual}");
+        assert!(low.contains("body 20\n"), "{low}");
+        assert!(none.contains("body 20\n"), "{none}");
+    });
 }
 
 /// The response timeout starts at the end of the request body. Message streams may pause for longer
 /// than other bodies.
-#[tokio::test]
-async fn a_client_pause_does_not_trigger_the_response_timeout() {
-    let kinds = [("text/plain", 8), ("application/connect+json", 4)];
-    for (protocol, (kind, read)) in
-        PROTOCOLS.into_iter().flat_map(|protocol| kinds.map(|kind| (protocol, kind)))
-    {
-        let proxy = Proxy::start(|_| {});
-        let (port, _) = service(protocol).await;
-        proxy.serve(table(&[LOCALHOST], port, |spec| {
-            spec.target.as_mut().unwrap().protocol = protocol;
-            let timeouts = &mut spec.options.timeouts;
-            timeouts.response = pauses(3);
-            timeouts.read = pauses(read);
-        }));
-        let mut stream = TcpStream::connect(proxy.http).await.unwrap();
-        let head = format!(
-            "POST /late HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\
+#[test]
+fn a_client_pause_does_not_trigger_the_response_timeout() {
+    virtual_time::run(async {
+        let kinds = [("text/plain", 8), ("application/connect+json", 4)];
+        for (protocol, (kind, read)) in
+            PROTOCOLS.into_iter().flat_map(|protocol| kinds.map(|kind| (protocol, kind)))
+        {
+            let proxy = virtual_time::proxy(|_| {});
+            let (port, _) = service(protocol).await;
+            proxy.serve(table(&[LOCALHOST], port, |spec| {
+                spec.target.as_mut().unwrap().protocol = protocol;
+                let timeouts = &mut spec.options.timeouts;
+                timeouts.response = pauses(3);
+                timeouts.read = pauses(read);
+            }));
+            let mut stream = TcpStream::connect(proxy.http).await.unwrap();
+            let head = format!(
+                "POST /late HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\
              Content-Type: {kind}\r\nConnection: close\r\n\r\n1\r\nx\r\n"
-        );
-        stream.write_all(head.as_bytes()).await.unwrap();
-        sleep(5 * PAUSE).await;
-        let _ = stream.write_all(b"0\r\n\r\n").await;
-        let response = read_all(&mut stream).await;
-        assert!(response.starts_with("HTTP/1.1 200"), "{protocol:?} {kind}: {response}");
-    }
+            );
+            stream.write_all(head.as_bytes()).await.unwrap();
+            sleep(5 * PAUSE).await;
+            let _ = stream.write_all(b"0\r\n\r\n").await;
+            let response = read_all(&mut stream).await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{protocol:?} {kind}: {response}");
+        }
+    });
 }

@@ -40,7 +40,10 @@ impl Proxy {
         let mut config = Config::new(Clock::new());
         config.workers = 1;
         adjust(&mut config);
-        let handle = DriverHandle::spawn(config).unwrap();
+        Proxy::listen(DriverHandle::spawn(config).unwrap())
+    }
+
+    pub(crate) fn listen(handle: DriverHandle) -> Proxy {
         let open = |kind| {
             let key = ListenKey { kind, address: "127.0.0.1:0".parse().unwrap() };
             handle.listen(key).unwrap();

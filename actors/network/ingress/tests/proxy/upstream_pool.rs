@@ -1,6 +1,7 @@
 //! Reuse of upstream connections that the service may be closing at the same time.
 
 use crate::support::{Proxy, TIMEOUT, read_head, scripted, table};
+use crate::virtual_time;
 use jaco_kit::PausedClock;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -69,27 +70,29 @@ impl Client {
 }
 
 /// The service always closes an idle connection just as the next request arrives.
-#[tokio::test]
-async fn a_post_takes_no_connection_that_may_be_closing() {
-    let proxy = Proxy::start(|_| {});
-    let service = scripted("127.0.0.1:0", |mut stream| async move {
-        let mut last = Instant::now();
-        while read_head(&mut stream).await.ends_with("\r\n\r\n") {
-            if last.elapsed() >= Duration::from_millis(100) {
-                return;
+#[test]
+fn a_post_takes_no_connection_that_may_be_closing() {
+    virtual_time::run(async {
+        let proxy = virtual_time::proxy(|_| {});
+        let service = scripted("127.0.0.1:0", |mut stream| async move {
+            let mut last = Instant::now();
+            while read_head(&mut stream).await.ends_with("\r\n\r\n") {
+                if last.elapsed() >= Duration::from_millis(100) {
+                    return;
+                }
+                stream.read_exact(&mut [0; 2]).await.unwrap();
+                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await.unwrap();
+                last = Instant::now();
             }
-            stream.read_exact(&mut [0; 2]).await.unwrap();
-            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").await.unwrap();
-            last = Instant::now();
+        })
+        .await;
+        proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
+        let mut client = Client::new(&proxy).await;
+        for _ in 0..5 {
+            assert!(client.send_request("POST").await);
+            sleep(Duration::from_millis(120)).await;
         }
-    })
-    .await;
-    proxy.serve(table(&[LOCALHOST], service.port(), |_| {}));
-    let mut client = Client::new(&proxy).await;
-    for _ in 0..5 {
-        assert!(client.send_request("POST").await);
-        sleep(Duration::from_millis(120)).await;
-    }
+    });
 }
 
 /// Safe requests reuse any connection; others reuse only one that was just released.
@@ -135,7 +138,7 @@ async fn the_upstream_keep_alive_timeout_is_honoured() {
 async fn regular(after: Duration, services: usize, rounds: u32) -> usize {
     let mut clients = JoinSet::new();
     for _ in 0..services {
-        let proxy = Arc::new(Proxy::start(|_| {}));
+        let proxy = Arc::new(virtual_time::proxy(|_| {}));
         let (port, _) = closing(after, "").await;
         proxy.serve(table(&[LOCALHOST], port, |_| {}));
         for number in 0..6 {
@@ -160,7 +163,7 @@ async fn regular(after: Duration, services: usize, rounds: u32) -> usize {
 /// Counts the failures of 60 clients that POST all at once, each time just before the service closes
 /// their connections.
 async fn bursts(after: Duration, rounds: u32) -> usize {
-    let proxy = Arc::new(Proxy::start(|_| {}));
+    let proxy = Arc::new(virtual_time::proxy(|_| {}));
     let (port, _) = closing(after, "").await;
     proxy.serve(table(&[LOCALHOST], port, |_| {}));
     let mut clients = JoinSet::new();
@@ -181,9 +184,11 @@ async fn bursts(after: Duration, rounds: u32) -> usize {
     clients.join_all().await.into_iter().sum()
 }
 
-#[tokio::test]
-async fn no_post_is_lost_to_services_that_close_idle_connections() {
-    let short = Duration::from_millis(100);
-    let (regular, bursts) = tokio::join!(regular(short, 4, 50), bursts(5 * short, 10));
-    assert_eq!((regular, bursts), (0, 0), "failures of 1,200 and of 600");
+#[test]
+fn no_post_is_lost_to_services_that_close_idle_connections() {
+    virtual_time::run(async {
+        let short = Duration::from_millis(100);
+        let (regular, bursts) = tokio::join!(regular(short, 4, 50), bursts(5 * short, 10));
+        assert_eq!((regular, bursts), (0, 0), "failures of 1,200 and of 600");
+    });
 }
