@@ -12,6 +12,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, bail, ensure};
+use jaco_lab::{Host, cpu_log};
 
 use crate::cluster::Cluster;
 use crate::pause::unix_ms;
@@ -112,13 +113,18 @@ impl LeakWatch {
         for endpoint in &topology.endpoints {
             let pid = endpoint.pid.to_string();
             let command = endpoint.probe_in_netns(c, &["watch", "beside", &pid]);
-            watchers.push(Watcher::start(&endpoint.replica, command)?);
+            watchers.push(Watcher::start(
+                &endpoint.replica,
+                c.node(endpoint.node).host(),
+                command,
+            )?);
         }
         let hosts = topology.nodes.iter().map(|member| &member.name);
         for name in hosts.chain(topology.neighbour.iter().map(|(name, _)| name)) {
-            let mut command = c.lab().host(name)?.command(c.probe());
+            let host = c.lab().host(name)?;
+            let mut command = host.command(c.probe());
             command.arg("watch");
-            watchers.push(Watcher::start(name, command)?);
+            watchers.push(Watcher::start(name, host, command)?);
         }
         let first = NEXT_FLOW_ID.fetch_add(u32::try_from(flows.len())?, Ordering::Relaxed);
         let flows: BTreeMap<u32, Flow> = (first..).zip(flows).collect();
@@ -216,7 +222,8 @@ impl LeakWatch {
 }
 
 impl Watcher {
-    fn start(name: &str, mut command: Command) -> Result<Watcher> {
+    fn start(name: &str, host: &Host, command: Command) -> Result<Watcher> {
+        let mut command = cpu_log::below_the_daemons(host, command)?;
         command
             .env("PROBE_EVERY_MS", EVERY_MS.to_string())
             .stdin(Stdio::piped())

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use jaco_it::with_libraries;
 use jaco_it::{Cluster, Run, Stack, import_stock_images, jaco_binary, probe, with_cluster};
-use jaco_lab::{Laptop, Program, Tmux, until};
+use jaco_lab::{Laptop, Program, Tmux, shell_line, until};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -237,17 +237,10 @@ fn a_forward_outlives_a_rollout(c: &Cluster, team: &Team) -> Result<()> {
     ensure!(line == "Forwarding 127.0.0.1:15432 to shop-db-0:5432\n", "{line}");
     let taken = team.run(c, Way::Tls, "jaco port-forward db 15432")?.exits(1)?;
     ensure!(taken.stderr.contains("port_conflict"), "{taken:?}");
-    let program = Program::fetch("postgresql", "psql")?;
-    // A package that is only unpacked needs the path of its libraries.
-    let mut variables = String::from("PGPASSWORD=secret");
-    for (name, value) in program.command().get_envs() {
-        variables += &format!(" {}={}", name.display(), value.unwrap_or_default().display());
-    }
+    let program =
+        shell_line(Program::fetch("postgresql", "psql")?.command().env("PGPASSWORD", "secret"));
     let psql = |port| {
-        format!(
-            "{variables} {} -h 127.0.0.1 -p {port} -U postgres -Atc 'SELECT count(*) FROM t'",
-            program.path().display()
-        )
+        format!("{program} -h 127.0.0.1 -p {port} -U postgres -Atc 'SELECT count(*) FROM t'")
     };
     ensure!(team.run(c, Way::Tls, &psql(9))?.code == Some(2));
     team.stack.write(project("2"))?;

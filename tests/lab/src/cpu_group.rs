@@ -1,6 +1,5 @@
 //! Control groups that share out and count CPU time, with cgroup v1 or v2.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -64,15 +63,16 @@ impl CpuGroup {
         write("cpu.shares", &(weight * 1024 / 100).to_string())
     }
 
-    /// Returns a command that joins the group and becomes `program`.
-    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    /// Returns a command that joins the group and becomes `inner`.
+    #[must_use]
+    pub fn command(&self, inner: &Command) -> Command {
         const JOIN: &str = r#"echo 0 >"$1"; echo 0 >"$2"; shift 2; exec "$@""#;
         // A thread that moves only itself does not hold up every fork on the machine.
         let members = if self.is_v2 { "cgroup.procs" } else { "tasks" };
         let mut command = Command::new("sh");
         command.args(["-ec", JOIN, "sh"]);
-        command.args(self.directories().map(|directory| directory.join(members))).arg(program);
-        command
+        command.args(self.directories().map(|directory| directory.join(members)));
+        crate::wrapped(command, inner)
     }
 
     /// Returns the CPU time of all processes that have run in the group or below it.

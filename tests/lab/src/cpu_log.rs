@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::cpu_group::CpuGroup;
+use crate::host::Host;
 use crate::layout::{HostLayout, LabLayout};
 
 /// The variable with the path of the file.
@@ -71,20 +72,27 @@ pub(crate) fn counted(host: &HostLayout, consumer: Consumer, command: Command) -
         return Ok(command);
     }
     let group = consumer.group_below(&host.cgroup)?;
-    group.set_weight(SYSTEM_WEIGHT)?;
-    let mut counted = group.command(command.get_program());
-    counted.args(command.get_args());
-    counted.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    Ok(counted)
+    if consumer != Consumer::Test {
+        group.set_weight(SYSTEM_WEIGHT)?;
+    }
+    Ok(group.command(&command))
 }
 
-/// Records the times of a lab whose processes have ended.
+/// Returns a command that gets as much of its lab's CPU time as one container.
+///
+/// A load that sends without waiting for replies needs this. The test has the weight of the whole
+/// lab, so on a busy machine the load would send more than the daemons can carry.
+pub fn below_the_daemons(host: &Host, load: Command) -> Result<Command> {
+    counted(&host.layout, Consumer::Test, load)
+}
+
+/// Records the times of a lab of the running test.
 pub(crate) fn record_lab(lab: &LabLayout) -> Result<()> {
     if env::var_os(VARIABLE).is_none() {
         return Ok(());
     }
     let mut rest = CpuGroup::create(&lab.cgroup())?.time()?;
-    for consumer in [Consumer::Daemons, Consumer::Engines] {
+    for consumer in [Consumer::Test, Consumer::Daemons, Consumer::Engines] {
         let time = consumer.group_below(&lab.cgroup())?.time()?;
         record(consumer, time)?;
         rest = rest.saturating_sub(time);

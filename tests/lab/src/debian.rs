@@ -2,6 +2,7 @@
 //! would start a server on the machine. Programs that Debian lacks come from conda-forge.
 
 use std::env;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -137,10 +138,14 @@ impl Program {
     #[must_use]
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
-        if let Some(root) = &self.root {
-            command.env("LD_LIBRARY_PATH", libraries(root));
-        }
+        command.envs(self.environment());
         command
+    }
+
+    /// Returns the variable through which an unpacked program finds its libraries.
+    #[must_use]
+    pub fn environment(&self) -> Option<(&'static str, impl AsRef<OsStr>)> {
+        Some(("LD_LIBRARY_PATH", libraries(self.root.as_ref()?)))
     }
 
     #[must_use]

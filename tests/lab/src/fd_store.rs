@@ -84,10 +84,9 @@ impl FdStore {
             copies.push(copy);
         }
         let names: Vec<_> = received.sockets.iter().map(|(name, _)| name.as_str()).collect();
-        let mut command = Command::new("bash");
-        command.args(["-c", &format!("{moves}LISTEN_PID=$$ exec \"$@\""), "bash"]);
-        command.arg(service.get_program()).args(service.get_args());
-        command.envs(service.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let mut shell = Command::new("bash");
+        shell.args(["-c", &format!("{moves}LISTEN_PID=$$ exec \"$@\""), "bash"]);
+        let mut command = crate::wrapped(shell, service);
         command.env("LISTEN_FDS", count.to_string()).env("LISTEN_FDNAMES", names.join(":"));
         command.env("NOTIFY_SOCKET", &self.path);
         Ok((command, copies))

@@ -110,9 +110,10 @@ pub fn list() -> Vec<Record> {
 
 /// Removes a lab. Only the last step takes the lock, so labs can be torn down concurrently.
 pub(crate) fn remove(layout: &LabLayout) -> Result<()> {
+    let recorded = crate::cpu_log::record_lab(layout);
     teardown::clear(layout)?;
     let _lock = lock()?;
-    teardown::unregister(layout)
+    teardown::unregister(layout).and(recorded)
 }
 
 /// Locks the inventory until the returned file is dropped.

@@ -70,6 +70,7 @@ mod visitor;
 mod cpu_group;
 pub mod cpu_log;
 
+mod command;
 mod port;
 mod process;
 mod report;
@@ -80,6 +81,7 @@ pub use addresses::ipv6_of;
 pub use artifacts::{Profile, STATIC_TARGET, build_static, cargo, probe_binary, release_command};
 pub use browser::{Browser, Ui, dashboard_tools};
 pub use build_paths::BuildPaths;
+pub use command::{shell_line, wrapped};
 pub use container_process::ContainerProcess;
 pub use cpu_group::CpuGroup;
 pub use daemon::Daemon;

@@ -25,7 +25,7 @@ impl Server {
         let file = host.data_dir().join(format!("server-{port}.conf"));
         fs::write(&file, config)?;
         let mut command = host.command(program.path());
-        command.envs(program.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command.envs(program.environment());
         Server::spawn(host, command.args(args).arg(file), port)
     }
 

@@ -159,7 +159,7 @@ impl SftpServer {
         let (sshd, log) = (Program::sshd()?, self.file("log"));
         let mut command = Command::new("unshare");
         command.args(["--mount-proc", "--pid", "--kill-child", "sh", "-ec", RUN, "sh", prepare]);
-        command.envs(sshd.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command.envs(sshd.environment());
         command.arg(sshd.path()).current_dir(&self.home);
         self.process =
             Some(command.stdin(Stdio::null()).stderr(File::create(&log)?).spawn()?.into());

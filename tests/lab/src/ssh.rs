@@ -83,7 +83,7 @@ impl Host {
     pub fn start_sshd(&self) -> Result<()> {
         let sshd = Program::sshd()?;
         let mut command = enter(&self.layout, sshd.path());
-        command.envs(sshd.command().get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command.envs(sshd.environment());
         run(command.args(["-E", LOG]))?;
         until("sshd to listen", TIMEOUT, || Ok(self.path(PID_FILE).is_file().then_some(())))
             .with_context(|| fs::read_to_string(self.path(LOG)).unwrap_or_default())

@@ -14,7 +14,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use rustix::process::Signal;
 
-use crate::cpu_log;
 use crate::layout::{LabLayout, NUMBERS, RUN_ROOT};
 use crate::network;
 use crate::process::{self, Namespace, Process};
@@ -39,7 +38,6 @@ pub(crate) fn clear(lab: &LabLayout) -> Result<()> {
         remove_links(lab),
         unmount_below(&lab.run_dir()),
         unmount_below(&lab.data_dir),
-        cpu_log::record_lab(lab),
         remove_control_groups(lab),
         remove_directory(&lab.data_dir),
     ];

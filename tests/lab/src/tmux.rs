@@ -1,6 +1,5 @@
 //! Runs a command in a real terminal, for tests of what a person sees and types.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::command::{quoted, shell_line};
 use crate::host::Host;
 use crate::run::{output, run};
 use crate::wait::until;
@@ -103,22 +103,4 @@ impl Drop for Tmux {
         // The teardown of the lab removes whatever remains.
         let _ended = run(&mut self.client(&["kill-server"]));
     }
-}
-
-/// Formats a command with its directory and environment for `sh`.
-fn shell_line(command: &Command) -> String {
-    let mut words = vec!["env".to_owned()];
-    words.extend(
-        command.get_current_dir().map(|directory| format!("-C {}", quoted(directory.as_os_str()))),
-    );
-    let removed = command.get_envs().filter(|(_, value)| value.is_none());
-    words.extend(removed.map(|(key, _)| format!("-u {}", quoted(key))));
-    let set = command.get_envs().filter_map(|(key, value)| Some((key, value?)));
-    words.extend(set.map(|(key, value)| format!("{}={}", quoted(key), quoted(value))));
-    words.extend(std::iter::once(command.get_program()).chain(command.get_args()).map(quoted));
-    words.join(" ")
-}
-
-fn quoted(word: &OsStr) -> String {
-    format!("'{}'", word.to_string_lossy().replace('\'', r"'\''"))
 }

@@ -47,7 +47,7 @@ pub(crate) fn run_in_group(mut args: impl Iterator<Item = OsString>) -> Result<E
         return Err(Command::new(program).args(args).exec()).context("cannot list the tests");
     };
     let group = own_group(weight_of(&test_group))?;
-    let mut test = group.command(program);
+    let mut test = group.command(&Command::new(program));
     // No test needs cargo's directories, which each program of a lab would search for each library.
     test.args(args).env_remove("LD_LIBRARY_PATH");
     let status = test.status().context("cannot start the test")?;

@@ -1,6 +1,5 @@
 //! The environment shared by all proxies: a namespace, CPU pinning, a certificate and an upstream.
 
-use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -9,7 +8,7 @@ use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_lab::until;
+use jaco_lab::{until, wrapped};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::proxies::{self, Programs};
@@ -152,23 +151,9 @@ fn start(netns: &Netns, processor: usize, command: Command) -> Result<Process> {
 
 /// Wraps a command in a PID namespace that is killed when this task exits.
 pub(super) fn in_pid_namespace(command: &Command) -> Command {
-    let mut words: Vec<OsString> =
-        ["--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child"]
-            .into_iter()
-            .map(OsString::from)
-            .collect();
-    words.push(command.get_program().to_owned());
-    words.extend(command.get_args().map(OsString::from));
-    let mut wrapper = Command::new("setpriv");
-    wrapper.args(words);
-    for (name, value) in command.get_envs() {
-        if let Some(value) = value {
-            wrapper.env(name, value);
-        }
-    }
-    if let Some(directory) = command.get_current_dir() {
-        wrapper.current_dir(directory);
-    }
+    let mut unshare = Command::new("setpriv");
+    unshare.args(["--pdeathsig", "KILL", "unshare", "--pid", "--fork", "--kill-child"]);
+    let mut wrapper = wrapped(unshare, command);
     wrapper.stdout(Stdio::null());
     wrapper
 }

@@ -75,13 +75,8 @@ impl<'a> Rsync<'a> {
 
     fn copy_to(&self, copy: &Path) -> Result<()> {
         let mut command = self.source.command(self.program.path());
-        let mut remote = self.program.path().display().to_string();
-        // An unpacked package needs the path of its libraries on both hosts.
-        for (name, value) in self.program.command().get_envs() {
-            let value = value.unwrap_or_default();
-            command.env(name, value);
-            remote = format!("{}={} {remote}", name.display(), value.display());
-        }
+        command.envs(self.program.environment());
+        let remote = jaco_lab::shell_line(&self.program.command());
         command.args(FLAGS).args(["--rsync-path", &remote]);
         command.arg(format!("{}/", self.directory.display()));
         let status =
