@@ -64,7 +64,7 @@ pub use random::Random;
 pub use run::Run;
 pub use runbook::Runbook;
 pub use runs::run_id;
-pub use stack::{Stack, checked, probe, quick_update, resident};
+pub use stack::{Stack, checked, checked_by_node, probe, quick_update, resident, seldom_checked};
 pub use stock_images::{import_python, import_script, import_stock_images};
 pub use traffic::{import_client, served_stack, without_failed_requests};
 pub use writers::{WriteLog, with_writers};

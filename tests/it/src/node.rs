@@ -229,6 +229,15 @@ impl Node {
         Container::of_deployment(&self.engine(), deployment)
     }
 
+    /// Waits until Docker has passed the first health check of each container, which may be after
+    /// the node's own. Returns the containers.
+    pub fn healthy_containers(&self, deployment: &str) -> Result<Vec<Container>> {
+        until("healthy containers", READY_TIMEOUT, || {
+            let containers = self.containers(deployment)?;
+            Ok(containers.iter().all(|container| container.healthy).then_some(containers))
+        })
+    }
+
     /// Returns a service's container. Fails unless there is exactly one.
     pub fn container(&self, deployment: &str, service: &str) -> Result<Container> {
         let mut found = self.containers(deployment)?;

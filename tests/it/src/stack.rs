@@ -77,6 +77,19 @@ pub fn checked(more: Value) -> Value {
     merge(probe(check), more)
 }
 
+/// Like [`checked`] at a tenth of its cost, for containers that only need to stay healthy.
+#[must_use]
+pub fn seldom_checked(more: Value) -> Value {
+    merge(checked(json!({ "healthcheck": { "interval": "5s" } })), more)
+}
+
+/// Like [`probe`], with a health check that the node sends, which costs no process.
+#[must_use]
+pub fn checked_by_node(more: Value) -> Value {
+    let check = json!({ "http": { "port": 8080, "path": "/health" } });
+    merge(probe(json!({ "x-jaco": { "probe": check } })), more)
+}
+
 /// Like [`probe`], but never rescheduled when its node is lost.
 #[must_use]
 pub fn resident(more: Value) -> Value {

@@ -178,7 +178,7 @@ fn backups_follow_the_schedule(c: &mut Cluster, manual: &Runbook) -> Result<()> 
     daemon.start_again()?;
     let row = |c: &Cluster, is_met: &dyn Fn(&Value) -> bool| {
         until("the row of the schedule", TIMEOUT, || {
-            Ok(Some(c.node(0).ok(&["status"])?["backups"][0].clone()).filter(is_met))
+            Ok(Some(c.node(0).api().get("/v1/status")?["backups"][0].clone()).filter(is_met))
         })
     };
     row(c, &|schedule| schedule["error"].to_string().contains("recovery-key create"))?;

@@ -90,7 +90,7 @@ fn a_written_file_is_data(c: &Cluster) -> Result<()> {
     ensure!(node.fails(1, &["rollback", "written"])?["code"] == "in_use");
     node.ok(&["delete", "written", "--volumes", "--yes"])?;
     until("the written files to go", TIMEOUT, || {
-        Ok((!node.ok(&["volume", "ls"])?.to_string().contains("users.txt")).then_some(()))
+        Ok((!node.api().get("/v1/volumes")?.to_string().contains("users.txt")).then_some(()))
     })
 }
 
@@ -216,7 +216,12 @@ fn a_device_is_in_the_project_and_can_be_corrected(c: &Cluster) -> Result<()> {
     stack.write(wrong)?;
     node.ok(&["apply", &stack.path(), "--detach"])?;
     until("the mount to fail", TIMEOUT, || {
-        Ok(node.ok(&["status", "device"])?.to_string().contains("/srv/nowhere").then_some(()))
+        Ok(node
+            .api()
+            .get("/v1/status?target=device")?
+            .to_string()
+            .contains("/srv/nowhere")
+            .then_some(()))
     })?;
     for directory in ["store", "other"] {
         stack.write(compose(&format!("./{directory}")))?;

@@ -246,7 +246,7 @@ fn resume(node: &Node, deployment: &str) -> Result<Run> {
 fn await_state(node: &Node, deployment: &str, state: &str) -> Result<Value> {
     let mut rows = Value::Null;
     let found = until(&format!("{deployment} to be {state}"), TIMEOUT, || {
-        rows = node.ok(&["follow", "ls"])?;
+        rows = node.api().get("/v1/follows")?;
         let mut all = rows.as_array().context("no list")?.iter();
         Ok(all.find(|row| row["deployment"] == deployment && row["state"] == state).cloned())
     });

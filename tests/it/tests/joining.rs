@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use jaco_it::{
-    Cluster, ReplicaWatch, Run, Stack, checked, list, node_identity, pause, row_of, with_cluster,
+    Cluster, ReplicaWatch, Run, Stack, checked, checked_by_node, list, node_identity, pause,
+    row_of, with_cluster,
 };
 use jaco_lab::until;
 use serde_json::{Value, json};
@@ -157,7 +158,7 @@ fn a_node_leaves_without_a_gap_and_a_dead_one_by_force() -> Result<()> {
 
 /// Returns the node that holds the volume.
 fn a_volume_blocks_the_removal_of_its_node(c: &Cluster) -> Result<usize> {
-    let store = checked(json!({ "volumes": ["data:/data"] }));
+    let store = checked_by_node(json!({ "volumes": ["data:/data"] }));
     let compose = json!({ "services": { "store": store }, "volumes": { "data": {} } });
     let stack = Stack::new("pinned", compose)?;
     c.node(1).ok(&["apply", &stack.path()])?;

@@ -76,7 +76,7 @@ fn a_rotated_secret(node: &Node) -> Result<()> {
     ensure!(!node.ok(&["get", "deployment", "web"])?.to_string().contains("hush"));
     let comes_to_use = |version: u32| {
         until("one version in use", TIMEOUT, || {
-            let listed = node.ok(&["secret", "ls"])?;
+            let listed = node.api().get("/v1/secrets")?;
             Ok((listed[0]["versions_in_use"]["web"] == json!([version])).then_some(()))
         })
     };
@@ -114,7 +114,7 @@ fn adopted_volumes(node: &Node) -> Result<()> {
     let run = node.jaco(&["delete", "prod", "--volumes", "--yes"])?.exits(0)?;
     ensure!(run.stdout.contains("Kept adopted volume prod_db on node-1"), "{run:?}");
     until("only the adopted volume", TIMEOUT, || {
-        Ok((names(&node.ok(&["volume", "ls"])?, |_| true) == ["prod_db"]).then_some(()))
+        Ok((names(&node.api().get("/v1/volumes")?, |_| true) == ["prod_db"]).then_some(()))
     })?;
     ensure!(node.ok(&["volume", "rm", "prod_db", "--yes"])?["data_kept"] == true);
     node.host().run_docker(&["volume", "inspect", "prod_db"])

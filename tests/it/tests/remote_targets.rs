@@ -131,7 +131,7 @@ fn the_cluster_is_backed_up_too(node: &mut Node, remote: &mut Remote, key: &str)
     node.wait_until_ready()?;
     let wait_for = |field: &str, text: &str| {
         until(&format!("{text} in {field} of the schedule"), TIMEOUT, || {
-            let row = node.ok(&["status"])?["backups"][0].take();
+            let row = node.api().get("/v1/status")?["backups"][0].take();
             Ok(row[field].as_str().is_some_and(|shown| shown.contains(text)).then_some(()))
         })
     };

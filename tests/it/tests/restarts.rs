@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Container, IMAGE, Node, Stack, checked, pause, with_node};
+use jaco_it::{Container, IMAGE, Node, Stack, pause, seldom_checked, with_node};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -14,12 +14,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Applies a deployment with two services and returns its containers.
 fn settled(c: &Node) -> Result<Vec<Container>> {
-    let web = checked(json!({ "deploy": { "replicas": 3 } }));
-    let store = checked(json!({ "volumes": ["data:/data"] }));
+    let web = seldom_checked(json!({ "deploy": { "replicas": 3 } }));
+    let store = seldom_checked(json!({ "volumes": ["data:/data"] }));
     let services = json!({ "web": web, "store": store });
     let stack = Stack::new("shop", json!({ "services": services, "volumes": { "data": {} } }))?;
     c.ok(&["apply", &stack.path()])?;
-    let containers = c.containers("shop")?;
+    let containers = c.healthy_containers("shop")?;
     ensure!(containers.len() == 4, "{containers:#?}");
     Ok(containers)
 }

@@ -27,7 +27,7 @@ fn every_write_answers_its_retry_like_the_first_attempt() -> Result<()> {
             first.push(response);
         }
         until("the end of the deployment", Duration::from_secs(90), || {
-            Ok((c.node(1).ok(&["get", "deployments"])? == json!([])).then_some(()))
+            Ok((c.node(1).api().get("/v1/deployments")? == json!([])).then_some(()))
         })?;
         // By now, later writes have undone most of the earlier ones.
         let audit = c.node(1).ok(&["audit", "--identity", "local"])?;

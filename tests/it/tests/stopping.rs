@@ -7,7 +7,7 @@ use std::process::Child;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Node, Run, Stack, checked, list, only, probe, with_cluster};
+use jaco_it::{Cluster, Node, Run, Stack, list, only, probe, seldom_checked, with_cluster};
 use jaco_lab::until;
 use serde_json::{Value, json};
 
@@ -111,7 +111,7 @@ fn delete_with_the_volume(c: &Cluster, stack: &Stack) -> Result<()> {
 /// `web` waits for a migration, which waits for `db`.
 fn project() -> Result<Stack> {
     let services = json!({
-        "db": checked(json!({ "volumes": ["data:/data"] })),
+        "db": seldom_checked(json!({ "volumes": ["data:/data"] })),
         "migrate": probe(json!({
             "command": ["job", "1", "0"],
             "depends_on": { "db": { "condition": "service_healthy" } },

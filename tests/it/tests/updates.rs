@@ -92,7 +92,7 @@ fn a_late_starter_with_data_is_left_running(node: &Node) -> Result<()> {
     let text = node.jaco(&["apply", &stack.path()])?.exits(1)?.stderr;
     ensure!(text.contains("left running"), "{text}");
     let status = until("the end of the pause", TIMEOUT, || {
-        Ok(Some(node.ok(&["status", "late"])?)
+        Ok(Some(node.api().get("/v1/status?target=late")?)
             .filter(|status| status["deployments"][0]["state"] == "active"))
     })?;
     ensure!(

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use jaco_it::{
-    Cluster, Load, Run, Stack, checked, jaco_binary, node_identity, probe, resident, shop,
+    Cluster, Load, Run, Stack, jaco_binary, node_identity, probe, resident, seldom_checked, shop,
     with_cluster_of,
 };
 use jaco_lab::{Release, until};
@@ -168,7 +168,7 @@ impl Trial {
     fn begin(c: &Cluster, release: Release, clients: [PathBuf; 2]) -> Result<Trial> {
         let mut web = resident(json!({ "deploy": { "replicas": 3 } }));
         web["x-jaco"]["routes"] = json!([{ "domain": "shop.test", "port": 8080, "tls": "off" }]);
-        let store = checked(json!({ "volumes": ["data:/data"] }));
+        let store = seldom_checked(json!({ "volumes": ["data:/data"] }));
         let services = json!({ "web": web, "store": store });
         let mut compose = json!({ "services": services, "volumes": { "data": {} } });
         let stack = Stack::new("shop", json!({}))?;
@@ -182,6 +182,9 @@ impl Trial {
         stack.write(compose.clone())?;
         c.node(0).ok(&["apply", &stack.path()])?;
         Load::until_served(c.node(0).host(), TIMEOUT)?;
+        for node in c.nodes() {
+            node.healthy_containers("shop")?;
+        }
         Ok(Trial { stack, compose, has_content, clients, containers: c.start_times("shop")? })
     }
 

@@ -126,7 +126,7 @@ fn soon() -> String {
 fn the_schedule_starts_one(node: &Node, shop: &Shop) -> Result<()> {
     shop.apply(node, json!({ "backup": { "to": "offsite", "schedule": soon() } }))?;
     until("the backup", TIMEOUT, || {
-        Ok(node.ok(&["volume", "ls"])?[0]["last_backup"].is_string().then_some(()))
+        Ok(node.api().get("/v1/volumes")?[0]["last_backup"].is_string().then_some(()))
     })?;
     let all = backups(node, GROUP)?;
     ensure!(all.len() == 1 && all[0]["size"] == 100_000 && all[0]["verified"] == true, "{all:#?}");

@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, IMAGE, Node, Run, Stack, checked, probe, with_cluster};
+use jaco_it::{Cluster, IMAGE, Node, Run, Stack, checked_by_node, probe, with_cluster};
 use serde_json::{Value, json};
 
 use crate::TIMEOUT;
@@ -37,7 +37,7 @@ fn a_restore_leaves_the_data_of_others_alone() -> Result<()> {
 }
 
 fn compose(constraint: &str, job: Option<Value>) -> Value {
-    let web = checked(json!({
+    let web = checked_by_node(json!({
         "volumes": ["/srv/site:/site", "data:/data"],
         "deploy": { "placement": { "constraints": [constraint] } },
         "x-jaco": { "backup": { "to": "offsite", "exclude": ["/site/*.big"] } },
