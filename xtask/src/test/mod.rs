@@ -45,7 +45,7 @@ pub(crate) struct Test {
     /// with --all: go on with the last run, and do not repeat what it has passed
     #[argh(switch)]
     resume: bool,
-    /// compile with clippy and rustdoc, as `cargo xtask ci` does
+    /// compile with clippy and rustdoc, as `cargo xtask ci` does; not for guests
     #[argh(switch)]
     lint: bool,
     /// with --plug: record the figures in docs/internals/measurements.md
@@ -105,11 +105,15 @@ impl Test {
             build: if self.lint { DevBuild::Linted } else { DevBuild::Plain },
             builds_releases: self.all || is_ci || suites.contains(&&RELEASES),
             writes_figures: self.write,
-            filter: Filter { packages: self.package, words: self.filters },
+            filter: self.filter(),
             journal,
             phases,
         };
         runner.run(&suites, &self.without)
+    }
+
+    fn filter(&self) -> Filter {
+        Filter { packages: self.package.clone(), words: self.filters.clone() }
     }
 
     /// A filter or a suite beside `--all` narrows the run as it does alone.
@@ -128,6 +132,7 @@ impl Test {
             !self.resume && self.without.is_empty(),
             "--resume and --without need --all, without a suite, a package or a filter"
         );
+        self.suite.iter().try_for_each(|suite| suite.check_filter(&self.filter()))?;
         Ok(if self.suite.is_empty() { vec![&DEFAULT] } else { self.suite.clone() })
     }
 }
@@ -146,7 +151,7 @@ mod tests {
         for name in
             "engines moves standby entry plug points s3 gitea releases api kernel".split(' ')
         {
-            assert_eq!(suites_of(&format!("--{name} word")).unwrap(), name);
+            assert_eq!(suites_of(&format!("--{name}")).unwrap(), name);
         }
         assert_eq!(suites_of("--suite s3 --plug --write").unwrap(), "s3 plug");
         assert_eq!(suites_of("").unwrap(), "default");
@@ -161,7 +166,15 @@ mod tests {
 
     #[test]
     fn a_flag_that_would_do_nothing_is_refused() {
-        for line in ["--write", "--resume", "--without kernel", "--all --resume word"] {
+        for line in [
+            "--write",
+            "--resume",
+            "--without kernel",
+            "--all --resume word",
+            "--plug word",
+            "--api -p jaco",
+            "--kernel -p jaco",
+        ] {
             assert!(suites_of(line).is_err(), "{line}");
         }
         let unknown = Test::parse(["--suite", "move"].into_iter()).unwrap_err();

@@ -39,11 +39,12 @@ pub(super) fn command(build: DevBuild) -> Result<Command> {
 /// each test that passes at its first try.
 pub(super) fn run(
     mut nextest: Command,
+    suite: &str,
     phases: &mut Phases,
     on_pass: impl FnMut(&str, Duration) -> Result<()>,
 ) -> Result<bool> {
     println!("==> test");
-    let log = target_dir()?.join("cpu-times.txt");
+    let log = target_dir()?.join(format!("cpu-times-{suite}.txt"));
     fs::write(&log, "")?;
     match cpu::check_support() {
         Ok(()) => {

@@ -34,6 +34,9 @@ pub(super) struct Runner {
 impl Runner {
     /// A failure does not keep the later suites from running.
     pub(super) fn run(mut self, suites: &[&Suite], left_out: &[&Suite]) -> Result<ExitCode> {
+        if let Some(binary) = std::env::var_os("JACO_TEST_BIN") {
+            println!("==> JACO_TEST_BIN is set, so the labs run {}", binary.display());
+        }
         let mut code = ExitCode::SUCCESS;
         let mut lines = Vec::new();
         for suite in suites {
@@ -71,7 +74,7 @@ impl Runner {
             if self.journal.has_passed(part) {
                 continue;
             }
-            match self.run_part(part) {
+            match self.run_part(suite, part) {
                 Ok(true) => self.journal.record_part(part)?,
                 Ok(false) => has_passed = false,
                 Err(error) => {
@@ -84,19 +87,22 @@ impl Runner {
     }
 
     /// Returns false if tests have failed and have said so.
-    fn run_part(&mut self, part: Part) -> Result<bool> {
+    fn run_part(&mut self, suite: &Suite, part: Part) -> Result<bool> {
         let words = &self.filter.words;
         match part {
-            Part::Tests(scope) => return self.run_tests(scope),
+            Part::Tests(scope) => return self.run_tests(suite, scope),
             Part::Api => crate::api::test(&self.build.jaco()?)?,
             Part::Plug => crate::plug::test(&self.build.jaco()?, self.writes_figures)?,
-            Part::Guest(guest) if guest.is_selected_by(words) => guest.test(words)?,
-            Part::Guest(_) => {}
+            Part::Guest(guest) => {
+                if self.filter.packages.is_empty() && guest.is_selected_by(words) {
+                    guest.test(words)?;
+                }
+            }
         }
         Ok(true)
     }
 
-    fn run_tests(&mut self, scope: Scope) -> Result<bool> {
+    fn run_tests(&mut self, suite: &Suite, scope: Scope) -> Result<bool> {
         let part = Part::Tests(scope);
         let targets = Target::all()?;
         let mut selection = Selection::new(&targets, &slow_tests()?, scope, &self.filter)?;
@@ -130,7 +136,7 @@ impl Runner {
         releases.iter().try_for_each(|release| release.binary().map(drop))?;
         self.phases.end("programs that the tests run");
 
-        nextest::run(nextest, &mut self.phases, |test, time| {
+        nextest::run(nextest, suite.name, &mut self.phases, |test, time| {
             if time >= WORTH_RECORDING {
                 self.journal.record_test(part, test)?;
             }

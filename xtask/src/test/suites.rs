@@ -1,6 +1,8 @@
 //! The table of suites. Every test is in one, which `cargo xtask tidy` checks (ADR 0078).
 
-use super::selection::Scope;
+use anyhow::ensure;
+
+use super::selection::{Filter, Scope};
 use crate::kernel::Guest;
 
 /// Tests that are asked for by one name.
@@ -9,6 +11,24 @@ pub(super) struct Suite {
     pub(super) name: &'static str,
     pub(super) about: &'static str,
     pub(super) parts: &'static [Part],
+}
+
+impl Suite {
+    /// Fails if the suite would ignore the filter, and run whole.
+    pub(super) fn check_filter(&self, filter: &Filter) -> anyhow::Result<()> {
+        let name = self.name;
+        let has_packages = self.parts.iter().any(|part| matches!(part, Part::Tests(_)));
+        ensure!(
+            has_packages || filter.packages.is_empty(),
+            "--{name} has no packages; leave out -p"
+        );
+        let is_one_test = matches!(self.parts, [Part::Api | Part::Plug]);
+        ensure!(
+            !is_one_test || filter.words.is_empty(),
+            "--{name} is one test; leave out the filter"
+        );
+        Ok(())
+    }
 }
 
 /// A piece of a suite that passes or fails as one.
