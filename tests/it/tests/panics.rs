@@ -8,11 +8,12 @@ use std::process::Child;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use jaco_it::image_builds::build;
 use jaco_it::{
     Cluster, Node, Run, Stack, import_client, pause, probe, row_of, served_stack, with_cluster,
     with_node, without_failed_requests,
 };
-use jaco_lab::{FdStore, until};
+use jaco_lab::{FdStore, Server, until};
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,6 +30,7 @@ fn cores_panic_under_load_and_no_request_fails() -> Result<()> {
         compose["services"]["one"] = probe(json!({ "x-jaco": { "singleton": true } }));
         let stack = Stack::new("shop", compose)?;
         c.node(0).ok(&["apply", &stack.path()])?;
+        let _registry = follow_an_image(c)?;
         let pids =
             |c: &Cluster| c.nodes().iter().map(|node| node.process().pid()).collect::<Vec<_>>();
         let (containers, daemons) = (c.start_times("shop")?, pids(c));
@@ -60,6 +62,26 @@ fn the_watchdog_is_pinged_while_a_core_keeps_panicking() -> Result<()> {
         })?;
         systemd.take_ping()
     })
+}
+
+/// The core that follows images takes no step before a service asks for it.
+fn follow_an_image(c: &Cluster) -> Result<Server> {
+    const TAG: &str = "127.0.0.1:5000/app:1";
+    let node = c.node(0);
+    let registry = Server::registry(node.host())?;
+    build(c, 0, TAG, "one")?;
+    node.host().run_docker(&["push", TAG])?;
+    node.host().run_docker(&["rmi", TAG])?;
+    let constraint = format!("node.hostname == {}", node.name());
+    let app = probe(json!({
+        "image": TAG,
+        "pull_policy": null,
+        "deploy": { "placement": { "constraints": [constraint] } },
+        "x-jaco": { "follow_image": true },
+    }));
+    let stack = Stack::new("followed", json!({ "services": { "app": app } }))?;
+    node.ok(&["apply", &stack.path()])?;
+    Ok(registry)
 }
 
 fn the_scheduler_keeps_panicking(c: &Cluster) -> Result<()> {

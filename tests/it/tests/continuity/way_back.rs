@@ -61,23 +61,25 @@ fn release_0_7_is_upgraded_and_taken_back_without_a_cut_connection() -> Result<(
 
 fn follow_wiki(c: &Cluster, git: &GitServer) -> Result<GitRepository> {
     let wiki = git.create("wiki")?;
-    push(&wiki, "wiki.test")?;
+    push(&wiki, "start")?;
     let mut add = c.node(0).command(&["follow", "add", "--every", "10s"]);
     add.args(["--user", GitServer::USER, "--password-file"]).arg(git.password_file());
     Run::of(add.current_dir(wiki.path()))?.exits(0)?;
     Ok(wiki)
 }
 
-/// Returns the commit. Another domain makes a new revision, but no new container.
-fn push(wiki: &GitRepository, domain: &str) -> Result<String> {
-    let routes = json!([{ "domain": domain, "port": 8080, "tls": "off" }]);
+/// Returns the commit. Another path makes a new revision, but no new container.
+fn push(wiki: &GitRepository, page: &str) -> Result<String> {
+    let route =
+        |path: &str| json!({ "domain": "wiki.test", "path": path, "port": 8080, "tls": "off" });
+    let routes = [route("/"), route(&format!("/{page}"))];
     let web = probe(json!({ "x-jaco": { "routes": routes } }));
     wiki.write("compose.yaml", json!({ "name": "wiki", "services": { "web": web } }).to_string())?;
-    wiki.publish(domain)
+    wiki.publish(page)
 }
 
 fn a_push_is_deployed(c: &Cluster, wiki: &GitRepository, version: &str) -> Result<()> {
-    let commit = push(wiki, &format!("{version}.wiki.test"))?;
+    let commit = push(wiki, version)?;
     let follow = || only(&c.node(0).api().get("/v1/follows")?).cloned();
     until("the pushed commit", TIMEOUT, || Ok((follow()?["running"] == commit).then_some(())))
         .with_context(|| format!("{:#?}", follow()))
