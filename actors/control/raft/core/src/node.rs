@@ -59,6 +59,9 @@ pub struct RaftCore {
     queue: Queue,
     in_flight: Option<InFlight>,
     batches: u64,
+    last_batch_at: Mono,
+    /// The commit index on the disk. The log in memory may have a later one.
+    saved_commit: u64,
     /// Time of the current call.
     now: Now,
     next_tick: Mono,
@@ -108,6 +111,7 @@ impl RaftCore {
         };
         let members = durable.snapshot.members.clone();
         let applied = durable.snapshot.at;
+        let saved_commit = durable.hard_state.commit;
         let logger = slog::Logger::root(slog::Discard, o!());
         let node = RawNode::new(&settings, Log::new(durable), &logger)
             .map_err(|error| Error::Config(error.to_string()))?;
@@ -137,6 +141,8 @@ impl RaftCore {
             queue: Queue::default(),
             in_flight: None,
             batches: 0,
+            last_batch_at: Mono(0),
+            saved_commit,
             now: Now::default(),
             next_tick: Mono(0),
             tick_due: false,
@@ -234,9 +240,7 @@ impl RaftCore {
             }
             if self.node.has_ready() {
                 self.begin_ready(out);
-            } else if self.snapshots.taken.is_some() || self.members_unsaved.is_some() {
-                // Persist a new member list without waiting for the next entry. After a restart the
-                // leader that committed it may be gone.
+            } else if self.is_write_due() {
                 let batch = Arc::new(self.batch(None));
                 out.push(Effect::Persist(batch.clone()));
                 self.in_flight = Some(InFlight { batch, ready: None });

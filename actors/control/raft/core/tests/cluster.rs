@@ -67,6 +67,28 @@ fn proposals_that_meet_a_busy_disk_share_the_next_batch() {
 }
 
 #[test]
+fn a_member_that_restarts_without_a_majority_has_all_that_it_had_applied() {
+    let mut cluster = Cluster::new(&[1, 2, 3], 1, |_| {});
+    cluster.advance(Duration::from_secs(10));
+    let leader = cluster.leader().expect("a leader");
+    let writes_before = cluster.node(leader).persists;
+    for text in ["a", "b", "c"] {
+        cluster.propose(leader, text);
+        cluster.advance(Duration::from_secs(1));
+    }
+    cluster.advance(Duration::from_secs(60));
+    let writes = cluster.node(leader).persists - writes_before;
+
+    cluster.cut.extend([1, 2, 3]);
+    for id in [1, 2, 3] {
+        cluster.restart(id, false);
+        cluster.advance(Duration::from_secs(1));
+        assert_eq!(cluster.node(id).applied, ["a", "b", "c"], "member {id}");
+    }
+    assert_eq!(writes, 4, "only the last commit costs a write of its own");
+}
+
+#[test]
 fn a_member_on_an_older_copy_of_its_disk_stops_before_it_votes() {
     let mut cluster = Cluster::new(&[1, 2, 3], 1, |_| {});
     cluster.advance(Duration::from_secs(5));

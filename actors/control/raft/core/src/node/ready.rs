@@ -2,6 +2,7 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft::Ready;
 use raft::eraftpb::{Entry, EntryType, Message};
@@ -16,6 +17,9 @@ use crate::error::Error;
 use crate::injected_bugs::{self, InjectedBug};
 use crate::storage::size_of_entry;
 
+/// The time without a batch after which a new commit index gets a write of its own.
+const SAVE_COMMIT_AFTER: Duration = Duration::from_secs(2);
+
 impl RaftCore {
     pub(super) fn begin_ready(&mut self, out: &mut Vec<Effect>) {
         let mut ready = self.node.ready();
@@ -25,8 +29,7 @@ impl RaftCore {
         if mem::replace(&mut self.led_last_ready, leads) {
             self.send(ready.take_messages(), out);
         }
-        let is_due = self.snapshots.taken.is_some() || self.members_unsaved.is_some();
-        if ready.must_sync() || is_due {
+        if ready.must_sync() || self.is_write_due() {
             let batch = Arc::new(self.batch(Some(&ready)));
             if self.has_bug(InjectedBug::PersistedMessagesEarly) {
                 self.send(ready.take_persisted_messages(), out);
@@ -41,11 +44,22 @@ impl RaftCore {
             self.in_flight = Some(InFlight { batch, ready: Some(ready) });
             return;
         }
-        // At most the commit index changed. It is written with the next batch, because a restarted
-        // member can recover it from the leader or by winning an election.
+        // At most the commit index changed. It is written with the next batch.
         let hard_state = self.node.raft.hard_state();
         let batch = Arc::new(Batch { hard_state, ..Batch::default() });
         self.finish(InFlight { batch, ready: Some(ready) }, out);
+    }
+
+    /// Returns true if something must be written without waiting for the next entry. After a restart,
+    /// the leader that has committed a member list or a command may be gone.
+    pub(super) fn is_write_due(&self) -> bool {
+        // A sole voter commits its log again by itself.
+        let has_unsaved_commit =
+            self.node.raft.raft_log.committed > self.saved_commit && !self.is_sole_voter();
+        let is_quiet = self.now.mono.since(self.last_batch_at) >= SAVE_COMMIT_AFTER;
+        self.snapshots.taken.is_some()
+            || self.members_unsaved.is_some()
+            || (has_unsaved_commit && is_quiet)
     }
 
     /// Collects all pending writes into one batch.
@@ -56,6 +70,8 @@ impl RaftCore {
             hard_state: self.node.raft.hard_state(),
             ..Batch::default()
         };
+        self.last_batch_at = self.now.mono;
+        self.saved_commit = batch.hard_state.commit;
         if let Some(index) = self.members_unsaved.take() {
             batch.members = Some((index, self.members.clone()));
         }
