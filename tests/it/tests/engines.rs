@@ -12,7 +12,10 @@ use jaco_it::image_builds::{
 };
 use jaco_it::reachability::{TCP_PORT, UDP_PORT, check_matrix};
 use jaco_it::topology::{Endpoint, Topology};
-use jaco_it::{Cluster, Container, ReplicaWatch, Run, Stack, checked, row_of, with_engines};
+use jaco_it::{
+    Cluster, Container, ReplicaWatch, Run, Stack, checked, checked_by_node, row_of, seldom_checked,
+    with_engines,
+};
 use jaco_lab::{EngineRelease, until};
 use serde_json::{Value, json};
 
@@ -138,7 +141,7 @@ fn service(color: &str) -> Value {
         "PROBE_UDP_PORT": UDP_PORT.to_string(),
         "PROBE_TIMEOUT_MS": "800",
     });
-    checked(json!({ "environment": environment, "deploy": { "replicas": 3 } }))
+    seldom_checked(json!({ "environment": environment, "deploy": { "replicas": 3 } }))
 }
 
 fn stack(name: &str) -> Result<Stack> {
@@ -197,7 +200,7 @@ fn host_ports_and_network_mode_none_work(c: &Cluster) -> Result<()> {
     let port = json!({ "target": 8080, "published": 18080, "mode": "host" });
     let published = json!({ "ports": [port], "deploy": everywhere });
     let alone = json!({ "network_mode": "none", "deploy": everywhere });
-    let services = json!({ "door": checked(published), "alone": checked(alone) });
+    let services = json!({ "door": checked_by_node(published), "alone": checked(alone) });
     let stack = Stack::new("ports", json!({ "services": services }))?;
     c.node(0).ok(&["apply", &stack.path()])?;
     for node in c.nodes() {
@@ -229,7 +232,7 @@ fn files_and_volumes_are_there(c: &Cluster) -> Result<()> {
             "deploy": { "mode": "global" },
         });
         json!({
-            "services": { "store": checked(more) },
+            "services": { "store": checked_by_node(more) },
             "volumes": { "data": {} },
         })
     };
@@ -370,7 +373,10 @@ fn all_are_ready(c: &Cluster, deployments: &[&str], number: usize) -> Result<()>
 
 fn a_rollout_is_not_noticed(c: &Cluster) -> Result<()> {
     let stack = stack("alpha")?;
-    stack.write(json!({ "services": { "web": service("green") } }))?;
+    // The watch counts the containers that Docker calls healthy, so Docker must notice at once.
+    let mut web = service("green");
+    web["healthcheck"]["interval"] = json!("500ms");
+    stack.write(json!({ "services": { "web": web } }))?;
     let (watch, _) = ReplicaWatch::during(&c.engines(), "alpha", "web", || {
         c.node(0).ok(&["apply", &stack.path()])
     })?;
