@@ -38,14 +38,23 @@ fn seeds_1_to_8_pass_and_one_ends_an_incident() {
 
 #[test]
 fn rekey_seeds_pass_and_meet_what_their_invariants_are_about() {
-    let outcomes = passing(REKEY_SEEDS.skip(1).take(4));
-    let tallies: Vec<RekeyTally> = outcomes.iter().map(|outcome| outcome.rekeys).collect();
-    let some = |is_met: fn(&RekeyTally) -> bool| assert!(tallies.iter().any(is_met), "{tallies:?}");
-    some(|tally| tally.rekeys > 1);
-    some(|tally| tally.with_removal > 0);
-    some(|tally| tally.revocations > 0);
-    some(|tally| tally.refused_commands > 0);
-    some(|tally| tally.mixed_messages > 0);
+    let events: [fn(&RekeyTally) -> bool; 5] = [
+        |tally| tally.rekeys > 1,
+        |tally| tally.with_removal > 0,
+        |tally| tally.revocations > 0,
+        |tally| tally.refused_commands > 0,
+        |tally| tally.mixed_messages > 0,
+    ];
+    // Any change of timing in the product changes the events that a seed meets.
+    let seeds = Vec::from_iter(REKEY_SEEDS.skip(1).take(24));
+    let mut tallies = Vec::new();
+    for shard in seeds.chunks(4) {
+        tallies.extend(passing(shard.iter().copied()).iter().map(|outcome| outcome.rekeys));
+        if events.iter().all(|is_met| tallies.iter().any(is_met)) {
+            return;
+        }
+    }
+    panic!("an event is in none of {tallies:?}");
 }
 
 #[test]
