@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Node, Run, Stack, probe, with_cluster};
+use jaco_it::{Node, Run, Stack, list, probe, with_cluster};
 use jaco_lab::{HttpRelay, Relayed, S3Server, Treatment, until};
 use serde_json::{Value, json};
 
@@ -63,7 +63,9 @@ fn outlast_outages(node: &Node, server: &S3Server) -> Result<()> {
         Run::of(add.envs(S3Server::KEYS).env_remove("AWS_SESSION_TOKEN"))?.exits(0)?.json()?;
     apply(node, &json!({ "to": "offsite" }))?;
     let mounts = node.engine().inspect(&node.container("shop", "db")?.id)?["Mounts"].take();
-    let data = mounts[0]["Source"].as_str().context("no volume")?.into();
+    // Docker lists the mounts in any order.
+    let volume = list(&mounts)?.iter().find(|mount| mount["Destination"] == "/data");
+    let data = volume.and_then(|mount| mount["Source"].as_str()).context("no volume")?.into();
     let site = Site { node, relay, data };
 
     site.a_backup_outlasts_two_cuts_and_a_minute_of_refusals()?;

@@ -67,7 +67,8 @@ impl<'a> Cluster<'a> {
     /// Ends the cluster, and returns the directory of the stopped database on its host.
     pub(super) fn stop(self) -> Result<PathBuf> {
         let server = container_of(self.home, "db")?;
-        let volume = server["Mounts"][0]["Name"].as_str().context("no volume")?;
+        let mut mounts = server["Mounts"].as_array().into_iter().flatten();
+        let volume = mounts.find_map(|mount| mount["Name"].as_str()).context("no volume")?;
         self.jaco.run(&["stop", "shop", "--yes"])?;
         Ok(self.home.data_dir().join("docker/volumes").join(volume).join("_data"))
     }
