@@ -7,7 +7,8 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use nix::libc::{SYS_sendmsg, SYS_sendto, SYS_writev};
 use nix::sys::ptrace;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
@@ -91,7 +92,8 @@ fn count_instructions(
     })
 }
 
-/// Steps a traced thread until `is_done` is set, lets it go, and returns the number of steps.
+/// Steps a traced thread from its first message until `is_done` is set, lets it go, and returns the
+/// number of steps. Stepping through a TLS key exchange would take longer than the proxy allows.
 fn step_until(thread: Pid, is_done: &AtomicBool) -> Result<u32> {
     let mut steps = 0;
     loop {
@@ -102,9 +104,20 @@ fn step_until(thread: Pid, is_done: &AtomicBool) -> Result<u32> {
         };
         if is_done.load(Ordering::Relaxed) {
             ptrace::detach(thread, signal_to_deliver)?;
+            ensure!(steps > 0, "the proxy has sent nothing");
             return Ok(steps);
         }
-        ptrace::step(thread, signal_to_deliver)?;
-        steps += 1;
+        if steps == 0 && !is_sending(thread)? {
+            ptrace::syscall(thread, signal_to_deliver)?;
+        } else {
+            ptrace::step(thread, signal_to_deliver)?;
+            steps += 1;
+        }
     }
+}
+
+fn is_sending(stopped: Pid) -> Result<bool> {
+    let call = fs::read_to_string(format!("/proc/{stopped}/syscall"))?;
+    let number = call.split_whitespace().next().context("no system call")?.parse()?;
+    Ok([SYS_sendto, SYS_sendmsg, SYS_writev].contains(&number))
 }
