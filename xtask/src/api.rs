@@ -17,7 +17,7 @@ use crate::workspace::{root, step, target_dir};
 /// Packages from PyPI.
 const PACKAGES: [&str; 2] = ["schemathesis==4.32.5", "openapi-spec-validator==0.9.0"];
 
-const CHECKS: &str = "not_a_server_error,status_code_conformance,\
+const CHECKS: &str = "no_server_fault,status_code_conformance,\
                       content_type_conformance,response_schema_conformance";
 
 pub(crate) fn test(jaco: &Path) -> Result<()> {

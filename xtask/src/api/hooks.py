@@ -27,6 +27,7 @@ EXAMPLES: dict[str, dict[str, Any]] = {
     "LabelNode": {"path_parameters": NODE, "body": {"set": {"zone": "a"}}},
     "CheckPorts": {"path_parameters": NODE},
     "CordonNode": {"path_parameters": NODE},
+    "PlanDrain": {"path_parameters": NODE, "body": {"with_data": True}},
     "UncordonNode": {"path_parameters": NODE},
     "CreateClusterNetwork": {"body": {"name": "shared"}},
     "RemoveClusterNetwork": {"path_parameters": {"name": "shared"}},
@@ -77,6 +78,14 @@ def lines(context: Any, response: Any) -> list[Any]:
 def after_call(context: Any, case: Any, response: Any) -> None:
     name = name_of(case.operation)
     succeeded[name] = succeeded.get(name, False) or response.status_code < 300
+
+
+@schemathesis.check
+def no_server_fault(context: Any, response: Any, case: Any) -> None:
+    """A single node rightly refuses to move a service, and that error has the status 503."""
+    if response.status_code == 503 and response.json()["error"]["code"] == "unschedulable":
+        return
+    assert response.status_code < 500, f"status {response.status_code}"
 
 
 @atexit.register
