@@ -32,7 +32,7 @@ pub(crate) enum Command {
 /// Limits for emptying the accept queue at shutdown: the wait per connection, and the total.
 const BACKLOG_DRAIN: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
-/// Where a worker runs.
+/// The thread on which a worker runs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Thread {
     /// A new one, with its own single-threaded runtime.
