@@ -59,7 +59,7 @@ pub struct RaftCore {
     queue: Queue,
     in_flight: Option<InFlight>,
     batches: u64,
-    last_batch_at: Mono,
+    persisted_at: Mono,
     /// The commit index on the disk. The log in memory may have a later one.
     saved_commit: u64,
     /// Time of the current call.
@@ -141,7 +141,7 @@ impl RaftCore {
             queue: Queue::default(),
             in_flight: None,
             batches: 0,
-            last_batch_at: Mono(0),
+            persisted_at: Mono(0),
             saved_commit,
             now: Now::default(),
             next_tick: Mono(0),

@@ -56,7 +56,7 @@ impl RaftCore {
         // A sole voter commits its log again by itself.
         let has_unsaved_commit =
             self.node.raft.raft_log.committed > self.saved_commit && !self.is_sole_voter();
-        let is_quiet = self.now.mono.since(self.last_batch_at) >= SAVE_COMMIT_AFTER;
+        let is_quiet = self.now.mono.since(self.persisted_at) >= SAVE_COMMIT_AFTER;
         self.snapshots.taken.is_some()
             || self.members_unsaved.is_some()
             || (has_unsaved_commit && is_quiet)
@@ -70,7 +70,6 @@ impl RaftCore {
             hard_state: self.node.raft.hard_state(),
             ..Batch::default()
         };
-        self.last_batch_at = self.now.mono;
         self.saved_commit = batch.hard_state.commit;
         if let Some(index) = self.members_unsaved.take() {
             batch.members = Some((index, self.members.clone()));
@@ -103,6 +102,7 @@ impl RaftCore {
         if let Err(error) = result {
             return self.halt(Error::StorageFailed(error), out);
         }
+        self.persisted_at = self.now.mono;
         let has_snapshot = in_flight.batch.snapshot.is_some();
         self.finish(in_flight, out);
         if has_snapshot {

@@ -114,3 +114,18 @@ fn a_term_is_not_sent_before_it_is_durable() {
     }
     assert_eq!(cluster.network, []);
 }
+
+#[test]
+fn a_commit_on_a_slow_disk_waits_for_only_one_write() {
+    for (mut cluster, leader) in clusters() {
+        let writes_before = cluster.node(leader).persists;
+        cluster.stalled.insert(leader);
+        let write = cluster.propose(leader, "a");
+        cluster.advance(3 * SECOND);
+        cluster.stalled.clear();
+        cluster.settle();
+        let node = cluster.node(leader);
+        assert!(node.done.contains(&write));
+        assert_eq!(node.persists - writes_before, 1);
+    }
+}
