@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::{Cluster, Run, Stack, jaco_binary, pause, probe, unix_ms, with_cluster};
+use jaco_it::{Cluster, Run, Stack, jaco_binary, pause, resident, unix_ms, with_cluster};
 use jaco_lab::Program;
 use serde_json::json;
 
@@ -111,7 +111,9 @@ fn check_cluster_time(c: &Cluster, members: &[usize], what: &str) -> Result<()> 
 #[test]
 fn cluster_time_ignores_a_leaders_wrong_clock() -> Result<()> {
     with_cluster("clock", 3, 3, |c| {
-        let web = json!({ "services": { "web": probe(json!({ "deploy": { "replicas": 3 } })) } });
+        // The killed leader stays away for an election, and may be declared down meanwhile.
+        let web =
+            json!({ "services": { "web": resident(json!({ "deploy": { "replicas": 3 } })) } });
         c.node(0).ok(&["apply", &Stack::new("steady", web)?.path()])?;
         let before = c.containers("steady")?;
         let clocks = Clocks::install(c)?;
