@@ -1,6 +1,6 @@
 //! Helpers that check which build of an image each node runs.
 
-use crate::{Cluster, IMAGE, Run, Stack, probe};
+use crate::{Cluster, IMAGE, Node, Run, Stack, probe};
 use anyhow::{Context, Result, ensure};
 use jaco_lab::{Host, until};
 use serde_json::{Value, json};
@@ -16,6 +16,20 @@ const LARGE_BYTES: u64 = 32_000_000;
 /// Builds the test image on one node under another name, marked with a version.
 pub fn build(c: &Cluster, node: usize, tag: &str, version: &str) -> Result<()> {
     c.node(node).host().build_image(tag, IMAGE, version, version.as_bytes())
+}
+
+/// Builds an image on the first node, and pushes it to the registry there. Returns its reference.
+pub fn publish(c: &Cluster, path: &str, version: &str) -> Result<String> {
+    let tag = format!("127.0.0.1:5000/{path}");
+    build(c, 0, &tag, version)?;
+    push(c.node(0), &tag)?;
+    Ok(tag)
+}
+
+/// Pushes an image, and leaves no copy in the engine.
+pub fn push(node: &Node, tag: &str) -> Result<()> {
+    node.host().run_docker(&["push", tag])?;
+    node.host().run_docker(&["rmi", tag])
 }
 
 /// A deployment with one replica of an image on every node.

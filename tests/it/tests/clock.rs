@@ -117,6 +117,8 @@ fn cluster_time_ignores_a_leaders_wrong_clock() -> Result<()> {
         c.node(0).ok(&["apply", &Stack::new("steady", web)?.path()])?;
         let before = c.containers("steady")?;
         let clocks = Clocks::install(c)?;
+        let list_downs = |c: &Cluster| c.node(0).ok(&["audit", "--type", "node_down"]);
+        let downs_at_start = list_downs(c)?;
         for seconds in OFFSETS {
             let leader = c.leader(&ALL)?;
             clocks.set(leader, seconds)?;
@@ -128,6 +130,9 @@ fn cluster_time_ignores_a_leaders_wrong_clock() -> Result<()> {
             clocks.set(leader, 0)?;
             c.healthy(&ALL)?;
         }
+        let downs = list_downs(c)?;
+        ensure!(downs == downs_at_start, "a wrong clock got a node declared down: {downs}");
+
         let leader = c.leader(&ALL)?;
         clocks.set(leader, OFFSETS[2])?;
         c.node_mut(leader).daemon().kill()?;

@@ -3,7 +3,7 @@
 //! A schedule has at most one time a minute, so most look-ups are caused by `follow resume`.
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::image_builds::build;
+use jaco_it::image_builds::{build, publish, push};
 use jaco_it::{Cluster, Node, Run, Stack, probe, with_cluster};
 use jaco_lab::{Program, Server, until};
 use serde_json::{Value, json};
@@ -216,18 +216,6 @@ fn apply(node: &Node, name: &str, compose: Value) -> Result<Run> {
     let stack = Stack::new(name, compose)?;
     let mut command = node.command(&["-o", "json", "apply", &stack.path()]);
     Run::of(command.env("DOCKER_CONFIG", node.host().data_dir()))
-}
-
-fn publish(c: &Cluster, path: &str, version: &str) -> Result<()> {
-    let tag = format!("127.0.0.1:5000/{path}");
-    build(c, 0, &tag, version)?;
-    push(c.node(0), &tag)
-}
-
-/// Pushes past the proxy, and leaves no copy in the engine.
-fn push(node: &Node, tag: &str) -> Result<()> {
-    node.host().run_docker(&["push", tag])?;
-    node.host().run_docker(&["rmi", tag])
 }
 
 fn requests(node: &Node) -> Result<String> {

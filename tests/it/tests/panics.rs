@@ -8,7 +8,7 @@ use std::process::Child;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use jaco_it::image_builds::build;
+use jaco_it::image_builds::publish;
 use jaco_it::{
     Cluster, Node, Run, Stack, import_client, pause, probe, row_of, served_stack, with_cluster,
     with_node, without_failed_requests,
@@ -66,15 +66,12 @@ fn the_watchdog_is_pinged_while_a_core_keeps_panicking() -> Result<()> {
 
 /// The core that follows images takes no step before a service asks for it.
 fn follow_an_image(c: &Cluster) -> Result<Server> {
-    const TAG: &str = "127.0.0.1:5000/app:1";
     let node = c.node(0);
     let registry = Server::registry(node.host())?;
-    build(c, 0, TAG, "one")?;
-    node.host().run_docker(&["push", TAG])?;
-    node.host().run_docker(&["rmi", TAG])?;
+    let image = publish(c, "app:1", "one")?;
     let constraint = format!("node.hostname == {}", node.name());
     let app = probe(json!({
-        "image": TAG,
+        "image": image,
         "pull_policy": null,
         "deploy": { "placement": { "constraints": [constraint] } },
         "x-jaco": { "follow_image": true },

@@ -17,10 +17,6 @@ use crate::layout::{HostLayout, LabLayout};
 /// The variable with the path of the file.
 pub const VARIABLE: &str = "TEST_CPU_LOG";
 
-/// The weight of a lab's daemons, and of its engines. Each container has 100, and must not make
-/// the daemons miss their heartbeats.
-const SYSTEM_WEIGHT: u32 = 500;
-
 /// The processes of a test that are counted together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Consumer {
@@ -41,6 +37,14 @@ impl Consumer {
             Self::Daemons => "daemons",
             Self::Engines => "engines",
             Self::Containers => "containers",
+        }
+    }
+
+    /// Each container has 100, and must not make the daemons miss their heartbeats.
+    fn weight(self) -> u32 {
+        match self {
+            Self::Daemons | Self::Engines => 500,
+            Self::Test | Self::Containers => 100,
         }
     }
 
@@ -72,9 +76,7 @@ pub(crate) fn counted(host: &HostLayout, consumer: Consumer, command: Command) -
         return Ok(command);
     }
     let group = consumer.group_below(&host.cgroup)?;
-    if consumer != Consumer::Test {
-        group.set_weight(SYSTEM_WEIGHT)?;
-    }
+    group.set_weight(consumer.weight())?;
     Ok(group.command(&command))
 }
 

@@ -158,6 +158,13 @@ mod tests {
     }
 
     #[test]
+    fn a_suite_of_several_tests_accepts_a_word() {
+        for name in "engines moves standby entry points s3 gitea releases kernel".split(' ') {
+            assert_eq!(suites_of(&format!("--{name} word")).unwrap(), name);
+        }
+    }
+
+    #[test]
     fn all_has_the_plug_and_the_guests() {
         let expected = "default slow gitea entry engines s3 api plug points moves standby kernel";
         assert_eq!(suites_of("--all").unwrap(), expected);

@@ -9,6 +9,7 @@ use jaco_sim::{
 };
 use std::fs;
 use std::path::Path;
+use std::slice::Chunks;
 
 /// Seeds of one test; eight tests share the processors.
 const SHARD: u64 = 8;
@@ -30,6 +31,24 @@ fn passing(seeds: impl IntoIterator<Item = u64>) -> Vec<Outcome> {
     seeds.into_iter().enumerate().map(pass).collect()
 }
 
+/// Runs shards of seeds until they have met each event, because any change of timing in the product
+/// changes the events of a seed. Returns the events that are left.
+fn missed_events<'a, Event>(
+    shards: Chunks<'_, u64>,
+    events: &'a [Event],
+    has_met: impl Fn(&Outcome, &Event) -> bool,
+) -> Vec<&'a Event> {
+    let mut missed = Vec::from_iter(events);
+    for shard in shards {
+        let outcomes = passing(shard.iter().copied());
+        missed.retain(|event| !outcomes.iter().any(|outcome| has_met(outcome, event)));
+        if missed.is_empty() {
+            break;
+        }
+    }
+    missed
+}
+
 /// Invariant 220 is checked only if faults last long enough to raise alerts.
 #[test]
 fn seeds_1_to_8_pass_and_one_ends_an_incident() {
@@ -45,16 +64,9 @@ fn rekey_seeds_pass_and_meet_what_their_invariants_are_about() {
         |tally| tally.refused_commands > 0,
         |tally| tally.mixed_messages > 0,
     ];
-    // Any change of timing in the product changes the events that a seed meets.
     let seeds = Vec::from_iter(REKEY_SEEDS.skip(1).take(24));
-    let mut tallies = Vec::new();
-    for shard in seeds.chunks(4) {
-        tallies.extend(passing(shard.iter().copied()).iter().map(|outcome| outcome.rekeys));
-        if events.iter().all(|is_met| tallies.iter().any(is_met)) {
-            return;
-        }
-    }
-    panic!("an event is in none of {tallies:?}");
+    let missed = missed_events(seeds.chunks(4), &events, |outcome, is_met| is_met(&outcome.rekeys));
+    assert!(missed.is_empty(), "no seed has met {} of the events", missed.len());
 }
 
 #[test]
@@ -157,15 +169,10 @@ fn standbys_meet_each_loss_and_keep_their_promises() {
     const SEEDS_MAX: u64 = 96;
     let numbers = RARE.into_iter().chain((1..=SEEDS_MAX).filter(|number| !RARE.contains(number)));
     let seeds = Vec::from_iter(numbers.map(|number| STANDBY_SEEDS.start + number));
-    let mut missed = Vec::from(Milestone::ALL);
-    for shard in seeds.chunks(SHARD as usize) {
-        for outcome in passing(shard.iter().copied()) {
-            missed.retain(|milestone| !outcome.milestones.contains_key(milestone));
-        }
-        if missed.is_empty() {
-            break;
-        }
-    }
+    let shards = seeds.chunks(SHARD as usize);
+    let missed = missed_events(shards, &Milestone::ALL, |outcome, milestone| {
+        outcome.milestones.contains_key(milestone)
+    });
     assert!(missed.is_empty(), "no seed has reached {missed:?}");
 }
 
