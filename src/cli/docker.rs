@@ -5,6 +5,7 @@ use super::client::Client;
 use super::later_builds::LaterBuilds;
 use super::{Failure, logging, notices, transfer};
 use jaco_endpoints::view::EngineImage;
+use jaco_model::data::ImageLayout;
 use jaco_model::image::canonical_reference;
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use serde::Deserialize;
@@ -57,6 +58,7 @@ impl Docker<'_> {
                 tagged_at: found.metadata["LastTagTime"].as_str().and_then(WallMs::parse_rfc3339),
                 built: false,
                 exposed_ports: Some(EngineImage::ports_of(&found.config)),
+                layout: Some(ImageLayout::of_config(&found.config)),
             };
             Some(((*reference).to_owned(), image))
         };

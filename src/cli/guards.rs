@@ -3,7 +3,7 @@
 use crate::output::{eprint_line, notice};
 use crate::prompt::{has_terminal, require_yes};
 use crate::{Failure, Globals};
-use jaco_endpoints::view::Warning;
+use jaco_endpoints::view::{Warning, is_data_change};
 use jaco_model::{ErrorCode, Fault};
 
 /// Returns true if the daemon has refused to drop guards, and the user agrees to drop them.
@@ -29,9 +29,9 @@ pub(crate) fn check_strict(warnings: &[Warning]) -> Result<(), Failure> {
     if lost.is_empty() { Ok(()) } else { Err(refused_by_strict(&lost.join("; "))) }
 }
 
-/// Prints the line for a daemon's warning. `--quiet` does not hide a lost guard.
+/// Prints the line for a daemon's warning. `--quiet` hides neither a lost guard nor a change to data.
 pub(crate) fn print_warning_line(globals: &Globals, warning: &Warning, line: &str) {
-    if is_loss(warning) {
+    if is_loss(warning) || is_data_change(warning) {
         eprint_line(line);
     } else {
         notice(globals, line);

@@ -20,7 +20,7 @@ use jaco_endpoints::view::{
     ProjectFiles, ProxyView, RecoverRequest, RecoveryView, SettingsView, SupervisorName,
     UploadBackupRequest, UploadedBackupView, VersionView, WhyQuestion, WhyView,
 };
-use jaco_images::{Images, Lookup, ResolvedImage};
+use jaco_images::{Images, Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{
     Inventory, InventoryRequest, LogEntries, MeasureUsage, RecallUsage, Selection, TakeInventory,
     Usages,
@@ -31,6 +31,7 @@ use jaco_membership::Host;
 use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
     BackupSchedule, BackupTarget, ClusterMeta, DataOperation, EntryHost, GroupKey, Instance,
     SettingText,
@@ -347,6 +348,19 @@ impl Backend for DaemonBackend {
             } else {
                 images.resolve_confined(&deployment, lookup, &caller).await
             }
+        })
+    }
+
+    fn image_layout(
+        &self,
+        deployment: DeploymentName,
+        image: WantedImage,
+        caller: Arc<ProjectFiles>,
+        may_pull: bool,
+    ) -> BoxFuture<Result<Option<ImageLayout>, Fault>> {
+        let images = self.images.clone();
+        Box::pin(async move {
+            images.read_config(&deployment, image, &caller, may_pull, |image| image.layout).await
         })
     }
 

@@ -209,9 +209,12 @@ endpoints! {
     /// Pauses the follows of a deployment.
     PauseFollow { path: name } -> Json<Vec<FollowView>>
         = post("/v1/deployments/{name}/follow/pause", Operate), on Deployment(name);
-    /// Resumes the follows of a deployment, and has the head applied, also one that has failed.
+    /// Resumes the follows of a deployment, and has the head applied, also a commit that has failed.
     ResumeFollow { path: name } -> Json<Vec<FollowView>>
         = post("/v1/deployments/{name}/follow/resume", Operate), on Deployment(name);
+    /// Lets the newest commit or image pass the obstacle that its follow shows.
+    ApproveFollow { path: name, body: ApproveRequest } -> Json<Vec<FollowView>>
+        = post("/v1/deployments/{name}/follow/approve", Operate), on Deployment(name);
 
     // Sessions with containers
 

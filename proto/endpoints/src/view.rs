@@ -61,7 +61,7 @@ pub use deployment::{
     RevisionState, RevisionView, ServiceMode, ServiceSummary,
 };
 pub use entry::{EntryPortsView, EntryState, EntryView, PlannedEntry};
-pub use follow::{BranchView, FollowRequest};
+pub use follow::{ApproveRequest, BranchView, FollowRequest};
 pub use image::{CredentialView, ImageView, PruneRequest, PrunedView, PushRequest};
 pub use log::{LogItem, LogLine, OutputStream};
 pub use node::{

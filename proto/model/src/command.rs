@@ -249,7 +249,7 @@ pub enum Command {
     ChangeEntry { change: Box<EntryChange> },
     /// Reports a node's fitness for the entry. It has no effect while no entry is set.
     ReportEntry { node: NodeId, report: Box<EntryReport> },
-    /// Adds, pauses, resumes or removes the follow of a deployment.
+    /// Adds, pauses, resumes or removes the follow of a deployment, or approves its head.
     ChangeFollow { deployment: DeploymentName, change: FollowChange },
     /// Records news of a followed branch that make no revision.
     ReportFollow { report: Box<FollowReport> },
@@ -355,6 +355,9 @@ impl Command {
             Command::Start { .. } => user("start").since(level::STOPPING, "starting a service"),
             Command::Restart { .. } => user("restart"),
             Command::ChangeRuns { .. } => user("change_runs").since(level::JOBS, "a run"),
+            Command::ChangeFollow { change: FollowChange::Approve(_), .. } => {
+                user("change_follow").since(level::APPROVALS, "an approval")
+            }
             Command::ChangeFollow { .. } => user("change_follow").since(level::FOLLOWS, "a follow"),
             Command::RecordSession { .. } => {
                 user("record_session").since(level::SESSIONS, "recording a session")

@@ -8,13 +8,17 @@
 //! | the relation of two pieces | [`DataSource::relation_to`] |
 //! | the services that data links | [`groups`] |
 //! | the mounts that cannot be copied | [`CopyObstacle`] |
+//! | the paths that lose their data from one revision to the next | [`path_changes()`] |
 //!
-//! All of this follows from a spec alone. The state adds the nodes, and `docs/internals/data.md`
+//! All of this follows from specs and images. The state adds the nodes, and `docs/internals/data.md`
 //! has the rules that follow. The state machine uses these answers, so a change needs a feature
 //! level.
 
 mod copy_obstacle;
 mod groups;
+mod image_layout;
+mod mount_table;
+mod path_changes;
 mod paths;
 mod relation;
 mod source;
@@ -22,6 +26,9 @@ mod uses;
 
 pub use copy_obstacle::CopyObstacle;
 pub use groups::{groups, linked_services, linked_to, rivals_of_backup};
+pub use image_layout::ImageLayout;
+pub use mount_table::{MountTable, Place};
+pub use path_changes::{MountTables, PathCause, PathChange, mount_tables, path_changes};
 pub use paths::{holds_data, is_broad, is_specific_data};
 pub use relation::{Relation, shares_data};
 pub use source::DataSource;

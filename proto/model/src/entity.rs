@@ -5,6 +5,7 @@
 
 mod acme;
 mod address;
+mod approval;
 mod audit;
 mod certificate;
 mod cluster_backup;
@@ -40,6 +41,7 @@ pub use address::{
     Block, CLUSTER_OWNER, DEFAULT_NETWORK, IMPLICIT_KEY, Ipam, MeshFacts, MeshKind, Quarantine,
     Scope, ScopeRecord, SlotAddress,
 };
+pub use approval::{Approval, Consent};
 pub use audit::{AuditEvent, AuditType};
 pub use certificate::{
     Certificate, CertificateFailure, IssuedCertificate, RenewalAdvice, RenewalWindow,
@@ -80,7 +82,8 @@ pub use recovery::{BackupSchedule, Lineage, LogOutline, Recovery, RecoveryKind};
 pub use rekey::{ExposedCertificate, ExposedCertificateId, KeyChange, Rekey, RevokedToken};
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};
 pub use revision::{
-    Deployment, Documents, Origin, RevisionRecord, RevisionStatus, ScaleOverride, Volume,
+    Deployment, Documents, Origin, RetiredService, RevisionRecord, RevisionStatus, ScaleOverride,
+    Volume,
 };
 pub use rollout::{Rollout, RolloutState};
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};

@@ -266,6 +266,16 @@ pub const FOLLOWS: u32 = 7;
 /// Enables [`crate::spec::EntrySettings`] and [`crate::entity::Entry`].
 pub const ENTRY: u32 = 7;
 
+/// Enables [`crate::entity::Approval`]. A followed image that would cost data, or that was rolled
+/// back, waits for one.
+pub const APPROVALS: u32 = 8;
+
+/// Enables [`crate::entity::Follow::backups`].
+pub const COMMIT_BACKUPS: u32 = 8;
+
+/// Enables [`crate::entity::RetiredService`].
+pub const RETIRED_SERVICES: u32 = 8;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];

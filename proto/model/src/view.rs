@@ -17,8 +17,8 @@ mod volume_backup;
 mod why;
 
 pub use deploy::{
-    ChangeView, OverrideView, PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction,
-    UnplacedView, WaitFor, Warning,
+    ChangeView, DATA_CHANGE, OverrideView, PlanView, PlannedPromotion, ReplacementOrder,
+    ReplicaAction, UnplacedView, WaitFor, Warning, is_data_change,
 };
 pub use follow::{
     FollowPoll, FollowPolls, FollowState, FollowValues, FollowView, GitFollowView, GitLogin,

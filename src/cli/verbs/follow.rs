@@ -1,6 +1,7 @@
 //! `jaco follow`: lets deployments follow a git branch, and lists, pauses and resumes follows.
 
 mod add;
+mod approve;
 mod checkout;
 mod resume;
 pub(super) mod table;
@@ -26,6 +27,7 @@ pub(crate) struct Follow {
 #[expect(clippy::large_enum_variant, reason = "argh takes no box, and there is only one value")]
 enum Verb {
     Add(add::Add),
+    Approve(approve::Approve),
     Ls(Ls),
     Pause(Pause),
     Resume(resume::Resume),
@@ -58,6 +60,7 @@ struct Rm {
 pub(crate) fn run(globals: &Globals, client: &Client, verb: &Follow) -> Outcome {
     let outcome = match &verb.verb {
         Verb::Add(verb) => add::run(globals, client, verb),
+        Verb::Approve(verb) => approve::run(globals, client, verb),
         Verb::Ls(Ls {}) => list(globals, client),
         Verb::Pause(Pause { deployment }) => pause(globals, client, deployment.as_deref()),
         Verb::Resume(verb) => resume::run(globals, client, verb),

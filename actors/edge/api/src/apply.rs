@@ -81,6 +81,7 @@ async fn apply(
         share_data: wanted.share_data,
         restore_from: wanted.restore_from,
         stops_at_objection: true,
+        is_unattended: false,
     };
     let prepare = async {
         cluster.require_majority().await?;

@@ -8,12 +8,13 @@ use jaco_endpoints::view::{
     ProjectFiles, ProxyView, RecoverRequest, RecoveryView, SettingsView, UploadBackupRequest,
     UploadedBackupView, WhyQuestion, WhyView,
 };
-use jaco_images::{Lookup, ResolvedImage};
+use jaco_images::{Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest};
 use jaco_model::access::Rights;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
     BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, Instance, SettingText,
 };
@@ -234,6 +235,15 @@ pub trait Backend: Send + Sync + 'static {
         lookup: Lookup,
         caller: Arc<ProjectFiles>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>>;
+
+    /// Returns `None` if no engine has the image, and it may not be pulled.
+    fn image_layout(
+        &self,
+        deployment: DeploymentName,
+        image: WantedImage,
+        caller: Arc<ProjectFiles>,
+        may_pull: bool,
+    ) -> BoxFuture<Result<Option<ImageLayout>, Fault>>;
 
     /// Checks which of the requested volumes, paths and networks exist on `node`.
     fn inventory(

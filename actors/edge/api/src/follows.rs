@@ -1,4 +1,4 @@
-//! Handlers that list, pause, resume and remove follows.
+//! Handlers that list, pause, resume and remove follows, and approve their heads.
 
 mod add;
 mod agent;
@@ -12,7 +12,7 @@ use crate::context::{Api, Handle};
 use crate::request::RequestContext;
 use crate::response::ApiResult;
 use jaco_endpoints::view::{FollowPoll, FollowState, FollowView, RemovedView, TagChecks};
-use jaco_endpoints::{ListFollows, PauseFollow, RemoveFollow, ResumeFollow};
+use jaco_endpoints::{ApproveFollow, ListFollows, PauseFollow, RemoveFollow, ResumeFollow};
 use jaco_model::DeploymentName;
 use jaco_model::command::{Command, FollowChange};
 use jaco_model::image::canonical_reference;
@@ -68,6 +68,12 @@ impl Handle for PauseFollow {
 impl Handle for ResumeFollow {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<FollowView>> {
         change(&api, &request, &self.name, FollowChange::Resume).await
+    }
+}
+
+impl Handle for ApproveFollow {
+    async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<FollowView>> {
+        change(&api, &request, &self.name, FollowChange::Approve(self.body.id)).await
     }
 }
 

@@ -15,13 +15,14 @@ use jaco_endpoints::view::{
     WhyQuestion, WhyView,
 };
 use jaco_fixtures as fixtures;
-use jaco_images::{Images, Lookup, ResolvedImage};
+use jaco_images::{Images, Lookup, ResolvedImage, WantedImage};
 use jaco_inspect::{Inventory, InventoryRequest, LogEntries, MeasureUsage, Selection, Usages};
 use jaco_inspect_core::{Excerpt, ExcerptRequest, UsageRing};
 use jaco_kit::Clock;
 use jaco_model::access::Rights;
 use jaco_model::catalog::{Catalog, Notes};
 use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::{
     Backup, BackupSchedule, BackupTarget, DataOperation, EntryHost, GroupKey, ImagePin, Instance,
     Node, SettingText,
@@ -47,6 +48,8 @@ pub(crate) struct TestDaemon {
     directory: tempfile::TempDir,
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
+    /// By reference. An image without an entry has no volumes.
+    pub(crate) layouts: Mutex<BTreeMap<String, Result<ImageLayout, Fault>>>,
     /// A node that is missing here does not answer.
     pub(crate) entry_hosts: Mutex<BTreeMap<NodeId, EntryHost>>,
     pub(crate) sessions: Mutex<BTreeMap<NodeId, Vec<OpenSession>>>,
@@ -94,6 +97,7 @@ impl TestDaemon {
             },
             directory: tempfile::tempdir().unwrap(),
             hosts: Mutex::default(),
+            layouts: Mutex::default(),
             entry_hosts: Mutex::default(),
             sessions: Mutex::default(),
             listeners: Mutex::default(),
@@ -346,6 +350,17 @@ impl Backend for TestDaemon {
         _: Arc<ProjectFiles>,
     ) -> BoxFuture<Result<ResolvedImage, Fault>> {
         Box::pin(ready(Ok(ImagePin::registry(&reference, format!("sha256:{reference}")).into())))
+    }
+
+    fn image_layout(
+        &self,
+        _: DeploymentName,
+        image: WantedImage,
+        _: Arc<ProjectFiles>,
+        _: bool,
+    ) -> BoxFuture<Result<Option<ImageLayout>, Fault>> {
+        let known = self.layouts.lock().unwrap().get(&image.pin.reference).cloned();
+        Box::pin(ready(known.unwrap_or_else(|| Ok(ImageLayout::default())).map(Some)))
     }
 
     fn inventory(

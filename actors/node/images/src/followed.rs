@@ -1,15 +1,20 @@
 //! Looks up a followed tag.
 
 use crate::{Images, failed};
-use jaco_image_follow_core::TagLookup;
+use jaco_image_follow_core::{FoundTag, TagLookup};
+use jaco_model::data::ImageLayout;
+use jaco_model::entity::ImagePin;
 use jaco_model::image::familiar;
+use jaco_model::spec::PullPolicy;
+use jaco_model::view::ProjectFiles;
 use jaco_model::{ErrorCode, Fault};
-use jaco_runtime::Lookup;
+use jaco_runtime::{Lookup, WantedImage};
+use std::collections::BTreeMap;
 
 impl Images {
     /// Returns the digest that the registry has now. Unlike in an apply, no engine's copy and no earlier
     /// answer stands in for it.
-    pub async fn look_up_tag(&self, tag: &TagLookup) -> Result<String, Fault> {
+    pub async fn look_up_tag(&self, tag: &TagLookup) -> Result<FoundTag, Fault> {
         let reference = familiar(&tag.reference);
         let lookup = Lookup {
             reference: tag.reference.clone(),
@@ -24,6 +29,25 @@ impl Images {
                 format!("{reference}: the registry names an image that was built on a node");
             return Err(Fault::new(ErrorCode::Forbidden, message).with("image", reference));
         }
-        Ok(pin.digest)
+        let mut layouts = BTreeMap::new();
+        for digest in tag.unread_digests(&self.state(), &pin.digest) {
+            layouts.insert(digest.clone(), self.read_layout(tag, &digest).await?);
+        }
+        Ok(FoundTag { digest: pin.digest, layouts })
+    }
+
+    async fn read_layout(&self, tag: &TagLookup, digest: &str) -> Result<ImageLayout, Fault> {
+        let reference = familiar(&tag.reference);
+        let image = WantedImage {
+            pin: ImagePin::registry(reference, digest),
+            policy: PullPolicy::Missing,
+            platform: tag.platform.clone(),
+        };
+        let caller = ProjectFiles::default();
+        let layout = self.read_config(&tag.deployment, image, &caller, true, |image| image.layout);
+        layout.await?.ok_or_else(|| {
+            let message = format!("{reference}: the image was removed before it could be read");
+            Fault::new(ErrorCode::ImagePullFailed, message).with("image", reference)
+        })
     }
 }

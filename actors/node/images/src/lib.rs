@@ -6,8 +6,8 @@
 
 mod calls;
 mod choice;
+mod config;
 mod confined;
-mod exposed;
 mod followed;
 mod logins;
 mod nameless;

@@ -1,4 +1,4 @@
-//! The request that adds a follow, and the answer of its branch.
+//! The requests that add a follow and approve its head, and the answer of its branch.
 
 use super::{FollowValues, GitLogin};
 use jaco_model::entity::FollowProject;
@@ -29,6 +29,14 @@ pub struct FollowRequest {
     pub deploys_all: bool,
     #[serde(default)]
     pub allows_privileged: bool,
+}
+
+/// Body of `POST /v1/deployments/{name}/follow/approve`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApproveRequest {
+    /// The id of the commit or the digest of the image; at least its first 7 digits.
+    pub id: String,
 }
 
 /// The head of a branch.

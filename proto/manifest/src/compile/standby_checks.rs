@@ -83,7 +83,8 @@ impl Group<'_> {
                 ServiceMode::Replicated { .. } => continue,
             };
             let message = format!(
-                "a standby needs the data in one place, but {} {reason}; run one replica, or \
+                "a standby needs the data in one place, but {} {reason}; run one replica, set \
+                 `shared: true` on a volume that the replicas may write together, or \
                  remove standby and let the database replicate itself",
                 member.name
             );

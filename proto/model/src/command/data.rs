@@ -6,7 +6,7 @@ use crate::entity::{
     Part, RestoreOptions, Role,
 };
 use crate::level::{self, Feature};
-use crate::{Fault, NodeId, WallMs};
+use crate::{DeploymentName, Fault, NodeId, ServiceName, WallMs};
 use serde::{Deserialize, Serialize};
 
 const STANDBY: Feature = Feature { level: level::STANDBYS, name: "a standby" };
@@ -109,6 +109,8 @@ pub enum DataStep {
     Switch { operation: u64 },
     /// Has a retired copy removed that is no longer needed.
     Expire(CopyKey),
+    /// Has the anonymous volumes of a retired service removed.
+    ExpireService { deployment: DeploymentName, service: ServiceName },
     /// Lets the services of a move stop: its copies are close, and no other work is in the way.
     Stop { operation: u64 },
     /// Lets a move send the last changes, once the group's services have stopped.
@@ -124,6 +126,9 @@ impl DataStep {
                 Some(Feature { level: level::MOVES, name: "a move" })
             }
             DataStep::Standby { .. } => Some(STANDBY),
+            DataStep::ExpireService { .. } => {
+                Some(Feature { level: level::RETIRED_SERVICES, name: "a retired service" })
+            }
             DataStep::BackUp { .. }
             | DataStep::Fail { .. }
             | DataStep::Switch { .. }

@@ -1,6 +1,6 @@
 //! The changes that users make to follows, and the results of the leader's checks.
 
-use crate::entity::{Follow, FollowSettings, Refusal};
+use crate::entity::{Follow, FollowSettings, GroupKey, Refusal};
 use crate::{DeploymentName, ErrorCode, Fault, Revision};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -18,6 +18,8 @@ pub enum FollowChange {
     Pause,
     /// Ends a pause and a hold, and has the head applied.
     Resume,
+    /// Lets the commit or image go on whose id begins with these digits.
+    Approve(String),
     Remove,
 }
 
@@ -80,6 +82,8 @@ pub enum FollowFinding {
     Refused { result: Option<String>, refusal: Refusal },
     /// The check is to be repeated.
     Delayed(Fault),
+    /// The check is to be repeated once these groups are backed up.
+    NeedsBackups(Vec<GroupKey>),
 }
 
 impl FollowNews {
@@ -91,6 +95,10 @@ impl FollowNews {
 impl FollowFinding {
     pub fn of_difference(difference: &Fault) -> FollowFinding {
         FollowFinding::Differs(storable(difference))
+    }
+
+    pub fn delayed(fault: &Fault) -> FollowFinding {
+        FollowFinding::Delayed(storable(fault))
     }
 
     /// Sorts the error of a check by its remedy: time, a person, or another commit.

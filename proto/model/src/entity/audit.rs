@@ -84,6 +84,7 @@ audit_types! {
     ExecSession "exec_session",
     FeatureLevelRaised "feature_level_raised",
     FollowAdd "follow_add",
+    FollowApprove "follow_approve",
     FollowPause "follow_pause",
     FollowRemove "follow_remove",
     FollowResume "follow_resume",

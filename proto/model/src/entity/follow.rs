@@ -1,5 +1,6 @@
 //! The record of a deployment that follows a git branch.
 
+use super::Approval;
 use crate::access::Rights;
 use crate::{ContentId, DeploymentName, Fault, Identity, Millis, Revision, TokenId, WallMs};
 use schemars::JsonSchema;
@@ -28,6 +29,11 @@ pub struct Follow {
     /// The revision that has them, or had them until it was rolled back.
     pub revision: Option<Revision>,
     pub outage: Option<FollowOutage>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approval: Option<Approval>,
+    /// The operations that back up the data before the head brings new images.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<u64>,
 }
 
 /// The part of a follow that only an admin sets.
@@ -94,7 +100,7 @@ pub enum FollowDuty {
 pub enum Refusal {
     /// Its files are at fault.
     Failed(Fault),
-    /// A person can apply it.
+    /// A person can approve or apply it.
     Blocked(Fault),
 }
 
@@ -114,6 +120,14 @@ impl Follow {
     /// Returns the author of a follow's changes. No token can have this name.
     pub fn identity_of(deployment: &DeploymentName) -> Identity {
         Identity::new(format!("follow:{deployment}"))
+    }
+
+    /// Returns what people have allowed the commit with this result, which may be nothing.
+    pub fn approval_of(&self, result: &str) -> Approval {
+        match &self.approval {
+            Some(approval) if approval.result == result => approval.clone(),
+            Some(_) | None => Approval { result: result.to_owned(), ..Approval::default() },
+        }
     }
 
     /// Returns the first digits of a commit's id, as git shows them.

@@ -1,6 +1,7 @@
 //! The record of a deployment that follows image tags. The settings are in its revisions.
 
 use super::{FollowDuty, FollowOutage};
+use crate::data::ImageLayout;
 use crate::{DeploymentName, Fault, Revision, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -43,6 +44,12 @@ pub struct FollowedTag {
     pub retry_from: Option<WallMs>,
     /// The revision of the last update.
     pub revision: Option<Revision>,
+    /// The layouts of the head and of the images that it would replace, by digest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub layouts: BTreeMap<String, ImageLayout>,
+    /// The digest whose changes to data a person has approved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approved: Option<String>,
 }
 
 /// A digest that was rolled back.

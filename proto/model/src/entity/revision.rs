@@ -1,8 +1,10 @@
 //! Deployments, their retained revisions, and volumes.
 
-use crate::data::DataSource;
-use crate::spec::{DeploymentSpec, UpdateOrder};
-use crate::{DeploymentName, Fault, Identity, NodeId, Revision, ServiceName, WallMs};
+use crate::data::{DataSource, ImageLayout, MountTable};
+use crate::spec::{DeploymentSpec, ServiceSpec, UpdateOrder};
+use crate::{
+    DeploymentName, Fault, Identity, Millis, NodeId, ReplicaId, Revision, ServiceName, WallMs,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +31,24 @@ pub struct Deployment {
     pub origin: Origin,
     /// Time of the last change by a user.
     pub updated_at: WallMs,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: BTreeMap<ServiceName, RetiredService>,
+}
+
+/// A service that a revision has removed, and whose anonymous volumes stay for its return.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetiredService {
+    pub removed_at: WallMs,
+    /// The node that has the volumes of each replica.
+    pub homes: BTreeMap<ReplicaId, NodeId>,
+}
+
+impl RetiredService {
+    pub const DAYS_KEPT: u64 = 7;
+
+    pub fn expires_at(&self) -> WallMs {
+        self.removed_at.after(Millis::secs(RetiredService::DAYS_KEPT * 86_400))
+    }
 }
 
 /// A replica count set by `jaco scale`. It applies until the count in the manifest changes.
@@ -121,6 +141,12 @@ impl RevisionRecord {
         let services = self.spec.services_with_image(reference).into_iter();
         let pins = services.filter_map(|service| self.images.get_key_value(&service.name));
         pins.map(|(service, pin)| (service, pin.digest.as_str())).collect()
+    }
+
+    /// Returns true if the service mounts data, or its image has given it a volume.
+    pub fn has_data(&self, service: &ServiceSpec) -> bool {
+        self.with_anonymous_volumes.contains(&service.name)
+            || MountTable::of(&self.spec, service, &ImageLayout::default()).has_data()
     }
 
     /// Returns true if the service's old containers must stop before the new ones start.

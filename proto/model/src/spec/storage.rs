@@ -157,7 +157,7 @@ pub enum MountKind {
         /// Mount only this directory of the volume.
         subpath: Option<String>,
     },
-    /// A volume private to one replica. The next instance inherits it, and it is removed with the
+    /// A volume private to one replica. The next instance inherits it, and it is retired with the
     /// service.
     Anonymous,
     /// A host path.

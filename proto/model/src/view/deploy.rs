@@ -9,6 +9,13 @@ use std::collections::BTreeMap;
 /// A warning, which has the same fields as an error.
 pub type Warning = Fault;
 
+/// The detail of a warning that says what an apply takes from data or from its protection.
+pub const DATA_CHANGE: &str = "data_change";
+
+pub fn is_data_change(warning: &Warning) -> bool {
+    warning.detail(DATA_CHANGE).is_some()
+}
+
 /// The condition that a wait request waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

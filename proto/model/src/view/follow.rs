@@ -39,6 +39,18 @@ pub struct FollowView {
     pub revision: Option<u64>,
 }
 
+impl FollowView {
+    /// The fewest digits that name a commit or an image.
+    pub const ID_DIGITS_MIN: usize = 7;
+
+    /// Returns true if `id` is the head, or its first digits.
+    pub fn has_head(&self, id: &str) -> bool {
+        let Some(head) = &self.head else { return false };
+        let [head, id] = [head.as_str(), id].map(|text| text.trim_start_matches("sha256:"));
+        head == id || (id.len() >= FollowView::ID_DIGITS_MIN && head.starts_with(id))
+    }
+}
+
 /// The settings of a follow of a git branch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GitFollowView {
@@ -59,7 +71,7 @@ open_enum! {
         Retrying = "retrying",
         /// The head is invalid, or was rolled back.
         Failed = "failed",
-        /// The head needs more rights, a flag or an answer.
+        /// The head puts data at risk, or needs more rights, a flag or an answer.
         Blocked = "blocked",
         /// A person's change, or a paused rollout, stands.
         Held = "held",

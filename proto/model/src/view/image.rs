@@ -1,6 +1,7 @@
 //! The images of an engine, and the login to a registry.
 
 use crate::WallMs;
+use crate::data::ImageLayout;
 use crate::spec::SecretText;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,9 @@ pub struct EngineImage {
     /// The TCP ports of its `EXPOSE` instructions; `None` from a sender that does not read them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exposed_ports: Option<Vec<u16>>,
+    /// `None` from a sender that does not read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub layout: Option<ImageLayout>,
 }
 
 impl EngineImage {

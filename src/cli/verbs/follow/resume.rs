@@ -1,12 +1,15 @@
 //! `jaco follow resume`: has the head applied now, and waits like `apply`.
 
-use super::wait::{Waiter, current_revision, require_applied};
+use super::table;
+use super::wait::{Waiter, current_revision};
 use crate::client::Client;
 use crate::output::{notice, show};
 use crate::progress::parse_timeout;
 use crate::{Failure, Format, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
+use jaco_endpoints::view::{FollowState, FollowView};
 use jaco_endpoints::{ListFollows, ResumeFollow};
+use jaco_model::ErrorCode;
 use std::collections::BTreeSet;
 
 /// apply the newest version now, and go on following
@@ -42,7 +45,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Resume) -> Outcome 
             if globals.output == Format::Table {
                 notice(globals, &format!("Resumed the follow of {name}"));
             }
-            if verb.detach { Ok(()) } else { finish(&waiter, name, revision_before) }
+            if verb.detach { Ok(()) } else { finish(globals, &waiter, name, revision_before) }
         });
         match ended {
             Ok(()) => {}
@@ -83,14 +86,21 @@ fn start(client: &Client, name: &str) -> Result<Option<u64>, Failure> {
     Ok(revision)
 }
 
-fn finish(waiter: &Waiter<'_>, name: &str, revision_before: Option<u64>) -> Outcome {
-    let follows = waiter.check(name)?;
-    follows.iter().try_for_each(require_applied)?;
-    let newest = follows.iter().filter_map(|follow| follow.revision).max();
-    let Some(revision) = newest.max(revision_before) else { return Ok(()) };
-    if newest > revision_before {
-        waiter.rollout(name, revision, &format!("Applied revision: {revision}"))
-    } else {
-        waiter.rollout(name, revision, "No changes")
-    }
+/// An image that a person has rolled back stays away as they wish, which is no failure.
+fn finish(
+    globals: &Globals,
+    waiter: &Waiter<'_>,
+    name: &str,
+    revision_before: Option<u64>,
+) -> Outcome {
+    let follows = waiter.check(name)?.into_iter();
+    let (skipped, others): (Vec<_>, Vec<_>) = follows.partition(is_undone_image);
+    table::print_advice(globals, &skipped);
+    waiter.update(name, &others, revision_before)
+}
+
+fn is_undone_image(follow: &FollowView) -> bool {
+    follow.git.is_none()
+        && follow.state == FollowState::Held
+        && follow.reason.as_ref().is_some_and(|reason| reason.code == ErrorCode::RolledBack)
 }

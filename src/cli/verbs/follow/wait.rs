@@ -56,6 +56,23 @@ impl<'a> Waiter<'a> {
         }
     }
 
+    /// Fails unless each of the checked `follows` has applied its head, and shows the rollout.
+    pub(super) fn update(
+        &self,
+        name: &str,
+        follows: &[FollowView],
+        revision_before: Option<u64>,
+    ) -> Outcome {
+        follows.iter().try_for_each(require_applied)?;
+        let newest = follows.iter().filter_map(|follow| follow.revision).max();
+        let Some(revision) = newest.max(revision_before) else { return Ok(()) };
+        if newest > revision_before {
+            self.rollout(name, revision, &format!("Applied revision: {revision}"))
+        } else {
+            self.rollout(name, revision, "No changes")
+        }
+    }
+
     /// Shows the rollout of a revision as `apply` does. A stopped deployment stays stopped.
     pub(super) fn rollout(&self, name: &str, revision: u64, headline: &str) -> Outcome {
         let is_table = self.globals.output == Format::Table;

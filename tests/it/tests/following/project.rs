@@ -81,6 +81,11 @@ impl Project<'_> {
         self.jaco(&format!("follow resume {} --timeout 90s", self.name))
     }
 
+    /// Approves a commit by its short id, and waits for its rollout.
+    pub(crate) fn approve(&self, commit: &str) -> Result<()> {
+        self.ok(&format!("follow approve {} {} --timeout 90s", self.name, &commit[..7])).map(drop)
+    }
+
     /// Requires that the head is refused in this way, and that it makes no revision.
     pub(crate) fn is_refused(&self, state: &str, code: &str, words: &str) -> Result<()> {
         let before = self.history()?.len();

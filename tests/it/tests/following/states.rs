@@ -77,9 +77,9 @@ fn a_person_applies_what_is_blocked(shop: &Project<'_>) -> Result<()> {
     let office = || json!(["192.0.2.0/24"]);
     let data = || json!(["./data:/data"]);
     let head = shop.push(&routed(office(), data()))?;
-    shop.is_refused("blocked", "forbidden", "jaco apply shop --name shop")?;
+    shop.is_refused("blocked", "forbidden", "jaco follow approve shop")?;
     ensure!(shop.is_stuck()?);
-    shop.ok("apply")?;
+    shop.approve(&head)?;
     shop.reaches("current", &head)?;
 
     let revisions = shop.history()?.len();
@@ -89,6 +89,9 @@ fn a_person_applies_what_is_blocked(shop: &Project<'_>) -> Result<()> {
         shop.reaches("blocked", &head)?;
     }
     ensure!(shop.history()?.len() == revisions, "an access rule or data was dropped");
+    let head = shop.push(&routed(Value::Null, data()))?;
+    shop.resume()?.exits(1)?;
+    shop.approve(&head)?;
     let head = shop.push(&version("third"))?;
     shop.ok("apply --yes")?;
     shop.reaches("current", &head).map(drop)

@@ -110,6 +110,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         previous: None,
         scale: BTreeMap::new(),
         stopped: Default::default(),
+        retired: BTreeMap::new(),
         deleting: None,
         origin: Origin::default(),
         updated_at: WallMs(0),

@@ -53,8 +53,10 @@ impl Checker {
 
     /// Takes over the timers of the checker of an earlier basis, unless the head has its outcome.
     pub(crate) fn succeed(&mut self, earlier: Checker) {
-        if self.follow.outage.is_some() {
+        if self.follow.outage.is_some() || !self.follow.backups.is_empty() {
             self.behind_since = earlier.behind_since;
+        }
+        if self.follow.outage.is_some() {
             self.retry = earlier.retry;
         }
     }
@@ -138,6 +140,9 @@ impl Checker {
         {
             return true;
         }
+        if state.is_backing_up_for(&self.follow) {
+            return true;
+        }
         let name = &self.follow.deployment;
         // A comparison disturbs no rollout, and a person's `resume` means now.
         if state.is_follow_held(name) || self.follow.due == Some(FollowDuty::Apply) {
@@ -158,15 +163,20 @@ impl Checker {
     }
 
     fn conclude(&mut self, turn: &mut Turn, commit: String, finding: FollowFinding) {
-        if let FollowFinding::Delayed(fault) = &finding {
+        // Backups that cannot start are a failure too, which only the state machine finds.
+        if matches!(finding, FollowFinding::Delayed(_) | FollowFinding::NeedsBackups(_)) {
             let earlier = self.retry.take().filter(|retry| retry.commit == commit);
             let failures = earlier.map_or(1, |retry| retry.failures.saturating_add(1));
             let at = turn.now.mono.plus(retry_delay(self.every(), failures));
             turn.waits_until(at);
             self.retry = Some(Retry { commit: commit.clone(), failures, at });
-            if self.outage() == Some(fault) && self.follow.head.as_ref() == Some(&commit) {
-                return;
-            }
+        }
+        if let FollowFinding::Delayed(fault) = &finding
+            && self.outage() == Some(fault)
+            && self.follow.head.as_ref() == Some(&commit)
+            && self.follow.backups.is_empty()
+        {
+            return;
         }
         self.report(turn, FollowNews::Checked { commit, finding });
     }

@@ -4,6 +4,8 @@ use jaco_kit_core::OpId;
 use jaco_model::DeploymentName;
 use jaco_model::command::TagChange;
 use jaco_model::view::TagChecks;
+use jaco_state::State;
+use std::collections::BTreeSet;
 
 /// An action that [`crate::ImageFollowCore`] requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,4 +33,15 @@ pub struct TagLookup {
     pub platform: Option<String>,
     /// True if the answer must not name an image that an engine has from elsewhere.
     pub is_confined: bool,
+    /// The deployments that get the answer.
+    pub served: Vec<DeploymentName>,
+}
+
+impl TagLookup {
+    /// Returns the images whose layouts belong to the answer, if the tag has the digest `head`.
+    pub fn unread_digests(&self, state: &State, head: &str) -> BTreeSet<String> {
+        let images =
+            self.served.iter().filter_map(|name| state.followed_image(name, &self.reference));
+        images.flat_map(|image| image.unread_digests(head)).collect()
+    }
 }

@@ -2,7 +2,9 @@
 
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::Fault;
+use jaco_model::data::ImageLayout;
 use jaco_state::State;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// An event for [`crate::ImageFollowCore`].
@@ -10,16 +12,24 @@ use std::sync::Arc;
 pub enum Input {
     StateChanged(Arc<State>),
     Leadership(bool),
-    /// The digest for [`crate::Effect::LookUp`]. The error of a registry has the detail `reason`.
+    /// The answer to [`crate::Effect::LookUp`]. The error of a registry has the detail `reason`.
     LookedUp {
         op: OpId,
-        result: Result<String, Fault>,
+        result: Result<FoundTag, Fault>,
     },
     /// The result of [`crate::Effect::Propose`].
     Proposed {
         op: OpId,
         result: Result<(), Fault>,
     },
+}
+
+/// The image that a tag has now.
+#[derive(Clone, Debug)]
+pub struct FoundTag {
+    pub digest: String,
+    /// The layout of each of [`crate::TagLookup::unread_digests`].
+    pub layouts: BTreeMap<String, ImageLayout>,
 }
 
 impl Queued for Input {

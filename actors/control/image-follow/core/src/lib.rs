@@ -17,4 +17,4 @@ mod watch;
 
 pub use crate::core::ImageFollowCore;
 pub use effect::{Effect, TagLookup};
-pub use input::Input;
+pub use input::{FoundTag, Input};

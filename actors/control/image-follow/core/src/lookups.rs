@@ -5,7 +5,7 @@
 
 use crate::settings::{HUB_INTERVAL, RATE_LIMIT_DELAY};
 use crate::watch::{Query, Watch, registry_of};
-use crate::{Effect, TagLookup};
+use crate::{Effect, FoundTag, TagLookup};
 use jaco_kit_core::{OpId, OpIds};
 use jaco_model::command::{TagChange, TagStep};
 use jaco_model::image::HUB;
@@ -144,14 +144,15 @@ impl Lookups {
             deployment: confined.unwrap_or_else(|| first.clone()),
             reference: query.reference.clone(),
             platform: query.platform.clone(),
+            served: served.iter().map(|((deployment, _), _)| deployment.clone()).collect(),
         };
         (lookup, Running { registry: registry_of(&query.reference).to_owned(), served })
     }
 
-    pub(crate) fn finish(&mut self, op: OpId, result: Result<String, Fault>, now: WallMs) {
+    pub(crate) fn finish(&mut self, op: OpId, result: Result<FoundTag, Fault>, now: WallMs) {
         let Some(running) = self.running.remove(&op) else { return };
         let result = match result {
-            Ok(digest) => TagStep::Found(digest),
+            Ok(FoundTag { digest, layouts }) => TagStep::found(digest, layouts),
             Err(fault) if fault.detail("reason") == Some(RATE_LIMITED) => {
                 let until = now.after(RATE_LIMIT_DELAY);
                 self.limited.insert(running.registry.clone(), until);

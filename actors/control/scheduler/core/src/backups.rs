@@ -17,7 +17,7 @@
 use crate::proposal_timer::timestamp;
 use jaco_kit_core::{Mono, Now};
 use jaco_model::command::{DataStep, Step};
-use jaco_model::entity::{DataOperation, DataPhase, DataWork, MoveWork};
+use jaco_model::entity::{DataOperation, DataPhase, DataWork, Deployment, MoveWork};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
@@ -116,9 +116,17 @@ fn coming_steps(state: &State) -> Vec<(WallMs, DataStep)> {
                 steps.push((at, DataStep::Expire(copy.key.clone())));
             }
         }
+        steps.extend(state.deployments.values().flat_map(|deployment| expiries(deployment)));
     }
     steps.sort_by_key(|(at, _)| *at);
     steps
+}
+
+fn expiries(deployment: &Deployment) -> impl Iterator<Item = (WallMs, DataStep)> {
+    deployment.retired.iter().map(|(service, retired)| {
+        let deployment = deployment.name.clone();
+        (retired.expires_at(), DataStep::ExpireService { deployment, service: service.clone() })
+    })
 }
 
 /// Returns the time at which an operation fails unless it gets further, and the error.

@@ -403,6 +403,7 @@ impl Entity for Token {
 impl Entity for Deployment {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.updated_at);
+        self.retired.values_mut().for_each(|service| visit(&mut service.removed_at));
     }
 }
 

@@ -33,7 +33,6 @@ pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;
 pub use location::LostData;
 pub use privilege::Candidate;
-pub use query::FollowedImage;
 pub use query::{
     AcmeBudget, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentRoute,
     DeploymentStatus, DeploymentStatusSummary, DesiredCertificate, LimitScope, LocalAddresses,
@@ -49,6 +48,7 @@ pub use query::{AcmeSettings, BackupSettings};
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
 pub use query::{AutoObstacle, DataGroup, FREE_COPY_DETAIL, MoveWait, Obstacle, RestoreLock};
 pub use query::{EntryObstacle, EntryPlan, EntryWait};
+pub use query::{FollowedImage, UpdateBackups};
 pub use query::{ForeignPath, PathOwner, RESTORE_COMMAND_DETAIL, RetiredSet};
 pub use query::{NoLease, OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
 pub use query::{

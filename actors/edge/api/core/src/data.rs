@@ -7,7 +7,11 @@
 //! | `existing_data` | keeps each service off the nodes that lack its data |
 //! | `project_paths` | finds project paths whose data is gone or elsewhere |
 //! | `moved_paths` | refuses to lead a service back to a path that was moved away |
-//! | `left_data` | finds data that a service leaves behind under another name |
+//! | `left_data` | finds the data of a new service under another name |
+//! | `lost_paths`, `layouts` | find the paths in containers that lose their data, also by their images |
+//! | `left_nodes` | finds the data that stays on a node which its service leaves |
+//! | `protection` | finds the backups and standbys that end or get weaker |
+//! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
 //! | `data_owner` | finds the other containers that write to the data |
 //! | `lost_data` | gives up the data of removed nodes |
 
@@ -15,20 +19,29 @@ mod adoption;
 mod data_owner;
 mod earlier_copies;
 mod existing_data;
+mod layouts;
 mod left_data;
+mod left_nodes;
 mod lost_data;
+mod lost_paths;
 mod moved_paths;
 mod project_paths;
+mod protection;
+mod separate_volumes;
 
 use crate::decision::Findings;
 use crate::facts::{Facts, Undecided};
+use crate::images;
 use crate::inventory::{InventoryRequest, Search};
 use crate::request::Request;
+use crate::warning_kind::WarningKind;
 use data_owner::Writers;
 use jaco_endpoints::view::{VolumeChoice, Warning};
+use jaco_model::command::ApplyDeployment;
+use jaco_model::data::path_changes;
 use jaco_model::level;
 use jaco_model::spec::DeploymentSpec;
-use left_data::DataChange;
+use left_data::NewMounts;
 
 pub(crate) use existing_data::settle_constraints;
 pub(crate) use left_data::has_data;
@@ -94,7 +107,7 @@ fn adopt_existing(
     Ok(unsearched)
 }
 
-/// Warns about the data that `spec` would miss or leave behind. Returns the other writers of its
+/// Warns about the data that `spec` would miss. Returns the other writers of its
 /// data.
 pub(crate) fn inspect(
     request: &Request,
@@ -106,20 +119,52 @@ pub(crate) fn inspect(
     let project = &*request.project;
     let home = facts.home.as_ref();
     moved_paths::check(state, spec, project)?;
-    let change = DataChange::of(state, spec, project);
+    let new_mounts = NewMounts::of(state, spec, project);
 
     let mut wanted = data_owner::request(state, spec);
     wanted.paths.extend(project_paths::to_check(state, spec, project, home));
-    if let Some(change) = &change {
-        change.extend(&mut wanted);
+    if let Some(new_mounts) = &new_mounts {
+        new_mounts.extend(&mut wanted);
     }
     // A node that does not answer still checks before each start.
     let found = facts.search(wanted)?.found;
 
-    findings.warn(project_paths::gone(state, spec, project, home, &found));
-    findings.warn(project_paths::check_earlier_data(state, spec, project, &found)?);
-    if let Some(change) = &change {
-        findings.warn(change.warnings(&found));
+    findings.warn(WarningKind::EmptyStart, project_paths::gone(state, spec, project, home, &found));
+    findings.warn(
+        WarningKind::EmptyStart,
+        project_paths::check_earlier_data(state, spec, project, &found)?,
+    );
+    if let Some(new_mounts) = &new_mounts {
+        findings.warn(WarningKind::EmptyStart, new_mounts.warnings(&found));
     }
+    findings.warn(WarningKind::DataAdvice, separate_volumes::warnings(state, spec));
     Ok(Writers::find(state, spec, &project.directory, &found)?)
+}
+
+/// Lists what `command` takes from the data of the current revision, or from its protection.
+pub(crate) fn list_changes(
+    request: &Request,
+    facts: &Facts,
+    command: &ApplyDeployment,
+    findings: &mut Findings,
+) -> Result<(), Undecided> {
+    let state = &*facts.state;
+    let spec = &command.spec;
+    findings.warn(WarningKind::LessProtection, state.renamed_group_warnings(spec));
+    let Some(current) = state.current(&spec.name) else { return Ok(()) };
+    let [before, after] = layouts::read_tables(request, facts, current, command, findings)?;
+    // These flags say that a start on other data is meant.
+    let is_meant = request.project.has_new_volumes() || request.project.rebinds();
+    for change in path_changes(&before, &after) {
+        let (kind, warning) = lost_paths::describe(state, &spec.name, &change);
+        if !is_meant || kind == WarningKind::DeletedData {
+            findings.warn(kind, [warning]);
+        }
+    }
+    if !is_meant {
+        left_nodes::check(state, &current.spec, spec, findings);
+    }
+    findings.warn(WarningKind::LessProtection, protection::warnings(current, spec, facts.now));
+    findings.warn(WarningKind::RolledBackImage, images::rolled_back(state, current, command));
+    Ok(())
 }

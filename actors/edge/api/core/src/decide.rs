@@ -23,6 +23,7 @@ use crate::facts::{Facts, Undecided};
 use crate::images::{self, Pins};
 use crate::privilege::Admission;
 use crate::request::Request;
+use crate::warning_kind::WarningKind;
 use crate::{
     backups, compile, data, disabled, dns_provider, files, kept_files, move_hints, project,
     proxies, standbys,
@@ -40,7 +41,7 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     let rights = &requester.rights;
     let mut spec = compiled.spec.clone();
     let mut findings = Findings::default();
-    findings.warn(compiled.warnings.clone());
+    findings.warn(WarningKind::Manifest, compiled.warnings.clone());
 
     dns_provider::resolve(&mut spec, &facts.dns_providers)?;
     files::pin(state, &mut spec, project)?;
@@ -53,20 +54,20 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     let unsearched = data::adopt(request, facts, &mut spec)?;
     let admission = Admission::begin(rights, facts, &mut spec, &mut findings)?;
     let writers = data::inspect(request, facts, &spec, &mut findings)?;
-    findings.warn(unsearched);
+    findings.warn(WarningKind::Unsearched, unsearched);
 
     let pins = images::pin_for_apply(request, facts, &spec)?;
     proxies::renew(state, &mut spec, &pins.by_service(), project);
     admission.finish(state, &spec, &pins.by_service())?;
     pins.check_platforms(state, &spec)?;
     images::check_followed(state, &spec, &pins)?;
-    findings.warn(pins.warnings());
+    findings.warn(WarningKind::Image, pins.warnings());
 
-    findings.warn(compile::client_address_warnings(state, &spec));
-    findings.warn(jaco_state::budget_warnings(state, &spec, facts.now));
-    findings.warn(backups::target_warnings(state, &spec));
-    findings.warn(move_hints::excluded_data_warnings(state, &spec));
-    findings.warn(backups::forecast::of_revision(facts, &spec)?);
+    findings.warn(WarningKind::Routes, compile::client_address_warnings(state, &spec));
+    findings.warn(WarningKind::Routes, jaco_state::budget_warnings(state, &spec, facts.now));
+    findings.warn(WarningKind::DataAdvice, backups::target_warnings(state, &spec));
+    findings.warn(WarningKind::UnusedData, move_hints::excluded_data_warnings(state, &spec));
+    findings.warn(WarningKind::LessProtection, backups::forecast::of_revision(facts, &spec)?);
     let waiting = writers.report(options.share_data, &mut findings);
     findings.stop_if_opposed(options)?;
 
@@ -80,12 +81,13 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     let mut command = command(request, state, spec, &pins);
     files::check_writes(state, &command, &mut findings);
     findings.stop_if_opposed(options)?;
+    data::list_changes(request, facts, &command, &mut findings)?;
     command.restores = backups::decide_new_groups(request, facts, &command, &mut findings)?;
-    findings.warn(data::loss_warnings(state, &given_up));
-    findings.warn(standby_warnings(facts, &command));
+    findings.warn(WarningKind::DeletedData, data::loss_warnings(state, &given_up));
+    findings.warn(WarningKind::DataAdvice, standby_warnings(facts, &command));
 
     let bound_files = project::newly_bound_files(&command.spec, project, facts.home.as_ref());
-    let Findings { warnings, objections } = findings;
+    let (warnings, objections) = findings.finish();
     Ok(Decision { command, warnings, objections, pins, bound_files, given_up, waiting })
 }
 
@@ -102,9 +104,9 @@ fn compare_routes(
     if !request.options.drop_guards {
         findings.objections.extend(jaco_state::check_guards_kept(&guard_warnings).err());
     }
-    findings.warn(guard_warnings);
+    findings.warn(WarningKind::Routes, guard_warnings);
     let is_visible = |name: &DeploymentName| request.requester.rights.reads(name);
-    findings.warn(state.closed_routes(&current.spec, Some(spec), &is_visible));
+    findings.warn(WarningKind::Routes, state.closed_routes(&current.spec, Some(spec), &is_visible));
     Ok(())
 }
 

@@ -2,7 +2,8 @@
 
 use crate::images::Pins;
 use crate::request::Options;
-use jaco_endpoints::view::Warning;
+use crate::warning_kind::WarningKind;
+use jaco_endpoints::view::{DATA_CHANGE, Warning, is_data_change};
 use jaco_model::command::{ApplyDeployment, Command};
 use jaco_model::{Fault, NodeId, ServiceName};
 use std::collections::BTreeSet;
@@ -28,6 +29,11 @@ pub struct Decision {
 }
 
 impl Decision {
+    /// Returns the warnings that say what the apply takes from data or from its protection.
+    pub fn data_changes(&self) -> impl Iterator<Item = &Warning> {
+        self.warnings.iter().filter(|warning| is_data_change(warning))
+    }
+
     /// Returns the command as it is once the objections are settled.
     pub fn settled_command(&self) -> Command {
         Command::Apply(Box::new(ApplyDeployment { discard_writes: true, ..self.command.clone() }))
@@ -64,13 +70,24 @@ impl Objections {
 /// The warnings and objections that the steps have collected so far.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    pub(crate) warnings: Vec<Warning>,
+    warnings: Vec<Warning>,
     pub(crate) objections: Objections,
 }
 
 impl Findings {
-    pub(crate) fn warn(&mut self, warnings: impl IntoIterator<Item = Warning>) {
-        self.warnings.extend(warnings);
+    pub(crate) fn warn(&mut self, kind: WarningKind, warnings: impl IntoIterator<Item = Warning>) {
+        for warning in warnings {
+            self.warnings.push(match kind.data_change() {
+                Some(change) => warning.with(DATA_CHANGE, change),
+                None => warning,
+            });
+        }
+    }
+
+    /// Returns the warnings, with the changes to data as one list at their end, and the objections.
+    pub(crate) fn finish(mut self) -> (Vec<Warning>, Objections) {
+        self.warnings.sort_by_key(is_data_change);
+        (self.warnings, self.objections)
     }
 
     /// Fails with the first objection, if the request wants no decision that has one.
@@ -80,7 +97,7 @@ impl Findings {
 
     /// Adds an objection that is its own warning.
     pub(crate) fn object(&mut self, fault: Fault) {
-        self.warnings.push(fault.clone());
+        self.warn(WarningKind::Objection, [fault.clone()]);
         self.objections.push(fault);
     }
 }

@@ -3,6 +3,7 @@
 //! They are stored for `jaco run`, and so are subject to the caller's rights like all others.
 
 use crate::decision::Findings;
+use crate::warning_kind::WarningKind;
 use jaco_model::Fault;
 use jaco_model::spec::DeploymentSpec;
 
@@ -24,6 +25,6 @@ pub(crate) fn drop_refused(
         let Err(fault) = check(&alone) else { continue };
         spec.remove_disabled(name.as_str());
         let message = format!("services.{name} is not stored for `jaco run`: {}", fault.message);
-        findings.warnings.push(Fault { message, ..fault }.with("service", name));
+        findings.warn(WarningKind::Manifest, [Fault { message, ..fault }.with("service", name)]);
     }
 }

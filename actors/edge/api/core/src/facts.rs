@@ -10,8 +10,9 @@ use crate::project::Home;
 use crate::request::Requester;
 use jaco_endpoints::view::Login;
 use jaco_model::command::{Command, Envelope, Reply};
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::{GroupKey, ImagePin, NodeStatus};
-use jaco_model::spec::PullPolicy;
+use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::{ContentId, Fault, NodeId, RequestId, ServiceName, WallMs};
 use jaco_state::State;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ pub struct Facts {
     pub inventories: Answers<InventoryQuery, Inventories>,
     pub images: Answers<ImageQuery, Result<FoundImage, Fault>>,
     /// `None` if the image could not be read.
-    pub exposed_ports: Answers<PortQuery, Result<Option<Vec<u16>>, Fault>>,
+    pub exposed_ports: Answers<ConfigQuery, Result<Option<Vec<u16>>, Fault>>,
+    pub layouts: Answers<LayoutQuery, Result<ImageLayout, Fault>>,
     pub backups: Answers<BackupQuery, Result<Listing, Fault>>,
 }
 
@@ -54,7 +56,8 @@ pub enum Need {
     Inventories(Box<InventoryQuery>),
     /// Those after a failed one need no answer.
     Images(Vec<ImageQuery>),
-    ExposedPorts(Vec<PortQuery>),
+    ExposedPorts(Vec<ConfigQuery>),
+    Layouts(Vec<LayoutQuery>),
     Backups(Vec<BackupQuery>),
     /// Like `Backups`, but those after a failed one need no answer.
     BackupsToRestore(Vec<BackupQuery>),
@@ -95,12 +98,39 @@ pub struct FoundImage {
     pub login: Option<Login>,
 }
 
-/// An image whose `EXPOSE` instructions are wanted.
+/// An image whose configuration is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PortQuery {
+pub struct ConfigQuery {
     pub pin: ImagePin,
     pub policy: PullPolicy,
     pub platform: Option<String>,
+}
+
+impl ConfigQuery {
+    pub(crate) fn of(service: &ServiceSpec, pin: &ImagePin) -> ConfigQuery {
+        let container = &service.container;
+        ConfigQuery {
+            pin: pin.clone(),
+            policy: container.pull_policy,
+            platform: container.platform.clone(),
+        }
+    }
+}
+
+/// An image whose places for data are wanted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LayoutQuery {
+    pub image: ConfigQuery,
+    pub pull: Pull,
+}
+
+/// The effort for an image that no engine has. A preview makes none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pull {
+    Never,
+    /// A person waits, and the apply can do without the image.
+    Brief,
+    Required,
 }
 
 /// A data group whose backups in a target are wanted.

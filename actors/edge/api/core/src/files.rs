@@ -1,6 +1,7 @@
 //! The files that a revision mounts: their content, and the writes of containers that it would lose.
 
 use crate::decision::Findings;
+use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::{ProjectFiles, Warning};
 use jaco_model::command::ApplyDeployment;
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
@@ -63,10 +64,12 @@ pub(crate) fn check_writes(state: &State, command: &ApplyDeployment, findings: &
         && let Some(loss) = state.loss_of(&replaced)
     {
         let message = format!("{}; an apply needs --discard-writes", loss.message);
-        findings.warnings.push(Warning { message, ..loss.clone() });
+        findings.warn(WarningKind::Objection, [Warning { message, ..loss.clone() }]);
         findings.objections.push(loss);
     }
-    let mounted: BTreeSet<_> = spec.files().filter_map(|file| file.copy_name(&spec.name)).collect();
+    let mounted = mounted_copies(spec);
+    let current = state.current(&spec.name);
+    let mounted_before = current.map(|record| mounted_copies(&record.spec)).unwrap_or_default();
     for copy in state.written_files().filter(|copy| copy.deployment == spec.name) {
         let file = state.describe_file(copy);
         let is_replaced = replaced.contains(&copy);
@@ -83,8 +86,14 @@ pub(crate) fn check_writes(state: &State, command: &ApplyDeployment, findings: &
         } else {
             continue;
         };
-        findings.warnings.push(Fault::new(ErrorCode::InUse, message).with("name", &copy.key));
+        let was_mounted = mounted_before.contains(&copy.name);
+        let kind = if was_mounted { WarningKind::UnusedData } else { WarningKind::DataAdvice };
+        findings.warn(kind, [Fault::new(ErrorCode::InUse, message).with("name", &copy.key)]);
     }
+}
+
+fn mounted_copies(spec: &DeploymentSpec) -> BTreeSet<String> {
+    spec.files().filter_map(|file| file.copy_name(&spec.name)).collect()
 }
 
 /// Returns the project paths that a revision copies to the nodes.

@@ -1,13 +1,11 @@
 //! The rules in which the apply of a follow differs from that of a person.
 
-use crate::describe_changes;
+use crate::{Decision, Facts, describe_changes};
 use jaco_endpoints::view::{DocumentsRequest, ProjectFiles, Warning};
-use jaco_model::command::ApplyDeployment;
-use jaco_model::data::{declared_parts, is_mounted};
-use jaco_model::entity::{PartKind, RevisionRecord};
-use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault};
-use jaco_state::State;
+use jaco_model::command::{ApplyDeployment, FollowFinding};
+use jaco_model::entity::{Approval, Consent, Follow, RevisionRecord};
+use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_state::{State, UpdateBackups};
 
 /// Keeps only what a repository can have: no host, images, credentials or choice of volumes.
 pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
@@ -37,27 +35,47 @@ pub fn difference(current: &RevisionRecord, of_head: &RevisionRecord) -> Fault {
     Fault::new(ErrorCode::RevisionConflict, format!("the head would {changes}"))
 }
 
-/// Refuses a spec that leaves data behind. A person gets a warning, but nobody reads a follow's.
-pub fn check_data_kept(current: &DeploymentSpec, spec: &DeploymentSpec) -> Result<(), Fault> {
-    let parts_of = |spec: &DeploymentSpec| {
-        Vec::from_iter(spec.services.values().flat_map(|service| declared_parts(spec, service)))
-    };
-    let kept = parts_of(spec);
-    for old in parts_of(current) {
-        let (part, source) = &old;
-        if kept.contains(&old) || (part.kind != PartKind::Anonymous && is_mounted(spec, source)) {
-            continue;
-        }
-        let message = format!(
-            "the commit would stop mounting the data that {} has at {}",
-            part.service, part.target
-        );
-        let hint = "if a volume was renamed or dropped by mistake, push a correction; after an \
-                    apply, the service runs without that data";
-        let fault = Fault::new(ErrorCode::InUse, message).with("service", &part.service);
-        return Err(fault.with("hint", hint));
+/// Refuses the changes to data that nobody has approved.
+pub fn check_data_kept(decision: &Decision, approval: &Approval) -> Result<(), Fault> {
+    let changes = Vec::from_iter(decision.data_changes().map(|change| change.message.clone()));
+    if changes.is_empty() || approval.allows(Consent::ChangeData) {
+        return Ok(());
     }
-    Ok(())
+    Err(Consent::ask_about_data("the commit", &changes))
+}
+
+/// Returns the finding that delays a commit with new images until their data is backed up.
+pub fn await_backups(
+    facts: &Facts,
+    follow: &Follow,
+    command: &ApplyDeployment,
+) -> Option<FollowFinding> {
+    let state = &*facts.state;
+    if state.feature_level() < level::COMMIT_BACKUPS {
+        return None;
+    }
+    let current = state.current(&follow.deployment)?;
+    let mut updated = Vec::new();
+    for (service, pin) in &command.images {
+        if current.images.get(service).is_some_and(|old| old.digest != pin.digest) {
+            updated.push(service);
+        }
+    }
+    if updated.is_empty() {
+        return None;
+    }
+    match state.update_backups(&command.spec, &updated, &follow.backups, facts.cluster_time) {
+        UpdateBackups::Needed(groups) => Some(FollowFinding::NeedsBackups(groups)),
+        UpdateBackups::Busy(group) => {
+            let message =
+                format!("the backup before the update waits for other work on the data of {group}");
+            Some(FollowFinding::delayed(&Fault::new(ErrorCode::Conflict, message)))
+        }
+        UpdateBackups::Failed(fault) => Some(FollowFinding::delayed(
+            &fault.with("hint", "your own `jaco apply` needs no backup"),
+        )),
+        UpdateBackups::Done => None,
+    }
 }
 
 /// Tells a person that the revision which they have just made holds the follow.

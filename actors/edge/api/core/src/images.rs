@@ -6,7 +6,10 @@ mod platform;
 
 use crate::facts::{Facts, Undecided};
 use crate::request::Request;
-use jaco_model::image::canonical_reference;
+use jaco_endpoints::view::Warning;
+use jaco_model::command::ApplyDeployment;
+use jaco_model::entity::RevisionRecord;
+use jaco_model::image::{canonical_reference, short_digest};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::State;
@@ -66,4 +69,24 @@ pub(crate) fn check_followed(
             .with("hint", format!("remove follow_image, or run `{command} {image}`")));
     }
     Ok(())
+}
+
+/// Warns of each service that gets an image which a rollback has taken away.
+pub(crate) fn rolled_back(
+    state: &State,
+    current: &RevisionRecord,
+    command: &ApplyDeployment,
+) -> Vec<Warning> {
+    let rolled_back = state.rolled_back_digests(&command.spec.name);
+    let mut warnings = Vec::new();
+    for (service, pin) in &command.images {
+        let runs = current.images.get(service).is_some_and(|old| old.digest == pin.digest);
+        if !runs && rolled_back.contains(pin.digest.as_str()) {
+            let id = short_digest(&pin.digest);
+            let message =
+                format!("{service} gets image {id} of {}, which was rolled back", pin.reference);
+            warnings.push(Fault::new(ErrorCode::RolledBack, message).with("service", service));
+        }
+    }
+    warnings
 }

@@ -16,6 +16,7 @@ mod decision;
 mod facts;
 mod inventory;
 mod request;
+mod warning_kind;
 
 // The functions that callers run.
 pub mod advice;
@@ -54,8 +55,8 @@ pub use compile::{AdmissionRules, Compiled, Rejection, compile, without_credenti
 pub use decide::decide;
 pub use decision::{Decision, GivenUp, Objections};
 pub use facts::{
-    Answers, BackupQuery, Facts, FilePair, FoundImage, ImageQuery, InventoryQuery, ListPurpose,
-    Need, PortQuery, Undecided,
+    Answers, BackupQuery, ConfigQuery, Facts, FilePair, FoundImage, ImageQuery, InventoryQuery,
+    LayoutQuery, ListPurpose, Need, Pull, Undecided,
 };
 pub use history::describe_changes;
 pub use inventory::{ComposeVolume, Inventories, Inventory, InventoryRequest, LeftVolume, Search};

@@ -46,4 +46,6 @@ pub struct Options {
     /// Makes the first objection a refusal, so that no image is pulled and no target is read for an
     /// apply that cannot happen. A preview goes on, and lists all objections.
     pub stops_at_objection: bool,
+    /// Nobody reads the warnings, so the decision fails unless its list of changes to data is whole.
+    pub is_unattended: bool,
 }

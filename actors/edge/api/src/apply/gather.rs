@@ -10,13 +10,14 @@ use crate::{custom_certificate, files};
 use futures_util::future::join_all;
 use jaco_api_core::backups::Listing;
 use jaco_api_core::{
-    Answers, BackupQuery, Compiled, Decision, Facts, FilePair, FoundImage, Home, ImageQuery,
-    Inventories, InventoryQuery, InventoryRequest, ListPurpose, Need, Options, PortQuery,
-    Rejection, Request, Search, Undecided,
+    Answers, BackupQuery, Compiled, ConfigQuery, Decision, Facts, FilePair, FoundImage, Home,
+    ImageQuery, Inventories, InventoryQuery, InventoryRequest, LayoutQuery, ListPurpose, Need,
+    Options, Pull, Rejection, Request, Search, Undecided,
 };
 use jaco_endpoints::view::{DocumentsRequest, ProjectFiles};
 use jaco_images::{Lookup, ResolvedImage, WantedImage};
 use jaco_model::access::Rights;
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::State;
@@ -27,6 +28,8 @@ use std::time::Duration;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for an apply that lowers `backup.keep`.
 const FORECAST_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for the pull of an image that may keep its data elsewhere.
+const PULL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for a preview, whose caller waits for 15 s.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -212,6 +215,12 @@ impl<'a> Gatherer<'a> {
                     facts.exposed_ports.insert(query, answer);
                 }
             }
+            Need::Layouts(queries) => {
+                for query in queries {
+                    let answer = self.layout(query.clone()).await;
+                    facts.layouts.insert(query, answer);
+                }
+            }
             Need::BackupsToRestore(queries) => {
                 let list = |query| self.list_backups(query);
                 ask_until_one_fails(queries, &mut facts.backups, list).await;
@@ -247,14 +256,36 @@ impl<'a> Gatherer<'a> {
         Ok(FoundImage { pin, warning, login })
     }
 
-    async fn exposed_ports(&self, query: PortQuery) -> Result<Option<Vec<u16>>, Fault> {
-        let PortQuery { pin, policy, platform } = query;
+    async fn exposed_ports(&self, query: ConfigQuery) -> Result<Option<Vec<u16>>, Fault> {
+        let ConfigQuery { pin, policy, platform } = query;
         let image = WantedImage { pin, policy, platform };
         let may_pull = self.goal == Goal::Act;
         let images = &self.cluster.images;
-        let ports = images.exposed_ports(self.deployment, image, &self.project, may_pull).await;
+        let ports = images
+            .read_config(self.deployment, image, &self.project, may_pull, |image| {
+                image.exposed_ports
+            })
+            .await;
         // Without a pull, a failure says nothing about the apply.
         if may_pull { ports } else { Ok(ports.unwrap_or_default()) }
+    }
+
+    async fn layout(&self, query: LayoutQuery) -> Result<ImageLayout, Fault> {
+        let ConfigQuery { pin, policy, platform } = query.image;
+        let image = WantedImage { pin, policy, platform };
+        let may_pull = self.goal == Goal::Act && query.pull != Pull::Never;
+        let backend = &self.cluster.backend;
+        let reading =
+            backend.image_layout(self.deployment.clone(), image, self.project.clone(), may_pull);
+        let unread = |cause: &str| Fault::new(ErrorCode::ImagePullFailed, cause);
+        let layout = if query.pull == Pull::Required {
+            reading.await?
+        } else {
+            let limit = if may_pull { PULL_TIMEOUT } else { PREVIEW_TIMEOUT };
+            let read = tokio::time::timeout(limit, reading).await;
+            read.map_err(|_| unread("it was not read in time"))??
+        };
+        layout.ok_or_else(|| unread("no node has that image yet"))
     }
 
     async fn list_backups(&self, query: BackupQuery) -> Result<Listing, Fault> {

@@ -12,7 +12,7 @@ use jaco_endpoints::view::{
     AppliedView, ApplyRequest, DocumentsRequest, FollowValues, ResolveImage,
 };
 use jaco_model::command::{FollowCheck, FollowFinding, FollowedCommit};
-use jaco_model::entity::{Follow, Origin, RevisionRecord};
+use jaco_model::entity::{Consent, Follow, Origin, RevisionRecord};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{State, being_deleted};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -58,7 +58,7 @@ impl RunningCheck {
         }
     }
 
-    /// Handles the agent's apply. Its flags are ignored, because a follow answers no question.
+    /// Handles the agent's apply. Its flags are ignored, because only an approval answers a question.
     pub(crate) async fn apply(
         &self,
         cluster: &Cluster,
@@ -98,13 +98,18 @@ impl RunningCheck {
             return Ok(Some(FollowFinding::Tried));
         }
         let is_held = state.is_follow_held(&follow.deployment);
+        let approval = follow.approval_of(&result);
         let options = Options {
+            drop_guards: approval.allows(Consent::DropGuards),
+            share_data: approval.allows(Consent::ShareData),
+            is_unattended: !is_held,
             resolve_image: ResolveImage::Changed,
             origin,
             stops_at_objection: !is_held,
             ..Options::default()
         };
-        let request = RequestContext::new(self.caller())?;
+        let rights = approval.widen(&follow.settings.rights);
+        let request = RequestContext::new(Caller { rights, ..self.caller() })?;
         let (facts, mut decision) =
             gather::decide(cluster, &request.caller, documents, options, Goal::Act).await?;
         let current = self.current(&facts.state)?;
@@ -119,7 +124,10 @@ impl RunningCheck {
             ))));
         }
         decision.objections.check()?;
-        follows::check_data_kept(&current.spec, &decision.command.spec)?;
+        follows::check_data_kept(&decision, &approval)?;
+        if let Some(delay) = follows::await_backups(&facts, &follow, &decision.command) {
+            return Ok(Some(delay));
+        }
         decision.command.followed = Some(FollowedCommit { basis, commit, result });
         let (command, _) = act::stage(cluster, &request, &facts.state, decision).await?;
         cluster.commit(None, cluster.envelope(&request, command)).await?;

@@ -1,5 +1,7 @@
 //! Adding a follow, and the checks of its commits through the real socket of an agent.
 
+mod approvals;
+
 use super::Server;
 use crate::serve_follow_agent;
 use crate::testing::TestDaemon;
@@ -199,6 +201,7 @@ async fn a_commit_that_needs_a_person_is_blocked_until_one_applies_it() {
     for (web, code) in [
         (format!("{V1}, ports: ['8080:80']"), ErrorCode::Forbidden),
         (format!("{V1}, privileged: true"), ErrorCode::PrivilegedRequired),
+        (V1.replace("/data", "/srv"), ErrorCode::InUse),
         ("image: 'app:1'".to_owned(), ErrorCode::InUse),
         ("image: 'app:1', volumes: ['other:/data']".to_owned(), ErrorCode::InUse),
     ] {
@@ -206,7 +209,7 @@ async fn a_commit_that_needs_a_person_is_blocked_until_one_applies_it() {
         let view = push(&server, apply(&web)).await;
         let reason = view.reason.unwrap();
         assert_eq!((view.state, reason.code, revision(&server)), (FollowState::Blocked, code, 1));
-        assert!(reason.details["next"].ends_with("jaco apply --name shop --env JACO_COMMIT=c1"));
+        assert!(reason.details["next"].ends_with("jaco follow approve shop c1"));
 
         let applied = server.call(apply(&web)).await.unwrap();
         assert!(applied.warnings.iter().any(|warning| warning.message.contains("is now held")));
@@ -215,9 +218,9 @@ async fn a_commit_that_needs_a_person_is_blocked_until_one_applies_it() {
 }
 
 #[actix_web::test]
-async fn data_may_get_another_path_and_a_wider_follow_may_publish_a_port() {
+async fn a_wider_follow_may_publish_a_port() {
     let server = following(FollowRequest { deploys_all: true, ..request() }).await;
-    let files = apply("image: 'app:1', volumes: ['data:/srv'], ports: ['8080:80']");
+    let files = apply(&format!("{V1}, ports: ['8080:80']"));
     assert_eq!(push(&server, files).await.revision, Some(2));
 }
 

@@ -349,7 +349,7 @@ async fn an_apply_says_that_it_gives_up_a_standby() {
     assert!(!kept.contains("gives up"), "{kept}");
     let without = SHOP.replace(", x-jaco: {standby: manual}", "");
     let ended = messages(&runs::apply(&server, &without).await.warnings);
-    assert!(ended.contains("gives up the standby of shop/db on b"), "{ended}");
+    assert!(ended.contains("gives up the standby of shop/db"), "{ended}");
 }
 
 #[actix_web::test]

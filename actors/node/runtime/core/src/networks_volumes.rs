@@ -232,7 +232,7 @@ impl Resources {
         }
     }
 
-    /// Removes the anonymous volumes of services that no longer exist. Scaling down keeps them.
+    /// Removes the anonymous volumes that the state no longer keeps. Scaling down keeps them.
     /// Copies are removed only when their own records say so.
     pub(crate) fn remove_unused_anonymous(
         &mut self,
@@ -240,13 +240,8 @@ impl Resources {
         node: &NodeId,
         ops: &mut Operations,
     ) {
-        let is_declared = |(name, service): &ServiceKey| {
-            state.current(name).is_some_and(|record| record.spec.services.contains_key(service))
-        };
-        let gone: Vec<_> = self
-            .anonymous
-            .extract_if(.., |_, key| !is_declared(key) && state.replicas_of(key).next().is_none())
-            .collect();
+        let gone: Vec<_> =
+            self.anonymous.extract_if(.., |_, key| !state.keeps_anonymous_volumes(key)).collect();
         for (name, _) in gone.iter().filter(|(name, _)| copy_at(state, name, node).is_none()) {
             self.remove_volume(name, ops);
         }

@@ -10,6 +10,7 @@ use bollard::query_parameters::{
     ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
 };
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
+use jaco_model::data::ImageLayout;
 use jaco_model::view::EngineImage;
 use jaco_runtime_core::{PullFault, PullReason};
 use serde_json::Value;
@@ -209,6 +210,7 @@ fn engine_image(image: &Value) -> EngineImage {
         tagged_at: jaco_model::WallMs::parse_rfc3339(&text(&image["Metadata"]["LastTagTime"])),
         built: false,
         exposed_ports: Some(EngineImage::ports_of(&image["Config"])),
+        layout: Some(ImageLayout::of_config(&image["Config"])),
     }
 }
 

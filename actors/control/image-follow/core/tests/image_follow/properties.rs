@@ -62,7 +62,6 @@ impl Observer {
         self.is_paused |= command == "pause shop";
         if command == "resume shop" {
             self.is_paused = false;
-            self.rolled_back.clear();
         }
         for line in lines {
             self.has_backup |= line.ends_with("is backed up");

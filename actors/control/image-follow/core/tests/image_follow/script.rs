@@ -10,7 +10,7 @@
 //! | `elect`, `lose N` | gives a new leader; fails its next proposals |
 //! | `wait N s`, `m` or `h` | lets time pass |
 //! | `token D`, `login D USER`, `branch D` | adds the confined token `ci`, a credential, a held git follow |
-//! | `pause`, `resume`, `rm`, `rollback`, `delete`, `stop`, `start`, `scale`, `restore` | as in `jaco` |
+//! | `pause`, `resume`, `approve`, `rm`, `rollback`, `delete`, `stop`, `start`, `scale`, `restore` | as in `jaco` |
 
 use crate::world::World;
 use jaco_fixtures::{self as fixtures, data};
@@ -165,6 +165,9 @@ fn command(words: &[&str]) -> Command {
     match *words {
         ["pause", _] => Command::ChangeFollow { deployment, change: FollowChange::Pause },
         ["resume", _] => Command::ChangeFollow { deployment, change: FollowChange::Resume },
+        ["approve", _, id] => {
+            Command::ChangeFollow { deployment, change: FollowChange::Approve(id.to_owned()) }
+        }
         ["rm", _] => Command::ChangeFollow { deployment, change: FollowChange::Remove },
         ["branch", _] => Command::ChangeFollow { deployment, change: add_branch() },
         ["delete", _] => Command::Delete { deployment, volumes: false },

@@ -1,9 +1,10 @@
 //! A leader with a registry, and one node whose containers start and stop at once.
 
 use jaco_fixtures::{self as fixtures, data};
-use jaco_image_follow_core::{Effect, ImageFollowCore, Input, TagLookup};
+use jaco_image_follow_core::{Effect, FoundTag, ImageFollowCore, Input, TagLookup};
 use jaco_kit_core::{Core, Mono, Now, OpId, Wall};
 use jaco_model::command::{Command, DataChange};
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::{AuditEvent, AuditType, Desired, Follow, Instance, InstanceState};
 use jaco_model::event::Event;
 use jaco_model::spec::DeploymentSpec;
@@ -167,6 +168,10 @@ impl World {
         let result = self.tags[&lookup.reference].clone().map_err(|reason| {
             Fault::new(ErrorCode::ImagePullFailed, format!("{reason} error")).with("reason", reason)
         });
+        let result = result.map(|digest| {
+            let unread = lookup.unread_digests(&self.state, &digest).into_iter();
+            FoundTag { digest, layouts: unread.map(with_layout).collect() }
+        });
         let queue = self.delayed.get_mut(&lookup.reference).unwrap_or(&mut self.inputs);
         queue.push(Input::LookedUp { op, result });
     }
@@ -191,4 +196,10 @@ impl World {
             Command::Report { node: instance.node.clone(), instances, volumes: Vec::new() };
         self.send("system", report).unwrap();
     }
+}
+
+/// The image with the digest `v2+/data/db` has that `VOLUME`.
+fn with_layout(digest: String) -> (String, ImageLayout) {
+    let volumes = digest.split('+').skip(1).map(str::to_owned).collect();
+    (digest, ImageLayout { volumes, pgdata: None })
 }

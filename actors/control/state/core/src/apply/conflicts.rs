@@ -27,6 +27,7 @@ pub(super) fn check(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
     check_duplicate_volumes(spec)?;
     check_duplicate_ports(spec)?;
     check_replica_ids(state, spec, spec)?;
+    check_retired_ids(state, spec)?;
     check_existing_volumes(state, spec)
 }
 
@@ -47,6 +48,19 @@ fn check_routes(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
     let others = state.deployments.keys().filter(|name| **name != spec.name);
     for other in others.filter_map(|name| state.current(name)) {
         domains::check(spec, existing.unwrap_or_default(), &other.spec)?;
+    }
+    Ok(())
+}
+
+/// Rejects a service that would get the anonymous volumes of another deployment's retired one.
+fn check_retired_ids(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> {
+    for other in state.deployments.values().filter(|other| other.name != spec.name) {
+        for (service, _) in other.retired.iter().filter(|(_, retired)| !retired.homes.is_empty()) {
+            let id = name::replica_id(&other.name, service, 0);
+            if spec.services.keys().any(|own| name::replica_id(&spec.name, own, 0) == id) {
+                return Err(collision(id.as_str(), format!("a retired service of {}", other.name)));
+            }
+        }
     }
     Ok(())
 }

@@ -91,6 +91,9 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &DataStep) -> Result<(), Fault> {
         DataStep::Switch { operation } => switch::switch(tx, &unswitched(tx.state, *operation)?),
         DataStep::Standby { group, step } => standbys::step(tx, group, step),
         DataStep::Expire(key) => copies::expire(tx, key),
+        DataStep::ExpireService { deployment, service } => {
+            super::retired_services::expire(tx, deployment, service)
+        }
         DataStep::Stop { operation } => moves::stop(tx, &unswitched(tx.state, *operation)?),
         DataStep::Finish { operation } => moves::finish(tx, &unswitched(tx.state, *operation)?),
     }

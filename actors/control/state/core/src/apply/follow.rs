@@ -2,12 +2,12 @@
 //!
 //! Every change gives the record a new version, which voids the check in progress.
 
-use super::{Tx, image_follow};
+use super::{Tx, approvals, image_follow, image_update};
 use jaco_model::command::{
     FollowChange, FollowFinding, FollowNews, FollowReport, FollowedCommit, Reply,
 };
 use jaco_model::entity::{
-    AuditType, Follow, FollowDuty, FollowHold, FollowOutage, FollowSettings, Refusal,
+    AuditType, Follow, FollowDuty, FollowHold, FollowOutage, FollowSettings, GroupKey, Refusal,
     RevisionRecord,
 };
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, WallMs};
@@ -27,6 +27,7 @@ pub(super) fn change(
             let hint = "to stop following its images, remove follow_image from its files and apply";
             return Err(no_follow(name).with("hint", hint));
         }
+        FollowChange::Approve(id) => return approvals::approve(tx, name, id),
         FollowChange::Pause => {
             pause(tx, name, format!("paused by {}", tx.identity));
             AuditType::FollowPause
@@ -71,6 +72,8 @@ fn add(tx: &mut Tx<'_>, name: &DeploymentName, settings: &FollowSettings) -> Res
         refusal: None,
         revision: None,
         outage: None,
+        approval: None,
+        backups: Vec::new(),
     };
     tx.state.put(follow);
     tx.mark_changed(name);
@@ -103,6 +106,8 @@ pub(super) fn hold(tx: &mut Tx<'_>, name: &DeploymentName, deed: &str) {
     update(tx, name, |follow| {
         let earlier = follow.hold.take();
         start_over(follow, FollowDuty::Check);
+        // It was given for a change of the revision before.
+        follow.approval = None;
         follow.hold = Some(match earlier {
             Some(earlier) => FollowHold { cause, difference: None, ..earlier },
             None => new_hold(cause, follow.head.clone()),
@@ -144,7 +149,7 @@ pub(super) fn admit(
         let message = format!("the follow of \"{name}\" is held");
         return Err(Fault::new(ErrorCode::RevisionConflict, message));
     }
-    tx.rights = follow.settings.rights.clone();
+    tx.rights = follow.approval_of(&followed.result).widen(&follow.settings.rights);
     Ok(follow.due == Some(FollowDuty::Apply))
 }
 
@@ -159,6 +164,7 @@ pub(super) fn record_running(tx: &mut Tx<'_>, name: &DeploymentName, commit: &st
         end_check(follow, commit);
         follow.hold = None;
         follow.refusal = None;
+        follow.approval = None;
         follow.tried = Some(result.to_owned());
         follow.revision = Some(current.number);
     });
@@ -194,11 +200,35 @@ fn record_finding(tx: &mut Tx<'_>, name: &DeploymentName, commit: &str, finding:
             follow.refusal = Some(refusal.clone());
         }),
         FollowFinding::Delayed(fault) => update(tx, name, |follow| {
-            follow.head = Some(commit.to_owned());
-            follow.due.get_or_insert(FollowDuty::Check);
+            postpone_check(follow, commit);
             set_outage(follow, fault, now);
         }),
+        FollowFinding::NeedsBackups(groups) => start_backups(tx, name, commit, groups),
     }
+}
+
+/// The failure of earlier backups stays, so that it raises an alert if it lasts.
+fn start_backups(tx: &mut Tx<'_>, name: &DeploymentName, commit: &str, groups: &[GroupKey]) {
+    let now = tx.now;
+    let started = tx.atomically(|tx| image_update::start_backups(tx, groups));
+    update(tx, name, |follow| {
+        postpone_check(follow, commit);
+        follow.tried = None;
+        follow.refusal = None;
+        match started {
+            Ok(backups) => {
+                follow.backups = backups;
+                follow.outage.take_if(|outage| outage.fault.code != ErrorCode::BackupFailed);
+            }
+            Err(fault) => set_outage(follow, &fault, now),
+        }
+    });
+}
+
+fn postpone_check(follow: &mut Follow, commit: &str) {
+    follow.head = Some(commit.to_owned());
+    follow.due.get_or_insert(FollowDuty::Check);
+    follow.backups.clear();
 }
 
 /// A hold for a paused rollout is stored from now on, so that the commit still waits for a person
@@ -218,18 +248,20 @@ fn new_hold(cause: String, head: Option<String>) -> FollowHold {
 }
 
 /// Forgets the outcome of all earlier checks.
-fn start_over(follow: &mut Follow, duty: FollowDuty) {
+pub(super) fn start_over(follow: &mut Follow, duty: FollowDuty) {
     follow.due = Some(duty);
     follow.hold = None;
     follow.tried = None;
     follow.refusal = None;
     follow.revision = None;
     follow.outage = None;
+    follow.backups.clear();
 }
 
 fn end_check(follow: &mut Follow, commit: &str) {
     follow.head = Some(commit.to_owned());
     follow.due = None;
+    follow.backups.clear();
     follow.outage = None;
 }
 
@@ -239,7 +271,7 @@ fn set_outage(follow: &mut Follow, fault: &Fault, now: WallMs) {
 }
 
 /// Changes the follow of a deployment, if it has one.
-fn update(tx: &mut Tx<'_>, name: &DeploymentName, change: impl FnOnce(&mut Follow)) {
+pub(super) fn update(tx: &mut Tx<'_>, name: &DeploymentName, change: impl FnOnce(&mut Follow)) {
     let Some(stored) = tx.state.follows.get(name) else { return };
     let mut follow = Follow { version: tx.index, ..Follow::clone(stored) };
     change(&mut follow);

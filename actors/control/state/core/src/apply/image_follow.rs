@@ -8,7 +8,7 @@ use jaco_model::entity::{
     FollowDuty, FollowOutage, FollowedTag, ImageFollow, RevisionRecord, SkippedDigest,
 };
 use jaco_model::image::short_digest;
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs, level};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of rolled back digests that stay for each tag.
@@ -25,6 +25,17 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &TagChange) -> Reply {
         TagStep::Found(digest) => {
             let is_running = image.runs(digest);
             update_tag(tx, name, reference, |tag| record_head(tag, digest, is_running, now));
+        }
+        TagStep::Inspected { digest, layouts } => {
+            let is_running = image.runs(digest);
+            let running = image.record.digests_of(reference);
+            let mut known = image.tag.layouts.clone();
+            known.extend(layouts.clone());
+            known.retain(|own, _| own == digest || running.values().any(|pinned| pinned == own));
+            update_tag(tx, name, reference, |tag| {
+                tag.layouts = known;
+                record_head(tag, digest, is_running, now);
+            });
         }
         TagStep::Failed { fault, limited_until } => update_tag(tx, name, reference, |tag| {
             tag.checked_at = now;
@@ -94,6 +105,9 @@ pub(super) fn follow_revision(
         let digests = current.digests_of(reference);
         let is_pinned_anew = before.is_none_or(|record| record.digests_of(reference) != digests);
         let is_set_anew = earlier_setting != Some(setting);
+        if is_pinned_anew || before.is_some_and(|record| record.spec != current.spec) {
+            tag.approved = None;
+        }
         if is_set_anew {
             tag.checked_at = tx.now;
         }
@@ -158,19 +172,26 @@ pub(super) fn pause(tx: &mut Tx<'_>, name: &DeploymentName, cause: &str) {
     update(tx, name, |follow| follow.pause = Some(cause.to_owned()));
 }
 
-/// Ends a pause, forgets all failures, and has each tag looked up now.
+/// Ends a pause, and has each tag looked up now.
 pub(super) fn resume(tx: &mut Tx<'_>, name: &DeploymentName) {
     let version = tx.index;
+    let has_approvals = tx.state.feature_level() >= level::APPROVALS;
     update(tx, name, |follow| {
         follow.pause = None;
         for tag in follow.tags.values_mut() {
-            end_update(tag);
-            tag.version = version;
-            tag.due = Some(FollowDuty::Check);
-            tag.skipped.clear();
-            tag.outage = None;
+            look_up_now(tag, version);
+            if !has_approvals {
+                tag.skipped.clear();
+            }
         }
     });
+}
+
+pub(super) fn look_up_now(tag: &mut FollowedTag, version: u64) {
+    end_update(tag);
+    tag.version = version;
+    tag.due = Some(FollowDuty::Check);
+    tag.outage = None;
 }
 
 pub(super) fn update_tag(

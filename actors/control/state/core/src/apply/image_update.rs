@@ -3,10 +3,10 @@
 use super::image_follow::{continued, update_tag};
 use super::revisions::{RevisionContent, create_revision};
 use super::{Tx, data, jobs, restart};
-use crate::query::UpdateStep;
+use crate::query::{UpdateStep, not_backed_up};
 use jaco_model::entity::{AuditType, GroupKey, ImagePin, RevisionStatus};
 use jaco_model::image::familiar;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, ServiceName};
+use jaco_model::{DeploymentName, Fault, Millis, ServiceName};
 use std::collections::BTreeMap;
 
 /// The shortest time between two attempts, each of which may pause the services for its backups.
@@ -18,23 +18,17 @@ pub(super) fn take_step(tx: &mut Tx<'_>, name: &DeploymentName, reference: &str,
             Ok(backups) => update_tag(tx, name, reference, |tag| tag.backups = backups),
             Err(fault) => fail(tx, name, reference, fault),
         },
-        UpdateStep::Fail(group, cause) => fail(tx, name, reference, not_backed_up(&group, &cause)),
+        UpdateStep::Fail(fault) => fail(tx, name, reference, fault),
         UpdateStep::Revise(pins) => revise(tx, name, reference, &pins),
     }
 }
 
 /// The backups count as requested, so retention does not replace them by those of the next days.
-fn start_backups(tx: &mut Tx<'_>, groups: &[GroupKey]) -> Result<Vec<u64>, Fault> {
+pub(super) fn start_backups(tx: &mut Tx<'_>, groups: &[GroupKey]) -> Result<Vec<u64>, Fault> {
     let start = |group: &GroupKey| {
         data::start_backup(tx, group).map_err(|cause| not_backed_up(group, &cause))
     };
     groups.iter().map(start).collect()
-}
-
-fn not_backed_up(group: &GroupKey, cause: &Fault) -> Fault {
-    let message =
-        format!("not updated, because the backup of {group} has failed: {}", cause.message);
-    Fault::new(ErrorCode::BackupFailed, message).with("group", group)
 }
 
 fn fail(tx: &mut Tx<'_>, name: &DeploymentName, reference: &str, fault: Fault) {

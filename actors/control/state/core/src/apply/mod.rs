@@ -11,6 +11,7 @@
 
 mod acme;
 mod address;
+mod approvals;
 mod arrivals;
 mod audit;
 mod authorize;
@@ -45,6 +46,7 @@ mod rekey;
 mod report;
 mod resource;
 mod restart;
+mod retired_services;
 mod revisions;
 mod runs;
 mod scale;

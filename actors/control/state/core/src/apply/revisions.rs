@@ -1,7 +1,7 @@
 //! Creates the revisions of a deployment and prunes its history.
 
 use super::spec_hash::spec_hash;
-use super::{Tx, address, jobs, runs};
+use super::{Tx, address, jobs, retired_services, runs};
 use crate::{Counter, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
@@ -55,9 +55,11 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         failure: None,
         skipped_jobs: BTreeSet::new(),
     };
+    record.with_anonymous_volumes.extend(retired_services::returning(tx.state, &record.spec));
     record.skipped_jobs = jobs::skipped(tx.state, &record, content.origin.is_some());
     let scale = deployment.as_ref().map(|d| kept_scale(&d.scale, &record.spec)).unwrap_or_default();
     let stopped = kept_stopped(tx.state, &record.spec);
+    let retired = retired_services::after_revision(tx.state, &record.spec, tx.now);
     let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));
     tx.state.put(Deployment {
         name: name.clone(),
@@ -68,6 +70,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         deleting: None,
         origin: origin.unwrap_or_default(),
         updated_at: tx.now,
+        retired,
     });
     if let Some(current) = &current {
         end_revision(tx, current, content.replaced);

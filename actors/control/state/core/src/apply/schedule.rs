@@ -5,7 +5,10 @@
 
 use super::report::end_instance;
 use super::revisions::kept_revisions;
-use super::{Tx, address, data, events, leftovers, next_generation, runs, slot_address, volume};
+use super::{
+    Tx, address, data, events, leftovers, next_generation, retired_services, runs, slot_address,
+    volume,
+};
 use crate::store::Entity;
 use crate::{Counter, ServiceKey, State, shown_state};
 use jaco_model::command::{Reply, Step};
@@ -119,7 +122,8 @@ fn add_replica(
             indexes.next();
         }
     }
-    // Only a restore records the node of an anonymous volume.
+    // Only a restore and a retirement record the node of an anonymous volume.
+    let retired_on = retired_services::take_home(tx.state, deployment, service, id);
     let restored_on = tx.state.anonymous_primaries(id).next().map(|copy| copy.key.node.clone());
     tx.state.put(Replica {
         id: id.clone(),
@@ -130,7 +134,7 @@ fn add_replica(
         restart_nonce: 0,
         waiting: None,
         past: Vec::new(),
-        restored_on,
+        restored_on: retired_on.or(restored_on),
     });
     tx.mark_changed(deployment);
     Ok(())

@@ -4,9 +4,11 @@ use super::{DeploymentStatus, deployment_status};
 use crate::State;
 use jaco_model::access::Rights;
 use jaco_model::command::FollowBasis;
-use jaco_model::entity::{Follow, FollowDuty, FollowHold, Refusal, RolloutState};
+use jaco_model::entity::{
+    Approval, Consent, Follow, FollowDuty, FollowHold, Refusal, RolloutState,
+};
 use jaco_model::view::{FollowState, FollowView, GitFollowView};
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, WallMs};
+use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, WallMs, level};
 use std::sync::Arc;
 
 /// Fails if an admin with the rights `caller` may not give a follow the rights `wanted`.
@@ -61,6 +63,11 @@ impl State {
         let Some(deployment) = self.deployments.get(name) else { return false };
         self.has_rollout(name, RolloutState::InProgress)
             || deployment_status(self, deployment).status == DeploymentStatus::Updating
+    }
+
+    /// Returns true while the backups run that a follow has started for its head.
+    pub fn is_backing_up_for(&self, follow: &Follow) -> bool {
+        self.open_operations().any(|operation| follow.backups.contains(&operation.id))
     }
 
     /// Returns the logins and values of all follows.
@@ -124,13 +131,23 @@ impl State {
                 (FollowState::Failed, Some(fault.clone().with("next", next)))
             }
             Some(Refusal::Blocked(fault)) => {
-                (FollowState::Blocked, Some(fault.clone().with("next", apply_advice(follow))))
+                (FollowState::Blocked, Some(self.with_way_on(follow, fault.clone())))
             }
             None if follow.due.is_some() || (is_own && self.is_rolling_out(name)) => {
                 (FollowState::Applying, None)
             }
             None => (FollowState::Current, None),
         }
+    }
+
+    fn with_way_on(&self, follow: &Follow, mut refusal: Fault) -> Fault {
+        if self.feature_level() < level::APPROVALS || next_approval(follow).is_none() {
+            return refusal.with("next", apply_advice(follow));
+        }
+        // It names the flags and tokens of an apply.
+        refusal.details.remove("hint");
+        let id = Follow::short_commit(follow.head.as_deref().unwrap_or_default());
+        refusal.with("next", approve_advice(&follow.deployment, id))
     }
 
     /// Returns the reason if the token that has added the follow has ended.
@@ -154,6 +171,18 @@ impl State {
             .filter_map(|service| self.rollouts.get(&(name.clone(), service.clone())))
             .any(|rollout| rollout.to == current.number && rollout.state == wanted)
     }
+}
+
+/// Returns the approval that would let the blocked head go on, if there is one.
+pub(crate) fn next_approval(follow: &Follow) -> Option<Approval> {
+    let Some(Refusal::Blocked(refusal)) = &follow.refusal else { return None };
+    let mut approval = follow.approval_of(follow.tried.as_ref()?);
+    let is_new = approval.consents.insert(Consent::asked_by(refusal)?);
+    if is_new { Some(approval) } else { None }
+}
+
+pub(super) fn approve_advice(name: &DeploymentName, id: &str) -> String {
+    format!("to deploy it all the same: jaco follow approve {name} {id}")
 }
 
 /// A refusal counts during an outage too, so that the outage does not end its alert.
@@ -202,7 +231,7 @@ fn apply_advice(follow: &Follow) -> String {
     }
     format!(
         "review commit {}, and apply it from the root of a checkout, with any --env of the follow: \
-         jaco apply {} --env JACO_COMMIT={commit}",
+         jaco apply {} --resolve-image changed --env JACO_COMMIT={commit}",
         Follow::short_commit(commit),
         Vec::from_iter(words.into_iter().map(quoted)).join(" ")
     )

@@ -5,19 +5,17 @@
 //!
 //! Tested by the tests of `jaco_image_follow_core`.
 
-use super::DataGroup;
+use super::UpdateBackups;
 use crate::State;
 use jaco_model::access::Rights;
+use jaco_model::data::{mount_tables, path_changes};
 use jaco_model::entity::{
-    DataPhase, FollowDuty, FollowedTag, GroupKey, ImagePin, RevisionRecord, RolloutState,
+    Consent, FollowDuty, FollowedTag, GroupKey, ImagePin, RevisionRecord, RolloutState,
     SkippedDigest,
 };
 use jaco_model::spec::{FollowImage, ServiceSpec};
-use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, ServiceName, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName, WallMs, level};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The time after the last backup of an update from which all are taken again.
-const BACKUP_AGE_MAX: Millis = Millis::secs(15 * 60);
 
 /// A tag that the current revision of a deployment follows.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +33,7 @@ pub struct FollowedImage<'a> {
 
 /// The status of a followed tag.
 #[derive(Debug)]
-pub(super) enum TagStatus<'a> {
+pub(crate) enum TagStatus<'a> {
     Paused(&'a str),
     /// The look-up or a backup has failed.
     Retrying(&'a Fault),
@@ -46,6 +44,8 @@ pub(super) enum TagStatus<'a> {
     Outdated,
     Held(Fault),
     Blocked(Fault),
+    /// The head would take data from a service.
+    Unapproved(Fault),
     /// A look-up, a rollout or an operation on data has yet to end.
     Waiting,
     Ready(UpdateStep),
@@ -56,7 +56,7 @@ pub(super) enum TagStatus<'a> {
 pub(crate) enum UpdateStep {
     BackUp(Vec<GroupKey>),
     /// Give up this attempt, because the backup of a group has failed.
-    Fail(GroupKey, Fault),
+    Fail(Fault),
     /// Make the revision with these new pins.
     Revise(BTreeMap<ServiceName, ImagePin>),
 }
@@ -108,6 +108,22 @@ impl<'a> FollowedImage<'a> {
         self.tag.head.as_deref().filter(|head| !self.runs(head))
     }
 
+    /// Returns the digests whose layouts are needed to judge `head`, and are not recorded.
+    pub fn unread_digests(&self, head: &str) -> BTreeSet<String> {
+        let is_skipped = self.tag.skipped.iter().any(|skipped| skipped.digest == head);
+        let mut unread = BTreeSet::new();
+        if self.state.feature_level() < level::APPROVALS || self.setting.notify || is_skipped {
+            return unread;
+        }
+        for (service, running) in self.record.digests_of(self.reference) {
+            if running != head && self.record.has_data(&self.record.spec.services[service]) {
+                unread.extend([running.to_owned(), head.to_owned()]);
+            }
+        }
+        unread.retain(|digest| !self.tag.layouts.contains_key(digest));
+        unread
+    }
+
     /// Returns true if [`jaco_model::command::TagStep::Advance`] would have an effect.
     pub fn can_advance(&self, now: WallMs) -> bool {
         self.next_step(now).is_some()
@@ -121,7 +137,7 @@ impl<'a> FollowedImage<'a> {
     }
 
     /// The first condition that applies gives the status.
-    pub(super) fn status(&self, now: WallMs) -> TagStatus<'a> {
+    pub(crate) fn status(&self, now: WallMs) -> TagStatus<'a> {
         let tag = self.tag;
         if let Some(cause) = self.pause {
             return TagStatus::Paused(cause);
@@ -150,12 +166,36 @@ impl<'a> FollowedImage<'a> {
         {
             return TagStatus::Blocked(fault);
         }
+        if let Some(status) = self.judge_data(&pins) {
+            return status;
+        }
         if let Some(failure) = &tag.backup_failure
             && tag.retry_from.is_some()
         {
             return TagStatus::Retrying(&failure.fault);
         }
         self.step_towards(pins, now).map_or(TagStatus::Waiting, TagStatus::Ready)
+    }
+
+    /// Returns `None` if each path keeps its data under the new pins, or a person has approved them.
+    fn judge_data(&self, pins: &BTreeMap<ServiceName, ImagePin>) -> Option<TagStatus<'a>> {
+        let head = self.tag.head.as_ref()?;
+        if self.tag.approved.as_ref() == Some(head) {
+            return None;
+        }
+        if !self.unread_digests(head).is_empty() {
+            let message = "the volumes of the new image are compared at the next look-up";
+            return Some(TagStatus::Held(Fault::new(ErrorCode::RevisionConflict, message)));
+        }
+        let RevisionRecord { spec, images, .. } = self.record;
+        let layout = |pin: Option<&ImagePin>| self.tag.layouts.get(&pin?.digest);
+        let before = mount_tables(spec, |service| layout(images.get(service)));
+        let after = mount_tables(spec, |service| layout(pins.get(service).or(images.get(service))));
+        let changes = Vec::from_iter(path_changes(&before, &after).iter().map(ToString::to_string));
+        if changes.is_empty() {
+            return None;
+        }
+        Some(TagStatus::Unapproved(Consent::ask_about_data("the new image", &changes)))
     }
 
     /// Returns the head for each service that has another digest.
@@ -201,23 +241,13 @@ impl<'a> FollowedImage<'a> {
         if self.is_deployment_busy() {
             return None;
         }
-        let groups = self.groups_to_back_up();
-        let taken = self.tag.backups.iter().filter_map(|id| self.state.data_operations.get(id));
-        let taken = Vec::from_iter(taken);
-        if let Some(failed) = taken.iter().find(|backup| backup.phase == DataPhase::Failed) {
-            return Some(UpdateStep::Fail(failed.group.clone(), failed.fault.clone()?));
+        let updated = Vec::from_iter(self.services().into_iter().map(|service| &service.name));
+        match self.state.update_backups(&self.record.spec, &updated, &self.tag.backups, now) {
+            UpdateBackups::Needed(groups) => Some(UpdateStep::BackUp(groups)),
+            UpdateBackups::Busy(_) => None,
+            UpdateBackups::Failed(fault) => Some(UpdateStep::Fail(fault)),
+            UpdateBackups::Done => Some(UpdateStep::Revise(pins)),
         }
-        // This includes scheduled backups, whose dumps a rollout would interrupt.
-        if groups.iter().any(|group| self.state.open_operation(group).is_some()) {
-            return None;
-        }
-        let covers_all =
-            groups.iter().all(|group| taken.iter().any(|backup| backup.group == *group));
-        let is_recent = taken.iter().any(|backup| backup.changed_at.after(BACKUP_AGE_MAX) > now);
-        if groups.is_empty() || (covers_all && is_recent) {
-            return Some(UpdateStep::Revise(pins));
-        }
-        Some(UpdateStep::BackUp(groups))
     }
 
     /// Returns true during a rollout that can end by itself, and during a restore or a move.
@@ -226,22 +256,5 @@ impl<'a> FollowedImage<'a> {
         let mut operations = self.state.open_operations();
         (self.state.is_rolling_out(name) && self.paused_rollout().is_none())
             || operations.any(|open| open.group.deployment == *name && open.replaces_data())
-    }
-
-    /// Includes the data of the services that the updated ones depend on, because a new version of an
-    /// application migrates its database. A group that has never started has no data.
-    fn groups_to_back_up(&self) -> Vec<GroupKey> {
-        let mut concerned = BTreeSet::new();
-        for service in self.services() {
-            concerned.insert(&service.name);
-            concerned.extend(self.record.spec.prerequisites_of(&service.name));
-        }
-        let is_concerned = |group: &DataGroup| {
-            group.backup.is_some()
-                && group.node.is_some()
-                && group.services.iter().any(|service| concerned.contains(service))
-        };
-        let groups = self.state.groups_of(self.deployment());
-        groups.into_iter().filter(is_concerned).map(|group| group.key).collect()
     }
 }

@@ -1,10 +1,11 @@
 //! The row of a followed tag in `follow ls`.
 
+use super::follow::approve_advice;
 use super::image_follow::{FollowedImage, TagStatus};
 use jaco_model::entity::Follow;
-use jaco_model::image::familiar;
+use jaco_model::image::{familiar, short_digest};
 use jaco_model::view::{FollowState, FollowView};
-use jaco_model::{ErrorCode, Fault, Revision, WallMs};
+use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
 
 const APPLY_ADVICE: &str = "to update it, run `jaco apply` in the project";
 
@@ -53,9 +54,11 @@ impl FollowedImage<'_> {
             }
             TagStatus::Current => (FollowState::Current, None),
             TagStatus::Skipped(skipped) if self.has_failed() => {
-                (FollowState::Failed, Some(skipped.reason.clone()))
+                (FollowState::Failed, Some(self.with_approval_advice(&skipped.reason)))
             }
-            TagStatus::Skipped(skipped) => (FollowState::Held, Some(skipped.reason.clone())),
+            TagStatus::Skipped(skipped) => {
+                (FollowState::Held, Some(self.with_approval_advice(&skipped.reason)))
+            }
             TagStatus::Outdated => {
                 let message = "the tag has a new image, and follow_image only notifies";
                 let reason = Fault::new(ErrorCode::RevisionConflict, message);
@@ -65,8 +68,19 @@ impl FollowedImage<'_> {
             TagStatus::Blocked(fault) => {
                 (FollowState::Blocked, Some(fault.clone().with("next", APPLY_ADVICE)))
             }
+            TagStatus::Unapproved(fault) => {
+                (FollowState::Blocked, Some(self.with_approval_advice(fault)))
+            }
             TagStatus::Waiting | TagStatus::Ready(_) => (FollowState::Applying, None),
         }
+    }
+
+    fn with_approval_advice(&self, reason: &Fault) -> Fault {
+        if self.state.feature_level() < level::APPROVALS {
+            return reason.clone();
+        }
+        let id = short_digest(self.tag.head.as_deref().unwrap_or_default());
+        reason.clone().with("next", approve_advice(self.deployment(), id))
     }
 
     /// Returns the revision whose rollout decides the outcome of `follow resume`.
@@ -88,7 +102,7 @@ impl FollowedImage<'_> {
         let mut failures = self.tag.outage.iter().chain(&self.tag.backup_failure);
         match status {
             TagStatus::Paused(_) => false,
-            TagStatus::Blocked(_) => true,
+            TagStatus::Blocked(_) | TagStatus::Unapproved(_) => true,
             TagStatus::Held(_) => self.tag.behind_since.is_some_and(has_lasted),
             _ => self.has_failed() || failures.any(|failure| has_lasted(failure.since)),
         }

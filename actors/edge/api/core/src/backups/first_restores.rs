@@ -5,6 +5,7 @@ use super::listing::{Listing, instead};
 use super::{query, restore, restore_node, state_after, targets};
 use crate::decision::Findings;
 use crate::facts::{Facts, ListPurpose, Need, Undecided};
+use crate::warning_kind::WarningKind;
 use jaco_endpoints::not_found;
 use jaco_model::access::Rights;
 use jaco_model::command::{ApplyDeployment, NewRestore};
@@ -29,7 +30,7 @@ pub(super) fn select(
     let mut without_data = Vec::new();
     for group in groups.iter().filter(|group| !is_being_restored(&state, group)) {
         match presence(facts, &state, &command.spec, group)? {
-            Presence::Present(warning) => findings.warn(warning),
+            Presence::Present(warning) => findings.warn(WarningKind::DataAdvice, warning),
             Presence::Absent => without_data.push(group),
         }
     }
@@ -46,14 +47,20 @@ pub(super) fn select(
     let restoring = ApplyDeployment { restores: restores.clone(), ..command.clone() };
     // The proposal itself reports restores that are rejected.
     if let Ok(after) = state_after(facts, &restoring) {
-        findings.warn(groups.iter().flat_map(|group| restore::omissions(&after, group)));
+        findings.warn(
+            WarningKind::DataAdvice,
+            groups.iter().flat_map(|group| restore::omissions(&after, group)),
+        );
     }
     if let Some(fault) = missing_backups(&state, name, target, &groups, &without_backup) {
         if restores.is_empty() && !groups.iter().any(|group| is_being_restored(&state, group)) {
             let hint = "nothing was applied; check the names of the deployment and the target";
             return Err(fault.with("hint", hint).into());
         }
-        findings.warnings.push(fault.with("hint", "these services get no data from it"));
+        findings.warn(
+            WarningKind::DataAdvice,
+            [fault.with("hint", "these services get no data from it")],
+        );
     }
     Ok(restores)
 }
@@ -94,9 +101,9 @@ fn restore_of(
 ) -> Result<Option<NewRestore>, Fault> {
     let Some(backup) = listing.latest_with_files() else { return Ok(None) };
     restore::check_access(state, rights, &group.key, &backup.contents.parts)?;
-    findings.warn(listing.doubts(backup, true));
+    findings.warn(WarningKind::DataAdvice, listing.doubts(backup, true));
     let backup = listing.fitted_to(backup, group);
-    findings.warn(restore::image_warning(state, &group.key, &backup));
+    findings.warn(WarningKind::Image, restore::image_warning(state, &group.key, &backup));
     let node = match &group.node {
         Some(own) if state.nodes.contains_key(own) => own.clone(),
         Some(_) | None => {

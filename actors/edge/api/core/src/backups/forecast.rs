@@ -87,7 +87,7 @@ fn query(group: &DataGroup, spec: &BackupSpec) -> BackupQuery {
     BackupQuery { services: Vec::new(), ..super::query(group, &spec.to, ListPurpose::Forecast) }
 }
 
-fn is_lower(new: &Retention, old: &Retention) -> bool {
+pub(crate) fn is_lower(new: &Retention, old: &Retention) -> bool {
     let counts = |keep: &Retention| {
         [keep.last, keep.hourly, keep.daily, keep.weekly, keep.monthly, keep.yearly]
     };

@@ -13,10 +13,9 @@ pub fn find_target<'a>(state: &'a State, name: &str) -> Result<&'a BackupTarget,
     state.find_target(name).map_err(|fault| fault.suggesting(name, known))
 }
 
-/// Warns about targets that this cluster cannot write to or that are lost together with the data,
-/// and about groups that leave their backups behind.
+/// Warns about targets that this cluster cannot write to or that are lost together with the data.
 pub(crate) fn target_warnings(state: &State, spec: &DeploymentSpec) -> Vec<Warning> {
-    let mut warnings = state.renamed_group_warnings(spec);
+    let mut warnings = Vec::new();
     let groups = state.groups_of(&spec.name);
     for service in spec.services.values() {
         let Some(backup) = &service.backup else { continue };

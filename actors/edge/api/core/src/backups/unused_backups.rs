@@ -13,6 +13,7 @@ use crate::decision::Findings;
 use crate::facts::{Facts, ListPurpose, Need, Undecided};
 use crate::inventory::InventoryRequest;
 use crate::request::Request;
+use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::data::DataSource;
@@ -55,7 +56,13 @@ pub(super) fn check(
     for (lacking, answer) in lacking.iter().zip(answers) {
         match answer {
             Ok(listing) => judge(before, &after, lacking, listing, findings),
-            Err(fault) => findings.warnings.push(unsearched(lacking, fault.clone())),
+            Err(fault) if request.options.is_unattended => {
+                let message = unsearched(lacking, fault.clone()).message;
+                return Err(Fault::new(ErrorCode::TargetUnavailable, message).into());
+            }
+            Err(fault) => {
+                findings.warn(WarningKind::Unsearched, [unsearched(lacking, fault.clone())])
+            }
         }
     }
     Ok(())
@@ -134,19 +141,21 @@ fn judge(
         let saved = missing.iter().filter(|part| is_among(part, &newest.contents.parts));
         let paths = Vec::from_iter(saved.map(|part| part.target.as_str())).join(", ");
         if !paths.is_empty() {
-            findings.warnings.push(fault(format!(
+            let message = format!(
                 "{key} starts with nothing in {paths}, although {backups}; `{restore}` replaces \
                  all its data by a backup"
-            )));
+            );
+            findings.warn(WarningKind::EmptyStart, [fault(message)]);
         }
     } else if listing.latest_with_files().is_none() {
-        findings.warnings.push(fault(format!(
+        let message = format!(
             "{key} starts empty, although {backups}; `{restore} --output FILE` gives the dump"
-        )));
+        );
+        findings.warn(WarningKind::EmptyStart, [fault(message)]);
     } else if has_seen(before, target, &listing.group) || before.group(key).is_some() {
-        findings.warnings.push(fault(format!(
-            "{key} starts empty, although {backups}; `{restore}` brings its data back"
-        )));
+        let message =
+            format!("{key} starts empty, although {backups}; `{restore}` brings its data back");
+        findings.warn(WarningKind::EmptyStart, [fault(message)]);
     } else {
         let hint = format!("--restore-from {target} restores it; --new-volumes starts empty");
         let message = format!("{key} would start empty, although {backups}");

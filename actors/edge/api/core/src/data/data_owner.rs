@@ -3,6 +3,7 @@
 
 use crate::decision::Findings;
 use crate::inventory::{Found, Inventory, InventoryRequest};
+use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
@@ -118,8 +119,8 @@ impl Writers {
         if !shares_data {
             findings.objections.extend(self.same_project.first().map(sharing_question));
         }
-        findings.warn(self.same_project);
-        findings.warn(self.warnings);
+        findings.warn(WarningKind::OtherWriter, self.same_project);
+        findings.warn(WarningKind::OtherWriter, self.warnings);
         self.waiting
     }
 }

@@ -1,9 +1,7 @@
-//! Warns about a service that starts without data which is still on a host under another name.
+//! Warns about a new service that starts without data which is still on a host under another name.
 //!
 //! | the apply | the data is in |
 //! |---|---|
-//! | renames, replaces or drops a mount | the volume or directory of the current revision |
-//! | gives an anonymous volume a name, or renames its service | that anonymous volume |
 //! | is the first after a `delete`, or in a new cluster | what the deployment had then |
 //! | renames a deleted deployment | the volume with the same key |
 //!
@@ -19,37 +17,33 @@ use jaco_state::State;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The difference between the data of the current revision and that of a new one.
-pub(super) struct DataChange<'a> {
+/// The data of the services that an apply adds.
+pub(super) struct NewMounts<'a> {
     state: &'a State,
     current: Option<&'a DeploymentSpec>,
     spec: &'a DeploymentSpec,
     project: &'a ProjectFiles,
-    /// The volumes and directories that only the new revision mounts.
+    /// The volumes and directories that only new services mount.
     added: Vec<(Part, DataSource)>,
-    /// Those that only the current one mounts.
-    dropped: Vec<(Part, DataSource)>,
 }
 
-impl<'a> DataChange<'a> {
+impl<'a> NewMounts<'a> {
     /// Returns `None` if the caller has chosen to start without the data.
     pub(super) fn of(
         state: &'a State,
         spec: &'a DeploymentSpec,
         project: &'a ProjectFiles,
-    ) -> Option<DataChange<'a>> {
+    ) -> Option<NewMounts<'a>> {
         if project.has_new_volumes() || project.rebinds() {
             return None;
         }
         let current = state.current(&spec.name).map(|record| &*record.spec);
-        let added = only_in(spec, current);
-        let dropped = current.map(|current| only_in(current, Some(spec))).unwrap_or_default();
-        Some(DataChange { state, current, spec, project, added, dropped })
+        Some(NewMounts { state, current, spec, project, added: added_parts(spec, current) })
     }
 
-    /// Adds the questions to the nodes. An apply that changes no data has none.
+    /// Adds the questions to the nodes. An apply that adds no service has none.
     pub(super) fn extend(&self, request: &mut InventoryRequest) {
-        let changed = self.added.iter().chain(&self.dropped).map(|(_, source)| source.clone());
+        let changed = self.added.iter().map(|(_, source)| source.clone());
         for source in changed.chain(self.added.iter().flat_map(|(part, _)| self.recorded(part))) {
             match source {
                 DataSource::Volume { name, .. } => _ = request.volumes.insert(name),
@@ -69,25 +63,14 @@ impl<'a> DataChange<'a> {
                 warnings.extend(self.empty_mount(part, found));
             }
         }
-        for (part, source) in &self.dropped {
-            warnings.extend(self.dropped_mount(part, source, found));
-        }
         for service in self.new_services() {
             warnings.extend(self.anonymous_elsewhere(service, found));
-            warnings.extend(self.anonymous_of_old_name(service, found));
         }
         warnings
     }
 
     fn empty_mount(&self, part: &Part, found: &Found<'_>) -> Option<Warning> {
         let mut earlier = BTreeSet::new();
-        for (old, source) in &self.dropped {
-            let is_same_service =
-                old.service == part.service || !self.spec.services.contains_key(&old.service);
-            if is_same_service && old.target == part.target {
-                earlier.extend(places(found, source));
-            }
-        }
         earlier.extend(self.recorded(part).iter().flat_map(|source| places(found, source)));
         let replica = name::replica_id(&self.spec.name, &part.service, 0);
         let anonymous = DataSource::Anonymous(replica).copy_name(part);
@@ -104,30 +87,12 @@ impl<'a> DataChange<'a> {
         )
     }
 
-    /// Warns about a service that goes on without any data at a path that had some.
-    fn dropped_mount(
-        &self,
-        part: &Part,
-        source: &DataSource,
-        found: &Found<'_>,
-    ) -> Option<Warning> {
-        let service = self.spec.services.get(&part.service)?;
-        let mut files = service.container.files.iter();
-        let mut mounts = service.container.mounts.iter();
-        let is_anonymous = declared_parts(self.spec, service)
-            .iter()
-            .any(|(new, _)| new.target == part.target && new.kind == PartKind::Anonymous);
-        let is_replaced = mounts.any(|mount| mount.target == part.target) && !is_anonymous
-            || files.any(|file| file.target == part.target);
-        if is_replaced {
-            return None;
-        }
-        let event = format!("starts without the data of {}, which stays in", part.target);
-        warning(&part.service, &event, places(found, source), "mount it again to go on with it")
-    }
-
     /// Warns about the anonymous volumes of an earlier cluster, which decide no placement.
     fn anonymous_elsewhere(&self, service: &ServiceSpec, found: &Found<'_>) -> Option<Warning> {
+        let retired = self.state.retired_service(&self.spec.name, &service.name);
+        if retired.is_some_and(|retired| !retired.homes.is_empty()) {
+            return None;
+        }
         if self.state.nodes.values().filter(|node| service.placement.admits(node)).count() == 1
             && found.iter().all(|(node, inventory)| {
                 service.placement.admits(node) || !has_anonymous(inventory, &service.name)
@@ -138,17 +103,6 @@ impl<'a> DataChange<'a> {
         let volumes = left(found, |volume| is_anonymous_of(volume, &service.name));
         let event = "may start empty, because its anonymous volumes are";
         warning(&service.name, event, volumes, "place it on that node to go on with them")
-    }
-
-    /// Warns about a renamed service, whose anonymous volumes go with its old name.
-    fn anonymous_of_old_name(&self, service: &ServiceSpec, found: &Found<'_>) -> Option<Warning> {
-        let old = self.current?.services.values().find(|old| {
-            !self.spec.services.contains_key(&old.name)
-                && old.container.image == service.container.image
-        })?;
-        let volumes = left(found, |volume| is_anonymous_of(volume, &old.name));
-        let event = format!("starts without the anonymous volumes of {}, which are", old.name);
-        warning(&service.name, &event, volumes, "they are deleted with that service")
     }
 
     /// Returns the unused data that deleted deployments may have had in place of a new part.
@@ -204,12 +158,14 @@ impl<'a> DataChange<'a> {
     }
 }
 
-/// Returns the named volumes and directories of `spec` that `other` does not mount.
-fn only_in(spec: &DeploymentSpec, other: Option<&DeploymentSpec>) -> Vec<(Part, DataSource)> {
+/// Returns the named volumes and directories of new services that `current` does not mount.
+fn added_parts(spec: &DeploymentSpec, current: Option<&DeploymentSpec>) -> Vec<(Part, DataSource)> {
     let mut parts: Vec<(Part, DataSource)> = Vec::new();
     for (part, source) in spec.services.values().flat_map(|service| declared_parts(spec, service)) {
         let is_known = parts.iter().any(|(_, known)| *known == source)
-            || other.is_some_and(|other| is_mounted(other, &source));
+            || current.is_some_and(|current| {
+                current.services.contains_key(&part.service) || is_mounted(current, &source)
+            });
         if part.kind != PartKind::Anonymous && !is_known {
             parts.push((part, source));
         }

@@ -2,7 +2,8 @@
 
 use super::Pins;
 use crate::decision::Findings;
-use crate::facts::{Facts, Need, PortQuery, Undecided};
+use crate::facts::{ConfigQuery, Facts, Need, Undecided};
+use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_manifest::ImagePort;
 use jaco_model::spec::{DeploymentSpec, Maintenance, RouteSpec};
@@ -26,11 +27,7 @@ pub(crate) fn resolve_ports(
         let Some(service) = spec.services.get(&target.service) else { continue };
         let Some(pin) = images.get(&target.service) else { continue };
         targets.push((open, target.service.clone()));
-        queries.push(PortQuery {
-            pin: pin.clone(),
-            policy: service.container.pull_policy,
-            platform: service.container.platform.clone(),
-        });
+        queries.push(ConfigQuery::of(service, pin));
     }
     let answers = facts.exposed_ports.get_all(&queries, Need::ExposedPorts)?;
     for ((open, service), answer) in targets.into_iter().zip(answers) {
@@ -41,7 +38,7 @@ pub(crate) fn resolve_ports(
             Err(fault) => return Err(unreadable_image(fault.clone(), open, &service).into()),
         };
         if let Some(route) = spec.routes.iter_mut().find(|route| is_meant(open, route)) {
-            findings.warn(settle(route, open, exposed, deployed));
+            findings.warn(WarningKind::Routes, settle(route, open, exposed, deployed));
         }
     }
     Ok(())

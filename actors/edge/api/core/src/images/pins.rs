@@ -5,6 +5,7 @@ use crate::facts::{Facts, FoundImage, ImageQuery, Need, Undecided};
 use jaco_endpoints::view::{EngineImage, ProjectFiles, ResolveImage, Warning};
 use jaco_model::access::Rights;
 use jaco_model::entity::ImagePin;
+use jaco_model::image::canonical_reference;
 use jaco_model::spec::{DeploymentSpec, PullPolicy, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, ServiceName, level};
 use jaco_state::State;
@@ -71,13 +72,29 @@ fn query(
     when: ResolveImage,
 ) -> ImageQuery {
     let container = &service.container;
-    let current = state.current(&spec.name).and_then(|record| record.images.get(&service.name));
     ImageQuery {
         reference: container.image.clone(),
         policy: if when == ResolveImage::Never { PullPolicy::Never } else { container.pull_policy },
         platform: container.platform.clone(),
-        current: current.filter(|pin| pin.reference == container.image).cloned(),
+        current: current_pin(state, spec, service).cloned(),
     }
+}
+
+/// A service that is new to a followed tag has the pin of the others. The follow updates them all
+/// together, and may be holding back what the registry has.
+fn current_pin<'a>(
+    state: &'a State,
+    spec: &DeploymentSpec,
+    service: &ServiceSpec,
+) -> Option<&'a ImagePin> {
+    let record = state.current(&spec.name)?;
+    let image = &service.container.image;
+    let has_reference = |pin: &&ImagePin| pin.reference == *image;
+    let own = record.images.get(&service.name).filter(has_reference);
+    if own.is_none() && state.followed_image(&spec.name, &canonical_reference(image)).is_some() {
+        return record.images.values().find(has_reference);
+    }
+    own
 }
 
 /// Returns the current pin if it stays without a look-up.

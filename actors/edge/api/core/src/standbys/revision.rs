@@ -15,7 +15,7 @@ pub(crate) fn revision_warnings(
     after: &State,
     spec: &DeploymentSpec,
 ) -> Vec<Warning> {
-    let mut warnings = given_up(before, after, spec);
+    let mut warnings = replaced(before, after, spec);
     let mut automatic = Vec::new();
     let mut others = Vec::new();
     for group in after.groups_of(&spec.name) {
@@ -40,22 +40,19 @@ pub(crate) fn revision_warnings(
     warnings
 }
 
-/// Names the whole standbys that the revision ends. One that follows a renamed service goes on.
-fn given_up(before: &State, after: &State, spec: &DeploymentSpec) -> Vec<Warning> {
+/// Names the whole standbys that the revision replaces. `data::protection` names those that it ends.
+fn replaced(before: &State, after: &State, spec: &DeploymentSpec) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for standby in before.standbys_of(&spec.name) {
         let Some(place) = standby.whole() else { continue };
-        if after.placed_standbys().any(|(_, kept)| kept.id == place.id) {
+        let group = &standby.group;
+        let is_kept = after.placed_standbys().any(|(_, kept)| kept.id == place.id);
+        if is_kept || !after.standbys.contains_key(group) {
             continue;
         }
-        let group = &standby.group;
         let host = host_of(before, &place.node);
         let message = format!("this revision gives up the standby of {group} on {host}");
-        let hint = if after.standbys.contains_key(group) {
-            "a new one is filled, and nothing can take over until it is complete"
-        } else {
-            "without `standby`, the service waits if its node is lost"
-        };
+        let hint = "a new one is filled, and nothing can take over until it is complete";
         warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with("hint", hint));
     }
     warnings

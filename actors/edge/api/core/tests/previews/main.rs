@@ -2,8 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod data_changes;
 mod histories;
+mod images;
+mod kept_data;
 mod outcome;
+mod retired_services;
 mod world;
 
 use jaco_api_core::{Options, Scenario, plan};

@@ -1,16 +1,18 @@
 //! A cluster of the real state machine and scheduler, whose nodes converge at once.
 
+use crate::images;
 use jaco_api_core::{
-    Compiled, Decision, Facts, Inventory, Need, Options, Request, Requester, Undecided, decide,
-    rollback,
+    AdmissionRules, Compiled, Decision, Facts, Inventory, Need, Options, Request, Requester,
+    Undecided, compile, decide, rollback,
 };
-use jaco_endpoints::view::RollbackRequest;
+use jaco_endpoints::view::{DATA_CHANGE, DocumentsRequest, RollbackRequest};
 use jaco_fixtures as fixtures;
 use jaco_kit_core::{Core, Mono, Now, Wall};
-use jaco_model::command::{Command, Reply, VolumeReport};
+use jaco_model::access::Rights;
+use jaco_model::command::{Command, DataChange, Reply, VolumeReport};
 use jaco_model::entity::{Desired, Documents, ImagePin, Instance, InstanceState, Node, NodeStatus};
-use jaco_model::spec::DeploymentSpec;
-use jaco_model::{DeploymentName, Fault, Millis, NodeId, WallMs, level};
+use jaco_model::spec::{DeploymentSpec, MountKind, ServiceSpec};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, WallMs, level};
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
 use jaco_state::State;
 use std::sync::Arc;
@@ -56,15 +58,54 @@ impl World {
     }
 
     pub(crate) fn decide(&self, spec: &DeploymentSpec, options: Options) -> Decision {
+        self.try_decide(spec, options).unwrap()
+    }
+
+    /// Compiles these services, in the flow style of YAML. They can mount the volumes `data`, `other`
+    /// and `each`, of which each replica has one.
+    pub(crate) fn compile(&self, services: &str) -> DeploymentSpec {
+        let volumes = "{data: {}, other: {}, each: {x-jaco: {per_replica: true}}}";
+        let compose = format!("{{services: {{{services}}}, volumes: {volumes}}}");
+        let documents = DocumentsRequest { name: "shop".to_owned(), compose, ..Default::default() };
+        let compiled =
+            compile(&self.state, None, AdmissionRules::default(), &Rights::local(), documents);
+        compiled.unwrap_or_else(|rejection| panic!("{services}: {rejection:?}")).spec
+    }
+
+    /// Returns a world with the backup targets `offsite` and `nearby`, in which these services run.
+    pub(crate) fn running(services: &str) -> World {
+        let mut world = World::new();
+        for name in ["offsite", "nearby"] {
+            let target = fixtures::data::target(name);
+            world.send(fixtures::data::change(DataChange::StoreTarget(target))).unwrap();
+        }
+        world.apply(&world.compile(services));
+        world
+    }
+
+    /// Returns the kind and the message of each change to data.
+    pub(crate) fn data_changes(&self, services: &str) -> Vec<String> {
+        let decision = self.decide(&self.compile(services), Options::default());
+        let changes = decision.data_changes();
+        changes
+            .map(|change| format!("{}: {}", change.details[DATA_CHANGE], change.message))
+            .collect()
+    }
+
+    pub(crate) fn try_decide(
+        &self,
+        spec: &DeploymentSpec,
+        options: Options,
+    ) -> Result<Decision, Fault> {
         let compiled = Compiled::new(spec.clone(), Documents::default());
         let request =
             Request { requester: Requester::local(), compiled, project: Arc::default(), options };
         let mut facts = self.facts();
         loop {
             match decide(&request, &facts) {
-                Ok(decision) => return decision,
+                Ok(decision) => return Ok(decision),
                 Err(Undecided::Needs(need)) => answer(*need, &mut facts),
-                Err(Undecided::Refused(fault)) => panic!("{fault}"),
+                Err(Undecided::Refused(fault)) => return Err(fault),
             }
         }
     }
@@ -77,6 +118,13 @@ impl World {
     pub(crate) fn apply(&mut self, spec: &DeploymentSpec) {
         let command = self.decide(spec, Options::default()).command;
         self.send(Command::Apply(Box::new(command))).unwrap();
+        self.settle();
+    }
+
+    /// Goes back one revision, and waits for the rollout.
+    pub(crate) fn roll_back(&mut self) {
+        let command = self.decide_rollback(&RollbackRequest::default()).command;
+        self.send(Command::Rollback(command)).unwrap();
         self.settle();
     }
 
@@ -132,8 +180,10 @@ impl World {
             if instance.status.state == wanted || is_down {
                 continue;
             }
-            let instances =
-                vec![fixtures::instance_report(instance.id.clone(), wanted, self.now())];
+            let mut report = fixtures::instance_report(instance.id.clone(), wanted, self.now());
+            report.has_anonymous_volumes =
+                self.state.spec_of(instance).is_some_and(has_anonymous_volumes);
+            let instances = vec![report];
             let volumes = self.volume_reports(instance);
             self.send(Command::Report { node: instance.node.clone(), instances, volumes }).unwrap();
         }
@@ -142,7 +192,7 @@ impl World {
     fn volume_reports(&self, instance: &Instance) -> Vec<VolumeReport> {
         let Some((spec, service)) = self.state.specs_of(instance) else { return Vec::new() };
         let report = |key: &str| VolumeReport {
-            name: spec.volumes[key].name.clone(),
+            name: spec.volumes[key].name_for(&instance.slot),
             deployment: shop(),
             key: key.to_owned(),
             driver: "local".to_owned(),
@@ -152,13 +202,23 @@ impl World {
     }
 }
 
+fn has_anonymous_volumes(service: &ServiceSpec) -> bool {
+    let mounts = &service.container.mounts;
+    let is_free =
+        |path: &String| mounts.iter().all(|mount| mount.target != path.trim_end_matches('/'));
+    let of_image = images::layout(&service.container.image).unwrap_or_default().volumes;
+    let has_any = of_image.iter().any(is_free)
+        || mounts.iter().any(|mount| mount.kind == MountKind::Anonymous);
+    has_any && !service.has_explicit_start_first()
+}
+
 fn node(name: &str, raft_id: u64) -> Node {
     let mut node = fixtures::node(name, name, raft_id);
     node.facts.version = env!("CARGO_PKG_VERSION").to_owned();
     node
 }
 
-/// The hosts are empty, and no tag moves.
+/// The hosts are empty, no tag moves, and no backup target answers.
 fn answer(need: Need, facts: &mut Facts) {
     match need {
         Need::Inventories(query) => {
@@ -171,6 +231,17 @@ fn answer(need: Need, facts: &mut Facts) {
                 let pin =
                     ImagePin::registry(&query.reference, format!("sha256:{}", query.reference));
                 facts.images.insert(query, Ok(pin.into()));
+            }
+        }
+        Need::Layouts(queries) => {
+            for query in queries {
+                let layout = images::layout(&query.image.pin.reference);
+                facts.layouts.insert(query, layout);
+            }
+        }
+        Need::Backups(queries) => {
+            for query in queries {
+                facts.backups.insert(query, Err(Fault::new(ErrorCode::TargetUnavailable, "away")));
             }
         }
         other => panic!("no test has these facts: {other:?}"),

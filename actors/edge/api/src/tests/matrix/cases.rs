@@ -87,6 +87,7 @@ pub(super) const CASES: &[Case] = &[
     ("RunSchedule", Deploy, "$", "", ""),
     ("PauseFollow", Deploy, "$", "", ""),
     ("ResumeFollow", Deploy, "$", "", ""),
+    ("ApproveFollow", Deploy, "$", "", r#"{"id": "0123456"}"#),
     ("PauseSchedules", Deploy, "$", "", ""),
     ("ResumeSchedules", Deploy, "$", "", r#"{"service": "web", "name": "sweep"}"#),
     ("Exec", Deploy, "", "target=@", ""),

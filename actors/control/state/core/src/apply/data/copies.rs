@@ -290,7 +290,7 @@ pub(in crate::apply) fn release_retired(tx: &mut Tx<'_>, name: &DeploymentName) 
     }
 }
 
-/// Removes the anonymous volumes of services that no longer exist, as nodes do with the originals.
+/// Removes the anonymous volumes that are no longer kept, as nodes do with the originals.
 pub(super) fn release_anonymous(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = &*tx.state;
     let unused = select(state, |copy| {
@@ -298,8 +298,7 @@ pub(super) fn release_anonymous(tx: &mut Tx<'_>, name: &DeploymentName) {
         copy.group.deployment == *name
             && copy.part.kind == PartKind::Anonymous
             && matches!(copy.role, Role::Primary | Role::Retired)
-            && state.current(name).is_none_or(|record| !record.spec.services.contains_key(service))
-            && state.replicas_of(&(name.clone(), service.clone())).next().is_none()
+            && !state.keeps_anonymous_volumes(&(name.clone(), service.clone()))
     });
     for copy in &unused {
         match copy.key.number {

@@ -51,6 +51,7 @@ fn of_deployment(state: &State, entry: &AuditEvent) -> Option<Described> {
         AuditType::FollowAdd => {
             ("follow_added", format!("follow of branch {} added by {who}", fact("branch")))
         }
+        AuditType::FollowApprove => ("follow_approved", format!("update approved by {who}")),
         AuditType::FollowPause => ("follow_paused", format!("follow paused by {who}")),
         AuditType::FollowResume => ("follow_resumed", format!("follow resumed by {who}")),
         AuditType::FollowRemove => ("follow_removed", format!("follow removed by {who}")),

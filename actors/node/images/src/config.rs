@@ -1,31 +1,31 @@
-//! Finds the ports that a pinned image exposes.
+//! Reads the configuration of a pinned image, from any engine that has it.
 
 use crate::{Images, failed};
-use jaco_model::view::ProjectFiles;
+use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{DeploymentName, Fault};
 use jaco_runtime::WantedImage;
 
 impl Images {
-    /// Returns the TCP ports of an image's `EXPOSE` instructions, or `None` if no engine has the
-    /// image. With `may_fetch`, this node's engine gets it in that case.
-    pub async fn exposed_ports(
+    /// Returns one `field` of an image, or `None` if no engine that reports the field has the image.
+    /// With `may_fetch`, this node's engine gets it in that case.
+    pub async fn read_config<T>(
         &self,
         deployment: &DeploymentName,
         image: WantedImage,
         caller: &ProjectFiles,
         may_fetch: bool,
-    ) -> Result<Option<Vec<u16>>, Fault> {
+        field: fn(EngineImage) -> Option<T>,
+    ) -> Result<Option<T>, Fault> {
         let exact = image.pin.exact_name();
         let reference = &image.pin.reference.clone();
         let callers = caller.images.get(reference).filter(|built| built.id == image.pin.digest);
-        if let Some(ports) = callers.and_then(|built| built.exposed_ports.clone()) {
-            return Ok(Some(ports));
+        if let Some(value) = callers.cloned().and_then(field) {
+            return Ok(Some(value));
         }
         if let Some(own) = self.find(&exact).await? {
-            return Ok(own.exposed_ports);
+            return Ok(field(own));
         }
-        let mut copies = self.peer_copies(&exact).await.into_values().flatten();
-        let known = copies.find_map(|copy| copy.exposed_ports);
+        let known = self.peer_copies(&exact).await.into_values().flatten().find_map(field);
         if known.is_some() || !may_fetch {
             return Ok(known);
         }
@@ -34,6 +34,6 @@ impl Images {
         let engine = self.engine().await?;
         self.note_pulled(&image.pin).await;
         driver.pulls().fetch(&engine, image, &logins).await.map_err(failed(reference))?;
-        Ok(self.find(&exact).await?.and_then(|fetched| fetched.exposed_ports))
+        Ok(self.find(&exact).await?.and_then(field))
     }
 }

@@ -1,0 +1,35 @@
+//! The images that a rollback has taken away, which no follow brings back unasked.
+
+use crate::State;
+use jaco_model::DeploymentName;
+use jaco_model::entity::{RevisionRecord, RevisionStatus};
+use std::collections::BTreeSet;
+
+impl State {
+    /// Returns the digests that a followed tag skips. A deployment with data adds those that a person
+    /// has rolled back, and that have not run since.
+    pub fn rolled_back_digests(&self, name: &DeploymentName) -> BTreeSet<&str> {
+        let mut digests = BTreeSet::new();
+        let mut records = Vec::from_iter(self.kept_records(name));
+        records.sort_by_key(|record| record.number);
+        for pair in records.windows(2) {
+            let [undone, next] = [pair[0], pair[1]];
+            // After an automatic rollback, the usual correction keeps the image.
+            let is_undone_by_person = next.restored_from.is_some()
+                && undone.number.0 + 1 == next.number.0
+                && undone.status != RevisionStatus::RolledBack;
+            let has_data = || undone.spec.services.values().any(|service| undone.has_data(service));
+            if is_undone_by_person && has_data() {
+                digests.extend(digests_of(undone));
+            }
+            digests = &digests - &digests_of(next);
+        }
+        let tags = self.image_follows.get(name).into_iter().flat_map(|follow| follow.tags.values());
+        digests.extend(tags.flat_map(|tag| &tag.skipped).map(|skipped| skipped.digest.as_str()));
+        digests
+    }
+}
+
+fn digests_of(record: &RevisionRecord) -> BTreeSet<&str> {
+    record.images.values().map(|pin| pin.digest.as_str()).collect()
+}

@@ -1,0 +1,46 @@
+//! Words the warning for a path in a container that loses its data.
+
+use crate::warning_kind::WarningKind;
+use jaco_endpoints::view::Warning;
+use jaco_model::data::{PathCause, PathChange};
+use jaco_model::entity::RetiredService;
+use jaco_model::{DeploymentName, ErrorCode, Fault, level, prose};
+use jaco_state::{State, host_of};
+use std::collections::BTreeSet;
+
+pub(super) fn describe(
+    state: &State,
+    deployment: &DeploymentName,
+    change: &PathChange,
+) -> (WarningKind, Warning) {
+    let kind = match change.cause {
+        PathCause::Removal if change.place.is_anonymous() => WarningKind::DeletedData,
+        PathCause::Removal => WarningKind::UnusedData,
+        PathCause::Mounts(_) | PathCause::Pgdata(_) => WarningKind::EmptyStart,
+    };
+    let mut message = change.to_string();
+    let hosts = hosts_of(state, deployment, change);
+    if !hosts.is_empty() {
+        message += &format!(" on {}", prose::list(hosts));
+    }
+    if kind == WarningKind::DeletedData {
+        message += &deletion(state);
+    }
+    (kind, Fault::new(ErrorCode::AlreadyExists, message).with("service", &change.service))
+}
+
+fn hosts_of(state: &State, deployment: &DeploymentName, change: &PathChange) -> BTreeSet<String> {
+    let groups = state.groups_of(deployment);
+    let own = groups.iter().filter(|group| group.services.contains(&change.service));
+    own.filter_map(|group| Some(host_of(state, group.node.as_ref()?))).collect()
+}
+
+fn deletion(state: &State) -> String {
+    if state.feature_level() < level::RETIRED_SERVICES {
+        return ", which is deleted with it".to_owned();
+    }
+    format!(
+        ", which is deleted after {} days unless the service returns",
+        RetiredService::DAYS_KEPT
+    )
+}

@@ -1,0 +1,160 @@
+//! Finds the backups and standbys that a revision ends or weakens.
+//!
+//! Protection belongs to the data, so it may pass to another service. A lower `keep` of the same
+//! service is left to `backups::forecast`, which names the backups that it costs.
+
+use crate::backups::forecast::is_lower;
+use jaco_endpoints::view::Warning;
+use jaco_model::data::{DataSource, DataUse, declared_data, declared_parts, groups};
+use jaco_model::entity::RevisionRecord;
+use jaco_model::spec::{BackupSpec, Capture, DeploymentSpec, ServiceSpec, StandbySpec};
+use jaco_model::timetable::Timetable;
+use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
+use std::collections::BTreeSet;
+
+/// The times of a schedule that are compared: a week of hourly ones.
+const TIMES_COMPARED: usize = 7 * 24;
+
+/// The settings that the services of one group have for their data.
+#[derive(Clone, Copy, Default)]
+struct Protection<'a> {
+    /// The service that names the group.
+    owner: Option<&'a ServiceName>,
+    backup: Option<&'a BackupSpec>,
+    standby: Option<&'a StandbySpec>,
+    is_live: bool,
+}
+
+impl<'a> Protection<'a> {
+    fn of(group: &[&'a ServiceSpec]) -> Protection<'a> {
+        Protection {
+            owner: group.first().map(|service| &service.name),
+            backup: group.iter().find_map(|service| service.backup.as_deref()),
+            standby: group.iter().find_map(|service| service.standby.as_ref()),
+            is_live: group.iter().any(|service| service.capture == Some(Capture::Live)),
+        }
+    }
+}
+
+pub(super) fn warnings(
+    current: &RevisionRecord,
+    spec: &DeploymentSpec,
+    now: WallMs,
+) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    for group in groups(&current.spec) {
+        let old = Protection::of(&group);
+        if old.backup.is_none() && old.standby.is_none() {
+            continue;
+        }
+        let mut losses = BTreeSet::new();
+        for new in successors(current, &group, spec) {
+            losses.extend(backup_losses(old, new, now));
+            losses.extend(standby_losses(old, new));
+        }
+        let service = &group[0].name;
+        for loss in losses {
+            let message = format!("this revision {loss} of {}/{service}", spec.name);
+            warnings
+                .push(Fault::new(ErrorCode::ValidationFailed, message).with("service", service));
+        }
+    }
+    warnings
+}
+
+/// Returns the protection that `spec` gives to each piece of the data of a group.
+fn successors<'a>(
+    current: &RevisionRecord,
+    group: &[&ServiceSpec],
+    spec: &'a DeploymentSpec,
+) -> Vec<Protection<'a>> {
+    let new_groups = groups(spec);
+    let mut successors = Vec::new();
+    for member in group {
+        let own_group =
+            new_groups.iter().find(|new| new.iter().any(|other| other.name == member.name));
+        let own = own_group.map(|new| Protection::of(new)).unwrap_or_default();
+        let parts = declared_parts(&current.spec, member);
+        // A backup without parts has a dump.
+        let has_unlisted_data = current.with_anonymous_volumes.contains(&member.name)
+            || (parts.is_empty() && group.len() == 1);
+        if has_unlisted_data {
+            successors.push(own);
+        }
+        for (_, source) in &parts {
+            successors.push(protection_of(source, spec, &new_groups).unwrap_or(own));
+        }
+    }
+    successors
+}
+
+/// Returns `None` if no service mounts the data by name. Data that is only read has no protection.
+fn protection_of<'a>(
+    source: &DataSource,
+    spec: &'a DeploymentSpec,
+    groups: &[Vec<&'a ServiceSpec>],
+) -> Option<Protection<'a>> {
+    let mut found = None;
+    for group in groups {
+        let uses = group.iter().flat_map(|service| declared_data(spec, service));
+        let reaching = Vec::from_iter(uses.filter(|used| used.reaches(source)));
+        if reaching.iter().any(DataUse::is_part) {
+            return Some(Protection::of(group));
+        }
+        if !reaching.is_empty() {
+            found = Some(Protection::default());
+        }
+    }
+    found
+}
+
+/// Each loss completes "this revision … of GROUP".
+fn backup_losses(before: Protection<'_>, after: Protection<'_>, now: WallMs) -> Vec<&'static str> {
+    let Some(old) = before.backup else { return Vec::new() };
+    let Some(new) = after.backup else { return vec!["ends the backups"] };
+    let excludes_more = new.exclude.iter().any(|pattern| !old.exclude.contains(pattern));
+    those_that_apply([
+        (new.to != old.to, "leaves behind the target that has the backups"),
+        (is_rarer(new, old, now), "takes fewer backups"),
+        (before.owner != after.owner && is_lower(&new.keep, &old.keep), "keeps fewer backups"),
+        (old.files && !new.files, "drops the files from the backups"),
+        (old.dump.is_some() && new.dump.is_none(), "drops the dump from the backups"),
+        (old.before.is_some() && new.before.is_none(), "drops the command before the backups"),
+        (excludes_more, "excludes more files from the backups"),
+        (after.is_live && !before.is_live, "takes changing files into the backups"),
+    ])
+}
+
+fn standby_losses(before: Protection<'_>, after: Protection<'_>) -> Vec<&'static str> {
+    let Some(old) = before.standby else { return Vec::new() };
+    let Some(new) = after.standby else { return vec!["gives up the standby"] };
+    let every = |standby: &StandbySpec| standby.every.unwrap_or(StandbySpec::EVERY);
+    let lags_more = every(new) > every(old) || new.max_age > old.max_age || (old.log && !new.log);
+    those_that_apply([
+        (old.is_auto() && !new.is_auto(), "ends the automatic failover"),
+        (lags_more, "allows older data in the standby"),
+    ])
+}
+
+fn those_that_apply<const N: usize>(losses: [(bool, &'static str); N]) -> Vec<&'static str> {
+    losses.into_iter().filter(|(applies, _)| *applies).map(|(_, loss)| loss).collect()
+}
+
+/// A tenth more does not count, because days and months differ in length.
+fn is_rarer(new: &BackupSpec, old: &BackupSpec, now: WallMs) -> bool {
+    if new.schedule == old.schedule {
+        return false;
+    }
+    let old_gap = longest_gap_ms(old, now);
+    longest_gap_ms(new, now) > old_gap.saturating_add(old_gap / 10)
+}
+
+fn longest_gap_ms(backup: &BackupSpec, now: WallMs) -> u64 {
+    let Ok(timetable) = Timetable::parse(&backup.schedule, &backup.timezone) else {
+        return u64::MAX;
+    };
+    let times =
+        std::iter::successors(timetable.next_after(now), |time| timetable.next_after(*time));
+    let times = Vec::from_iter(times.take(TIMES_COMPARED));
+    times.windows(2).map(|pair| pair[1].0 - pair[0].0).max().unwrap_or(u64::MAX)
+}

@@ -1,0 +1,124 @@
+//! The approval of a blocked commit, and the backups before a commit with a new image.
+
+use super::{Server, V1, V2, apply, following, push, request, revision};
+use jaco_endpoints::view::{ApproveRequest, FollowState};
+use jaco_endpoints::{ApproveFollow, ResumeFollow};
+use jaco_fixtures::data;
+use jaco_model::command::{Command, DataChange, DataReport, VolumeReport};
+use jaco_model::data::ImageLayout;
+use jaco_model::{ErrorCode, Fault};
+use std::sync::Arc;
+
+const ON_OTHER: &str = "image: 'app:1', volumes: ['other:/data']";
+
+fn approve(id: &str) -> ApproveFollow {
+    ApproveFollow { name: "shop".into(), body: ApproveRequest { id: id.into() } }
+}
+
+/// Checks a commit that must be blocked, and returns the reason.
+async fn blocked(server: &Server, web: &str) -> Fault {
+    let view = push(server, apply(web)).await;
+    assert!(view.state == FollowState::Blocked && view.stuck, "{view:?}");
+    view.reason.unwrap()
+}
+
+#[actix_web::test]
+async fn an_approval_applies_its_commit_and_starts_no_stopped_service() {
+    let server = following(request()).await;
+    assert_eq!(server.refusal(approve("c1")).await, ErrorCode::RevisionConflict);
+    server.daemon.commit(Command::Stop { deployment: "shop".into(), services: [].into() }).unwrap();
+    blocked(&server, ON_OTHER).await;
+    server.call(ResumeFollow { name: "shop".into() }).await.unwrap();
+    blocked(&server, ON_OTHER).await;
+    for id in ["", "c", "c0"] {
+        assert_eq!(server.refusal(approve(id)).await, ErrorCode::NotFound);
+    }
+
+    assert!(server.call(approve("c1")).await.unwrap()[0].pending);
+    assert_eq!(push(&server, apply(ON_OTHER)).await.revision, Some(2));
+    assert!(server.daemon.state().is_stopped(&"shop".into(), &"web".into()));
+}
+
+#[actix_web::test]
+async fn an_approval_does_not_pass_to_a_commit_that_has_come_meanwhile() {
+    let server = following(request()).await;
+    blocked(&server, ON_OTHER).await;
+    server.call(approve("c1")).await.unwrap();
+    blocked(&server, "image: 'app:1'").await;
+    assert_eq!(revision(&server), 1);
+}
+
+#[actix_web::test]
+async fn each_obstacle_needs_its_own_approval_by_one_who_has_the_right() {
+    let server = following(request()).await;
+    let web = format!("{ON_OTHER}, ports: ['8080:80'], privileged: true");
+    let pipeline = server.with_token("deploy:shop");
+    for _ in ["a port", "the host"] {
+        let lacking = blocked(&server, &web).await.code;
+        assert_eq!(pipeline.refusal(approve("c1")).await, lacking);
+        server.call(approve("c1")).await.unwrap();
+    }
+    assert_eq!(blocked(&server, &web).await.detail("confirm"), Some("change_data"));
+    server.call(approve("c1")).await.unwrap();
+    assert_eq!(push(&server, apply(&web)).await.revision, Some(2));
+    blocked(&server, &web.replace("8080", "8081")).await;
+}
+
+#[actix_web::test]
+async fn a_cluster_without_approvals_names_the_apply() {
+    let server = following(request()).await;
+    server.daemon.change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = 7);
+    assert!(blocked(&server, ON_OTHER).await.details["next"].contains("jaco apply --name shop"));
+    assert_eq!(server.refusal(approve("c1")).await, ErrorCode::VersionSkew);
+}
+
+#[actix_web::test]
+async fn a_new_image_is_awaited_and_then_judged_by_its_volumes() {
+    let server = following(request()).await;
+    let set_layout = |layout| server.daemon.layouts.lock().unwrap().insert("app:2".into(), layout);
+    set_layout(Err(Fault::new(ErrorCode::Internal, "away")));
+    assert_eq!(push(&server, apply(V2)).await.state, FollowState::Retrying);
+    set_layout(Ok(ImageLayout { volumes: ["/data/db".into()].into(), pgdata: None }));
+    assert!(blocked(&server, V2).await.message.contains("without the data of /data/db"));
+}
+
+#[actix_web::test]
+async fn a_new_image_waits_for_a_backup_that_succeeds() {
+    let server = following(request()).await;
+    let with_backup = |web: &str| apply(&format!("{web}, x-jaco: {{backup: {{to: offsite}}}}"));
+    server.daemon.commit(data::change(DataChange::StoreTarget(data::target("offsite")))).unwrap();
+    server.call(with_backup(V1)).await.unwrap();
+    push(&server, with_backup(V1)).await;
+    report_volume(&server);
+    let open_backup = || server.daemon.state().open_operations().next().unwrap().id;
+    let report = |report| server.daemon.commit(data::report(&"a".into(), report)).unwrap();
+
+    assert!(push(&server, with_backup(V2)).await.pending);
+    let fault = Fault::new(ErrorCode::BackupFailed, "the target is full");
+    report(DataReport::Failed { operation: open_backup(), fault });
+    assert_eq!(push(&server, with_backup(V2)).await.state, FollowState::Retrying);
+
+    push(&server, with_backup(V2)).await;
+    assert_eq!(revision(&server), 2);
+    let backup = data::backup(server.daemon.state().cluster_time(), Vec::new());
+    report(DataReport::BackedUp {
+        operation: open_backup(),
+        backup,
+        maintenance: Default::default(),
+    });
+    assert_eq!(push(&server, with_backup(V2)).await.revision, Some(3));
+}
+
+fn report_volume(server: &Server) {
+    let volumes = vec![VolumeReport {
+        name: "jaco_shop_data".into(),
+        deployment: "shop".into(),
+        key: "data".into(),
+        driver: "local".into(),
+        present: true,
+    }];
+    server
+        .daemon
+        .commit(Command::Report { node: "a".into(), instances: Vec::new(), volumes })
+        .unwrap();
+}

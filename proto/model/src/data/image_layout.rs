@@ -1,0 +1,43 @@
+//! The part of an image that decides where its containers keep data.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The places at which an image expects data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ImageLayout {
+    /// The paths of its `VOLUME` instructions.
+    pub volumes: BTreeSet<String>,
+    /// Its `PGDATA`, which has the major version from `postgres:18` on.
+    pub pgdata: Option<String>,
+}
+
+impl ImageLayout {
+    /// Reads the `Config` of an inspected image.
+    pub fn of_config(config: &serde_json::Value) -> ImageLayout {
+        let paths = config["Volumes"].as_object().into_iter().flat_map(|volumes| volumes.keys());
+        let mut variables = config["Env"].as_array().into_iter().flatten();
+        let pgdata = variables.find_map(|variable| variable.as_str()?.strip_prefix("PGDATA="));
+        ImageLayout {
+            volumes: paths.filter(|path| path.starts_with('/')).cloned().collect(),
+            pgdata: pgdata.map(str::to_owned),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_layout_has_the_volumes_and_no_variable_but_pgdata() {
+        let config = json!({ "Volumes": { "/pg": {} }, "Env": ["OLD_PGDATA=/a", "PGDATA=/pg/18"] });
+        let expected =
+            ImageLayout { volumes: ["/pg".into()].into(), pgdata: Some("/pg/18".into()) };
+        assert_eq!(ImageLayout::of_config(&config), expected);
+        assert_eq!(ImageLayout::of_config(&json!({ "Volumes": null })), ImageLayout::default());
+    }
+}
