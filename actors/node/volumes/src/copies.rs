@@ -111,7 +111,7 @@ pub(crate) async fn marked_role(
     {
         return Ok(Some(marker.role));
     }
-    Ok(whole::marker(volumes, &copy.key).await.map(|marker| marker.role))
+    Ok(whole::marker(volumes, &copy.key).await?.map(|marker| marker.role))
 }
 
 /// Fails if the disk says that a copy must not be written, whatever the state says.
@@ -256,7 +256,7 @@ async fn obstacle_to_rename(
     directory: &HostDirectory,
     copy: &VolumeCopy,
 ) -> Result<Option<String>, Fault> {
-    if let Some(point) = directory.mount_point().await {
+    if let Some(point) = directory.mount_point().await? {
         return Ok(Some(point));
     }
     let CopyKey { name, node, .. } = &copy.key;

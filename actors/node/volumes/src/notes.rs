@@ -2,6 +2,7 @@
 
 use jaco_kit::task;
 use jaco_model::{ErrorCode, Fault};
+use serde::de::DeserializeOwned;
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
@@ -10,6 +11,14 @@ use std::path::{Path, PathBuf};
 /// A directory of notes, which is created with the first one.
 #[derive(Clone, Debug)]
 pub(crate) struct Notes(pub(crate) PathBuf);
+
+/// The notes of a directory. One that cannot be read does not hide the others.
+#[derive(Debug)]
+pub(crate) struct Listing<T> {
+    pub(crate) readable: Vec<T>,
+    /// Set if there may be more notes.
+    pub(crate) failure: Option<Fault>,
+}
 
 impl Notes {
     /// Stores a note durably.
@@ -34,17 +43,22 @@ impl Notes {
         .await
     }
 
-    /// Returns the contents of all notes that can be read.
-    pub(crate) async fn all(&self) -> Vec<Vec<u8>> {
+    /// Returns `None` only for a note that does not exist.
+    pub(crate) async fn read<T: DeserializeOwned + Send + 'static>(
+        &self,
+        key: &str,
+    ) -> Result<Option<T>, Fault> {
+        let file = self.file(key);
+        task::blocking(move || read_note(&file)).await
+    }
+
+    pub(crate) async fn list<T: DeserializeOwned + Send + 'static>(&self) -> Listing<T> {
         let directory = self.0.clone();
-        task::blocking(move || {
-            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-            let files = entries.map(|entry| entry.path());
-            // A file with an extension is the rest of a write that was cut.
-            let whole = files.filter(|file| file.extension().is_none());
-            whole.filter_map(|file| fs::read(file).ok()).collect()
-        })
-        .await
+        task::blocking(move || read_notes(&directory)).await
+    }
+
+    fn file(&self, key: &str) -> PathBuf {
+        self.0.join(blake3::hash(key.as_bytes()).to_hex().as_str())
     }
 
     async fn access<T: Send + 'static>(
@@ -53,10 +67,53 @@ impl Notes {
         work: impl FnOnce(&Path, &Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Fault> {
         let directory = self.0.clone();
-        let file = directory.join(blake3::hash(key.as_bytes()).to_hex().as_str());
+        let file = self.file(key);
         let done = task::blocking(move || work(&directory, &file)).await;
         done.map_err(|error| unusable(&self.0, &error))
     }
+}
+
+fn read_notes<T: DeserializeOwned>(directory: &Path) -> Listing<T> {
+    let mut listing = Listing { readable: Vec::new(), failure: None };
+    let files = match files_in(directory) {
+        Ok(files) => files,
+        Err(error) => return Listing { failure: Some(unreadable(directory, &error)), ..listing },
+    };
+    // A file with an extension is the rest of a write that was cut.
+    for file in files.iter().filter(|file| file.extension().is_none()) {
+        match read_note::<T>(file) {
+            Ok(note) => listing.readable.extend(note),
+            Err(fault) => listing.failure = Some(fault),
+        }
+    }
+    listing
+}
+
+fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+fn read_note<T: DeserializeOwned>(file: &Path) -> Result<Option<T>, Fault> {
+    match fs::read(file) {
+        // The parser's error could quote the command of a hook.
+        Ok(content) => serde_json::from_slice(&content).map(Some).map_err(|_| damaged(file)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(unreadable(file, &error)),
+    }
+}
+
+pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Fault {
+    Fault::new(ErrorCode::StorageFailed, format!("cannot read {}: {error}", path.display()))
+}
+
+/// The remedy is in the message, because repeated work shows its fault only in the log.
+fn damaged(file: &Path) -> Fault {
+    let file = file.display();
+    let message = format!("{file} is damaged; remove that file to go on without its check");
+    Fault::new(ErrorCode::StorageFailed, message)
 }
 
 /// Creates a directory and those above it, for this user alone.
@@ -68,4 +125,39 @@ pub(crate) fn unusable(directory: &Path, error: &io::Error) -> Fault {
     let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
     let code = if is_full { ErrorCode::NoSpace } else { ErrorCode::StorageFailed };
     Fault::new(code, format!("cannot write to {}: {error}", directory.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_missing_directory_has_no_notes() {
+        let parent = tempfile::tempdir().unwrap();
+        let notes = Notes(parent.path().join("notes"));
+        assert_eq!(notes.read::<u32>("a").await, Ok(None));
+        assert_eq!(notes.list::<u32>().await.failure, None);
+
+        fs::write(&notes.0, "").unwrap();
+        notes.read::<u32>("a").await.unwrap_err();
+        assert!(notes.list::<u32>().await.failure.is_some());
+    }
+
+    #[tokio::test]
+    async fn a_note_that_cannot_be_read_fails_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let notes = Notes(directory.path().to_owned());
+        notes.write("sound", b"1".to_vec()).await.unwrap();
+        notes.write("damaged", b"{".to_vec()).await.unwrap();
+        fs::create_dir(notes.file("unreadable")).unwrap();
+
+        for key in ["damaged", "unreadable"] {
+            let fault = notes.read::<u32>(key).await.unwrap_err();
+            assert!(fault.message.contains(notes.file(key).to_str().unwrap()), "{fault}");
+        }
+        assert_eq!(notes.read::<u32>("sound").await, Ok(Some(1)));
+        let listing = notes.list::<u32>().await;
+        assert_eq!(listing.readable, [1]);
+        assert!(listing.failure.is_some());
+    }
 }

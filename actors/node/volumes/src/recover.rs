@@ -7,7 +7,7 @@ use jaco_model::Fault;
 use std::collections::BTreeSet;
 
 pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
-    if !volumes.directory.is_dir() {
+    if matches!(volumes.directory.try_exists(), Ok(false)) {
         return Ok(());
     }
     let engine = volumes.engine().await?;

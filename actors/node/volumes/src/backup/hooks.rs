@@ -35,7 +35,7 @@ pub(super) async fn before(
 
 /// Runs the group's `after` hook if it is owed. One that has failed is not owed any more.
 pub(super) async fn after(volumes: &Volumes, key: &GroupKey) -> Result<(), Fault> {
-    let Some((_, command)) = owed(volumes).await.into_iter().find(|(of, _)| of == key) else {
+    let Some((_, command)) = volumes.owed_hooks.read::<Owed>(&key.to_string()).await? else {
         return Ok(());
     };
     let ran = run_after_resume(volumes, key, &command).await;
@@ -60,7 +60,11 @@ async fn run_after_resume(
 
 /// Runs the `after` hooks that an earlier daemon has not run.
 pub(crate) async fn pay_owed_hooks(volumes: &Volumes) {
-    for (group, _) in owed(volumes).await {
+    let owed = volumes.owed_hooks.list::<Owed>().await;
+    if let Some(fault) = &owed.failure {
+        tracing::warn!(%fault, "cannot read the hook of an interrupted backup");
+    }
+    for (group, _) in owed.readable {
         if let Err(fault) = after(volumes, &group).await {
             tracing::warn!(%group, %fault, "the hook of an interrupted backup has failed");
         }
@@ -87,11 +91,6 @@ pub(crate) fn replica(
         (instance.status.state.has_process(), instance.slot == key.slot, instance.id.generation)
     };
     instances.into_iter().max_by_key(rank).cloned()
-}
-
-async fn owed(volumes: &Volumes) -> Vec<Owed> {
-    let notes = volumes.owed_hooks.all().await;
-    notes.iter().filter_map(|note| serde_json::from_slice(note).ok()).collect()
 }
 
 async fn until_running(volumes: &Volumes, key: &GroupKey) {

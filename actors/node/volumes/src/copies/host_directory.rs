@@ -1,6 +1,7 @@
 //! The copies of a host directory. They are beside it, and the primary has the plain name.
 
 use crate::agent::Mounts;
+use crate::notes::unreadable;
 use crate::purpose::Purpose;
 use crate::volumes::engine_fault;
 use jaco_model::entity::{CopyKey, Role, VolumeCopy, numbered_copy};
@@ -38,9 +39,9 @@ impl HostDirectory {
     }
 
     /// Returns a mount point that is this directory or below it.
-    pub(super) async fn mount_point(&self) -> Option<String> {
-        let table = tokio::fs::read_to_string("/proc/self/mountinfo").await.unwrap_or_default();
-        mount_within(&table, &self.0)
+    pub(super) async fn mount_point(&self) -> Result<Option<String>, Fault> {
+        let table = read_mount_table(Path::new("/proc/self/mountinfo")).await?;
+        Ok(mount_within(&table, &self.0))
     }
 
     /// Fails if the renames after the switch would fail, because nothing can be undone by then.
@@ -63,7 +64,7 @@ impl HostDirectory {
         new: &CopyKey,
         purpose: Purpose,
     ) -> Result<(), Fault> {
-        if let Some(point) = self.mount_point().await {
+        if let Some(point) = self.mount_point().await? {
             return Err(has_mount_point(&self.0, &point, purpose));
         }
         let primary = state.primary_copy(&new.name, &new.node);
@@ -147,6 +148,12 @@ impl HostDirectory {
 pub(crate) async fn look_up(engine: &Engine, path: &str) -> Result<PathContent, Fault> {
     let late = || Fault::new(ErrorCode::DockerError, format!("the lookup of {path} has no answer"));
     path_content(Some(engine), path).await.ok_or_else(late)
+}
+
+async fn read_mount_table(file: &Path) -> Result<String, Fault> {
+    let table = tokio::fs::read(file).await.map_err(|error| unreadable(file, &error))?;
+    // One name that is not UTF-8 must not hide the other mounts.
+    Ok(String::from_utf8_lossy(&table).into_owned())
 }
 
 /// Returns a mount point of `/proc/self/mountinfo` that is `path` or below it.
@@ -257,5 +264,16 @@ mod tests {
         let found = ["/srv/my db/wal", "/srv/my db", "/srv/my", "/srv/my db/wal/x"]
             .map(|path| mount_within(table, path).is_some());
         assert_eq!(found, [true, true, false, false]);
+    }
+
+    #[tokio::test]
+    async fn a_mount_table_is_never_taken_for_empty() {
+        let directory = tempfile::tempdir().unwrap();
+        read_mount_table(directory.path()).await.unwrap_err();
+
+        let file = directory.path().join("mountinfo");
+        std::fs::write(&file, b"1 0 8:1 / /mnt/\xff rw\n2 0 8:2 / /srv/db rw\n").unwrap();
+        let table = read_mount_table(&file).await.unwrap();
+        assert_eq!(mount_within(&table, "/srv").as_deref(), Some("/srv/db"));
     }
 }

@@ -51,7 +51,7 @@ impl Membership {
 /// Writes down the role that a copy has got on the disk.
 pub(super) async fn note(volumes: &Volumes, copy: &VolumeCopy) -> Result<(), Fault> {
     let Some(confirmed_in) = Membership::of(volumes, &volumes.state()) else { return Ok(()) };
-    let earlier = marker(volumes, &copy.key).await.map_or(0, |marker| marker.epoch);
+    let earlier = marker(volumes, &copy.key).await?.map_or(0, |marker| marker.epoch);
     let copy = FoundCopy {
         key: copy.key.clone(),
         group: copy.group.clone(),
@@ -72,23 +72,18 @@ pub(super) async fn forget(volumes: &Volumes, key: &CopyKey) -> Result<(), Fault
 }
 
 /// Returns the role and the epoch that this node has last given a copy.
-pub(super) async fn marker(volumes: &Volumes, key: &CopyKey) -> Option<Marker> {
-    Some(find(volumes, key).await?.copy.marker)
+pub(super) async fn marker(volumes: &Volumes, key: &CopyKey) -> Result<Option<Marker>, Fault> {
+    Ok(find(volumes, key).await?.map(|note| note.copy.marker))
 }
 
-async fn find(volumes: &Volumes, key: &CopyKey) -> Option<Note> {
-    all(volumes).await.into_iter().find(|note| note.copy.key.numbered() == key.numbered())
-}
-
-async fn all(volumes: &Volumes) -> Vec<Note> {
-    let notes = volumes.whole_copies.all().await;
-    notes.iter().filter_map(|note| serde_json::from_slice(note).ok()).collect()
+async fn find(volumes: &Volumes, key: &CopyKey) -> Result<Option<Note>, Fault> {
+    volumes.whole_copies.read(&key.numbered()).await
 }
 
 /// Fails while a state that was set back misjudges a copy, which must then keep its role and data.
 pub(super) async fn check_judged(volumes: &Volumes, copy: &VolumeCopy) -> Result<(), Fault> {
     let Some(membership) = Membership::of(volumes, &volumes.state()) else { return Ok(()) };
-    let Some(Note { copy: noted, confirmed_in }) = find(volumes, &copy.key).await else {
+    let Some(Note { copy: noted, confirmed_in }) = find(volumes, &copy.key).await? else {
         return Ok(());
     };
     if membership.follows(&confirmed_in) && is_misjudged(Some(copy), &noted.marker) {
@@ -116,8 +111,13 @@ pub(crate) async fn report_misjudged(volumes: &Volumes) -> Infallible {
 }
 
 async fn compare(volumes: &Volumes, membership: &Membership) -> Result<(), Fault> {
+    // An unreadable note has this repeated, perhaps beyond the end of the membership.
+    if Membership::of(volumes, &volumes.state()).as_ref() != Some(membership) {
+        return Ok(());
+    }
+    let notes = volumes.whole_copies.list::<Note>().await;
     let mut found = Vec::new();
-    for Note { mut copy, confirmed_in } in all(volumes).await {
+    for Note { mut copy, confirmed_in } in notes.readable {
         if !membership.follows(&confirmed_in) {
             continue;
         }
@@ -132,11 +132,14 @@ async fn compare(volumes: &Volumes, membership: &Membership) -> Result<(), Fault
             write(volumes, &Note { copy, confirmed_in: membership.clone() }).await?;
         }
     }
-    if found.is_empty() {
-        return Ok(());
+    if !found.is_empty() {
+        tracing::warn!(
+            count = found.len(),
+            "this node has copies that the cluster has no record of"
+        );
+        volumes.report(DataReport::Found { copies: found }).await?;
     }
-    tracing::warn!(count = found.len(), "this node has copies that the cluster has no record of");
-    volumes.report(DataReport::Found { copies: found }).await
+    notes.failure.map_or(Ok(()), Err)
 }
 
 async fn is_present(engine: &Engine, copy: &FoundCopy) -> Result<bool, Fault> {

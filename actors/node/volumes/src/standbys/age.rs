@@ -71,13 +71,16 @@ fn present_age(held: &Mutex<Held>) -> Option<AgeNote> {
 
 /// Learns the age from an earlier daemon of this boot. An agent has found the time `as_of`.
 pub(super) async fn recall(volumes: &Volumes, id: u64, held: &Mutex<Held>, as_of: WallMs) {
-    let notes = volumes.standby_ages.all().await;
+    let noted = volumes.standby_ages.read::<Note>(&id.to_string()).await;
     let boot_id = task::blocking(jaco_kit::boot_id).await;
     observe_primary(volumes, id, held);
-    for note in notes.iter().filter_map(|note| serde_json::from_slice::<Note>(note).ok()) {
-        if note.standby == id && Some(&note.boot_id) == boot_id.as_ref() {
+    match noted {
+        Ok(Some(note)) if note.standby == id && Some(&note.boot_id) == boot_id.as_ref() => {
             lock(held).tracker.freshness.recall(&note.age, as_of);
         }
+        Ok(_) => {}
+        // Without its note, the standby only looks older.
+        Err(fault) => tracing::warn!(id, %fault, "cannot read the age of a standby"),
     }
 }
 

@@ -127,7 +127,11 @@ impl<'a> Copies<'a> {
         let Copies { volumes, engine, state, standby, place, .. } = self;
         let to = id_shift(engine, state, &standby.group).await?;
         let mut work = StandbyWork::of(place, &self.copies);
-        let noted = work.noted_shifts(volumes).await;
+        let noted = match work.noted_shifts(volumes).await {
+            // With the source's shift, all that the note had is known, and it is written anew.
+            Err(_) if from.is_some() => None,
+            noted => noted?,
+        };
         let from = from.or(noted.map(|shifts| shifts.from)).unwrap_or(to);
         work.id_shifts = IdShifts { from, to };
         if noted.is_none_or(|shifts| shifts.from != from || shifts.to != to) {

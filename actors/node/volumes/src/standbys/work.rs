@@ -48,9 +48,9 @@ impl StandbyWork {
         volumes.standby_work.write(&self.owner(), note).await
     }
 
-    pub(super) async fn noted_shifts(&self, volumes: &Volumes) -> Option<IdShifts> {
-        let mut works = noted(volumes).await.into_iter();
-        works.find(|work| work.owner() == self.owner()).map(|work| work.id_shifts)
+    pub(super) async fn noted_shifts(&self, volumes: &Volumes) -> Result<Option<IdShifts>, Fault> {
+        let noted = volumes.standby_work.read::<StandbyWork>(&self.owner()).await?;
+        Ok(noted.map(|work| work.id_shifts))
     }
 
     pub(super) async fn mount(
@@ -98,6 +98,10 @@ impl StandbyWork {
         engine.remove_work_volume(&self.owner()).await.map_err(engine_fault)
     }
 
+    fn has_copy(&self, key: &CopyKey) -> bool {
+        self.copies.iter().any(|copy| copy.key == *key)
+    }
+
     fn is_in_use(&self, state: &State) -> bool {
         let keys = self.copies.iter().map(|copy| &copy.key);
         standby_at(state, self.id).is_some_and(|(_, place)| place.copies.iter().eq(keys))
@@ -140,11 +144,6 @@ impl StandbyWork {
     }
 }
 
-async fn noted(volumes: &Volumes) -> Vec<StandbyWork> {
-    let notes = volumes.standby_work.all().await;
-    notes.iter().filter_map(|note| serde_json::from_slice(note).ok()).collect()
-}
-
 /// Returns the work directory of a group's standby, for a move that takes its copies.
 pub(crate) async fn mount_for_move(
     volumes: &Volumes,
@@ -170,8 +169,18 @@ pub(crate) async fn close_before_promotion(
     keys: &[&CopyKey],
 ) -> Result<(), Fault> {
     let _alone = volumes.standbys.tidying.lock().await;
-    for work in noted(volumes).await {
-        let is_promoted = work.copies.iter().any(|copy| keys.contains(&&copy.key));
+    let notes = volumes.standby_work.list::<StandbyWork>().await;
+    if let Some(fault) = notes.failure {
+        // The unread note may be that of a copy which this node has filled, with half a journal applied.
+        for key in keys {
+            let has_note = notes.readable.iter().any(|work| work.has_copy(key));
+            if !has_note && volumes.own_copies.has(&key.numbered()).await? {
+                return Err(fault);
+            }
+        }
+    }
+    for work in notes.readable {
+        let is_promoted = keys.iter().any(|key| work.has_copy(key));
         if is_promoted && let Some(reason) = work.close(volumes).await? {
             return Err(damaged(&reason));
         }
@@ -210,7 +219,11 @@ fn own_copies(volumes: &Volumes, state: &State) -> Option<BTreeSet<(CopyKey, boo
 async fn close_ended(volumes: &Volumes) -> Result<(), Fault> {
     let _alone = volumes.standbys.tidying.lock().await;
     volumes.standbys.forget_ended(&volumes.state());
-    for work in noted(volumes).await {
+    let notes = volumes.standby_work.list::<StandbyWork>().await;
+    if let Some(fault) = &notes.failure {
+        tracing::warn!(%fault, "the work files of a standby are kept");
+    }
+    for work in notes.readable {
         // The state of a daemon that has just started may not show the standby yet.
         let state = volumes.state();
         let is_known = |copy: &VolumeCopy| {
