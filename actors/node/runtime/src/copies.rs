@@ -110,14 +110,18 @@ async fn require_directory(path: &str) -> Result<(), EngineFault> {
 }
 
 async fn require_not_replaced(name: &str, copy: &str, directory: &str) -> Result<(), EngineFault> {
-    if marked_role(directory).await != Ok(Some(Role::Primary)) {
-        return Ok(());
-    }
-    let reason = format!(
-        "a restore or move that this cluster has no record of has replaced volume {name} by \
-         {copy}; to go on with that data, give the volume `name: {copy}`; `docker volume rm \
-         {copy}` gives it up"
-    );
+    let reason = match marked_role(directory).await {
+        Ok(Some(Role::Primary)) => format!(
+            "a restore or move that this cluster has no record of has replaced volume {name} by \
+             {copy}; to go on with that data, give the volume `name: {copy}`; `docker volume rm \
+             {copy}` gives it up"
+        ),
+        Ok(_) => return Ok(()),
+        Err(error) => format!(
+            "cannot read the role of volume {copy}, which may have replaced {name}: {error}; \
+             remove that file if {name} has the current data"
+        ),
+    };
     Err(EngineFault { op: EngineFault::NOT_PRIMARY, reason, retry: true })
 }
 
@@ -192,12 +196,22 @@ mod tests {
         ] {
             std::fs::write(volume.path().join(Marker::FILE), marker).unwrap();
             let successor = require_not_replaced("db", "db.c1", &data).await;
-            assert_eq!(successor.is_err(), refusal.is_none(), "{marker}");
+            let has_other_role = refusal.is_some_and(|text| text.starts_with("marked as"));
+            assert_eq!(successor.is_ok(), has_other_role, "{marker}");
             match (require_primary("db", &data).await, refusal) {
                 (Ok(()), None) => {}
                 (Err(fault), Some(text)) => assert!(fault.reason.contains(text), "{fault:?}"),
                 other => panic!("{marker}: {other:?}"),
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_copy_with_an_unreadable_marker_may_have_replaced_its_original() {
+        let volume = tempfile::tempdir().unwrap();
+        let data = volume.path().join("_data").display().to_string();
+        require_not_replaced("db", "db.c1", &data).await.unwrap();
+        std::fs::create_dir(volume.path().join(Marker::FILE)).unwrap();
+        assert!(require_not_replaced("db", "db.c1", &data).await.unwrap_err().retry);
     }
 }

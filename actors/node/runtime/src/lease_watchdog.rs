@@ -55,7 +55,7 @@ impl Watchdog {
         if list.is_empty() {
             return if path.try_exists()? { fs::remove_file(path) } else { Ok(()) };
         }
-        // Replace atomically: the watchdog would read a partial file as empty and exit. Not with
+        // Replace atomically: the watchdog could not read the deadlines in a partial file. Not with
         // `write_atomic`, whose sync would hold back a deadline while the disk stalls.
         let next = path.with_extension("next");
         fs::write(&next, serde_json::to_vec(list)?)?;
@@ -91,7 +91,9 @@ impl Watchdog {
     async fn kill_expired(&self) {
         while self.has_work() || self.stays() {
             let now = Clock::since_boot();
-            for (container, _) in self.kill_list().iter().filter(|(_, at)| **at <= now) {
+            // A failed read is tried again at the next check.
+            let list = self.kill_list().unwrap_or_default();
+            for (container, _) in list.iter().filter(|(_, at)| **at <= now) {
                 self.kill(container).await;
             }
             tokio::time::sleep(CHECK_EVERY).await;
@@ -100,7 +102,9 @@ impl Watchdog {
 
     fn has_work(&self) -> bool {
         let is_watched = |at: &u64| Clock::since_boot().saturating_sub(*at) <= WATCH_EXPIRED_MS;
-        self.kill_list().values().any(is_watched) || !self.notes().all().is_empty()
+        // A list that cannot be read may have deadlines.
+        let Ok(list) = self.kill_list() else { return true };
+        list.values().any(is_watched) || !self.notes().all().is_empty()
     }
 
     /// Gives up the lock, and takes it again if there is new work. The daemon may just have written
@@ -125,7 +129,9 @@ impl Watchdog {
     }
 
     pub(crate) fn has_lease_expired(&self, container: &str) -> bool {
-        self.kill_list().get(container).is_some_and(|deadline| *deadline <= Clock::since_boot())
+        // A container that starts after a failed read is killed at the next check.
+        let list = self.kill_list().unwrap_or_default();
+        list.get(container).is_some_and(|deadline| *deadline <= Clock::since_boot())
     }
 
     pub(crate) fn notes(&self) -> Notes {
@@ -136,11 +142,28 @@ impl Watchdog {
         &self.docker_host
     }
 
-    fn kill_list(&self) -> KillList {
-        serde_json::from_slice(&fs::read(self.list_path()).unwrap_or_default()).unwrap_or_default()
+    fn kill_list(&self) -> io::Result<KillList> {
+        match fs::read(self.list_path()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(KillList::new()),
+            content => Ok(serde_json::from_slice(&content?)?),
+        }
     }
 
     fn list_path(&self) -> PathBuf {
         self.directory.join("leases.json")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_watchdog_stays_while_it_cannot_read_its_deadlines() {
+        let directory = tempfile::tempdir().unwrap();
+        let watchdog = Watchdog::new(directory.path(), "");
+        assert!(!watchdog.has_work());
+        fs::create_dir(watchdog.list_path()).unwrap();
+        assert!(watchdog.has_work());
     }
 }
