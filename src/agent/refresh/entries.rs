@@ -40,9 +40,7 @@ impl Slot<'_> {
     pub(super) fn create(&self, kind: &Kind) -> io::Result<()> {
         let Slot { parent, name } = *self;
         let node = |file_type, device| fs::mknodat(parent, name, file_type, PRIVATE, device);
-        if *kind == Kind::Directory
-            && self.stat().is_ok_and(|stat| stat.kind() == FileType::Directory)
-        {
+        if *kind == Kind::Directory && self.has_directory()? {
             return Ok(());
         }
         self.replace(|| match kind {
@@ -57,6 +55,15 @@ impl Slot<'_> {
             Kind::CharacterDevice(device) => node(FileType::CharacterDevice, *device),
             Kind::HardLink(_) => Err(Errno::INVAL),
         })
+    }
+
+    /// A directory that is taken for absent would be replaced, and lose its entries.
+    fn has_directory(&self) -> io::Result<bool> {
+        match self.stat() {
+            Ok(stat) => Ok(stat.kind() == FileType::Directory),
+            Err(Errno::NOENT) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 
     pub(super) fn link_to(&self, first: &Slot<'_>) -> io::Result<()> {
@@ -174,4 +181,19 @@ pub(super) fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
         file.write_all_at(zeros, offset + start)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_directory_is_absent() {
+        let name = OsStr::new("data");
+        let directory = tempfile::tempdir().unwrap();
+        let parent = File::open(directory.path()).unwrap();
+        assert!(!Slot { parent: &parent, name }.has_directory().unwrap());
+        let file = tempfile::tempfile().unwrap();
+        Slot { parent: &file, name }.has_directory().unwrap_err();
+    }
 }
