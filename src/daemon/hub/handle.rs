@@ -5,7 +5,7 @@ use crate::api_backend::send_request;
 use jaco_api::BoxFuture;
 use jaco_kit::task;
 use jaco_model::Fault;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// Capacity of the main thread's queue of work from peers.
 const TASKS_MAX: usize = 1_024;
@@ -36,5 +36,37 @@ impl HubHandle {
                 actix::spawn(task::isolated("hub-request", reply));
             })
         })
+    }
+
+    /// Calls `work` once the queue has room. Returns `None` if the node is no member.
+    pub(crate) async fn call_when_free<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Hub) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply_tx, reply) = oneshot::channel();
+        let task: HubTask = Box::new(move |hub| drop(reply_tx.send(work(hub))));
+        self.0.send(task).await.ok()?;
+        reply.await.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[test]
+    fn a_call_waits_for_room_in_a_full_queue() {
+        let (sender, mut tasks) = mpsc::channel::<HubTask>(1);
+        let handle = HubHandle(sender);
+        assert_eq!(handle.call_when_free(|_| 1).now_or_never(), None);
+        let mut second = Box::pin(handle.call_when_free(|_| 2));
+        assert_eq!(second.as_mut().now_or_never(), None);
+
+        drop(tasks.try_recv().unwrap());
+        assert_eq!(second.as_mut().now_or_never(), None);
+        // A node that is no member drops the work.
+        drop(tasks.try_recv().unwrap());
+        assert_eq!(second.now_or_never(), Some(None));
     }
 }

@@ -18,7 +18,6 @@ use jaco_runtime_core::DaemonPlan;
 use jaco_state::State;
 use jaco_volumes::Volumes;
 use std::convert::Infallible;
-use std::future::ready;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -87,8 +86,8 @@ impl DataLeases {
             return;
         }
         sd_notify::extend_timeout(STOP_MAX + SEND_MAX + SHUTDOWN_MAX);
-        let list = |hub: Hub| ready(Ok(leased_groups(&hub.state(), &hub.node_id())));
-        let groups = self.hub.run(list).await.unwrap_or_default();
+        let list = |hub: &Hub| leased_groups(&hub.state(), &hub.node_id());
+        let groups = self.hub.call_when_free(list).await.unwrap_or_default();
         join_all(groups.iter().map(|group| self.send_rest(group))).await;
     }
 
@@ -107,22 +106,18 @@ impl DataLeases {
         }
     }
 
-    /// Returns false if the node is no member, or the main loop is too busy.
+    /// Returns false if the node is no member.
     async fn tell(&self, plan: DaemonPlan) -> bool {
-        let send = move |hub: Hub| {
-            hub.set_plan(plan);
-            ready(Ok(()))
-        };
-        self.hub.run(send).await.is_ok()
+        self.hub.call_when_free(move |hub| hub.set_plan(plan)).await.is_some()
     }
 
     async fn has_leases(&self) -> bool {
-        let look = |hub: Hub| {
+        let look = |hub: &Hub| {
             let state = hub.state();
             let mut local = state.instances_on(&hub.node_id());
-            ready(Ok(local.any(|instance| instance.status.data_lease.is_some())))
+            local.any(|instance| instance.status.data_lease.is_some())
         };
-        self.hub.run(look).await.unwrap_or(false)
+        self.hub.call_when_free(look).await.unwrap_or(false)
     }
 }
 
