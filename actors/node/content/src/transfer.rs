@@ -223,6 +223,32 @@ impl Store {
         reply.map_err(timed_out)?.map(drop)
     }
 
+    /// Like [`Store::read`], but returns `None` for content that no member has any more.
+    ///
+    /// # Errors
+    /// Fails if a member that may have the content does not answer.
+    pub async fn read_unless_lost(&self, id: &ContentId, limit: usize) -> Result<Option<Vec<u8>>> {
+        match self.read(id.clone(), limit).await {
+            Err(Error::Missing(_)) => {}
+            read => return read.map(Some),
+        }
+        // A fetch also reports content as missing if it cannot read the disk or reach a peer.
+        let own_id = id.clone();
+        match self.on_disk(move |disk| disk.index(&own_id)).await {
+            Ok(_) | Err(Error::Missing(_) | Error::Damaged(_)) => {}
+            Err(error) => return Err(error),
+        }
+        let state = self.state();
+        let me = self.cluster.me();
+        let peers = Vec::from_iter(state.nodes.keys().filter(|node| Some(*node) != me.as_ref()));
+        for node in peers {
+            if self.is_on(node, id).await? {
+                return self.read(id.clone(), limit).await.map(Some);
+            }
+        }
+        Ok(None)
+    }
+
     async fn is_on(&self, node: &NodeId, id: &ContentId) -> Result<bool> {
         Ok(self.call(node, Has { has: id.clone() }).await?.0)
     }

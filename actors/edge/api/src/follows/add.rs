@@ -82,15 +82,28 @@ async fn complete(
     let old = state.follows.get(name).map(|follow| &follow.settings);
     let Some(old) = old.filter(|old| old.source.url == wanted.url) else { return Ok(wanted) };
     wanted.host_key = wanted.host_key.or_else(|| old.source.host_key.clone());
-    // The request may be the repair of secrets that are lost.
     if wanted.login == GitLogin::None {
-        wanted.login = cluster.read_follow_secret(&old.source.login).await.unwrap_or_default();
+        wanted.login = kept_secret(cluster, &old.source.login).await?;
     }
     if wanted.values.age_key.is_none() {
-        let kept: FollowValues = cluster.read_follow_secret(&old.values).await.unwrap_or_default();
+        let kept: FollowValues = kept_secret(cluster, &old.values).await?;
         wanted.values.age_key = kept.age_key;
     }
     Ok(wanted)
+}
+
+/// Returns the default for a secret that is lost, because the request may be its repair.
+async fn kept_secret<T: DeserializeOwned + Default>(
+    cluster: &Cluster,
+    id: &ContentId,
+) -> Result<T, Fault> {
+    let hint = "try again when all nodes answer; or run `jaco follow rm`, and add the follow \
+                again with its keys";
+    match cluster.content.read_unless_lost(id, OBJECT_MAX).await {
+        Ok(Some(json)) => decode_secret(&json, hint),
+        Ok(None) => Ok(T::default()),
+        Err(error) => Err(unreadable_secret(&Fault::from(error).message, hint)),
+    }
 }
 
 fn rights(name: &str, wanted: &FollowRequest) -> Rights {
@@ -143,14 +156,19 @@ impl Cluster {
         &self,
         id: &ContentId,
     ) -> Result<T, Fault> {
-        let unreadable = |cause: &str| {
-            let message = format!("cannot read the keys and variables of the follow: {cause}");
-            let hint = "if they are lost, repeat `jaco follow add` with them";
-            Fault::new(ErrorCode::StorageFailed, message).with("hint", hint)
-        };
+        let hint = "if they are lost, repeat `jaco follow add` with them";
         let json = self.content.read(id.clone(), OBJECT_MAX).await;
-        let json = json.map_err(|error| unreadable(&Fault::from(error).message))?;
-        // The parser's error could quote a secret.
-        serde_json::from_slice(&json).map_err(|_| unreadable("their form is unknown"))
+        let json = json.map_err(|error| unreadable_secret(&Fault::from(error).message, hint))?;
+        decode_secret(&json, hint)
     }
+}
+
+fn decode_secret<T: DeserializeOwned>(json: &[u8], hint: &str) -> Result<T, Fault> {
+    // The parser's error could quote a secret.
+    serde_json::from_slice(json).map_err(|_| unreadable_secret("their form is unknown", hint))
+}
+
+fn unreadable_secret(cause: &str, hint: &str) -> Fault {
+    let message = format!("cannot read the keys and variables of the follow: {cause}");
+    Fault::new(ErrorCode::StorageFailed, message).with("hint", hint)
 }
