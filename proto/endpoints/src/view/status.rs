@@ -36,7 +36,7 @@ pub struct StatusView {
     /// The problems with the backups of volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backup_problems: Vec<Problem>,
-    /// The oldest diverged copy of each data group that has one.
+    /// The diverged copies. Those of a data group that have diverged together are one item.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diverged_copies: Vec<Problem>,
     /// The schedules of the deployments.

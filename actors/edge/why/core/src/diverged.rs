@@ -9,8 +9,8 @@ use jaco_kit_core::shell_quote;
 use jaco_model::DeploymentName;
 use jaco_model::entity::{GroupKey, Role, VolumeCopy};
 use jaco_model::prose::list;
-use jaco_model::view::ProblemKind;
-use jaco_state::State;
+use jaco_model::view::{Problem, ProblemKind};
+use jaco_state::{State, host_of};
 use std::collections::BTreeMap;
 
 /// The name of the step.
@@ -23,37 +23,76 @@ fn copies_of<'a>(state: &'a State, name: &DeploymentName) -> Vec<&'a VolumeCopy>
     copies.filter(is_own).collect()
 }
 
-/// Returns the findings of `data_diverged`: one for the copies of a group that have diverged together,
-/// the oldest first.
-pub(crate) fn findings(cx: Context<'_>, name: &DeploymentName) -> Vec<(GroupKey, BrokenLink)> {
+/// Returns the sets of a group's copies that have diverged together, the oldest first.
+fn sets_of<'a>(state: &'a State, name: &DeploymentName) -> Vec<Vec<&'a VolumeCopy>> {
     let mut sets: BTreeMap<_, Vec<&VolumeCopy>> = BTreeMap::new();
-    for copy in copies_of(cx.state, name) {
+    for copy in copies_of(state, name) {
         sets.entry((copy.changed_at, &copy.group, &copy.key.node)).or_default().push(copy);
     }
+    sets.into_values().collect()
+}
+
+/// Returns the findings of `data_diverged`: one for each set, the oldest first.
+pub(crate) fn findings(cx: Context<'_>, name: &DeploymentName) -> Vec<(GroupKey, BrokenLink)> {
     let finding = |copies: &Vec<&VolumeCopy>| {
         let first = *copies.first()?;
         let code = ProblemKind::DataDiverged.as_str();
         let link = BrokenLink::new(code, detail(cx, first), fix(cx, first, copies));
         Some((first.group.clone(), link))
     };
-    sets.values().filter_map(finding).collect()
+    sets_of(cx.state, name).iter().filter_map(finding).collect()
 }
 
+/// Returns one finding that names all sets of a group, if it has several.
+pub(crate) fn joint_finding(state: &State, group: &GroupKey) -> Option<BrokenLink> {
+    let titles = titles(state, &group.deployment, &group.to_string());
+    if titles.len() < 2 {
+        return None;
+    }
+    let detail = format!("{} may each have writes that the services lack", list(titles));
+    let fix = "`jaco status` shows the time of each copy, and the commands for it";
+    Some(BrokenLink::new(ProblemKind::DataDiverged.as_str(), detail, fix))
+}
+
+/// Returns true if `present` names a diverged copy that `announced` does not.
+pub fn names_new_copy(state: &State, announced: &Problem, present: &Problem) -> bool {
+    let (ProblemKind::DataDiverged, Some(name)) = (present.kind, &present.deployment) else {
+        return false;
+    };
+    // An incident stores only its sentence, and a new leader must come to the same result.
+    let is_new =
+        |title: &String| present.summary.contains(title) && !announced.summary.contains(title);
+    titles(state, &DeploymentName::new(name.as_str()), &present.subject).iter().any(is_new)
+}
+
+/// Names the sets of a group. The newest is first, because a long sentence loses its end.
+fn titles(state: &State, name: &DeploymentName, group: &str) -> Vec<String> {
+    let sets = sets_of(state, name);
+    let copies = sets.iter().rev().filter_map(|set| set.first());
+    copies.filter(|copy| copy.group.to_string() == group).map(|copy| title(state, copy)).collect()
+}
+
+fn title(state: &State, copy: &VolumeCopy) -> String {
+    format!("copy {} of {} on {}", copy.key.number, copy.group, host_of(state, &copy.key.node))
+}
+
+/// Each time of data is a lower bound: a lost node may have run on, and the log of a database
+/// reaches beyond the time of a standby's other files.
 fn detail(cx: Context<'_>, copy: &VolumeCopy) -> String {
-    let host = cx.host(&copy.key.node);
-    let lead = format!("copy {} of {} on {host}", copy.key.number, copy.group);
+    let lead = title(cx.state, copy);
     let own_time = copy.data_as_of;
     let has_replaced_it =
         |other: &&VolumeCopy| other.role == Role::Primary && other.changed_at == copy.changed_at;
     match cx.state.copies_named(&copy.key.name).find(has_replaced_it) {
         Some(primary) => format!(
             "{lead} was in use until {own_time} or later, and its services went on with the data of \
-             {}; the writes in between are only in that copy",
+             {} or later; writes in between may be only in that copy, so compare before you copy \
+             any back",
             primary.data_as_of
         ),
         None => format!(
-            "{lead} has the data of {own_time}, and may have writes that its services lack; it has \
-             been kept apart since {}",
+            "{lead} has the data of {own_time} or later, and may have writes that its services \
+             lack; it has been kept apart since {}",
             copy.changed_at
         ),
     }

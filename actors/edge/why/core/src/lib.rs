@@ -47,6 +47,7 @@ mod ports;
 mod problems;
 
 pub use data_move::shown_moves;
+pub use diverged::names_new_copy;
 pub use facts::{
     BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, DnsQuery, Facts, FactsRequest,
     FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,

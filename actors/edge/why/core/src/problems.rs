@@ -14,7 +14,7 @@ pub use workload::{Cause, cause_of};
 use crate::chain::{Chain, Link};
 use crate::checks::Context;
 use crate::facts::Observations;
-use crate::{cert, entry, follow, node};
+use crate::{cert, diverged, entry, follow, node};
 use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::prose::list;
@@ -69,15 +69,24 @@ pub fn backup_problems(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     search.found.into_values().collect()
 }
 
-/// Returns the problems of the kind `data_diverged`, even if the cluster is paused.
+/// Returns a problem for each diverged copy, even if the cluster is paused.
 pub fn diverged_copies(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
     let observed = Observations { now, ..Observations::default() };
     let cx = Context { state, observed: &observed };
-    let mut search = Search { cx, found: BTreeMap::new(), waits: Vec::new() };
+    let mut found = Vec::new();
     for name in state.deployments.keys() {
-        search.diverged_copies(name);
+        for (group, link) in diverged::findings(cx, name) {
+            found.push(Problem {
+                kind: ProblemKind::DataDiverged,
+                subject: group.to_string(),
+                deployment: Some(name.to_string()),
+                summary: publishable(&link.detail),
+                hint: Some(link.fix),
+                command: format!("jaco why {name}"),
+            });
+        }
     }
-    search.found.into_values().collect()
+    found
 }
 
 /// Returns the problem of a node without a leader, which is not in the state. `suspects` are the

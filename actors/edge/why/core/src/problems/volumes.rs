@@ -51,8 +51,10 @@ impl Search<'_> {
         self.diverged_copies(name);
     }
 
-    pub(super) fn diverged_copies(&mut self, name: &DeploymentName) {
+    /// A group has one problem for all its copies, because an incident and a metric have one subject.
+    fn diverged_copies(&mut self, name: &DeploymentName) {
         for (group, link) in diverged::findings(self.cx, name) {
+            let link = diverged::joint_finding(self.cx.state, &group).unwrap_or(link);
             self.add_for_group(ProblemKind::DataDiverged, &group, Err(link));
         }
     }

@@ -5,7 +5,9 @@ use crate::world::World;
 use jaco_model::command::{Command, DataChange, DataReport, DataStep, StandbyReport, StandbyStep};
 use jaco_model::entity::{NodeStatus, Role};
 use jaco_model::spec::{Failover, StandbySpec};
+use jaco_model::view::ProblemKind;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl World {
     pub(crate) fn run_standby_command(&mut self, words: &[&str]) {
@@ -92,4 +94,30 @@ fn the_alert_of_a_lost_majority_has_the_commands_that_reach_a_standby() {
     world.change("n2", |node| node.voter = true);
     let alert = jaco_why::no_leader(&world.state, "n3", &BTreeSet::new());
     assert!(alert.hint.unwrap().contains(commands), "the only voter is missing");
+}
+
+#[test]
+fn each_diverged_copy_is_named() {
+    let mut world = World::new();
+    for line in ["standby manual", "data start", "data volume"] {
+        world.run(line);
+    }
+    let [first, second] = ["standby on n3", "standby on n1"].map(|placement| {
+        for line in [placement, "standby whole", "standby diverged"] {
+            world.run(line);
+        }
+        let problems =
+            jaco_why::problems(&Arc::new(world.state.clone()), world.state.cluster_time());
+        problems.into_iter().find(|problem| problem.kind == ProblemKind::DataDiverged).unwrap()
+    });
+    let state = Arc::new(world.state.clone());
+    let listed = jaco_why::diverged_copies(&state, state.cluster_time());
+    assert_eq!(listed.len(), 2);
+    for copy in ["copy 1 of vault/db on n3", "copy 2 of vault/db on n1"] {
+        assert!(second.summary.contains(copy), "{}", second.summary);
+        assert!(listed.iter().any(|problem| problem.summary.starts_with(copy)), "{copy}");
+    }
+    assert!(jaco_why::names_new_copy(&state, &first, &second));
+    assert!(!jaco_why::names_new_copy(&state, &second, &second));
+    assert!(!jaco_why::names_new_copy(&state, &second, &first));
 }
