@@ -72,5 +72,12 @@ fn form_of_text(text: Cow<'_, str>) -> Option<Form<'_>> {
 /// One such line is enough, so that a file which has lost its metadata does not pass as plain.
 fn is_encrypted_variable(line: &str) -> bool {
     let Some((name, value)) = line.split_once('=') else { return false };
-    !name.starts_with(['#', ' ', '\t']) && value.starts_with(VALUE_START)
+    !name.starts_with(['#', ' ', '\t'])
+        && (value.starts_with(VALUE_START) || is_quoted_ciphertext(value))
+}
+
+/// SOPS writes no quotes, but a formatter may add them. The start alone may be a script's pattern.
+fn is_quoted_ciphertext(value: &str) -> bool {
+    let quoted = value.trim_start().strip_prefix(['"', '\'']);
+    quoted.is_some_and(|text| text.starts_with(VALUE_START) && text.contains(",iv:"))
 }

@@ -55,8 +55,20 @@ fn a_file_may_be_saved_in_any_form() {
 }
 
 #[test]
+fn a_file_with_all_values_in_quotes_does_not_pass_as_plain() {
+    for quote in ['"', '\''] {
+        let stored = text("app.sops.env");
+        let variables = stored.lines().filter_map(|line| line.split_once('='));
+        let lines = variables.map(|(name, value)| format!("{name}={quote}{value}{quote}"));
+        let error = decrypt(Vec::from_iter(lines).join("\n")).unwrap_err();
+        assert!(error.to_string().contains("in quotes"), "{error}");
+    }
+}
+
+#[test]
 fn a_file_that_only_mentions_encryption_is_plain() {
     for plain in [
+        "PATTERN='ENC[AES256_GCM,data:'\n",
         "A=b\nsops_version=3.13.3\n",
         "#A=ENC[AES256_GCM,data:YQ==]\nB=c\n",
         "PASSWORD=ENC[PKCS7,abc]\n",

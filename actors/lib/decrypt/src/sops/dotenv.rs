@@ -66,6 +66,9 @@ impl<'a> Document<'a> {
             self.lines.push(Line::Variable { name, value });
             return Ok(());
         };
+        if field == "mac" && value.starts_with(['"', '\'']) {
+            return Err(Error::damaged("its values were put in quotes afterwards"));
+        }
         if self.fields.insert(field, value).is_some() {
             return Err(Error::damaged(format!("line {number} repeats a field of SOPS")));
         }
