@@ -17,7 +17,7 @@ use jaco_endpoints::{
     PlanNodeRemoval, RemoveNode, UncordonNode,
 };
 use jaco_model::command::{Command, NodeAction};
-use jaco_model::entity::{Capacity, Defect, Leaving, Node};
+use jaco_model::entity::{Capacity, Defect, Leaving, Node, Role};
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 use jaco_state::State;
 use std::future::ready;
@@ -97,7 +97,7 @@ impl Handle for RemoveNode {
         let mut warnings = Vec::new();
         let prepare = async {
             let node = find_node(&*api.state()?, &self.name)?.id.clone();
-            warnings = node_removal_warnings(&*api.state()?, &node);
+            warnings = removal_warnings(&*api.state()?, &node);
             if !self.body.force {
                 crate::files::collect_writes(&api, None).await;
                 // The node may hold the only copy of some content.
@@ -123,13 +123,29 @@ impl Handle for PlanNodeRemoval {
         api.checked_preview(&command)?;
         let copies = crate::volume_copies::unused_on(&state, node);
         let work = api.work_met_by(&[command]).await;
-        Ok(removal_view(self.name, copies, work, node_removal_warnings(&state, node)))
+        Ok(removal_view(self.name, copies, work, removal_warnings(&state, node)))
     }
 }
 
 fn removal(node: NodeId, request: &RemoveNodeRequest) -> Command {
     let leaving = if request.force { Leaving::Force } else { Leaving::Drain };
     Command::RemoveNode { node, leaving }
+}
+
+fn removal_warnings(state: &State, node: &NodeId) -> Vec<Warning> {
+    let host = jaco_state::host_of(state, node);
+    let mut warnings = node_removal_warnings(state, node);
+    let copies = state.volume_copies.values();
+    for copy in copies.filter(|copy| copy.key.node == *node && copy.role == Role::Diverged) {
+        let message = format!(
+            "the cluster gives up the diverged copy {} of {}, which may have writes that no other \
+             copy has",
+            copy.key.number, copy.key.name
+        );
+        let hint = format!("keep the disk of {host} until you have saved what you need");
+        warnings.push(Fault::new(ErrorCode::Conflict, message).with("hint", hint));
+    }
+    warnings
 }
 
 fn removal_view(

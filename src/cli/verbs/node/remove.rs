@@ -4,7 +4,7 @@ use super::list::members;
 use crate::client::Client;
 use crate::contexts::forget_node;
 use crate::output::{list, notice, show};
-use crate::prompt::ask_to_remove;
+use crate::prompt::{ask_to_remove, has_terminal};
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
 use crate::work::{self, Remaining};
@@ -51,6 +51,11 @@ pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outco
         printed = plan.warnings;
         let volumes = client.call_once(ListVolumes {}).unwrap_or_default();
         ask_to_remove(&question(host, &volumes))?;
+    } else if !globals.yes && has_terminal() {
+        let volumes = client.call(ListVolumes {})?;
+        if let Some(question) = diverged_question(host, &volumes) {
+            ask_to_remove(&question)?;
+        }
     }
     // The removal reports what is wrong with the daemon.
     let cluster = client.recent_cluster().unwrap_or_default();
@@ -90,6 +95,19 @@ fn question(host: &str, volumes: &[VolumeView]) -> String {
         "{warning}The cluster loses all data that only {host} has. Remove {host} without moving \
          its replicas first?"
     )
+}
+
+/// Returns the question before a plain removal, if the host has diverged copies.
+fn diverged_question(host: &str, volumes: &[VolumeView]) -> Option<String> {
+    let held =
+        volumes.iter().filter(|volume| volume.host == host && volume.role == CopyRole::Diverged);
+    let names =
+        Vec::from_iter(held.map(|volume| format!("copy {} of {}", volume.copy, volume.name)));
+    if names.is_empty() {
+        return None;
+    }
+    let warning = list("These diverged copies may have writes that no other copy has", names);
+    Some(format!("{warning}Remove {host}, and give them up?"))
 }
 
 pub(crate) fn await_removal(
@@ -151,5 +169,18 @@ mod tests {
         let start = "These volumes are on a, and do not move:\n  data of shop\nThe cluster loses";
         assert!(question("a", &volumes).starts_with(start));
         assert!(question("c", &volumes).starts_with("The cluster loses all data that only c has."));
+    }
+
+    #[test]
+    fn a_plain_removal_asks_only_about_diverged_copies() {
+        let volumes =
+            [("a", CopyRole::Diverged), ("b", CopyRole::Retired)].map(|(host, role)| VolumeView {
+                name: "data".to_owned(),
+                host: host.to_owned(),
+                role,
+                ..VolumeView::default()
+            });
+        assert!(diverged_question("a", &volumes).unwrap().contains("\n  copy 0 of data\n"));
+        assert_eq!(diverged_question("b", &volumes), None);
     }
 }

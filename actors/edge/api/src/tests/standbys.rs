@@ -374,6 +374,15 @@ async fn a_deletion_names_the_diverged_copy_that_it_keeps() {
     }
 }
 
+#[actix_web::test]
+async fn the_removal_of_a_node_warns_of_its_diverged_copy() {
+    let server = whole().await;
+    report_standby(&server, StandbyReport::Diverged { data_as_of: WallMs(1) });
+    let removal = PlanNodeRemoval { name: "b".into(), query: RemoveNodeRequest { force: false } };
+    let warnings = messages(&server.call(removal).await.unwrap().warnings);
+    assert!(warnings.contains("gives up the diverged copy 1 of shopdata"), "{warnings}");
+}
+
 fn apply_of(compose: &str) -> Apply {
     let compose = compose.to_owned();
     let documents = DocumentsRequest { name: "shop".into(), compose, ..Default::default() };
