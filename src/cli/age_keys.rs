@@ -38,6 +38,7 @@ impl AgeKeys {
 /// Decrypts with the chosen keys. It reads them once, when a file first needs them.
 #[derive(Debug)]
 pub(crate) struct KeyRing {
+    is_of_follow: bool,
     sources: Vec<Source>,
     found: OnceLock<Found>,
 }
@@ -65,11 +66,16 @@ impl KeyRing {
                 vec![Source::Text { name: "the key of `jaco follow add`", text: text.clone() }]
             }
         };
-        KeyRing { sources, found: OnceLock::new() }
+        let is_of_follow = matches!(choice, AgeKeys::Text(_));
+        KeyRing { is_of_follow, sources, found: OnceLock::new() }
     }
 }
 
 impl Decryptor for KeyRing {
+    fn requires_setting(&self) -> bool {
+        self.is_of_follow
+    }
+
     fn is_encrypted(&self, bytes: &[u8]) -> bool {
         Encrypted::recognise(bytes).is_some()
     }

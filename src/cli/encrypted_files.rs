@@ -6,8 +6,7 @@ pub(crate) mod tests;
 use crate::manifest::OsFiles;
 use jaco_manifest::node::{FileId, Node, Position};
 use jaco_manifest::{
-    BuildStep, Decryption, FileKind, Files, Loaded, ObjectSource, Outcome, Problem, Problems,
-    UploadSource,
+    BuildStep, Decryption, FileKind, Files, Loaded, ObjectSource, Outcome, Problems, UploadSource,
 };
 use jaco_model::{ErrorCode, Fault};
 use std::collections::BTreeSet;
@@ -36,13 +35,13 @@ pub(crate) fn check_used(loaded: &Loaded, outcome: &Outcome) -> Result<(), Probl
 }
 
 /// Refuses to use an encrypted file as it is. Nobody reads a follow's notices, so a commit that
-/// drops the setting would turn the ciphertext into the password.
+/// encrypts a file or drops the setting would turn the ciphertext into the password.
 pub(crate) fn refuse_ciphertext(
     loaded: &Loaded,
     outcome: &Outcome,
     files: &dyn Files,
 ) -> Result<(), Problems> {
-    if loaded.decryption.is_enabled {
+    if !loaded.decryption.refuses_ciphertext() {
         return Ok(());
     }
     let env_file = loaded.decryption.skipped_env_files.first().map(String::as_str);
@@ -50,12 +49,10 @@ pub(crate) fn refuse_ciphertext(
         .into_iter()
         .find(|path| read_if_encrypted(loaded, files, path).is_some());
     let Some(path) = env_file.or(object) else { return Ok(()) };
-    let message = "it is encrypted and the follow has a key, but the project does not decrypt; add \
-                   `x-jaco: {decrypt: true}`, or remove the follow and add it without a key";
     let at = Position { file: FileId(0), line: 0, column: 0 };
     Err(Problems {
         files: vec![shown(path).to_owned()],
-        errors: vec![Problem::new(ErrorCode::DecryptFailed, at, "", message)],
+        errors: vec![Decryption::refusal(at)],
         warnings: Vec::new(),
     })
 }

@@ -106,9 +106,7 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
         compiled = compile_with_contents(&loaded, rules, commit)?;
     }
     let (mut outcome, Contents { secrets, configs, paths, links }) = compiled;
-    if flags.age_keys.has_stored_key() {
-        encrypted_files::refuse_ciphertext(&loaded, &outcome, files)?;
-    }
+    encrypted_files::refuse_ciphertext(&loaded, &outcome, files)?;
     let (executables, fingerprints) =
         upload_checks::inspect(&loaded, &Vec::from_iter(paths.borrow().keys()), &mut outcome);
     outcome.problems.finish();

@@ -267,15 +267,31 @@ fn a_comparison_shows_that_a_value_has_changed_but_not_the_old_one() {
 }
 
 #[test]
-fn a_follow_with_a_key_deploys_no_ciphertext() {
-    for (compose, file) in [(WITH_ENV_FILE, "app.sops.env"), (WITH_SECRET, "token.age")] {
-        let mut project = Project::without_setting(compose).copy(file, "file");
+fn a_follow_deploys_no_ciphertext_with_or_without_a_key() {
+    for key in [String::new(), fixture_text("key.txt")] {
+        for (compose, file) in [
+            (WITH_VARIABLE, ".env"),
+            (WITH_ENV_FILE, "file"),
+            (WITH_SECRET, "file"),
+            (WITH_CONFIG, "file"),
+        ] {
+            for name in ["app.sops.env", "app.env.production", "app.env.age", "token.age"] {
+                let mut project = Project::without_setting(compose).copy(name, file);
+                project.flags.age_keys = AgeKeys::Text(SecretText::new(key.clone()));
+                let fault = project.error();
+                assert_eq!(fault.code, ErrorCode::DecryptFailed, "{name}: {fault}");
+                assert!(fault.message.contains("decrypt: true"), "{fault}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_follow_passes_ciphertext_on_if_the_project_says_so() {
+    for (compose, name) in [(WITH_ENV_FILE, "app.sops.env"), (WITH_SECRET, "token.age")] {
+        let mut project = Project::without_setting(compose).copy(name, "file");
         project.flags.age_keys = AgeKeys::Text(SecretText::new(""));
-        project.checked();
-        project.flags.age_keys = AgeKeys::Text(SecretText::new(fixture_text("key.txt")));
-        let Err(problems) = check(&project.flags, &Rules::default()) else { panic!("{file}") };
-        let fault = problems.faults().remove(0);
-        assert_eq!(fault.code, ErrorCode::DecryptFailed);
-        assert!(fault.message.contains("decrypt: true"), "{fault}");
+        let project = project.write("jaco.yaml", "decrypt: false");
+        assert_eq!(content(&project.checked()), fs::read(fixture(name)).unwrap());
     }
 }

@@ -10,6 +10,7 @@ use crate::node::{Node, Position};
 use crate::problem::{Problem, Problems, Reason};
 use crate::redact::DecryptedValues;
 use crate::yaml::{self, syntax};
+use jaco_model::ErrorCode;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,8 @@ pub trait Decryptor: Debug + Send + Sync {
     fn is_encrypted(&self, bytes: &[u8]) -> bool;
     /// Returns the original of an encrypted file, and any other as it is. `at` names the file.
     fn decrypt(&self, bytes: &[u8], at: Position) -> Result<Vec<u8>, Problem>;
+    /// Returns true if a project with an encrypted file must say whether to decrypt it.
+    fn requires_setting(&self) -> bool;
 }
 
 /// The decryption of one project's files.
@@ -33,6 +36,8 @@ pub struct Decryption {
     pub(super) decryptor: Option<Arc<dyn Decryptor>>,
     /// The project has `decrypt: true`.
     pub is_enabled: bool,
+    /// The project has `decrypt`, with either value.
+    pub(super) has_setting: bool,
     pub values: DecryptedValues,
     /// The encrypted files of variables that were read as they are.
     pub skipped_env_files: BTreeSet<String>,
@@ -49,6 +54,20 @@ impl Decryption {
             Some(decryptor) if self.is_enabled => decryptor.decrypt(bytes, at),
             Some(_) | None => Ok(bytes.to_vec()),
         }
+    }
+
+    /// Returns true if an encrypted file is an error, because the project lacks the setting.
+    pub fn refuses_ciphertext(&self) -> bool {
+        !self.has_setting
+            && self.decryptor.as_ref().is_some_and(|decryptor| decryptor.requires_setting())
+    }
+
+    /// Returns the error for the encrypted file at `at`, if [`Self::refuses_ciphertext`].
+    pub fn refusal(at: Position) -> Problem {
+        let message = "it is encrypted, but the project does not decrypt; add `x-jaco: {decrypt: \
+                       true}` and pass the key to `jaco follow add --age-key-file`, or write \
+                       `decrypt: false` if your program decrypts the file";
+        Problem::new(ErrorCode::DecryptFailed, at, "", message)
     }
 
     /// Returns the notice for an encrypted file of a project without the setting.
@@ -69,6 +88,7 @@ pub(super) fn read_setting(
     let Some(node) = of_overlay.or(of_compose).filter(|node| !node.is_null()) else {
         return Some(false);
     };
+    session.decryption.has_setting = true;
     let setting = node.text().and_then(yaml::boolean);
     if setting.is_none() {
         let field = if of_overlay.is_some() { KEY } else { "x-jaco.decrypt" };
@@ -123,13 +143,13 @@ fn read_encrypted(
     let at = session.file_position(path);
     let is_enabled = session.decryption.is_enabled;
     let opened = session.decryption.open(bytes, at)?;
-    let text =
-        yaml::decode(&opened, at.file).map_err(|error| malformed(at, error.at.line, is_enabled))?;
+    let text = yaml::decode(&opened, at.file)
+        .map_err(|error| malformed(at, error.at.line, &session.decryption))?;
     let mut used = BTreeSet::new();
     let mut problems = Problems::default();
     let entries = parse_env(&text, at.file, format, outer, &mut used, &mut problems);
     if let Some(error) = problems.errors.first() {
-        return Err(malformed(at, error.at.line, is_enabled));
+        return Err(malformed(at, error.at.line, &session.decryption));
     }
     session.problems.warnings.append(&mut problems.warnings);
     if is_enabled {
@@ -144,8 +164,11 @@ fn read_encrypted(
 }
 
 /// Replaces an error of the parser, which may quote the line.
-fn malformed(file: Position, line: u32, is_decrypted: bool) -> Problem {
-    if !is_decrypted {
+fn malformed(file: Position, line: u32, decryption: &Decryption) -> Problem {
+    if decryption.refuses_ciphertext() {
+        return Decryption::refusal(file);
+    }
+    if !decryption.is_enabled {
         return syntax(file, format!("it is encrypted; {HOW_TO_ENABLE}"));
     }
     let message = format!(
