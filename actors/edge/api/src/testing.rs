@@ -45,7 +45,7 @@ use tokio::sync::watch;
 /// One daemon that commits each command at once.
 pub(crate) struct TestDaemon {
     link: Link,
-    directory: tempfile::TempDir,
+    pub(crate) directory: tempfile::TempDir,
     /// The volumes, paths and writers of each node. A node without an entry has none.
     pub(crate) hosts: Mutex<BTreeMap<NodeId, Inventory>>,
     /// By reference. An image without an entry has no volumes.

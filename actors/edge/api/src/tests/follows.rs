@@ -181,6 +181,23 @@ async fn the_keys_are_outside_the_state_and_go_to_no_other_repository() {
 }
 
 #[actix_web::test]
+async fn a_repeated_add_goes_on_without_a_key_only_if_it_is_lost() {
+    let server = added(request()).await;
+    let login = || server.daemon.state().follows["shop"].settings.source.login.clone();
+    let without_login = || add(FollowRequest { login: GitLogin::None, ..request() });
+    let stored = login();
+    let index = server.daemon.directory.path().join("content/indexes").join(stored.as_str());
+    std::fs::remove_file(&index).unwrap();
+    std::fs::create_dir(&index).unwrap();
+    server.call(without_login()).await.unwrap_err();
+    assert_eq!(login(), stored);
+
+    std::fs::remove_dir(&index).unwrap();
+    server.call(without_login()).await.unwrap();
+    assert_ne!(login(), stored);
+}
+
+#[actix_web::test]
 async fn a_head_that_differs_is_held_until_a_resume() {
     let server = added(request()).await;
     let view = push(&server, apply(V2)).await;
