@@ -32,6 +32,6 @@ pub use load::{
 };
 pub use problem::{Problem, Problems, Reason};
 pub use redact::{
-    DecryptedValues, REDACTED, looks_secret, redact, redact_deployed, redact_secrets,
+    DecryptedValues, PrivateValues, REDACTED, looks_secret, redact, redact_deployed, redact_secrets,
 };
 pub use yaml::{MAX_BYTES, MAX_DEPTH, MAX_NODES, parse_document, parse_document_of};

@@ -3,9 +3,12 @@
 mod arguments;
 mod decrypted;
 mod deployed;
+mod private_values;
+mod quotations;
 
 pub use decrypted::DecryptedValues;
 pub use deployed::redact_deployed;
+pub use private_values::PrivateValues;
 
 use crate::node::{Entry, Node, Value};
 use arguments::{Arguments, names_credential};

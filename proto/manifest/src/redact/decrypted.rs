@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The length from which a value is hidden in any message, wherever that message points.
-const DISTINCT_LENGTH: usize = 8;
+pub(super) const DISTINCT_LENGTH: usize = 8;
 
 /// The length from which a value or a word of it is also hidden within longer words.
-const PART_LENGTH: usize = 4;
+pub(super) const PART_LENGTH: usize = 4;
 
 /// The decrypted values of a project, and the places that have them. `Debug` shows no value.
 #[derive(Clone, Default)]
