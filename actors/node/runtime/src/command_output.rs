@@ -7,6 +7,7 @@ use bytes::Bytes;
 use jaco_kit::task;
 use jaco_model::entity::Instance;
 use jaco_model::{ErrorCode, Fault};
+use jaco_runtime_core::PrivateValues;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -96,10 +97,13 @@ impl DriverHandle {
         instance: &Instance,
         spec: ProcessSpec,
     ) -> Result<CommandOutput, Fault> {
-        // Arguments may contain a password, so faults name only the program.
-        let program = spec.command.first().map_or("", String::as_str);
+        // Arguments may contain a password, so faults name only the program. By mistake, the first
+        // item may be a whole command line.
+        let values = PrivateValues::of_command(&spec.command);
+        let program = values.hide_in_text(spec.command.first().map_or("", String::as_str));
         let subject = format!("`{program}` in {}", instance.id.replica);
-        let not_started = |reason: &str| failed(format!("cannot run {subject}: {reason}"));
+        let not_started =
+            |reason: &str| failed(format!("cannot run {subject}: {}", values.hide_in_text(reason)));
         let engine = self.engine().ok_or_else(engine_unavailable)?;
         let found = engine.inspect(&instance.id.to_string()).await;
         let found = found.map_err(|fault| not_started(&fault.reason))?;

@@ -5,7 +5,8 @@ use jaco_it::{Cluster, Stack, probe};
 use serde_json::{Value, json};
 
 /// Users' text that would run if the page parsed it.
-pub(crate) const MARKUP: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>";
+/// Has no spaces, because an error shows only the first word of a program.
+pub(crate) const MARKUP: &str = "<script>alert(1)</script><img/src/onerror=alert(2)>";
 
 /// The end of the log of the relay in [`mail`].
 pub(crate) const LAST_LINES: &str = "relay: queued mail from <orders@example.com>\n\

@@ -184,10 +184,21 @@ fn only_the_key_of_the_follow_decrypts(shop: &Project<'_>) -> Result<()> {
         shop.resume()?.exits(1)?;
         tells_no_secret(shop)?;
     }
+    a_failed_start_quotes_no_value(shop)?;
     let without_one = variables.lines().filter(|line| !line.starts_with("PLAIN="));
     shop.write(".env", Vec::from_iter(without_one).join("\n"))?;
     shop.push(&compose)?;
     shop.is_refused("failed", "decrypt_failed", "MAC")
+}
+
+/// Docker takes the whole line for the program, and quotes it in its error.
+fn a_failed_start_quotes_no_value(shop: &Project<'_>) -> Result<()> {
+    let keys = json!({ "entrypoint": ["/absent --requirepass ${PLAIN}"] });
+    shop.push(&project(keys, json!({ "x-jaco": { "decrypt": true } })))?;
+    let run = shop.resume()?;
+    ensure!(run.stderr.contains("/absent ***") && !run.stderr.contains(DECRYPTED), "{run:?}");
+    shop.ok("wait shop")?;
+    tells_no_secret(shop)
 }
 
 fn tells_no_secret(shop: &Project<'_>) -> Result<()> {

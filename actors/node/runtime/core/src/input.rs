@@ -357,7 +357,7 @@ impl ContainerFacts {
 pub struct EngineFault {
     /// The failed operation, such as `create`.
     pub op: &'static str,
-    /// The engine's error message, without secrets.
+    /// The engine's error message. It may quote [`crate::PrivateValues`].
     pub reason: String,
     /// False if the engine will always reject this request.
     pub retry: bool,

@@ -52,6 +52,7 @@ pub use input::{
     Connections, ContainerFacts, DaemonPlan, EngineEvent, EngineFacts, EngineFault, ExecOutcome,
     Health, Input, Observation, ObservedNetwork, ObservedVolume, Processes, PullFault, PullReason,
 };
+pub use jaco_manifest::PrivateValues;
 pub use jaco_state::ownership::{DataMount, SHARE_LABEL, Writer};
 pub use job::exit_code_of_failed_start;
 pub use labels::Label;

@@ -30,6 +30,7 @@ use crate::shared_namespaces::HostStatus;
 use attempts::Attempts;
 use health::HealthMonitor;
 use jaco_kit_core::{Mono, Now};
+use jaco_manifest::PrivateValues;
 use jaco_model::WallMs;
 use jaco_state::State;
 use phase::{AfterStop, Running, Unseen};
@@ -46,6 +47,7 @@ pub(crate) struct Task {
     health: HealthMonitor,
     gate: StartGate,
     lease: LeasePolicy,
+    private_values: PrivateValues,
 }
 
 impl Task {
@@ -64,6 +66,7 @@ impl Task {
             health: HealthMonitor::new(reported),
             gate: StartGate::default(),
             lease: LeasePolicy::new(reported),
+            private_values: PrivateValues::of_service(assignment.service(), assignment.spec()),
             assignment,
         }
     }
@@ -88,7 +91,7 @@ impl Task {
         if let Some(next) = self.overrule_phase(cx) {
             return Some(next);
         }
-        let Task { assignment, phase, container, attempts, health, gate, lease } = self;
+        let Task { assignment, phase, container, attempts, health, gate, lease, .. } = self;
         match phase {
             Phase::Provisioning(step) => step.advance(assignment, container, attempts, cx),
             Phase::Created => gate.advance(assignment, container, attempts, *lease, cx),
@@ -175,7 +178,7 @@ impl Task {
         }
     }
 
-    /// The status to report.
+    /// The status to report. Every fault leaves the node this way, so the values are hidden here.
     pub(crate) fn status(&self) -> Status {
         if let Phase::Unseen(unseen) = &self.phase {
             return Status { data_lease: self.lease.claim(), ..unseen.status().clone() };
@@ -190,7 +193,7 @@ impl Task {
         let container = self.container.get();
         Status {
             state: self.phase.state(is_kept_back, fault.is_some()),
-            fault,
+            fault: fault.map(|fault| self.private_values.hide_in_fault(fault)),
             container_id: container.map(|container| container.id.clone()),
             addresses: container.map(|container| container.addresses.clone()).unwrap_or_default(),
             restarts: self.attempts.restarts(),
