@@ -12,6 +12,7 @@ use jaco_model::exit::Exit;
 use jaco_model::{ErrorCode, Fault, NodeId, RunId};
 use jaco_runtime::process::ProcessSpec;
 use jaco_runtime::{BackgroundExec, DriverHandle, ExecEnd, ExecResult, engine_unavailable};
+use jaco_runtime_core::PrivateValues;
 use jaco_state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +41,7 @@ pub(super) async fn carry_out(
             Ok(exec_id) => ExecReport::Created { exec_id: prepared.insert(exec_id).clone() },
             Err(fault) => ExecReport::Ended { exit_code: None, fault: Some(fault) },
         };
+        let report = without_arguments(report, &run);
         report_until(cluster, &me, &run.id, report, |run| run.exec_id.is_some()).await;
     }
     let current = cluster.states().borrow().runs.get(&run.id).cloned();
@@ -58,7 +60,7 @@ pub(super) async fn carry_out(
         }
         Err(report) => report,
     };
-    report_until(cluster, &me, &run.id, ended, |_| false).await;
+    report_until(cluster, &me, &run.id, without_arguments(ended, &run), |_| false).await;
     command.forget();
     run.id.clone()
 }
@@ -151,6 +153,16 @@ async fn report_of(driver: &DriverHandle, container: &str, result: ExecResult) -
 fn failure(exit_code: i64, error: ErrorCode, message: String) -> ExecReport {
     let fault = Fault::new(error, message).with("exit_code", exit_code);
     ExecReport::Ended { exit_code: Some(exit_code), fault: Some(fault) }
+}
+
+/// Hides the arguments of the command, which the engine quotes if it cannot start it.
+fn without_arguments(mut report: ExecReport, run: &Run) -> ExecReport {
+    if let ExecReport::Ended { fault: Some(fault), .. } = &mut report
+        && let Some(command) = &run.options.command
+    {
+        fault.message = PrivateValues::of_command(command).hide_in_text(&fault.message);
+    }
+    report
 }
 
 /// Repeats a report until the run has ended or `is_done`.
