@@ -12,6 +12,7 @@ use jaco_api_core::{
 use jaco_endpoints::view::RollbackRequest;
 use jaco_model::catalog::Catalog;
 use jaco_model::command::{ApplyDeployment, Command, Rollback};
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
@@ -84,6 +85,11 @@ impl World {
                 for query in queries {
                     let image = registry_image(&query).into();
                     facts.images.insert(query, Ok(image));
+                }
+            }
+            Need::Layouts(queries) => {
+                for query in queries {
+                    facts.layouts.insert(query, Ok(ImageLayout::default()));
                 }
             }
             // Each scenario applies its groups once, before their first backup.

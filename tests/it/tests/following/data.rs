@@ -28,7 +28,7 @@ fn no_commit_or_image_takes_data_unasked() -> Result<()> {
 fn deploy(shop: &Project<'_>) -> Result<()> {
     let node = shop.node;
     fs::create_dir(node.host().path("/srv/backups"))?;
-    shop.ok(&format!("volume target add local dir://{}/srv/backups", node.name()))?;
+    node.ok(&["volume", "target", "add", "local", &format!("dir://{}/srv/backups", node.name())])?;
     publish(node, "1", "/data")?;
     shop.push(&compose("db", "1", json!({})))?;
     shop.add("--scope deploy")?.exits(0)?;
@@ -87,6 +87,8 @@ fn a_moved_tag_is_compared(shop: &Project<'_>) -> Result<()> {
 
 fn compose(service: &str, tag: &str, options: Value) -> Value {
     let mut keys = probe(json!({ "image": format!("{REPOSITORY}:{tag}"), "pull_policy": null }));
+    // A backup needs a mount.
+    keys["volumes"] = json!(["/cache"]);
     keys["x-jaco"] = options;
     json!({ "services": { service: keys } })
 }

@@ -14,6 +14,7 @@ use crate::queue::{MILLI, Micros, SECOND};
 use crate::world::World;
 use jaco_api_core::follows::changes_nothing;
 use jaco_follow_core::{Effect, Input};
+use jaco_image_follow_core::FoundTag;
 use jaco_kit_core::OpId;
 use jaco_model::command::{Command, Envelope, FollowCheck, FollowFinding, FollowedCommit};
 use jaco_model::entity::Follow;
@@ -69,7 +70,9 @@ impl World {
     }
 
     pub(crate) fn send_digest(&mut self, daemon: Incarnation, op: OpId) {
-        let answer = jaco_image_follow_core::Input::LookedUp { op, result: Ok(self.git.digest()) };
+        // No simulated service with data follows its image.
+        let found = FoundTag { digest: self.git.digest(), layouts: Default::default() };
+        let answer = jaco_image_follow_core::Input::LookedUp { op, result: Ok(found) };
         let delay = self.random.between(10 * MILLI, SECOND);
         self.after(delay, Event::Deliver(daemon, Box::new(Delivery::ImageFollow(answer))));
     }

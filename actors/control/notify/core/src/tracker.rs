@@ -82,9 +82,12 @@ impl Tracker {
             if let Some(summary) = ending {
                 changes.extend(self.end(now, state, incident, summary, (timer, delay)));
             } else if let Some(problem) = &problem
-                && jaco_why::names_new_copy(state, &incident.problem, problem)
+                && let Some(summary) = jaco_why::superseding(state, &incident.problem, problem)
             {
-                changes.extend(reopen_for_new_copy(incident, problem, WallMs(now.wall.0)));
+                // An open incident sends no second alert.
+                let at = WallMs(now.wall.0);
+                changes.push(IncidentChange::End { id: incident.id.clone(), at, summary });
+                changes.push(IncidentChange::Open { problem: problem.clone(), since: at });
             } else if let Some(problem) = problem
                 && let Some(end) = self.end_before_new_cause(state, incident, &problem)
                 && self.is_due(timer.since.plus(delays.begin / speed))
@@ -169,15 +172,6 @@ impl Tracker {
         self.next_check = self.next_check.min(time.max(self.last_check.plus(CHECK_GAP)));
         time <= self.last_check
     }
-}
-
-/// Replaces the incident of a diverged copy, because an open incident sends no second alert.
-fn reopen_for_new_copy(incident: &Incident, problem: &Problem, at: WallMs) -> [IncidentChange; 2] {
-    let summary = format!("{} has another diverged copy; a new alert names all", problem.subject);
-    [
-        IncidentChange::End { id: incident.id.clone(), at, summary },
-        IncidentChange::Open { problem: problem.clone(), since: at },
-    ]
 }
 
 impl Timer {

@@ -23,6 +23,7 @@ pub(crate) fn build<'a>(
     selector.linked = data_handover::linked_nodes(state, cluster, placed_on, service);
     selector.ties =
         state.data_ties(service.record, service.spec, slots().filter_map(with_last_node));
+    let retired = state.retired_service(&service.record.spec.name, &service.spec.name);
     for slot in slots() {
         if !slot.retired {
             for node in slot.active().filter_map(|instance| cluster.index_of(&instance.node)) {
@@ -35,7 +36,8 @@ pub(crate) fn build<'a>(
                 node
             }
             Some(Home::Last(node)) => Some(node),
-            None => None,
+            // A slot that this pass has added has no record yet.
+            None => retired.and_then(|retired| retired.homes.get(&slot.id)),
         };
         if let Some(node) = home.and_then(|home| cluster.index_of(home)) {
             selector.record_last_node(&slot.slot, node);

@@ -55,14 +55,16 @@ pub(crate) fn joint_finding(state: &State, group: &GroupKey) -> Option<BrokenLin
 }
 
 /// Returns true if `present` names a diverged copy that `announced` does not.
-pub fn names_new_copy(state: &State, announced: &Problem, present: &Problem) -> bool {
-    let (ProblemKind::DataDiverged, Some(name)) = (present.kind, &present.deployment) else {
-        return false;
-    };
+pub(crate) fn names_new_copy(
+    state: &State,
+    name: &DeploymentName,
+    announced: &Problem,
+    present: &Problem,
+) -> bool {
     // An incident stores only its sentence, and a new leader must come to the same result.
     let is_new =
         |title: &String| present.summary.contains(title) && !announced.summary.contains(title);
-    titles(state, &DeploymentName::new(name.as_str()), &present.subject).iter().any(is_new)
+    titles(state, name, &present.subject).iter().any(is_new)
 }
 
 /// Names the sets of a group. The newest is first, because a long sentence loses its end.

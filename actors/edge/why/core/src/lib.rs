@@ -47,7 +47,6 @@ mod ports;
 mod problems;
 
 pub use data_move::shown_moves;
-pub use diverged::names_new_copy;
 pub use facts::{
     BridgeFacts, ContainerStatus, DnsAnswer, DnsFacts, DnsQuery, Facts, FactsRequest,
     FirewallFacts, Flow, IngressFacts, MeshStatus, Observations, PeerFacts, Resolved, TableFacts,
@@ -57,7 +56,7 @@ pub use listener::{BindFailure, ClosedSocket, Listener, ListenerAnswers, Listene
 pub use ports::{PortCheck, PortProblem, PortReport};
 pub use problems::{
     Cause, backup_problems, cause_of, diverged_copies, ended_at, ending, no_leader, problems,
-    stalled,
+    stalled, superseding,
 };
 
 use chain::{BrokenLink, Chain};

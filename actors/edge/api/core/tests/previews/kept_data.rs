@@ -107,6 +107,10 @@ impl Project {
                 };
             }
         }
+        // A backup needs a mount.
+        if name == self.protected && service.mounts.is_empty() {
+            self.protection = Protection::default();
+        }
         self.services.insert(name, service);
     }
 
@@ -118,7 +122,10 @@ impl Project {
             let volumes = Vec::from_iter(mounts.iter().map(mount));
             let mut keys = Vec::new();
             if *name == self.protected && self.protection.backups > 0 {
-                keys.push(format!("backup: {{to: offsite, keep: {}}}", self.protection.backups));
+                keys.push(format!(
+                    "backup: {{to: offsite, keep: {{last: {}}}}}",
+                    self.protection.backups
+                ));
             }
             if *name == self.protected && self.protection.has_standby {
                 keys.push("standby: manual".to_owned());

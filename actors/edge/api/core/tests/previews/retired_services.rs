@@ -70,6 +70,8 @@ fn the_volumes_go_with_their_deployment() {
 #[test]
 fn no_other_deployment_gets_the_volumes_by_their_names() {
     let mut world = with_retired_cache();
+    // The first revision holds the name too, for as long as it runs.
+    world.apply(&world.compile("web: {image: other}"));
     let other = jaco_fixtures::deployment("shop-my", &[jaco_fixtures::service("cache", &[])]);
     let refusal = world.send(jaco_fixtures::apply(other)).unwrap_err();
     assert!(refusal.message.contains("a retired service of shop"), "{refusal}");

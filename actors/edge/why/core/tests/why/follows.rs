@@ -3,7 +3,9 @@
 use crate::world::World;
 use jaco_model::command::{Command, FollowChange, FollowFinding, FollowNews, FollowReport};
 use jaco_model::entity::{FollowSettings, FollowSource};
+use jaco_model::view::ProblemKind;
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Millis};
+use std::sync::Arc;
 
 impl World {
     pub(crate) fn run_follow_command(&mut self, words: &[&str]) {
@@ -50,5 +52,31 @@ fn settings() -> FollowSettings {
         values: ContentId::new("values"),
         every: Millis::secs(60),
         rights: Default::default(),
+    }
+}
+
+#[test]
+fn only_another_reason_for_a_refusal_needs_another_alert() {
+    let mut world = World::new();
+    world.run("follow add");
+    world.run("follow a matches");
+    let mut announced = None;
+    for (commit, code, reason, is_news) in [
+        ("b", ErrorCode::ParseFailed, "a typo", false),
+        ("c", ErrorCode::ParseFailed, "a typo", false),
+        ("d", ErrorCode::RepositoryUnavailable, "an outage", false),
+        ("e", ErrorCode::InUse, "a renamed volume", true),
+    ] {
+        world.report_check(commit, FollowFinding::of_error(&Fault::new(code, reason), None));
+        let state = Arc::new(world.state.clone());
+        let problems = jaco_why::problems(&state, state.cluster_time());
+        let present =
+            problems.iter().find(|problem| problem.kind == ProblemKind::FollowStuck).unwrap();
+        let announced = announced.get_or_insert_with(|| present.clone());
+        assert_eq!(
+            jaco_why::superseding(&state, announced, present).is_some(),
+            is_news,
+            "{commit}"
+        );
     }
 }

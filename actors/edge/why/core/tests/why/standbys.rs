@@ -117,7 +117,7 @@ fn each_diverged_copy_is_named() {
         assert!(second.summary.contains(copy), "{}", second.summary);
         assert!(listed.iter().any(|problem| problem.summary.starts_with(copy)), "{copy}");
     }
-    assert!(jaco_why::names_new_copy(&state, &first, &second));
-    assert!(!jaco_why::names_new_copy(&state, &second, &second));
-    assert!(!jaco_why::names_new_copy(&state, &second, &first));
+    assert!(jaco_why::superseding(&state, &first, &second).is_some());
+    assert!(jaco_why::superseding(&state, &second, &second).is_none());
+    assert!(jaco_why::superseding(&state, &second, &first).is_none());
 }
