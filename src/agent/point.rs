@@ -4,6 +4,7 @@
 //! others are copied into a spool: first while the service runs, then under the pause.
 
 mod blocks;
+mod data_directory;
 mod entry;
 mod exclude;
 mod pause;

@@ -4,6 +4,7 @@
 //! decodes here, and every error is fatal. Each entry is created anew, by one name, in the
 //! descriptor of a directory that this restore has made or opened. So no link is ever followed.
 
+mod base_backup;
 mod files;
 mod fill;
 mod metadata;
@@ -15,6 +16,7 @@ pub(crate) use overwrite::run as overwrite;
 use crate::change;
 use crate::daemon::Daemon;
 use crate::snapshot::Snapshot;
+use base_backup::Nesting;
 use fill::fill;
 use jaco_model::{ErrorCode, Fault};
 use jaco_wire::agent::{RestoreTask, RestoredPlace};
@@ -35,6 +37,7 @@ struct Destination {
     /// As in [`jaco_model::entity::Part::directory`].
     name: String,
     node: Node,
+    nesting: Nesting,
     root: File,
     /// The paths that an overwrite has left in `root`. `None` for a new copy.
     kept: Option<BTreeSet<PathBuf>>,
@@ -51,11 +54,12 @@ pub(crate) fn run(daemon: &Daemon, task: &RestoreTask) -> Result<(), Fault> {
     change::run(&task.marks)?;
     let snapshot = Snapshot::open(daemon, &task.repository, &task.backup)?;
     let mut destinations = Vec::new();
-    for RestoredPlace { saved, directory } in &task.places {
+    for RestoredPlace { saved, directory, pgdata } in &task.places {
         let name = saved.directory();
         let node = snapshot.find(&name)?;
+        let nesting = Nesting::of(&snapshot, &node, pgdata.as_deref())?;
         let root = open_empty(directory).map_err(failed("create", Path::new(&name)))?;
-        destinations.push(Destination { name, node, root, kept: None });
+        destinations.push(Destination { name, node, nesting, root, kept: None });
     }
     room::check_all(&snapshot, &destinations)?;
     for destination in &destinations {

@@ -17,6 +17,7 @@ use rustic_core::repofile::{BlobType, Node, NodeType, PackId, SnapshotId};
 use rustic_core::{Credentials, DataId, IndexedFullStatus, PackedId, Repository};
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 
 pub(crate) use walk::{Identity, Step, Walk, permissions};
@@ -113,6 +114,20 @@ impl Snapshot {
             node = found.ok_or_else(|| no_entry(path))?;
         }
         Ok(node)
+    }
+
+    /// Returns the entry at a relative path below a directory, if there is one.
+    pub(crate) fn find_below(&self, directory: &Node, path: &Path) -> Result<Option<Node>, Fault> {
+        let mut node = directory.clone();
+        for name in path {
+            if !node.is_dir() {
+                return Ok(None);
+            }
+            let found = self.entries(&node)?.into_iter().find(|entry| *entry.name() == *name);
+            let Some(found) = found else { return Ok(None) };
+            node = found;
+        }
+        Ok(Some(node))
     }
 
     fn entries(&self, directory: &Node) -> Result<Vec<Node>, Fault> {

@@ -2,6 +2,7 @@
 //!
 //! The tar is spooled, because its entries come in any order and those of a restic tree are sorted.
 
+use super::data_directory::{self, CONTROL_FILE, SystemId};
 use super::spool::unwritable;
 use super::{Entry, Listed, Listing, Part, Spooled, Stat, unreadable};
 use jaco_model::{ErrorCode, Fault};
@@ -9,6 +10,7 @@ use rustix::fs::{FileType, makedev};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 use tar::EntryType;
 
@@ -36,7 +38,11 @@ pub(crate) fn list(
         return Err(unreadable(&part.tree.path, io::ErrorKind::NotADirectory));
     };
     let members = read(&path).and_then(|members| complete(members, Path::new(into), &root));
-    let members = members.map_err(|error| unusable(into, &error))?;
+    let mut members = members.map_err(|error| unusable(into, &error))?;
+    let system = system_of_base_backup(&members, &path).map_err(|error| unusable(into, &error))?;
+    if let Some(system) = system {
+        members = in_data_directory(members, part, system)?;
+    }
     let mut listing = Listing::new();
     for (name, Member { entry, offset }) in members {
         let entry = Entry { path: part.tree.path.iter().chain(&name).collect(), ..entry };
@@ -194,4 +200,32 @@ fn add_directories(members: &mut Members, root: &Entry) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns `None` unless the tar is a base backup of PostgreSQL.
+fn system_of_base_backup(members: &Members, spooled: &Path) -> io::Result<Option<SystemId>> {
+    if !members.contains_key(Path::new("backup_label")) {
+        return Ok(None);
+    }
+    let Some(control) = members.get(Path::new(CONTROL_FILE)) else { return Ok(None) };
+    let mut system = SystemId::default();
+    File::open(spooled)?.read_exact_at(&mut system, control.offset)?;
+    Ok(Some(system))
+}
+
+/// Moves a base backup to the directory in which its server runs. The server checks the owner and
+/// mode of that directory, which the tar lacks, so they are taken from the volume.
+fn in_data_directory(members: Members, part: &Part, system: SystemId) -> Result<Members, Fault> {
+    let directories = data_directory::find(&part.tree, system)?;
+    let Some(innermost) = directories.last() else { return Ok(members) };
+    let prefix = part.tree.below_root(&innermost.path);
+    let mut moved = Members::new();
+    for (name, member) in members {
+        moved.insert(prefix.iter().chain(&name).collect(), member);
+    }
+    for entry in directories {
+        let name = part.tree.below_root(&entry.path).to_owned();
+        moved.insert(name, Member { entry, offset: 0 });
+    }
+    Ok(moved)
 }

@@ -25,22 +25,25 @@ pub(super) fn fill(
         entered: Vec::new(),
         first_names: BTreeMap::new(),
     };
-    for step in Walk::below(snapshot, &destination.node)? {
-        let mut step = step?;
+    let mut perform = |mut step: Step| -> Result<(), Fault> {
         let (Step::Enter(path, node) | Step::Leaf(path, node) | Step::Leave(path, node)) =
             &mut step;
         if destination.keeps(path) {
-            continue;
+            return Ok(());
         }
         // Only the description says which ids the containers saw. Without it, the owners stay.
         if snapshot.is_described {
             metadata::shift(node, id_shifts);
         }
         match step {
-            Step::Enter(path, node) => filler.enter(&path, &node)?,
-            Step::Leaf(path, node) => filler.create(path, node)?,
-            Step::Leave(path, node) => filler.leave(&path, &node)?,
+            Step::Enter(path, node) => filler.enter(&path, &node),
+            Step::Leaf(path, node) => filler.create(path, node),
+            Step::Leave(path, node) => filler.leave(&path, &node),
         }
+    };
+    destination.nesting.first_steps().into_iter().try_for_each(&mut perform)?;
+    for step in Walk::below(snapshot, &destination.node)? {
+        destination.nesting.steps_for(step?).into_iter().try_for_each(&mut perform)?;
     }
     Ok(())
 }

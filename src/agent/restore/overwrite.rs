@@ -4,7 +4,7 @@
 //! Nothing undoes this. So a trial comes first, while the services still run: it reads and verifies
 //! all of the backup, and checks that it fits. The files that no backup has are never removed.
 
-use super::{Destination, failed, fill, metadata, open_directory, room};
+use super::{Destination, Nesting, failed, fill, metadata, open_directory, room};
 use crate::change;
 use crate::daemon::Daemon;
 use crate::point::Excludes;
@@ -69,11 +69,12 @@ impl<'a> Place<'a> {
     ) -> Result<Place<'a>, Fault> {
         let name = place.saved.directory();
         let node = snapshot.find(&name)?;
+        let nesting = Nesting::of(snapshot, &node, place.pgdata.as_deref())?;
         let root = std::fs::create_dir_all(&place.directory)
             .and_then(|()| open_directory(fs::CWD, place.directory.as_os_str()))
             .map_err(failed("open", Path::new(&name)))?;
         Ok(Place {
-            destination: Destination { name, node, root, kept: None },
+            destination: Destination { name, node, nesting, root, kept: None },
             excludes: Excludes::new(exclude, &place.target, &place.subpath)?,
             foreign: &place.foreign,
         })

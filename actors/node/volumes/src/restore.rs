@@ -4,9 +4,11 @@
 //! After a failure the state has the copies removed. `copies.rs` does that, and acts on the switch.
 
 mod overwrite;
+mod pgdata;
 
 use crate::agent::{Agent, Mounts};
 use crate::copies::{self, filling, recorded_copy, replaced_anonymous};
+use crate::parts::subpath_of;
 use crate::purpose::Purpose;
 use crate::volumes::{Volumes, id_shift};
 use jaco_model::Fault;
@@ -55,6 +57,7 @@ async fn fill(
     let engine = volumes.engine().await?;
     let state = volumes.state();
     filling::check_names(volumes, &engine, &operation.incoming(), Purpose::Restore).await?;
+    let data_directory = pgdata::find(volumes, &state, operation, work).await?;
     let mut mounts = Mounts::default();
     let mut places = Vec::new();
     let mut copies = Vec::new();
@@ -62,7 +65,9 @@ async fn fill(
         let copy = recorded_copy(&state, key)?;
         filling::create(volumes, &engine, &state, copy, Purpose::Restore).await?;
         let directory = filling::mount(&engine, copy, &mut mounts).await?;
-        places.push(RestoredPlace { saved: saved.clone(), directory });
+        let subpath = subpath_of(&state, &operation.group, &copy.part);
+        let pgdata = pgdata::in_part(data_directory.as_deref(), &copy.part.target, &subpath);
+        places.push(RestoredPlace { saved: saved.clone(), directory, pgdata });
         copies.push(copy);
     }
     let marks = copies::marks(&engine, &copies, &mut mounts).await?;

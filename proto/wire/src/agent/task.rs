@@ -120,6 +120,8 @@ pub struct RestoredPlace {
     pub saved: Part,
     /// It is absent or empty.
     pub directory: PathBuf,
+    /// The service's `PGDATA` relative to `directory`, if the part may be a tar that belongs there.
+    pub pgdata: Option<PathBuf>,
 }
 
 /// The host's ids of the containers' root, which differ between ranges of `userns-remap`.
@@ -156,6 +158,8 @@ pub struct OverwrittenPlace {
     pub subpath: PathBuf,
     /// The relative paths of other owners' data, which stays.
     pub foreign: Vec<PathBuf>,
+    /// As in [`RestoredPlace::pgdata`].
+    pub pgdata: Option<PathBuf>,
     /// The marker of a volume. It says `filling` until the files are whole, and then this.
     pub marker: Option<MarkerFile>,
 }

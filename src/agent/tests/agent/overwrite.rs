@@ -21,6 +21,7 @@ fn task(daemon: &TestDaemon, backup: &str, directory: &str, is_trial: bool) -> T
         target: "/data".to_owned(),
         subpath: PathBuf::new(),
         foreign: vec!["sites/wiki".into()],
+        pgdata: Some("pgdata".into()),
         marker: Some(MarkerFile {
             file: daemon.path("marker"),
             marker: Marker { role: Role::Primary, epoch: 3 },
@@ -135,4 +136,19 @@ fn only_a_file_that_has_changed_since_counts_as_a_write() {
     };
     assert!(is_written(changed_ms - 1));
     assert!(!is_written(changed_ms + 1));
+}
+
+#[test]
+fn a_base_backup_at_the_root_overwrites_pgdata() {
+    let daemon = TestDaemon::new();
+    for name in ["data/backup_label", "data/PG_VERSION", "data/base/1"] {
+        write(&daemon, name, "saved");
+    }
+    let backup = back_up(&daemon, &["data"]);
+    for name in ["used/pgdata/base/1", "used/pgdata/base/2", "used/pgdata/a.cache"] {
+        write(&daemon, name, "later");
+    }
+    daemon.run(task(&daemon, &backup, "used", false)).unwrap();
+    let read = |name| fs::read_to_string(daemon.path("used/pgdata").join(name)).unwrap_or_default();
+    assert_eq!(["base/1", "base/2", "a.cache"].map(read), ["saved", "", "later"]);
 }

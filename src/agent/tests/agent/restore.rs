@@ -17,8 +17,11 @@ fn task(daemon: &TestDaemon, backup: &str, keys: &[&str]) -> Task {
 }
 
 fn shifted_task(daemon: &TestDaemon, backup: &str, keys: &[&str], id_shifts: IdShifts) -> Task {
-    let place =
-        |key: &&str| RestoredPlace { saved: part(key), directory: daemon.path("new").join(key) };
+    let place = |key: &&str| RestoredPlace {
+        saved: part(key),
+        directory: daemon.path("new").join(key),
+        pgdata: Some("18/docker".into()),
+    };
     Task::Restore(RestoreTask {
         repository: repository(true),
         backup: backup.to_owned(),
@@ -220,4 +223,29 @@ fn no_name_or_link_of_a_backup_leads_out_of_the_directory() {
         assert_eq!((fault.code, &describe(&outside).unwrap()), (code, &before), "{fault}");
         fs::remove_dir_all(daemon.path("new")).unwrap();
     }
+}
+
+#[test]
+fn a_base_backup_at_the_root_goes_into_pgdata_unless_that_has_a_database() {
+    let daemon = TestDaemon::new();
+    for key in ["data", "both"] {
+        let root = daemon.path(key);
+        fs::create_dir_all(root.join("base")).unwrap();
+        for name in ["backup_label", "PG_VERSION", "base/1"] {
+            fs::write(root.join(name), "saved").unwrap();
+        }
+        fs::hard_link(root.join("base/1"), root.join("base/2")).unwrap();
+        std::os::unix::fs::chown(root.join("PG_VERSION"), Some(999), Some(998)).unwrap();
+    }
+    fs::create_dir_all(daemon.path("both/18/docker")).unwrap();
+    fs::write(daemon.path("both/18/docker/PG_VERSION"), "18").unwrap();
+    let backup = back_up(&daemon, &["both", "data"]);
+    daemon.run(task(&daemon, &backup, &["both", "data"])).unwrap();
+
+    assert_eq!(fs::read_dir(daemon.path("new/data")).unwrap().count(), 1);
+    assert_eq!(fs::read_to_string(daemon.path("new/data/18/docker/base/2")).unwrap(), "saved");
+    let pgdata = daemon.path("new/data/18/docker").metadata().unwrap();
+    assert_eq!((pgdata.uid(), pgdata.gid(), pgdata.mode() & 0o7777), (999, 998, 0o700));
+    let unmoved = describe(&daemon.path("new/both")).unwrap();
+    assert_eq!(unmoved, describe(&daemon.path("both")).unwrap());
 }

@@ -44,7 +44,7 @@ fn services_of<'a>(revision: &'a RevisionRecord, group: &DataGroup) -> Vec<&'a S
     group.services.iter().filter_map(|name| revision.spec.services.get(name)).collect()
 }
 
-async fn images(
+pub(crate) async fn images(
     volumes: &Volumes,
     state: &State,
     group: &GroupKey,

@@ -1,7 +1,7 @@
 //! Overwrites the volumes and host directories that a restore gives no new copy: as a trial before
 //! the services stop, and for good after the switch.
 
-use super::id_shifts;
+use super::{id_shifts, pgdata};
 use crate::agent::{Agent, Mounts};
 use crate::copies::{self, HostDirectory, Replaced};
 use crate::parts::subpath_of;
@@ -56,10 +56,13 @@ async fn run_agent(
     let state = volumes.state();
     // Without its revision, nothing tells which files must stay.
     let group = state.group(&operation.group).ok_or_else(|| changed_meanwhile(&operation.group))?;
+    let data_directory = pgdata::find(volumes, &state, operation, work).await?;
     let mut mounts = Mounts::default();
     let mut places = Vec::new();
     for part in &work.overwritten {
-        places.push(mount(&engine, &state, operation, part, &mut mounts).await?);
+        places.push(
+            mount(&engine, &state, operation, part, data_directory.as_deref(), &mut mounts).await?,
+        );
     }
     let task = OverwriteTask {
         repository,
@@ -78,6 +81,7 @@ async fn mount(
     state: &State,
     operation: &DataOperation,
     OverwrittenPart { saved, part, name }: &OverwrittenPart,
+    data_directory: Option<&str>,
     mounts: &mut Mounts,
 ) -> Result<OverwrittenPlace, Fault> {
     let DataOperation { group, node, .. } = operation;
@@ -104,11 +108,13 @@ async fn mount(
             Some(_) => mounts.writable(AgentSource::Volume(source)),
         }
     };
+    let subpath = subpath_of(state, group, part);
     Ok(OverwrittenPlace {
         saved: saved.clone(),
         directory,
         target: part.target.clone(),
-        subpath: subpath_of(state, group, part),
+        pgdata: pgdata::in_part(data_directory, &part.target, &subpath),
+        subpath,
         foreign: foreign.into_iter().map(|foreign| foreign.inner).collect(),
         marker,
     })

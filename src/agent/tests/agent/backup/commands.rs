@@ -132,3 +132,42 @@ fn a_tar_that_is_not_whole_fails_the_backup() {
     }
     assert_eq!(run(&site, with_tar(&site), &whole, Some(&exit)).unwrap_err(), exit);
 }
+
+fn base_backup() -> Vec<u8> {
+    tar(&[
+        ("backup_label", EntryType::Regular, "label"),
+        ("global/pg_control", EntryType::Regular, "system-1 saved"),
+    ])
+}
+
+fn add_running_server(site: &Site, directory: &str, control: &str) {
+    site.write(format!("{directory}global/pg_control"), control);
+    site.write(format!("{directory}postmaster.pid"), "1");
+}
+
+#[test]
+fn a_base_backup_is_stored_in_the_directory_of_its_server() {
+    for pgdata in ["", "pgdata/", "18/docker/"] {
+        let site = Site::new();
+        add_running_server(&site, pgdata, "system-1 live");
+        add_running_server(&site, "17/docker/", "system-2");
+        site.write("copy/global/pg_control", "system-1 stopped");
+        fs::set_permissions(site.data.join(pgdata), fs::Permissions::from_mode(0o700)).unwrap();
+        let mut task = with_tar(&site);
+        task.exclude.push("*.pid".to_owned());
+        let backup = run(&site, task, &base_backup(), None).unwrap().0;
+        let restored = site.restore(&backup).join(pgdata);
+        let control = fs::read_to_string(restored.join("global/pg_control")).unwrap();
+        assert_eq!(control, "system-1 saved");
+        assert_eq!(restored.metadata().unwrap().mode() & 0o777, 0o700);
+    }
+}
+
+#[test]
+fn a_base_backup_with_two_possible_directories_fails() {
+    let site = Site::new();
+    add_running_server(&site, "pgdata/", "system-1");
+    add_running_server(&site, "copy/", "system-1");
+    let fault = run(&site, with_tar(&site), &base_backup(), None).unwrap_err();
+    assert!(fault.message.contains("seems to run in both"), "{fault}");
+}

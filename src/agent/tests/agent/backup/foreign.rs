@@ -39,7 +39,11 @@ fn a_snapshot_is_restored_after_restic_has_tagged_or_copied_it() {
             repository: repository(true),
             backup: backup.id.clone(),
             marks: Vec::new(),
-            places: vec![RestoredPlace { saved: parts[0].clone(), directory: restored.clone() }],
+            places: vec![RestoredPlace {
+                saved: parts[0].clone(),
+                directory: restored.clone(),
+                pgdata: None,
+            }],
             id_shifts: IdShifts {
                 from: IdShift::default(),
                 to: IdShift { uid: 100_000, gid: 100_000 },
