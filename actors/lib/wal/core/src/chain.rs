@@ -5,7 +5,7 @@ use crate::files::{below, read};
 use crate::geometry::Geometry;
 use crate::message::{Beginning, Message, Position, Record};
 use crate::tail::{Pages, Tail};
-use crate::{Layout, Obstacle, Source};
+use crate::{Layout, Obstacle, Source, archive};
 use jaco_wire::agent::ControlQuery;
 
 /// The most bytes that are read of `postmaster.pid` and `postmaster.opts`.
@@ -62,6 +62,11 @@ impl Chain {
         let directory = (log.part() as u16, log.relative());
         let beginning = Beginning { geometry: self.geometry, directory, owner: self.layout.owner };
         Message::encode(self.take_position(), &Record::Begin(beginning), &[])
+    }
+
+    /// As in [`archive::progress`].
+    pub(crate) fn archived(&self, source: &dyn Source) -> Option<u64> {
+        archive::progress(source, self.geometry, &self.layout.log)
     }
 
     /// Reads the new pages, and then makes sure that they are of this run.

@@ -7,6 +7,7 @@
 //! - A page of the copy is replaced only by one that has all its bytes. The server only appends to a
 //!   page, whose rest is zeros.
 
+use crate::archive;
 use crate::files::{below, read};
 use crate::message::{Beginning, Message, Position, Record};
 use jaco_model::{Fault, WallMs};
@@ -26,10 +27,17 @@ pub(crate) struct Laying<'a> {
     has_met_copy: bool,
     /// The segments that have their size and their owner.
     prepared: BTreeSet<EntryPath>,
-    /// The time of the last round, whose open page may not be written yet.
+    /// The progress at the last round, whose open page may not be written yet.
+    taken: Progress,
+    /// The progress at the last round whose open page the copy has.
+    laid: Progress,
+}
+
+/// The latest values of these fields of [`Record::Round`].
+#[derive(Clone, Copy, Default)]
+struct Progress {
     time: Option<WallMs>,
-    /// The time of the last round whose open page the copy has.
-    laid_time: Option<WallMs>,
+    archived: Option<u64>,
 }
 
 impl<'a> Laying<'a> {
@@ -42,8 +50,8 @@ impl<'a> Laying<'a> {
             open_page: Vec::new(),
             has_met_copy: false,
             prepared: BTreeSet::new(),
-            time: None,
-            laid_time: None,
+            taken: Progress::default(),
+            laid: Progress::default(),
         }
     }
 
@@ -55,10 +63,11 @@ impl<'a> Laying<'a> {
         let pages = message.pages();
         let is_laid = match (message.record, pages) {
             (Record::Begin(beginning), _) => self.begin(beginning),
-            (Record::Round { address, has_open_page, time, .. }, Some(pages)) => {
+            (Record::Round { address, has_open_page, time, archived, .. }, Some(pages)) => {
                 let is_laid = pages.is_empty() || self.lay_round(address, &pages, has_open_page)?;
                 if is_laid {
-                    self.time = time.or(self.time);
+                    self.taken.time = time.or(self.taken.time);
+                    self.taken.archived = archived.max(self.taken.archived);
                 }
                 is_laid
             }
@@ -75,10 +84,16 @@ impl<'a> Laying<'a> {
             && !open_page.is_empty()
             && self.lay_pages(address, &open_page)?
         {
-            self.laid_time = self.time;
+            self.laid = self.taken;
+        }
+        if self.has_met_copy
+            && let Some(end) = self.laid.archived
+            && let Some((beginning, directory)) = &self.log
+        {
+            archive::mark(&mut *self.copy, beginning, directory, end)?;
         }
         self.copy.sync()?;
-        Ok(if self.has_met_copy { self.laid_time } else { None })
+        Ok(if self.has_met_copy { self.laid.time } else { None })
     }
 
     fn begin(&mut self, beginning: Beginning) -> bool {
@@ -112,7 +127,7 @@ impl<'a> Laying<'a> {
             if !self.lay_pages(address, final_pages)? {
                 return Ok(false);
             }
-            self.laid_time = self.time;
+            self.laid = self.taken;
         }
         self.next = Some(address + final_pages.len() as u64);
         self.open_page = open_page.to_vec();

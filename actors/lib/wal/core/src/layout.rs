@@ -66,7 +66,7 @@ impl Layout {
         Ok(Layout { data, log, tablespaces, tablespaces_stamp, owner })
     }
 
-    /// Returns the directories whose changes the log has, except those of `*.conf`.
+    /// Returns the directories whose changes the log has, with the exceptions of the comparison.
     pub fn directories(&self) -> impl Iterator<Item = &EntryPath> {
         [&self.data, &self.log].into_iter().chain(&self.tablespaces)
     }

@@ -47,6 +47,10 @@ pub(crate) enum Record {
         time: Option<WallMs>,
         /// The source has stored them after it has read the pages. Empty if there are no pages.
         histories: Vec<History>,
+        /// The source has archived the segments before this address, and the log has them whole.
+        /// Absent while more pages are waiting, and from releases up to 0.7.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        archived: Option<u64>,
     },
 }
 

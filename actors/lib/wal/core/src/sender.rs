@@ -98,6 +98,7 @@ pub struct Round {
     position: Position,
     pages: Pages,
     time: Option<WallMs>,
+    archived: Option<u64>,
 }
 
 impl Round {
@@ -114,7 +115,13 @@ impl Round {
     /// `histories` are the result of [`History::advance`] for a round with pages, and else empty.
     pub fn into_message(self, histories: Vec<History>) -> Vec<u8> {
         let Pages { address, bytes, has_open_page, .. } = self.pages;
-        let record = Record::Round { address, has_open_page, time: self.time, histories };
+        let record = Record::Round {
+            address,
+            has_open_page,
+            time: self.time,
+            histories,
+            archived: self.archived,
+        };
         Message::encode(self.position, &record, &bytes)
     }
 }
@@ -240,9 +247,12 @@ impl Sender {
             if reading.point.is_some_and(|point| address - point.address >= BYTES_MAX) {
                 return Err(Obstacle::TooLong);
             }
+            // It is read first, so that the pages reach the end of each archived segment.
+            let archived = reading.chain.archived(source);
             let pages = reading.chain.read(source)?;
+            let archived = if pages.is_all { archived } else { None };
             let time = pages.is_all.then_some(time);
-            Ok(Some(Round { position: reading.chain.take_position(), pages, time }))
+            Ok(Some(Round { position: reading.chain.take_position(), pages, time, archived }))
         })
     }
 

@@ -1,5 +1,6 @@
 //! Tests against the model of a server.
 
+mod archives;
 mod golden;
 mod interleavings;
 mod layouts;

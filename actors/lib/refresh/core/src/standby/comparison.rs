@@ -24,10 +24,11 @@ pub(super) fn compare(index: &Index, listing: &Listing, logged: &[EntryPath]) ->
     };
     let changed = listing.entries.iter().filter(is_changed).map(|listed| &listed.path);
     let removed = index.entries.keys().filter(|path| listing.get(path).is_none());
+    let has_dropped_slot = removed.clone().any(is_replication_slot);
     let mut differing = changed.chain(removed).peekable();
     if differing.peek().is_none() {
         Comparison::Equal
-    } else if differing.all(|path| is_logged(path, logged)) {
+    } else if !has_dropped_slot && differing.all(|path| is_logged(path, logged)) {
         Comparison::Logged
     } else if is_resting(listing) {
         Comparison::Resting
@@ -52,7 +53,26 @@ fn is_equal(listed: &Listed, entry: &Entry) -> bool {
 /// A log has no change of a server's configuration.
 fn is_logged(path: &EntryPath, logged: &[EntryPath]) -> bool {
     let is_configuration = path.name().is_some_and(|name| name.ends_with(b".conf"));
-    !is_configuration && logged.iter().any(|directory| path.is_within(directory))
+    !is_configuration
+        && !is_of_extension(path)
+        && logged.iter().any(|directory| path.is_within(directory))
+}
+
+/// The log lacks the end of a slot. One that returned would make the server keep its log for ever.
+fn is_replication_slot(path: &EntryPath) -> bool {
+    path.parent().is_some_and(|parent| matches!(parent.name(), Some(b"pg_replslot")))
+}
+
+/// Returns true for an entry in the directory of a database that PostgreSQL has not named, such as
+/// `base/5/pgrn` of PGroonga. A recovery does not write such files.
+fn is_of_extension(path: &EntryPath) -> bool {
+    let names = Vec::from_iter(path.names());
+    let [.., tablespace, database, name] = names[..] else { return false };
+    let is_in_database = (tablespace == b"base" || tablespace.starts_with(b"PG_"))
+        && database.iter().all(u8::is_ascii_digit);
+    // The name of a relation begins with its number, or if it is temporary with `t` and a number.
+    let is_relation = matches!(name, [b'0'..=b'9', ..] | [b't', b'0'..=b'9', ..]);
+    is_in_database && !is_relation && !name.starts_with(b"pg_") && name != b"PG_VERSION"
 }
 
 /// Returns a digest that differs if any entry of a settled listing has changed.

@@ -171,6 +171,27 @@ fn a_log_covers_its_directory_but_no_configuration() {
 }
 
 #[test]
+fn a_log_covers_no_dropped_slot_and_no_file_of_an_extension() {
+    let mut group = Group::new();
+    for name in ["base", "base/5", "pg_replslot", "pg_replslot/a"] {
+        group.source.change(&path(name), &Change::Create(Kind::Directory)).unwrap();
+    }
+    group.source.tick();
+    group.look(SECOND).unwrap();
+    let is_logged = |name: &str, change: Change<'_>| {
+        let mut source = group.source.clone();
+        source.change(&path(name), &change).unwrap();
+        let comparison = group.agents.source_side.compare(&source, &[EntryPath::root(0)]);
+        comparison.unwrap() == Comparison::Logged
+    };
+    for name in ["base/5/12_vm", "base/5/t3_12", "base/5/pg_internal.init", "pg_replslot/a/state"] {
+        assert!(is_logged(name, Change::Create(Kind::File)), "{name}");
+    }
+    assert!(!is_logged("base/5/pgrn.0000100", Change::Create(Kind::File)));
+    assert!(!is_logged("pg_replslot/a", Change::Remove));
+}
+
+#[test]
 fn a_resting_file_is_read_after_the_pause_unless_it_has_changed_since() {
     for is_disturbed in [false, true] {
         let mut group = Group::new();

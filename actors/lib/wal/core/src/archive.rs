@@ -1,0 +1,84 @@
+//! Carries the progress of PostgreSQL's archiver, which the log lacks, to a promoted copy.
+//!
+//! The server archives each segment that has no `.done` mark. The usual `archive_command` refuses a
+//! segment that the archive has, and is repeated for ever. A mark too many leaves a gap in the
+//! archive instead, so a segment is marked only after the source has finished with it.
+
+use crate::Source;
+use crate::files::below;
+use crate::geometry::Geometry;
+use crate::layout::Owner;
+use crate::message::Beginning;
+use jaco_model::Fault;
+use jaco_refresh::{Change, Destination, EntryPath, Kind, Metadata};
+use std::collections::BTreeSet;
+
+const MARKS: &str = "archive_status";
+const SEGMENT_NAME_BYTES: usize = 24;
+
+/// Returns the address before which the server has archived or removed all segments. A failed
+/// reading returns `None`, which marks nothing and lets the log go on.
+pub(crate) fn progress(source: &dyn Source, geometry: Geometry, log: &EntryPath) -> Option<u64> {
+    // In this order, a segment that is recycled in between only lowers the result.
+    let names = source.names(log).ok()?;
+    if !names.iter().any(|name| name == MARKS) {
+        return None;
+    }
+    let marks = BTreeSet::from_iter(source.names(&below(log, MARKS)).ok()?);
+    let waiting = names.iter().filter(|name| !marks.contains(&format!("{name}.done")));
+    let address = |name: &String| address_of(geometry, name.as_bytes());
+    let last = names.iter().filter_map(address).max()?;
+    // After a switch, an idle server may have no further segment yet.
+    waiting.filter_map(address).min().or(last.checked_add(geometry.segment_bytes))
+}
+
+/// Marks the copy's segments before `end` as archived.
+pub(crate) fn mark(
+    copy: &mut dyn Destination,
+    beginning: &Beginning,
+    log: &EntryPath,
+    end: u64,
+) -> Result<(), Fault> {
+    let geometry = beginning.geometry;
+    let marks = below(log, MARKS);
+    let mut segments = Vec::new();
+    let mut has_marks = false;
+    let mut has_archive = false;
+    copy.list(&mut |listed| {
+        has_marks |= listed.path == marks && listed.kind == Kind::Directory;
+        if listed.path.parent().as_ref() == Some(log) {
+            segments.extend(listed.path.name().and_then(|name| address_of(geometry, name)));
+        } else {
+            has_archive |= is_archived_segment(geometry, &listed.path);
+        }
+        Ok(())
+    })?;
+    // An archive in the copy is as old as the point, so the marks of the point are right for it.
+    if has_archive || !has_marks {
+        return Ok(());
+    }
+    let Owner { uid, gid, mode } = beginning.owner;
+    for address in segments.into_iter().filter(|address| *address < end) {
+        let name = geometry.name(address);
+        let done = below(&marks, &format!("{name}.done"));
+        copy.apply(&done, &Change::Create(Kind::File))?;
+        copy.apply(&done, &Change::Describe(Metadata { mode, uid, gid, ..Metadata::default() }))?;
+        copy.apply(&below(&marks, &format!("{name}.ready")), &Change::Remove)?;
+    }
+    Ok(())
+}
+
+/// Archivers keep the name of a segment, and may append a checksum or an extension.
+fn is_archived_segment(geometry: Geometry, path: &EntryPath) -> bool {
+    let parent = path.parent();
+    let directory = parent.as_ref().and_then(EntryPath::name);
+    let is_of_server = matches!(directory, Some(b"pg_wal" | b"archive_status" | b"summaries"));
+    let start = path.name().and_then(|name| name.get(..SEGMENT_NAME_BYTES));
+    !is_of_server && start.is_some_and(|start| address_of(geometry, start).is_some())
+}
+
+/// Returns the first address of a segment of the present timeline.
+fn address_of(geometry: Geometry, name: &[u8]) -> Option<u64> {
+    let (timeline, address) = geometry.parse(str::from_utf8(name).ok()?)?;
+    (timeline == geometry.timeline).then_some(address)
+}
