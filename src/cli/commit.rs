@@ -4,6 +4,7 @@
 //! The agent's container has no files of the host, so these rules are a second barrier there. They
 //! also apply to the checkout that `follow add` deploys, which then fails before the first change.
 
+pub(crate) mod directories;
 mod rules;
 #[cfg(test)]
 mod tests;

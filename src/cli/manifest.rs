@@ -3,7 +3,7 @@
 
 use super::age_keys::KeyRing;
 use super::client::Client;
-use super::commit::Commit;
+use super::commit::{Commit, directories};
 use super::guards::print_warning_line;
 use super::input_flags::InputFlags;
 use super::notices::Notices;
@@ -110,6 +110,9 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
     let (executables, fingerprints) =
         upload_checks::inspect(&loaded, &Vec::from_iter(paths.borrow().keys()), &mut outcome);
     outcome.problems.finish();
+    if commit.is_some() {
+        directories::ignore_placeholders(&loaded.compose_dir, &mut paths.borrow_mut());
+    }
     let documents = DocumentsRequest {
         project: (rules.level >= level::COMPOSE).then(|| ProjectFiles {
             links: if rules.accepts_links { links.into_inner() } else { BTreeMap::new() },

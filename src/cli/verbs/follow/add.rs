@@ -8,6 +8,7 @@ use super::wait::{Waiter, current_revision, removed, require_applied};
 use crate::build::WhenMissing;
 use crate::client::Client;
 use crate::commit::Commit;
+use crate::commit::directories::advise_follow;
 use crate::input_flags::{InputFlags, with_input_flags};
 use crate::manifest::{Rules, check, load_options, load_valid};
 use crate::notices::Notices;
@@ -69,7 +70,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
     let given = verb.input_flags(globals, verb.path.as_ref());
     let checkout = Checkout::around(given.path.as_deref().unwrap_or("."))?;
     let mut body = request::of(globals, verb, &given, &checkout)?;
-    let local = Commit { root: checkout.root, ..Commit::default() };
+    let local = Commit { root: checkout.root.clone(), ..Commit::default() };
     let name = deployment_name(globals, client, &local, given.name.as_deref(), &body)?;
     body.deploys_all = request::deploys_all(verb.scope.as_deref(), &name)?;
 
@@ -83,10 +84,11 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
     let flags = commit.into_flags(Some(&name), &body.project, &body.values);
     check_key_fits(&flags)?;
     if current_revision(client, &name)?.is_none() {
-        deploy(globals, client, &waiter, &flags).inspect_err(|_| {
+        deploy(globals, client, &waiter, &flags).map_err(advise_follow).inspect_err(|_| {
             notice(globals, "The follow is not added, because the first apply has not succeeded.");
         })?;
     }
+    note_unfollowed_directories(globals, &checkout, &flags);
     let headline = format!("{name} follows the branch {} of {}\n", body.branch, body.url);
     client.call(AddFollow { name: name.clone(), body })?;
 
@@ -125,6 +127,19 @@ fn check_key_fits(flags: &InputFlags) -> Outcome {
     let mut faults = problems.faults();
     faults.retain(|fault| fault.code == ErrorCode::DecryptFailed);
     if faults.is_empty() { Ok(()) } else { Err(Failure::manifest(faults)) }
+}
+
+/// Names the directories whose committed files never reach a container.
+fn note_unfollowed_directories(globals: &Globals, checkout: &Checkout, flags: &InputFlags) {
+    let Ok(checked) = check(flags, &Rules::default()) else { return };
+    let Some(spec) = &checked.outcome.spec else { return };
+    for directory in checkout.written_directories(spec) {
+        let text = format!(
+            "notice: commits to {directory} are not deployed, because a writable directory counts \
+             as data; add :ro, or mount its files one by one"
+        );
+        notice(globals, &text);
+    }
 }
 
 /// Applies the checkout with the caller's rights, which gives the deployment its domains and ports.

@@ -1,11 +1,14 @@
 //! The user's checkout, which gives `follow add` its defaults and the paths in the repository.
 
+use crate::commit::directories::is_placeholder;
 use crate::input_flags::InputFlags;
 use crate::output::one_line;
 use crate::{Failure, origin};
 use jaco_model::entity::FollowProject;
 use jaco_model::name::normalise_path;
+use jaco_model::spec::{DeploymentSpec, Mount};
 use jaco_model::{ErrorCode, Fault};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// A working tree of git.
@@ -67,6 +70,19 @@ impl Checkout {
         })
     }
 
+    /// Returns the directories that `spec` mounts writable although they have committed files.
+    pub(super) fn written_directories<'a>(&self, spec: &'a DeploymentSpec) -> BTreeSet<&'a str> {
+        let mounts = spec.services.values().flat_map(|service| &service.container.mounts);
+        let written = mounts.filter(|mount| !mount.read_only).filter_map(Mount::bind_source);
+        written.filter(|path| Path::new(path).is_dir() && self.has_files_in(path)).collect()
+    }
+
+    fn has_files_in(&self, directory: &str) -> bool {
+        // Git refuses a path outside the checkout.
+        let files = self.git(&["ls-files", "-z", "--", directory]).unwrap_or_default();
+        files.split_terminator('\0').any(|file| !is_placeholder(Path::new(file)))
+    }
+
     /// Keeps the name of a link inside the checkout, because a commit may change its target.
     fn relative(&self, path: &str) -> Result<String, Failure> {
         let absolute = std::path::absolute(path).unwrap_or_default();
@@ -95,6 +111,7 @@ impl Checkout {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::{Rules, check};
 
     #[test]
     fn the_defaults_are_those_of_the_upstream_and_paths_start_at_the_root() {
@@ -120,5 +137,27 @@ mod tests {
         assert_eq!(checkout.relative(&at("shop/")).unwrap(), "shop");
         assert_eq!(checkout.relative(&at("shop/..")).unwrap(), "");
         assert!(checkout.relative(&at("../prod.env")).unwrap_err().is(ErrorCode::Usage));
+    }
+
+    #[test]
+    fn only_a_writable_directory_with_committed_files_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        let compose = "{name: shop, services: {web: {image: a, \
+                       volumes: ['./config:/c', './data:/d', './site:/s:ro']}}}";
+        std::fs::write(root.join("compose.yaml"), compose).unwrap();
+        for file in ["config/a", "data/.gitkeep", "data/untracked", "site/a"] {
+            let file = root.join(file);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, "").unwrap();
+        }
+        origin::git(&root, &["init"]).unwrap();
+        origin::git(&root, &["add", "config", "data/.gitkeep", "site"]).unwrap();
+
+        let flags = InputFlags { path: Some(root.display().to_string()), ..InputFlags::default() };
+        let spec = check(&flags, &Rules::default()).unwrap().outcome.spec.unwrap();
+        let config = root.join("config").display().to_string();
+        let checkout = Checkout { root };
+        assert_eq!(checkout.written_directories(&spec), BTreeSet::from([config.as_str()]));
     }
 }
