@@ -60,6 +60,10 @@ pub(crate) fn inspect(
     for (name, upload) in &outcome.uploads {
         match &upload.source {
             UploadSource::Path(path) => {
+                let metadata = directory.join(path).symlink_metadata();
+                if metadata.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+                    outcome.notices.push(format!("{name} is missing, so its mount is empty"));
+                }
                 let found = upload::survey(loaded, path);
                 fingerprints
                     .extend(found.fingerprint.map(|fingerprint| (path.clone(), fingerprint)));
@@ -115,7 +119,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let at = |name: &str| root.path().join(name);
         let compose = "{name: shop, x-jaco: {exclude: site/hidden}, \
-            services: {web: {image: a, volumes: ['./site:/s:ro', './gone:/g:ro'], \
+            services: {web: {image: a, volumes: ['./site:/s:ro', './gone:/g:ro', './old:/o:ro'], \
               secrets: [key, start, plain, pipe, {source: chosen, mode: 0400}]}}, \
             secrets: {key: {file: key}, chosen: {file: key}, start: {file: start}, \
               plain: {file: plain}, pipe: {file: site/pipe}}}";
@@ -137,6 +141,7 @@ mod tests {
             checked.outcome.notices,
             [
                 "./gone is a symbolic link to nothing, and counts as a missing directory",
+                "./old is missing, so its mount is empty",
                 "./site/pipe: pipes, sockets and devices are not uploaded",
                 "./site/a and 1 more: symbolic links to nothing are uploaded as they are",
             ]

@@ -110,6 +110,7 @@ impl RunningCheck {
         };
         let rights = approval.widen(&follow.settings.rights);
         let request = RequestContext::new(Caller { rights, ..self.caller() })?;
+        let missing = follows::missing_paths(&documents);
         let (facts, mut decision) =
             gather::decide(cluster, &request.caller, documents, options, Goal::Act).await?;
         let current = self.current(&facts.state)?;
@@ -124,7 +125,8 @@ impl RunningCheck {
             ))));
         }
         decision.objections.check()?;
-        follows::check_data_kept(&decision, &approval)?;
+        let emptied = follows::emptied_mounts(&current.spec, &decision.command.spec, &missing);
+        follows::check_data_kept(&decision, emptied, &approval)?;
         if let Some(delay) = follows::await_backups(&facts, &follow, &decision.command) {
             return Ok(Some(delay));
         }
