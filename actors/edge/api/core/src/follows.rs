@@ -115,12 +115,33 @@ pub fn await_backups(
 /// Tells a person that the revision which they have just made holds the follow.
 pub fn hold_warning(state: &State, name: &DeploymentName) -> Option<Warning> {
     let follow = state.follows.get(name).filter(|follow| follow.pause.is_none())?;
-    let message = format!(
+    let mut message = format!(
         "{name} follows the branch {}, and the follow is now held: it applies no commit until the \
          branch has what runs, or until `jaco follow resume {name}`",
         follow.settings.source.branch
     );
+    if let Some(replacement) = replaced_commit(state, name) {
+        message = format!("{replacement}. {message}");
+    }
     Some(Fault::new(ErrorCode::RevisionConflict, message).with("deployment", name))
+}
+
+/// Says how an apply differs from the commit that ran, which a stale checkout may never have had.
+fn replaced_commit(state: &State, name: &DeploymentName) -> Option<String> {
+    let applied = state.current(name).filter(|record| record.restored_from.is_none())?;
+    let replaced = state.revision(name, state.deployments.get(name)?.previous?)?;
+    let commit = Follow::short_commit(replaced.commit.as_deref()?);
+    let mut parts = vec![format!("this apply replaces commit {commit}")];
+    parts.extend(describe_changes(replaced, applied));
+    for (service, new) in &applied.images {
+        if let Some(old) = replaced.images.get(service)
+            && old.reference != new.reference
+        {
+            parts.push(format!("{service} goes from {} to {}", old.reference, new.reference));
+        }
+    }
+    parts.push("if your checkout lacks that commit, pull and apply again".to_owned());
+    Some(parts.join("; "))
 }
 
 #[cfg(test)]

@@ -300,3 +300,12 @@ async fn the_list_has_the_head_that_only_the_leader_has_seen() {
     assert_eq!((view.running.as_deref(), view.head.as_deref()), (Some("c1"), Some("c2")));
     assert!(view.state == FollowState::Applying && view.checked_at.is_some());
 }
+
+#[actix_web::test]
+async fn an_apply_from_a_stale_checkout_names_the_commit_and_the_image_that_it_replaces() {
+    let server = following(request()).await;
+    push(&server, apply(V2)).await;
+    let warnings = format!("{:?}", server.call(apply(V1)).await.unwrap().warnings);
+    let expected = "replaces commit c1; change web (image); web goes from app:2 to app:1";
+    assert!(warnings.contains(expected), "{warnings}");
+}
