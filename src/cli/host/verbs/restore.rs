@@ -223,6 +223,8 @@ fn restored(report: &Report, name: &str, is_paused: bool) -> String {
     let entry = "The entry is not set, so that this cluster takes no traffic from the old one. Unless \
                  this is a drill, run, once the hosts have joined";
     let resume = if is_paused { "Nothing runs until: jaco cluster resume\n" } else { "" };
+    let follows = "Any follows of branches and tags are paused, because these may be ahead of the \
+                   data. Once the data is back, run `jaco follow resume --all`.\n";
     let advice = "The cluster has the keys of the backup again. If it was rekeyed after the backup, or \
                   if somebody else may have the backup or an old host, run `jaco cluster rekey` once \
                   it is up.\n";
@@ -232,6 +234,7 @@ fn restored(report: &Report, name: &str, is_paused: bool) -> String {
         list("These services have anonymous volumes, which start empty", &report.starts_empty),
         list("These tokens are valid, also if they were revoked after the backup", &report.tokens),
         advice.to_owned(),
+        follows.to_owned(),
         list("The old hosts had these settings, which no backup restores", &report.settings),
         list(
             "The cluster uses these alert channels and DNS providers, as would a resumed drill",
@@ -266,5 +269,10 @@ mod tests {
             let identities = read_identities(file.path().to_str().unwrap()).unwrap();
             assert_eq!(format!("{identities:?}"), expected, "{form}");
         }
+    }
+
+    #[test]
+    fn the_pause_of_follows_is_named_with_its_end() {
+        assert!(restored(&Report::default(), "a", false).contains("jaco follow resume --all"));
     }
 }
