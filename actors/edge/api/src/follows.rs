@@ -13,9 +13,10 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use jaco_endpoints::view::{FollowPoll, FollowState, FollowView, RemovedView, TagChecks};
 use jaco_endpoints::{ApproveFollow, ListFollows, PauseFollow, RemoveFollow, ResumeFollow};
-use jaco_model::DeploymentName;
 use jaco_model::command::{Command, FollowChange};
 use jaco_model::image::canonical_reference;
+use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_state::State;
 use std::sync::Arc;
 
 impl Handle for ListFollows {
@@ -38,6 +39,9 @@ impl Handle for ListFollows {
                 }
             }
         }
+        for view in views.iter_mut().filter(|view| view.state == FollowState::Applying) {
+            view.reason = reason_for_wait(&state, view);
+        }
         Ok(views)
     }
 }
@@ -50,6 +54,28 @@ fn add_poll(view: &mut FollowView, poll: &FollowPoll) {
         view.head.clone_from(&poll.head);
         view.state = FollowState::Applying;
     }
+}
+
+/// Says what a follow that is `applying` waits for, if that can take long.
+fn reason_for_wait(state: &State, view: &FollowView) -> Option<Fault> {
+    let name = DeploymentName::new(&view.deployment);
+    let branch = if view.git.is_some() { state.follows.get(&name) } else { None };
+    if branch.is_some_and(|follow| state.is_backing_up_for(follow)) {
+        return Some(Fault::new(ErrorCode::Conflict, "the head waits for a backup of the data"));
+    }
+    if !state.is_rolling_out(&name) {
+        return None;
+    }
+    let revision = state.current(&name)?.number;
+    let is_unchecked = branch.is_some_and(|follow| follow.head != view.head);
+    if is_unchecked && !view.pending {
+        let message = format!("the head waits for the rollout of revision {revision}");
+        let next = format!("to apply the head now: jaco follow resume {name}");
+        return Some(Fault::new(ErrorCode::Conflict, message).with("next", next));
+    }
+    let message = format!("revision {revision} is being rolled out");
+    let next = format!("to see what it waits for: jaco why {name}");
+    Some(Fault::new(ErrorCode::Conflict, message).with("next", next))
 }
 
 /// The state may have a later time, from an apply or from another leader.

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::output::{eprint_line, notice, print};
 use crate::progress::{self, is_target_stopped, wait_for};
 use crate::{Failure, Format, Globals, Outcome};
-use jaco_endpoints::view::{FollowView, WaitFor};
+use jaco_endpoints::view::{FollowState, FollowView, WaitFor};
 use jaco_endpoints::{GetDeployment, ListFollows};
 use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
@@ -114,6 +114,9 @@ pub(super) fn current_revision(client: &Client, name: &str) -> Result<Option<u64
 
 /// Fails with the reason of a follow that has not applied its head.
 pub(super) fn require_applied(follow: &FollowView) -> Outcome {
+    if follow.state == FollowState::Applying {
+        return Ok(());
+    }
     let (None, Some(reason)) = (follow.revision, &follow.reason) else { return Ok(()) };
     let now = format!("the follow of {} is in the state {}", follow.deployment, follow.state);
     Err(reason.clone().with("now", now).with(Failure::EXIT_CODE, 1).into())

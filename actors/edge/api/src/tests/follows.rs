@@ -13,9 +13,9 @@ use jaco_endpoints::{
     PlanFollow, ResumeFollow,
 };
 use jaco_model::command::{Command, FollowCheck, FollowFinding, FollowNews, FollowReport};
-use jaco_model::entity::FollowProject;
+use jaco_model::entity::{FollowProject, Rollout, RolloutState};
 use jaco_model::spec::SecretText;
-use jaco_model::{ContentId, ErrorCode, Fault};
+use jaco_model::{ContentId, ErrorCode, Fault, Revision, WallMs};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -308,4 +308,27 @@ async fn an_apply_from_a_stale_checkout_names_the_commit_and_the_image_that_it_r
     let warnings = format!("{:?}", server.call(apply(V1)).await.unwrap().warnings);
     let expected = "replaces commit c1; change web (image); web goes from app:2 to app:1";
     assert!(warnings.contains(expected), "{warnings}");
+}
+
+#[actix_web::test]
+async fn a_head_that_waits_for_a_rollout_says_so() {
+    let server = following(request()).await;
+    push(&server, apply(V2)).await;
+    let rollout = Arc::new(Rollout {
+        deployment: "shop".into(),
+        service: "web".into(),
+        from: Some(Revision(1)),
+        to: Revision(2),
+        state: RolloutState::InProgress,
+        is_rollback: false,
+        total: 1,
+        done: 0,
+        failures: 0,
+        started_at: WallMs(0),
+        reason: None,
+    });
+    server.daemon.change(|state| _ = state.rollouts.insert(("shop".into(), "web".into()), rollout));
+    let reason = server.call(ListFollows {}).await.unwrap().remove(0).reason.unwrap();
+    assert_eq!(reason.message, "the head waits for the rollout of revision 2");
+    assert!(reason.details["next"].ends_with("jaco follow resume shop"));
 }
