@@ -2,6 +2,7 @@
 
 mod deletion;
 mod finish;
+pub(crate) mod positions;
 pub(crate) mod questions;
 mod recreate;
 mod send;

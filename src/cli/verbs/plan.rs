@@ -1,5 +1,6 @@
 //! `jaco plan`: previews an apply.
 
+use super::apply::positions::place_in_files;
 use super::apply::{questions, resolve_image};
 use crate::build::{MissingImage, WhenMissing};
 use crate::client::Client;
@@ -123,7 +124,7 @@ fn request(
     let mut preview = loop {
         let failure = match client.call(jaco_endpoints::Plan { body: body.clone() }) {
             Ok(preview) => break preview,
-            Err(failure) => failure,
+            Err(failure) => place_in_files(checked, failure),
         };
         if failure.is(ErrorCode::VersionSkew) && ignored_flags.is_none() {
             ignored_flags = drop_newer_flags(&mut body);

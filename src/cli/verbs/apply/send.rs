@@ -1,6 +1,7 @@
 //! Sends an apply until the daemon has all answers, files and images that it needs.
 
 use super::deletion::{Deletion, meets_deletion};
+use super::positions::place_in_files;
 use super::questions::confirm_sharing;
 use crate::build::{MissingImage, WhenMissing};
 use crate::client::Client;
@@ -25,7 +26,8 @@ pub(crate) fn send(
 ) -> Result<(AppliedView, String), Failure> {
     let mut deletion = None;
     let applied = loop {
-        match client.call(Apply { body: request.clone() }) {
+        let answer = client.call(Apply { body: request.clone() });
+        match answer.map_err(|failure| place_in_files(checked, failure)) {
             Ok(applied) => break applied,
             Err(failure) if meets_deletion(&failure) => {
                 let deletion = deletion.get_or_insert_with(|| Deletion::new(limit));
