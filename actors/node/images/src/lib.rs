@@ -100,8 +100,12 @@ impl fmt::Debug for Images {
 
 fn failed(image: &str) -> impl FnOnce(PullFault) -> Fault {
     move |fault| {
-        Fault::new(ErrorCode::ImagePullFailed, format!("{image}: {}", fault.message))
+        let failure = Fault::new(ErrorCode::ImagePullFailed, format!("{image}: {}", fault.message))
             .with("image", image)
-            .with("reason", fault.reason.as_str())
+            .with("reason", fault.reason.as_str());
+        match fault.retry_after_ms {
+            Some(delay) => failure.with("retry_after_ms", delay),
+            None => failure,
+        }
     }
 }

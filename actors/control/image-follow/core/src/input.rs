@@ -12,7 +12,8 @@ use std::sync::Arc;
 pub enum Input {
     StateChanged(Arc<State>),
     Leadership(bool),
-    /// The answer to [`crate::Effect::LookUp`]. The error of a registry has the detail `reason`.
+    /// The answer to [`crate::Effect::LookUp`]. The error of a registry has the detail `reason`,
+    /// and may have `retry_after_ms`.
     LookedUp {
         op: OpId,
         result: Result<FoundTag, Fault>,

@@ -3,14 +3,14 @@
 //! Each registry gets one request at a time, so that a 429 is the last one, and a registry that hangs
 //! delays no other.
 
-use crate::settings::{HUB_INTERVAL, RATE_LIMIT_DELAY};
+use crate::settings::{HUB_INTERVAL, RATE_LIMIT_DELAY, RETRY_MIN};
 use crate::watch::{Query, Watch, registry_of};
 use crate::{Effect, FoundTag, TagLookup};
 use jaco_kit_core::{OpId, OpIds};
 use jaco_model::command::{TagChange, TagStep};
 use jaco_model::image::HUB;
 use jaco_model::view::TagChecks;
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
 
@@ -104,7 +104,7 @@ impl Lookups {
     pub(crate) fn next_due(&self) -> Option<(WallMs, &Query)> {
         let mut hub_allows_at = BTreeMap::<&Query, WallMs>::new();
         for watch in self.watches.values() {
-            if registry_of(&watch.query.reference) == HUB {
+            if registry_of(&watch.query.reference) == HUB && !watch.has_new_outage() {
                 let time = hub_allows_at.entry(&watch.query).or_default();
                 *time = watch.checked_at().after(HUB_INTERVAL).max(*time);
             }
@@ -154,7 +154,7 @@ impl Lookups {
         let result = match result {
             Ok(FoundTag { digest, layouts }) => TagStep::found(digest, layouts),
             Err(fault) if fault.detail("reason") == Some(RATE_LIMITED) => {
-                let until = now.after(RATE_LIMIT_DELAY);
+                let until = now.after(rate_limit_delay(&fault));
                 self.limited.insert(running.registry.clone(), until);
                 rate_limited(&running.registry, until)
             }
@@ -170,6 +170,12 @@ impl Lookups {
             self.results.insert(key, change);
         }
     }
+}
+
+/// Returns the delay that a 429 asks for, within limits. GHCR asks for a millisecond or less.
+fn rate_limit_delay(fault: &Fault) -> Millis {
+    let asked = fault.detail("retry_after_ms").and_then(|delay| delay.parse().ok());
+    asked.map_or(RATE_LIMIT_DELAY, Millis).clamp(RETRY_MIN, RATE_LIMIT_DELAY)
 }
 
 fn rate_limited(registry: &str, until: WallMs) -> TagStep {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 /// The shortest time between two look-ups of one tag at Docker Hub, which may count each as a pull.
 pub(crate) const HUB_INTERVAL: Millis = Millis::secs(3_600);
-/// The time for which a registry is not asked after it has answered 429.
+/// The first part of an outage, in which [`HUB_INTERVAL`] delays no retry.
+pub(crate) const NEW_OUTAGE: Millis = Millis::secs(60);
+/// The time for which a registry is not asked after a 429, unless that names a shorter one.
 pub(crate) const RATE_LIMIT_DELAY: Millis = Millis::secs(3_600);
 /// The first delay after a failed look-up.
 pub(crate) const RETRY_MIN: Millis = Millis::secs(10);

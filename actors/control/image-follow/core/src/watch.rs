@@ -1,6 +1,6 @@
 //! [`Watch`]: one tag of one deployment, with the time at which it wants its next look-up.
 
-use crate::settings::{LONG_GAP, RETRY_MAX, RETRY_MIN};
+use crate::settings::{LONG_GAP, NEW_OUTAGE, RETRY_MAX, RETRY_MIN};
 use jaco_model::command::TagStep;
 use jaco_model::entity::{FollowDuty, FollowedTag};
 use jaco_model::image::{HUB, is_under};
@@ -59,6 +59,13 @@ impl Watch {
         self.tag.due == Some(FollowDuty::Check)
             && self.tag.outage.is_none()
             && self.asked_version != Some(self.tag.version)
+    }
+
+    /// Returns true if the look-ups have only just begun to fail, as after one slow answer.
+    pub(crate) fn has_new_outage(&self) -> bool {
+        let Some(outage) = &self.tag.outage else { return false };
+        let may_pass = matches!(outage.fault.detail("reason"), Some("network" | "rate_limited"));
+        may_pass && self.checked_at() < outage.since.after(NEW_OUTAGE)
     }
 
     /// Returns the next time of the schedule, or that of an earlier retry.

@@ -25,6 +25,8 @@ pub(crate) struct World {
     pub(crate) tags: BTreeMap<String, Result<String, String>>,
     /// The references whose answers are on their way until they are released.
     pub(crate) delayed: BTreeMap<String, Vec<Input>>,
+    /// The delay that the errors of the registry ask for.
+    pub(crate) retry_after_ms: Option<u64>,
     /// The number of the core's next proposals that fail.
     pub(crate) n_lost_proposals: u32,
     /// The number of log entries that the core has caused.
@@ -46,6 +48,7 @@ impl World {
             specs: BTreeMap::new(),
             tags: BTreeMap::new(),
             delayed: BTreeMap::new(),
+            retry_after_ms: None,
             n_lost_proposals: 0,
             n_entries: 0,
             lines: Vec::new(),
@@ -165,9 +168,11 @@ impl World {
 
     fn look_up(&mut self, op: OpId, lookup: &TagLookup) {
         self.note(&format!("asks for {} as {}", lookup.reference, lookup.deployment));
-        let result = self.tags[&lookup.reference].clone().map_err(|reason| {
-            Fault::new(ErrorCode::ImagePullFailed, format!("{reason} error")).with("reason", reason)
-        });
+        let result =
+            self.tags[&lookup.reference].clone().map_err(|reason| match self.retry_after_ms {
+                Some(delay) => registry_error(&reason).with("retry_after_ms", delay),
+                None => registry_error(&reason),
+            });
         let result = result.map(|digest| {
             let unread = lookup.unread_digests(&self.state, &digest).into_iter();
             FoundTag { digest, layouts: unread.map(with_layout).collect() }
@@ -196,6 +201,10 @@ impl World {
             Command::Report { node: instance.node.clone(), instances, volumes: Vec::new() };
         self.send("system", report).unwrap();
     }
+}
+
+fn registry_error(reason: &str) -> Fault {
+    Fault::new(ErrorCode::ImagePullFailed, format!("{reason} error")).with("reason", reason)
 }
 
 /// The image with the digest `v2+/data/db` has that `VOLUME`.

@@ -1,0 +1,38 @@
+//! The errors of a registry that pass without a person.
+
+use crate::script::{output, run};
+use crate::world::World;
+
+/// Runs commands, and checks that their output has this text and no alert.
+fn expect(world: &mut World, commands: &[&str], text: &str) {
+    for command in commands {
+        run(world, command);
+    }
+    let output = output(world);
+    assert!(output.contains(text) && !output.contains("follow_stuck"), "{output}");
+}
+
+fn following(image: &str) -> World {
+    let mut world = World::new();
+    run(&mut world, &format!("service shop web {image} every=1m"));
+    run(&mut world, "apply shop");
+    world
+}
+
+#[test]
+fn a_rate_limit_lasts_as_long_as_the_registry_asks() {
+    for (asked_ms, end) in [(1, "00:01:10"), (300_000, "00:06:00")] {
+        let world = &mut following("r.test/app");
+        world.retry_after_ms = Some(asked_ms);
+        expect(world, &["fail r.test/app rate_limited", "wait 65 s"], "retrying");
+        let update = format!("{end} follow:shop makes revision 2");
+        expect(world, &["push r.test/app v2", "wait 40 m"], &update);
+    }
+}
+
+#[test]
+fn one_slow_answer_of_docker_hub_costs_no_hour() {
+    let world = &mut following("nginx");
+    expect(world, &["fail nginx network", "wait 3605 s"], "retrying");
+    expect(world, &["push nginx v2", "wait 40 m"], "v2 v2 current");
+}
