@@ -36,3 +36,14 @@ fn one_slow_answer_of_docker_hub_costs_no_hour() {
     expect(world, &["fail nginx network", "wait 3605 s"], "retrying");
     expect(world, &["push nginx v2", "wait 40 m"], "v2 v2 current");
 }
+
+#[test]
+fn an_image_whose_pull_was_limited_is_tried_again() {
+    for way_on in ["wait 1 h", "resume shop"] {
+        let world = &mut following("r.test/app");
+        world.limited_digest = Some("v2".to_owned());
+        expect(world, &["push r.test/app v2", "wait 20 m"], "v1 v2 retrying");
+        world.limited_digest = None;
+        expect(world, &[way_on, "wait 1 m"], "v2 v2 current");
+    }
+}

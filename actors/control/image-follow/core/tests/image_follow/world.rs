@@ -27,6 +27,8 @@ pub(crate) struct World {
     pub(crate) delayed: BTreeMap<String, Vec<Input>>,
     /// The delay that the errors of the registry ask for.
     pub(crate) retry_after_ms: Option<u64>,
+    /// The digest whose pulls meet a rate limit.
+    pub(crate) limited_digest: Option<String>,
     /// The number of the core's next proposals that fail.
     pub(crate) n_lost_proposals: u32,
     /// The number of log entries that the core has caused.
@@ -49,6 +51,7 @@ impl World {
             tags: BTreeMap::new(),
             delayed: BTreeMap::new(),
             retry_after_ms: None,
+            limited_digest: None,
             n_lost_proposals: 0,
             n_entries: 0,
             lines: Vec::new(),
@@ -184,6 +187,9 @@ impl World {
     /// A long-running service fails if its digest begins with `bad`.
     fn converge(&mut self, instance: &Instance) {
         let digest = &instance.image.digest;
+        if instance.desired == Desired::Run && self.limited_digest.as_ref() == Some(digest) {
+            return self.fail_pull(instance);
+        }
         let wanted = match instance.desired {
             Desired::Stop => InstanceState::Stopped,
             Desired::Run if self.state.job_of(instance).is_some() => InstanceState::Completed,
@@ -199,6 +205,18 @@ impl World {
         let instances = vec![fixtures::instance_report(instance.id.clone(), wanted, self.time())];
         let report =
             Command::Report { node: instance.node.clone(), instances, volumes: Vec::new() };
+        self.send("system", report).unwrap();
+    }
+
+    fn fail_pull(&mut self, instance: &Instance) {
+        if instance.status.fault.is_some() {
+            return;
+        }
+        let mut failed =
+            fixtures::instance_report(instance.id.clone(), InstanceState::Pending, self.time());
+        failed.fault = Some(registry_error("rate_limited"));
+        let node = instance.node.clone();
+        let report = Command::Report { node, instances: vec![failed], volumes: Vec::new() };
         self.send("system", report).unwrap();
     }
 }

@@ -8,11 +8,14 @@ use jaco_model::entity::{
     FollowDuty, FollowOutage, FollowedTag, ImageFollow, RevisionRecord, SkippedDigest,
 };
 use jaco_model::image::short_digest;
-use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs, level};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of rolled back digests that stay for each tag.
 const SKIPPED_KEPT: usize = 16;
+
+/// The wait before another update after a failed pull. Each one may stop services and take backups.
+const PULL_RETRY_DELAY: Millis = Millis::secs(3_600);
 
 pub(super) fn change(tx: &mut Tx<'_>, change: &TagChange) -> Reply {
     let TagChange { deployment: name, reference, version, step } = change;
@@ -141,7 +144,10 @@ pub(super) fn note_rollback(tx: &mut Tx<'_>, name: &DeploymentName, cause: Optio
         Some(cause) => format!(": {}", cause.message),
         None => format!(" by {}", tx.identity),
     };
-    for reference in current.spec.followed_images().keys() {
+    let now = tx.now;
+    let may_pass =
+        tx.state.feature_level() >= level::APPROVALS && cause.is_some_and(is_registry_outage);
+    for (reference, setting) in &current.spec.followed_images() {
         let restored = BTreeSet::from_iter(current.digests_of(reference).into_values());
         let replaced = BTreeSet::from_iter(undone.digests_of(reference).into_values());
         // A digest that only some services keep would be given to the others again.
@@ -152,11 +158,29 @@ pub(super) fn note_rollback(tx: &mut Tx<'_>, name: &DeploymentName, cause: Optio
         for digest in replaced.into_iter().filter(is_undone) {
             let message = format!("image {} was rolled back{ending}", short_digest(digest));
             let reason = Fault::new(ErrorCode::RolledBack, message).with("revision", undone.number);
+            if may_pass && !setting.notify {
+                update_tag(tx, name, reference, |tag| postpone(tag, digest, reason, now));
+                continue;
+            }
             let skipped =
                 SkippedDigest { digest: digest.to_owned(), has_failed: cause.is_some(), reason };
             update_tag(tx, name, reference, |tag| skip(tag, skipped));
         }
     }
+}
+
+/// Returns true if a pull has failed for a cause that says nothing about the image. One that has
+/// taken too long has no `reason`.
+fn is_registry_outage(cause: &Fault) -> bool {
+    cause.code == ErrorCode::ImagePullFailed
+        && matches!(cause.detail("reason"), None | Some("rate_limited" | "network"))
+}
+
+/// Has the update repeated later, in the same way as one whose backup has failed.
+fn postpone(tag: &mut FollowedTag, digest: &str, fault: Fault, now: WallMs) {
+    tag.head = Some(digest.to_owned());
+    tag.backup_failure = Some(FollowOutage { fault, since: now });
+    tag.retry_from = Some(now.after(PULL_RETRY_DELAY));
 }
 
 fn skip(tag: &mut FollowedTag, skipped: SkippedDigest) {

@@ -35,7 +35,7 @@ pub struct FollowedImage<'a> {
 #[derive(Debug)]
 pub(crate) enum TagStatus<'a> {
     Paused(&'a str),
-    /// The look-up or a backup has failed.
+    /// The look-up, a backup or a pull has failed.
     Retrying(&'a Fault),
     /// The head runs, or is being rolled out.
     Current,
