@@ -19,6 +19,8 @@ pub(super) const ORDER_TIMEOUT: Duration = Duration::from_secs(3600);
 const DEFAULT_HOLD: Duration = Duration::from_secs(3600);
 /// Minimum delay after an error that the operator must fix.
 const OPERATOR_DELAY: Duration = Duration::from_secs(3600);
+/// Retries of a call whose signature the CA rejects. They take about 150 s.
+const STALE_KEY_RETRIES: u32 = 5;
 
 impl AcmeCore {
     pub(super) fn on_call_failed(
@@ -101,7 +103,9 @@ impl AcmeCore {
         let attempts = before.map_or(0, |failure| failure.attempts);
         let (detail, wait) = match failure {
             CallFailure::Problem { kind, detail, status, retry_after } => {
-                let is_transient = status >= 500 || matches!(kind.as_str(), "badNonce");
+                let is_transient = status >= 500
+                    || kind == "badNonce"
+                    || may_have_stale_key(&kind, &detail, attempts);
                 let own = if is_transient {
                     schedule::transient_backoff(attempts)
                 } else {
@@ -158,6 +162,7 @@ impl AcmeCore {
         retry_after: Option<Duration>,
     ) -> Vec<Effect> {
         let subject = &Subject::Domain(live.domain.clone());
+        let retries = self.in_flight.get(subject).map_or(0, |entry| entry.retries);
         match kind {
             // With status 503, `rateLimited` means that the CA is busy; the order stays valid.
             "rateLimited" if status < 500 => self.on_rate_limit(now, live, detail, retry_after),
@@ -167,6 +172,9 @@ impl AcmeCore {
                 Vec::new()
             }
             _ if kind == "serverInternal" || status >= 500 => {
+                self.retry_later(now, live, retry_after, &detail, schedule::transient_backoff)
+            }
+            _ if may_have_stale_key(kind, &detail, retries) => {
                 self.retry_later(now, live, retry_after, &detail, schedule::transient_backoff)
             }
             "accountDoesNotExist" => self.on_account_lost(now, live, detail, retry_after),
@@ -320,4 +328,9 @@ impl AcmeCore {
         let is_unknown = is_needed && self.propagation_timeout(name).is_none();
         is_unknown.then(|| format!("unknown DNS provider {name}"))
     }
+}
+
+/// Boulder caches accounts, so for some seconds after a key change it verifies with the old key.
+fn may_have_stale_key(kind: &str, detail: &str, retries: u32) -> bool {
+    kind == "malformed" && detail.contains("JWS verification error") && retries < STALE_KEY_RETRIES
 }

@@ -100,6 +100,26 @@ fn bad_nonces_do_not_fail_an_order() {
 }
 
 #[test]
+fn a_rejected_signature_fails_an_order_only_if_it_lasts() {
+    for (lasts_ms, is_issued) in [(20_000, true), (300_000, false)] {
+        let mut world = World::new(DIRECTORY, &["n1"]);
+        world.override_response = |call, _| match call {
+            Call::NewOrder { .. } => Some(Err(CallFailure::Problem {
+                kind: "malformed".to_owned(),
+                detail: "Unable to validate JWS :: JWS verification error".to_owned(),
+                status: 400,
+                retry_after: None,
+            })),
+            _ => None,
+        };
+        world.run_for(lasts_ms);
+        world.override_response = |_, _| None;
+        world.run_for(120_000);
+        assert_eq!(world.issued().is_some(), is_issued, "{lasts_ms}");
+    }
+}
+
+#[test]
 fn a_rejected_account_is_recorded_in_the_state() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.override_response = |call, _| match call {
