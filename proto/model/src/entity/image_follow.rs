@@ -39,8 +39,10 @@ pub struct FollowedTag {
     pub limited_until: Option<WallMs>,
     /// The operations that back up the data for the coming update.
     pub backups: Vec<u64>,
-    pub backup_failure: Option<FollowOutage>,
-    /// Set after a failed backup. The first look-up from this time on allows another attempt.
+    /// The backup or pull that has ended the last attempt.
+    #[serde(rename = "backup_failure")]
+    pub update_failure: Option<FollowOutage>,
+    /// Set after such a failure. The first look-up from this time on allows another attempt.
     pub retry_from: Option<WallMs>,
     /// The revision of the last update.
     pub revision: Option<Revision>,

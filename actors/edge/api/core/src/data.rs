@@ -9,6 +9,7 @@
 //! | `moved_paths` | refuses to lead a service back to a path that was moved away |
 //! | `left_data` | finds the data of a new service under another name |
 //! | `lost_paths`, `layouts` | find the paths in containers that lose their data, also by their images |
+//! | `emptied_uploads` | finds the mounted directories that the project has lost |
 //! | `left_nodes` | finds the data that stays on a node which its service leaves |
 //! | `protection` | finds the backups and standbys that end or get weaker |
 //! | `separate_volumes` | tells of replicas that do not share a volume as under Compose |
@@ -18,6 +19,7 @@
 mod adoption;
 mod data_owner;
 mod earlier_copies;
+mod emptied_uploads;
 mod existing_data;
 mod layouts;
 mod left_data;
@@ -164,6 +166,8 @@ pub(crate) fn list_changes(
     if !is_meant {
         left_nodes::check(state, &current.spec, spec, findings);
     }
+    let emptied = emptied_uploads::warnings(&current.spec, spec, &request.project);
+    findings.warn(WarningKind::EmptyStart, emptied);
     findings.warn(WarningKind::LessProtection, protection::warnings(current, spec, facts.now));
     findings.warn(WarningKind::RolledBackImage, images::rolled_back(state, current, command));
     Ok(())

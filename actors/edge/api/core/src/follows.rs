@@ -1,13 +1,11 @@
 //! The rules in which the apply of a follow differs from that of a person.
 
 use crate::{Decision, Facts, describe_changes};
-use jaco_endpoints::view::{DocumentsRequest, PathKind, ProjectFiles, Warning};
+use jaco_endpoints::view::{DocumentsRequest, ProjectFiles, Warning};
 use jaco_model::command::{ApplyDeployment, FollowFinding};
 use jaco_model::entity::{Approval, Consent, Follow, RevisionRecord};
-use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_state::{State, UpdateBackups};
-use std::collections::BTreeSet;
 
 /// Keeps only what a repository can have: no host, images, credentials or choice of volumes.
 pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
@@ -37,41 +35,9 @@ pub fn difference(current: &RevisionRecord, of_head: &RevisionRecord) -> Fault {
     Fault::new(ErrorCode::RevisionConflict, format!("the head would {changes}"))
 }
 
-/// Returns the mounted paths that the commit does not have.
-pub fn missing_paths(documents: &DocumentsRequest) -> BTreeSet<String> {
-    let paths = documents.project.iter().flat_map(|project| &project.paths);
-    paths.filter(|(_, kind)| **kind == PathKind::Missing).map(|(path, _)| path.clone()).collect()
-}
-
-/// Describes each mount that has files now, and would get an empty directory for a `missing` path.
-pub fn emptied_mounts(
-    current: &DeploymentSpec,
-    next: &DeploymentSpec,
-    missing: &BTreeSet<String>,
-) -> Vec<String> {
-    let mut emptied = Vec::new();
-    for (name, service) in &next.services {
-        let Some(running) = current.services.get(name) else { continue };
-        for file in &service.container.files {
-            let Some(path) = file.source.project_path() else { continue };
-            let target = &file.target;
-            let before = running.container.files.iter().find(|old| old.target == *target);
-            if missing.contains(path) && before.is_some_and(|old| old.content != file.content) {
-                emptied.push(format!("./{path} is missing, so {target} of {name} would be empty"));
-            }
-        }
-    }
-    emptied
-}
-
-/// Refuses the changes to data and the [`emptied_mounts`] that nobody has approved.
-pub fn check_data_kept(
-    decision: &Decision,
-    emptied: Vec<String>,
-    approval: &Approval,
-) -> Result<(), Fault> {
-    let mut changes = Vec::from_iter(decision.data_changes().map(|change| change.message.clone()));
-    changes.extend(emptied);
+/// Refuses the changes to data that nobody has approved.
+pub fn check_data_kept(decision: &Decision, approval: &Approval) -> Result<(), Fault> {
+    let changes = Vec::from_iter(decision.data_changes().map(|change| change.message.clone()));
     if changes.is_empty() || approval.allows(Consent::ChangeData) {
         return Ok(());
     }
@@ -142,26 +108,4 @@ fn replaced_commit(state: &State, name: &DeploymentName) -> Option<String> {
     }
     parts.push("if your checkout lacks that commit, pull and apply again".to_owned());
     Some(parts.join("; "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use jaco_fixtures as fixtures;
-
-    #[test]
-    fn a_missing_directory_counts_only_if_it_had_files() {
-        let spec = |content: &str| {
-            let mut web = fixtures::service("web", &[]);
-            web.container.files = vec![fixtures::project_file("conf", content)];
-            fixtures::deployment("shop", &[web])
-        };
-        let missing = BTreeSet::from(["conf".to_owned()]);
-        assert_eq!(
-            emptied_mounts(&spec("files"), &spec("empty"), &missing),
-            ["./conf is missing, so /conf of web would be empty"]
-        );
-        assert!(emptied_mounts(&spec("empty"), &spec("empty"), &missing).is_empty());
-        assert!(emptied_mounts(&spec("files"), &spec("edited"), &BTreeSet::new()).is_empty());
-    }
 }

@@ -110,7 +110,6 @@ impl RunningCheck {
         };
         let rights = approval.widen(&follow.settings.rights);
         let request = RequestContext::new(Caller { rights, ..self.caller() })?;
-        let missing = follows::missing_paths(&documents);
         let (facts, mut decision) =
             gather::decide(cluster, &request.caller, documents, options, Goal::Act).await?;
         let current = self.current(&facts.state)?;
@@ -125,8 +124,7 @@ impl RunningCheck {
             ))));
         }
         decision.objections.check()?;
-        let emptied = follows::emptied_mounts(&current.spec, &decision.command.spec, &missing);
-        follows::check_data_kept(&decision, emptied, &approval)?;
+        follows::check_data_kept(&decision, &approval)?;
         if let Some(delay) = follows::await_backups(&facts, &follow, &decision.command) {
             return Ok(Some(delay));
         }

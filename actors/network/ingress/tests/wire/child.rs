@@ -55,6 +55,11 @@ impl Process {
         self.kilobytes("VmRSS:")
     }
 
+    /// Returns the resident memory in KiB without the pages of files, which the kernel may take back.
+    pub(crate) fn anonymous(&self) -> u64 {
+        self.kilobytes("RssAnon:")
+    }
+
     /// Resets [`Process::peak`].
     pub(crate) fn forget_peak(&self) {
         let path = format!("/proc/{}/clear_refs", self.child.id().expect("the child is running"));

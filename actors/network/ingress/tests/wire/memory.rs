@@ -172,7 +172,7 @@ async fn thousands_of_idle_connections() {
 #[tokio::test]
 async fn parked_connections() {
     let fixture = Fixture::start().await;
-    let before = fixture.process.resident();
+    let before = fixture.process.anonymous();
     let mut open = Vec::new();
     for at in 0..many() {
         let mut stream = connect_from_many_ips(fixture.process.http, at).await;
@@ -181,7 +181,7 @@ async fn parked_connections() {
         open.push(stream);
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
-    let each = (fixture.process.resident() - before) * 1024 / open.len() as u64;
+    let each = (fixture.process.anonymous() - before) * 1024 / open.len() as u64;
     eprintln!("{each} bytes for each of {} connections that asked once", open.len());
     // Without parking it would be 15 KiB, even in a release build.
     assert!(each < 12 * 1024, "{each} bytes each");

@@ -81,7 +81,7 @@ fn end_update(tag: &mut FollowedTag) {
     tag.due.take_if(|duty| *duty == FollowDuty::Apply);
     tag.behind_since = None;
     tag.backups.clear();
-    tag.backup_failure = None;
+    tag.update_failure = None;
     tag.retry_from = None;
 }
 
@@ -179,7 +179,7 @@ fn is_registry_outage(cause: &Fault) -> bool {
 /// Has the update repeated later, in the same way as one whose backup has failed.
 fn postpone(tag: &mut FollowedTag, digest: &str, fault: Fault, now: WallMs) {
     tag.head = Some(digest.to_owned());
-    tag.backup_failure = Some(FollowOutage { fault, since: now });
+    tag.update_failure = Some(FollowOutage { fault, since: now });
     tag.retry_from = Some(now.after(PULL_RETRY_DELAY));
 }
 

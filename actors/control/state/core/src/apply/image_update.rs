@@ -36,7 +36,7 @@ fn fail(tx: &mut Tx<'_>, name: &DeploymentName, reference: &str, fault: Fault) {
     update_tag(tx, name, reference, |tag| {
         tag.due = None;
         tag.backups.clear();
-        tag.backup_failure = Some(continued(tag.backup_failure.as_ref(), fault, now));
+        tag.update_failure = Some(continued(tag.update_failure.as_ref(), fault, now));
         tag.retry_from = Some(now.after(RETRY_DELAY));
     });
 }

@@ -26,7 +26,7 @@ impl Entity for ImageFollow {
     fn visit_times(&mut self, visit: Visit<'_>) {
         for tag in self.tags.values_mut() {
             visit(&mut tag.checked_at);
-            let outages = tag.outage.iter_mut().chain(&mut tag.backup_failure);
+            let outages = tag.outage.iter_mut().chain(&mut tag.update_failure);
             outages.for_each(|outage| visit(&mut outage.since));
             let times = [&mut tag.behind_since, &mut tag.limited_until, &mut tag.retry_from];
             times.into_iter().flatten().for_each(&mut *visit);
@@ -38,7 +38,7 @@ impl Entity for ImageFollow {
             follow.pause.iter_mut().for_each(String::clear);
             for tag in follow.tags.values_mut() {
                 tag.skipped.iter_mut().for_each(|skipped| forget_text(&mut skipped.reason));
-                tag.backup_failure.iter_mut().for_each(|failure| forget_text(&mut failure.fault));
+                tag.update_failure.iter_mut().for_each(|failure| forget_text(&mut failure.fault));
             }
         })
     }

@@ -169,7 +169,7 @@ impl<'a> FollowedImage<'a> {
         if let Some(status) = self.judge_data(&pins) {
             return status;
         }
-        if let Some(failure) = &tag.backup_failure
+        if let Some(failure) = &tag.update_failure
             && tag.retry_from.is_some()
         {
             return TagStatus::Retrying(&failure.fault);

@@ -99,7 +99,7 @@ impl FollowedImage<'_> {
     /// A failure counts during an outage and during the next attempt too, so that neither ends its alert.
     fn is_stuck(&self, status: &TagStatus<'_>, now: WallMs) -> bool {
         let has_lasted = |since: WallMs| since.after(Follow::STUCK_AFTER) <= now;
-        let mut failures = self.tag.outage.iter().chain(&self.tag.backup_failure);
+        let mut failures = self.tag.outage.iter().chain(&self.tag.update_failure);
         match status {
             TagStatus::Paused(_) => false,
             TagStatus::Blocked(_) | TagStatus::Unapproved(_) => true,

@@ -113,3 +113,13 @@ fn replicas_that_would_not_share_a_new_volume_are_told_once() {
     world.apply(&world.compile(&web("data")));
     assert!(!is_told(&world, "data"));
 }
+
+#[test]
+fn a_volume_counts_that_is_first_reported_after_the_next_apply() {
+    let mut world = World::new();
+    world.is_reporting = false;
+    world.apply(&world.compile("db: {image: 'redis:7'}"));
+    world.is_reporting = true;
+    world.apply(&world.compile("db: {image: 'redis:7'}, web: {image: app}"));
+    assert_eq!(world.data_changes("web: {image: app}").len(), 1);
+}

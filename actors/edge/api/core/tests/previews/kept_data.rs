@@ -5,6 +5,7 @@
 
 use crate::images;
 use crate::world::World;
+use jaco_api_core::Options;
 use jaco_kit_core::hash::splitmix64;
 use std::collections::BTreeMap;
 
@@ -27,7 +28,9 @@ fn an_empty_list_means_that_all_data_is_kept() {
         for _ in 0..EDITS_PER_SEED {
             let n_edits = dice.pick([1, 1, 2, 3]);
             let after = before.edited(&mut dice, n_edits);
-            if world.data_changes(&after.yaml()).is_empty() {
+            // Files that join the data of two nodes are refused.
+            let decision = world.try_decide(&world.compile(&after.yaml()), Options::default());
+            if decision.is_ok_and(|decision| decision.data_changes().next().is_none()) {
                 assert_eq!(
                     first_loss(&before, &after),
                     None,

@@ -27,13 +27,15 @@ pub(crate) fn shop() -> DeploymentName {
 
 pub(crate) struct World {
     pub(crate) state: State,
+    /// False while the nodes are slow to start their containers.
+    pub(crate) is_reporting: bool,
     /// Milliseconds since the start.
     elapsed: u64,
 }
 
 impl World {
     pub(crate) fn new() -> World {
-        let mut world = World { state: State::default(), elapsed: 0 };
+        let mut world = World { state: State::default(), is_reporting: true, elapsed: 0 };
         world.send(fixtures::init("c1", node(NODES[0], 1), None)).unwrap();
         world.send(Command::raise_level(level::NEWEST)).unwrap();
         for (name, raft_id) in NODES.into_iter().zip(1..).skip(1) {
@@ -177,7 +179,7 @@ impl World {
                 Desired::Stop => InstanceState::Stopped,
             };
             let is_down = self.state.nodes[&instance.node].status == NodeStatus::Down;
-            if instance.status.state == wanted || is_down {
+            if instance.status.state == wanted || is_down || !self.is_reporting {
                 continue;
             }
             let mut report = fixtures::instance_report(instance.id.clone(), wanted, self.now());

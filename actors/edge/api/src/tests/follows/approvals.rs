@@ -3,8 +3,8 @@
 use super::{Server, V1, V2, apply, following, push, request, revision};
 use jaco_endpoints::view::{ApproveRequest, FollowState};
 use jaco_endpoints::{ApproveFollow, ResumeFollow};
-use jaco_fixtures::data;
-use jaco_model::command::{Command, DataChange, DataReport, VolumeReport};
+use jaco_fixtures::{data, follow};
+use jaco_model::command::{Command, DataChange, DataReport, FollowChange, VolumeReport};
 use jaco_model::data::ImageLayout;
 use jaco_model::{ErrorCode, Fault};
 use std::sync::Arc;
@@ -52,10 +52,11 @@ async fn an_approval_does_not_pass_to_a_commit_that_has_come_meanwhile() {
 async fn each_obstacle_needs_its_own_approval_by_one_who_has_the_right() {
     let server = following(request()).await;
     let web = format!("{ON_OTHER}, ports: ['8080:80'], privileged: true");
-    let pipeline = server.with_token("deploy:shop");
-    for _ in ["a port", "the host"] {
-        let lacking = blocked(&server, &web).await.code;
-        assert_eq!(pipeline.refusal(approve("c1")).await, lacking);
+    for (scope, lacking) in
+        [("deploy:shop", ErrorCode::Forbidden), ("deploy", ErrorCode::PrivilegedRequired)]
+    {
+        assert_eq!(blocked(&server, &web).await.code, lacking);
+        assert_eq!(server.with_token(scope).refusal(approve("c1")).await, lacking);
         server.call(approve("c1")).await.unwrap();
     }
     assert_eq!(blocked(&server, &web).await.detail("confirm"), Some("change_data"));
@@ -69,7 +70,8 @@ async fn a_cluster_without_approvals_names_the_apply() {
     let server = following(request()).await;
     server.daemon.change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = 7);
     assert!(blocked(&server, ON_OTHER).await.details["next"].contains("jaco apply --name shop"));
-    assert_eq!(server.refusal(approve("c1")).await, ErrorCode::VersionSkew);
+    let command = follow::change("shop", FollowChange::Approve("c1".into()));
+    command.describe().needs.unwrap().check(7).unwrap_err();
 }
 
 #[actix_web::test]

@@ -7,8 +7,10 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
-use jaco_model::command::{Command, InstanceReport, ResourceChange, VolumeReport};
-use jaco_model::entity::{ClusterNetwork, InstanceState, StoredImage};
+use jaco_model::command::{
+    Command, FollowFinding, FollowNews, FollowReport, InstanceReport, ResourceChange, VolumeReport,
+};
+use jaco_model::entity::{ClusterNetwork, Consent, InstanceState, StoredImage};
 use jaco_model::{ContentId, WallMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +41,7 @@ pub(super) async fn cluster() -> Server {
         add_deployment(&server, name).await;
         volume_backups::stock(&server, &format!("{name}/web"));
         add_run(&server, name).await;
-        server.call(AddFollow { name: name.into(), body: follows::request() }).await.unwrap();
+        add_blocked_follow(&server, name).await;
         add_objects(&server, "key", Some(name)).await;
     }
     server.daemon.rings.lock().unwrap().insert("a".into(), usage::ring(&[OWN, OTHER]));
@@ -134,4 +136,16 @@ async fn add_objects(server: &Server, name: &str, deployment: Option<&str>) {
 
 fn labels() -> BTreeMap<String, String> {
     [("a".to_owned(), PRIVATE.to_owned())].into()
+}
+
+async fn add_blocked_follow(server: &Server, name: &str) {
+    server.call(AddFollow { name: name.into(), body: follows::request() }).await.unwrap();
+    server.call(ResumeFollow { name: name.into() }).await.unwrap();
+    let state = server.daemon.state();
+    let basis = state.follow_basis(&name.into(), state.cluster_time()).unwrap();
+    let refusal = Consent::ask_about_data("the commit", &["a rename".to_owned()]);
+    let finding = FollowFinding::of_error(&refusal, Some("result".to_owned()));
+    let news = FollowNews::Checked { commit: "0123456789".to_owned(), finding };
+    let report = Box::new(FollowReport { deployment: name.into(), basis, news });
+    server.daemon.commit(Command::ReportFollow { report }).unwrap();
 }
