@@ -235,7 +235,7 @@ fn list_resources_and_hosts(list: &mut List) {
 
 fn list_follows(list: &mut List) {
     list.read("follow add", Fill::make::<FollowView>);
-    for verb in ["ls", "pause", "resume"] {
+    for verb in ["approve", "ls", "pause", "resume"] {
         list.read(&format!("follow {verb}"), Fill::make::<Vec<FollowView>>);
     }
     list.read("follow rm", Fill::make::<RemovedView>);

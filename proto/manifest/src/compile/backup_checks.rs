@@ -214,8 +214,8 @@ impl Group<'_> {
             return;
         }
         let message = format!(
-            "{} has no files to back up; mount a local volume or a writable host directory, or \
-             back up only a dump",
+            "{} mounts no files to back up; mount a local volume or a writable host directory, list \
+             the path of its image's VOLUME under `volumes`, or back up only a dump",
             self.service.name
         );
         cx.fail(&backup.location, Reason::Required, message);

@@ -44,6 +44,12 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Approve) -> Outcome
     if !verb.detach {
         let mut follows = waiter.check(name)?;
         follows.retain(|follow| approved.iter().any(|own| own.source == follow.source));
+        if globals.output == Format::Table && !follows.iter().any(|follow| follow.has_head(id)) {
+            notice(
+                globals,
+                "A newer version has come meanwhile, and the follow goes on with that.",
+            );
+        }
         outcome = waiter.update(name, &follows, revision_before);
     }
     if globals.output != Format::Table {

@@ -1,6 +1,5 @@
 //! `jaco follow resume`: has the head applied now, and waits like `apply`.
 
-use super::table;
 use super::wait::{Waiter, current_revision};
 use crate::client::Client;
 use crate::output::{notice, show};
@@ -95,7 +94,12 @@ fn finish(
 ) -> Outcome {
     let follows = waiter.check(name)?.into_iter();
     let (skipped, others): (Vec<_>, Vec<_>) = follows.partition(is_undone_image);
-    table::print_advice(globals, &skipped);
+    if globals.output == Format::Table {
+        for reason in skipped.iter().filter_map(|follow| follow.reason.as_ref()) {
+            let next = reason.detail("next").unwrap_or_default();
+            notice(globals, &format!("{name}: {}; {next}", reason.message));
+        }
+    }
     waiter.update(name, &others, revision_before)
 }
 

@@ -107,6 +107,12 @@ pub(super) fn follow_revision(
         tag.backups.clear();
         let digests = current.digests_of(reference);
         let is_pinned_anew = before.is_none_or(|record| record.digests_of(reference) != digests);
+        let has_only_earlier_digests = before.is_some_and(|record| {
+            let earlier = BTreeSet::from_iter(record.digests_of(reference).into_values());
+            digests.values().all(|digest| earlier.contains(digest))
+        });
+        let keeps_skipped_head =
+            has_only_earlier_digests && tx.state.feature_level() >= level::APPROVALS;
         let is_set_anew = earlier_setting != Some(setting);
         if is_pinned_anew || before.is_some_and(|record| record.spec != current.spec) {
             tag.approved = None;
@@ -115,10 +121,12 @@ pub(super) fn follow_revision(
             tag.checked_at = tx.now;
         }
         if is_pinned_anew || is_set_anew {
-            // The revision may have a newer image than the last look-up has found.
             tag.version = tx.index;
-            tag.head = None;
             tag.skipped.retain(|skipped| digests.values().any(|digest| *digest != skipped.digest));
+            // The revision may have a newer image than the last look-up has found.
+            if !keeps_skipped_head || tag.skipped_head().is_none() {
+                tag.head = None;
+            }
             end_update(tag);
         }
     }

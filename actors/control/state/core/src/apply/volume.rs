@@ -105,6 +105,7 @@ pub(super) fn record_anonymous(tx: &mut Tx<'_>, instance: &Instance) {
             let mut record = record.as_ref().clone();
             record.with_anonymous_volumes.insert(instance.service.clone());
             tx.state.put(record);
+            tx.mark_changed(&instance.deployment);
         }
     }
 }

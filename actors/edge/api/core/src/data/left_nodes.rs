@@ -28,7 +28,7 @@ pub(super) fn check(
             findings.warn(WarningKind::UnusedData, [warning(message)]);
         } else if let Some((_, new)) = members.iter().find(|member| leaves(&group, member, node)) {
             let message = format!(
-                "the placement of {} excludes {host}, so it goes on without the data that it has there",
+                "the placement of {} excludes {host}, so its next container lacks the data that it has there",
                 new.name
             );
             findings.warn(WarningKind::EmptyStart, [warning(message)]);
@@ -39,14 +39,15 @@ pub(super) fn check(
 /// A service in the current revision and in the new one.
 type Member<'a> = (&'a ServiceSpec, &'a ServiceSpec);
 
-/// Anonymous volumes do not count: many images of stateless services declare one.
+/// Anonymous volumes count only for the last replica: many images of stateless services declare one.
 fn is_scaled_away(group: &DataGroup, members: &[Member<'_>]) -> bool {
     let Slot::Index(index) = group.key.slot else { return false };
     let has_slot = |service: &ServiceSpec| match service.mode {
         ServiceMode::Replicated { replicas } => index < replicas,
         ServiceMode::Global => true,
     };
-    group.parts.iter().any(|(part, _)| part.kind != PartKind::Anonymous)
+    let has_named_data = group.parts.iter().any(|(part, _)| part.kind != PartKind::Anonymous);
+    (has_named_data || index == 0)
         && members.iter().any(|(old, _)| has_slot(old))
         && !members.iter().any(|(_, new)| has_slot(new))
 }

@@ -8,8 +8,10 @@
 
 use crate::world::World;
 use jaco_api_core::Options;
+use jaco_endpoints::view::ResolveImage;
 use jaco_fixtures::golden;
 use jaco_model::ErrorCode;
+use jaco_model::command::Command;
 
 #[test]
 fn each_change_to_data_is_listed() {
@@ -122,4 +124,20 @@ fn a_volume_counts_that_is_first_reported_after_the_next_apply() {
     world.is_reporting = true;
     world.apply(&world.compile("db: {image: 'redis:7'}, web: {image: app}"));
     assert_eq!(world.data_changes("web: {image: app}").len(), 1);
+}
+
+#[test]
+fn a_new_service_gets_the_image_that_runs_under_a_followed_tag() {
+    let web = "web: {image: 'app:1', x-jaco: {follow_image: true}}";
+    let mut world = World::new();
+    let mut first = world.decide(&world.compile(web), Options::default()).command;
+    first.images.values_mut().for_each(|pin| pin.digest = "sha256:earlier".to_owned());
+    world.send(Command::Apply(Box::new(first))).unwrap();
+
+    let with_worker = world.compile(&format!("{web}, worker: {{image: 'app:1'}}"));
+    let options = Options { resolve_image: ResolveImage::Changed, ..Options::default() };
+    assert_eq!(
+        world.decide(&with_worker, options).command.images["worker"].digest,
+        "sha256:earlier"
+    );
 }
