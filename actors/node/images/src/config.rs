@@ -3,7 +3,8 @@
 use crate::{Images, failed};
 use jaco_model::view::{EngineImage, ProjectFiles};
 use jaco_model::{DeploymentName, Fault};
-use jaco_runtime::WantedImage;
+use jaco_runtime::{PullFault, PullReason, WantedImage};
+use std::collections::BTreeSet;
 
 impl Images {
     /// Returns one `field` of an image, or `None` if no engine that reports the field has the image.
@@ -33,7 +34,62 @@ impl Images {
         let logins = self.logins_for(deployment, reference, &caller.logins).await;
         let engine = self.engine().await?;
         self.note_pulled(&image.pin).await;
-        driver.pulls().fetch(&engine, image, &logins).await.map_err(failed(reference))?;
+        let pulls = driver.pulls();
+        let fetch = |image| pulls.fetch(&engine, image, &logins);
+        fetch_for_any(image, self.node_platforms(), fetch).await.map_err(failed(reference))?;
         Ok(self.find(&exact).await?.and_then(field))
+    }
+
+    fn node_platforms(&self) -> BTreeSet<String> {
+        let state = self.state();
+        let platforms = state.nodes.values().map(|node| &node.facts.platform);
+        platforms.map(|platform| format!("{}/{}", platform.os, platform.arch)).collect()
+    }
+}
+
+/// Fetches an image for one of `platforms` if it is not offered for this node, which only reads it.
+async fn fetch_for_any<T, Fetching: Future<Output = Result<T, PullFault>>>(
+    image: WantedImage,
+    platforms: BTreeSet<String>,
+    fetch: impl Fn(WantedImage) -> Fetching,
+) -> Result<T, PullFault> {
+    let mut result = fetch(image.clone()).await;
+    if image.platform.is_some() {
+        return result;
+    }
+    for platform in platforms {
+        if result.as_ref().is_err_and(|fault| fault.reason == PullReason::NoPlatform) {
+            result = fetch(WantedImage { platform: Some(platform), ..image.clone() }).await;
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_model::entity::ImagePin;
+    use jaco_model::spec::PullPolicy;
+
+    /// The registry offers only `linux/arm64`, and answers any other request with `refusal`.
+    async fn is_fetched(platform: Option<&str>, refusal: PullReason) -> bool {
+        let image = WantedImage {
+            pin: ImagePin::registry("app", "sha256:1"),
+            policy: PullPolicy::default(),
+            platform: platform.map(str::to_owned),
+        };
+        let platforms = ["linux/amd64", "linux/arm64", "linux/s390x"].map(str::to_owned);
+        let fetch = async |image: WantedImage| match image.platform.as_deref() {
+            Some("linux/arm64") => Ok(()),
+            _ => Err(PullFault::new(refusal, "refused")),
+        };
+        fetch_for_any(image, platforms.into(), fetch).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn only_an_image_that_this_node_cannot_run_is_fetched_for_another() {
+        assert!(is_fetched(None, PullReason::NoPlatform).await);
+        assert!(!is_fetched(None, PullReason::Network).await);
+        assert!(!is_fetched(Some("linux/amd64"), PullReason::NoPlatform).await);
     }
 }

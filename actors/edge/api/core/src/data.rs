@@ -41,8 +41,8 @@ use data_owner::Writers;
 use jaco_endpoints::view::{VolumeChoice, Warning};
 use jaco_model::command::ApplyDeployment;
 use jaco_model::data::path_changes;
-use jaco_model::level;
 use jaco_model::spec::DeploymentSpec;
+use jaco_model::{ErrorCode, Fault, level};
 use left_data::NewMounts;
 
 pub(crate) use existing_data::settle_constraints;
@@ -88,13 +88,22 @@ fn adopt_existing(
 
     let mut wanted = existing_data::request(state, spec, &candidates);
     wanted.volumes.extend(slot_candidates.iter().map(|volume| volume.name.clone()));
-    if !candidates.is_empty() || !slot_candidates.is_empty() {
+    let has_new_volumes = !candidates.is_empty() || !slot_candidates.is_empty();
+    if has_new_volumes {
         wanted.left_by = Some(spec.name.to_string());
     }
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
     let Search { mut found, unsearched } = facts.search(wanted)?;
+    if request.options.is_unattended
+        && has_new_volumes
+        && let Some(fault) = unsearched.first()
+    {
+        // That node may have the data under the same name, or under that of Compose.
+        let delay = Fault::new(ErrorCode::NodeUnreachable, &fault.message);
+        return Err(delay.with("hint", "your own `jaco apply` adds the volume without it").into());
+    }
     existing_data::complete(&mut found, &request.project, facts.home.as_ref());
 
     earlier_copies::check_slots(&slot_candidates, &found, choice)?;
@@ -163,9 +172,7 @@ pub(crate) fn list_changes(
             findings.warn(kind, [warning]);
         }
     }
-    if !is_meant {
-        left_nodes::check(state, &current.spec, spec, findings);
-    }
+    left_nodes::check(state, &current.spec, spec, is_meant, findings);
     let emptied = emptied_uploads::warnings(&current.spec, spec, &request.project);
     findings.warn(WarningKind::EmptyStart, emptied);
     findings.warn(WarningKind::LessProtection, protection::warnings(current, spec, facts.now));

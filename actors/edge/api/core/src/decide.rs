@@ -25,8 +25,7 @@ use crate::privilege::Admission;
 use crate::request::Request;
 use crate::warning_kind::WarningKind;
 use crate::{
-    backups, compile, data, disabled, dns_provider, files, kept_files, move_hints, project,
-    proxies, standbys,
+    backups, compile, data, disabled, dns_provider, files, kept_files, project, proxies, standbys,
 };
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
@@ -66,7 +65,6 @@ pub fn decide(request: &Request, facts: &Facts) -> Result<Decision, Undecided> {
     findings.warn(WarningKind::Routes, compile::client_address_warnings(state, &spec));
     findings.warn(WarningKind::Routes, jaco_state::budget_warnings(state, &spec, facts.now));
     findings.warn(WarningKind::DataAdvice, backups::target_warnings(state, &spec));
-    findings.warn(WarningKind::UnusedData, move_hints::excluded_data_warnings(state, &spec));
     findings.warn(WarningKind::LessProtection, backups::forecast::of_revision(facts, &spec)?);
     let waiting = writers.report(options.share_data, &mut findings);
     findings.stop_if_opposed(options)?;

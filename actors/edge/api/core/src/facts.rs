@@ -127,7 +127,6 @@ pub struct LayoutQuery {
 /// The effort for an image that no engine has. A preview makes none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pull {
-    Never,
     /// A person waits, and the apply can do without the image.
     Brief,
     Required,

@@ -8,7 +8,8 @@ pub(crate) enum WarningKind {
     Image,
     /// The warning repeats an objection, which stops the apply by itself.
     Objection,
-    /// A node or a backup target has not answered a search for the data of something new.
+    /// A node or a backup target has not answered a search for the data of something new. Where
+    /// that could start empty, the step itself delays a follow.
     Unsearched,
     OtherWriter,
     /// Data or its protection is weak, but this apply takes nothing away.

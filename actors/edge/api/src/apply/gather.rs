@@ -28,9 +28,9 @@ use std::time::Duration;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for an apply that lowers `backup.keep`.
 const FORECAST_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same for the pull of an image that may keep its data elsewhere.
+/// A person's apply waits this long for the images that may keep their data elsewhere.
 const PULL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same for a preview, whose caller waits for 15 s.
+/// Replaces each of these limits in a preview, whose caller waits for 15 s.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The use of a decision. A preview pulls no image, and waits less for a backup target.
@@ -216,8 +216,9 @@ impl<'a> Gatherer<'a> {
                 }
             }
             Need::Layouts(queries) => {
-                for query in queries {
-                    let answer = self.layout(query.clone()).await;
+                let readings = queries.iter().map(|query| self.layout(query.clone()));
+                let answers = join_all(readings).await;
+                for (query, answer) in queries.into_iter().zip(answers) {
                     facts.layouts.insert(query, answer);
                 }
             }
@@ -257,8 +258,7 @@ impl<'a> Gatherer<'a> {
     }
 
     async fn exposed_ports(&self, query: ConfigQuery) -> Result<Option<Vec<u16>>, Fault> {
-        let ConfigQuery { pin, policy, platform } = query;
-        let image = WantedImage { pin, policy, platform };
+        let image = wanted_image(query);
         let may_pull = self.goal == Goal::Act;
         let images = &self.cluster.images;
         let ports = images
@@ -271,9 +271,8 @@ impl<'a> Gatherer<'a> {
     }
 
     async fn layout(&self, query: LayoutQuery) -> Result<ImageLayout, Fault> {
-        let ConfigQuery { pin, policy, platform } = query.image;
-        let image = WantedImage { pin, policy, platform };
-        let may_pull = self.goal == Goal::Act && query.pull != Pull::Never;
+        let image = wanted_image(query.image);
+        let may_pull = self.goal == Goal::Act;
         let backend = &self.cluster.backend;
         let reading =
             backend.image_layout(self.deployment.clone(), image, self.project.clone(), may_pull);
@@ -300,6 +299,11 @@ impl<'a> Gatherer<'a> {
         listed
             .map_err(|_| Fault::new(ErrorCode::TargetUnavailable, "it has not answered in time"))?
     }
+}
+
+fn wanted_image(query: ConfigQuery) -> WantedImage {
+    let ConfigQuery { pin, policy, platform } = query;
+    WantedImage { pin, policy, platform }
 }
 
 /// Returns true if `pin` is the caller's image, under the digest that a confined token's build gets.

@@ -7,6 +7,7 @@ use crate::error::{fault, is_not_found};
 use crate::host_paths::real_path;
 use bollard::models::Volume;
 use bollard::query_parameters::ListVolumesOptionsBuilder;
+use jaco_model::data::ImageLayout;
 use jaco_model::entity::{ImagePin, Marker};
 use jaco_runtime_core::{EngineFault, VolumePlan};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -65,9 +66,9 @@ impl Engine {
         let found = self.inspect_pinned(&image.exact_name()).await;
         let failed = |reason| EngineFault { op: "inspect image", reason, retry: true };
         Ok(found.map_err(|fault| failed(fault.message))?.map(|(_, image)| {
-            let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
-            let paths = paths.map(|(path, _)| path.trim_end_matches('/').to_owned());
-            paths.filter(|path| path.starts_with('/')).collect()
+            let paths = ImageLayout::of_config(&image["Config"]).volumes;
+            let paths = paths.iter().map(|path| path.trim_end_matches('/').to_owned());
+            paths.filter(|path| !path.is_empty()).collect()
         }))
     }
 

@@ -6,16 +6,16 @@ use crate::request::Request;
 use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
-use jaco_model::data::{MountTables, mount_tables};
+use jaco_model::data::{ImageLayout, MountTables, mount_tables};
 use jaco_model::entity::{ImagePin, RevisionRecord};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use std::collections::BTreeMap;
 
 /// Returns the containers of the current revision, and those of the new one.
 ///
-/// An image that cannot be read stops a follow. A person is told, and the image is taken to be like
-/// the other one of its service.
+/// A needed image that cannot be read delays a follow. A person is told, and a new image is then
+/// taken to be like the old one.
 pub(super) fn read_tables(
     request: &Request,
     facts: &Facts,
@@ -23,34 +23,55 @@ pub(super) fn read_tables(
     command: &ApplyDeployment,
     findings: &mut Findings,
 ) -> Result<[MountTables; 2], Undecided> {
-    let pull = if request.options.is_unattended { Pull::Required } else { Pull::Brief };
-    let mut old = BTreeMap::new();
-    let mut new = BTreeMap::new();
-    for name in services_to_compare(current, command) {
-        // Without anonymous volumes, the old image can only tell its `PGDATA`.
-        let old_pull =
-            if current.with_anonymous_volumes.contains(name) { pull } else { Pull::Never };
-        for (layouts, spec, images, pull) in [
-            (&mut old, &*current.spec, &current.images, old_pull),
-            (&mut new, &command.spec, &command.images, pull),
-        ] {
-            let Some((service, pin)) = spec.services.get(name).zip(images.get(name)) else {
-                continue;
-            };
-            match facts.layouts.get_all(&[query(service, pin, pull)], Need::Layouts)?[0] {
-                Ok(layout) => _ = layouts.insert(name, layout),
-                Err(cause) => match pull {
-                    Pull::Never => {}
-                    Pull::Brief => findings.warn(WarningKind::Image, [unread(name, pin, cause)]),
-                    Pull::Required => return Err(unread(name, pin, cause).into()),
-                },
+    let is_unattended = request.options.is_unattended;
+    let pull = if is_unattended { Pull::Required } else { Pull::Brief };
+    let services = services_to_compare(current, command);
+    let old_queries = queries(&services, &current.spec, &current.images, pull);
+    let new_queries = queries(&services, &command.spec, &command.images, pull);
+    // One need for all, so that their time limits run side by side.
+    let all = Vec::from_iter(old_queries.values().chain(new_queries.values()).cloned());
+    facts.layouts.get_all(&all, Need::Layouts)?;
+    let mut old = Readings::of(facts, &old_queries);
+    let new = Readings::of(facts, &new_queries);
+
+    // Without anonymous volumes, the old image can only tell that `PGDATA` has changed.
+    old.failures.retain(|name, _| {
+        let has_pgdata = new.layouts.get(name).is_some_and(|layout| layout.pgdata.is_some());
+        has_pgdata || current.with_anonymous_volumes.contains(*name)
+    });
+    for failure in old.failures.into_values().chain(new.failures.into_values()) {
+        if is_unattended {
+            return Err(failure.into());
+        }
+        findings.warn(WarningKind::Image, [failure]);
+    }
+    let old_layout = |name: &ServiceName| old.layouts.get(name).copied();
+    let new_layout = |name: &ServiceName| new.layouts.get(name).copied().or(old_layout(name));
+    Ok([mount_tables(&current.spec, old_layout), mount_tables(&command.spec, new_layout)])
+}
+
+/// The answers about the images of one revision.
+#[derive(Default)]
+struct Readings<'a> {
+    layouts: BTreeMap<&'a ServiceName, &'a ImageLayout>,
+    failures: BTreeMap<&'a ServiceName, Warning>,
+}
+
+impl<'a> Readings<'a> {
+    fn of(facts: &'a Facts, queries: &BTreeMap<&'a ServiceName, LayoutQuery>) -> Readings<'a> {
+        let mut readings = Readings::default();
+        for (&name, query) in queries {
+            match facts.layouts.get(query).expect("all queries are answered") {
+                Ok(layout) => {
+                    readings.layouts.insert(name, layout);
+                }
+                Err(cause) => {
+                    readings.failures.insert(name, unread(name, &query.image.pin, cause));
+                }
             }
         }
+        readings
     }
-    Ok([
-        mount_tables(&current.spec, |name| old.get(name).copied()),
-        mount_tables(&command.spec, |name| new.get(name).or(old.get(name)).copied()),
-    ])
 }
 
 /// Returns the services with data whose image or mounts change. If one of them is removed, the new
@@ -76,8 +97,19 @@ fn services_to_compare<'a>(
     services
 }
 
-fn query(service: &ServiceSpec, pin: &ImagePin, pull: Pull) -> LayoutQuery {
-    LayoutQuery { image: ConfigQuery::of(service, pin), pull }
+fn queries<'a>(
+    services: &[&'a ServiceName],
+    spec: &DeploymentSpec,
+    images: &BTreeMap<ServiceName, ImagePin>,
+    pull: Pull,
+) -> BTreeMap<&'a ServiceName, LayoutQuery> {
+    let mut queries = BTreeMap::new();
+    for &name in services {
+        if let Some((service, pin)) = spec.services.get(name).zip(images.get(name)) {
+            queries.insert(name, LayoutQuery { image: ConfigQuery::of(service, pin), pull });
+        }
+    }
+    queries
 }
 
 fn unread(service: &ServiceName, pin: &ImagePin, cause: &Fault) -> Warning {

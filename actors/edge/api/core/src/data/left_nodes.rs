@@ -1,35 +1,46 @@
 //! Finds the data that a service leaves on a node, by its placement or by fewer replicas.
 
 use crate::decision::Findings;
+use crate::move_hints::way_to_other_node;
 use crate::warning_kind::WarningKind;
+use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Node, PartKind, Slot};
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, level};
 use jaco_state::{DataGroup, State};
 
+/// With `is_start_meant`, the user has asked for a start on other data.
 pub(super) fn check(
     state: &State,
     current: &DeploymentSpec,
     spec: &DeploymentSpec,
+    is_start_meant: bool,
     findings: &mut Findings,
 ) {
     for group in state.groups_of(&spec.name) {
         let Some(node) = group.node.as_ref().and_then(|id| state.nodes.get(id)) else { continue };
-        if crate::backups::is_scratch_space(state, &group) {
-            continue;
-        }
         let versions = |name| current.services.get(name).zip(spec.services.get(name));
         let members = Vec::from_iter(group.services.iter().filter_map(versions));
+        let excluded = members.iter().find(|member| is_newly_excluded(member, node));
+        if let Some((_, service)) = excluded
+            && waits_for_node(&group, service)
+        {
+            findings.warn(WarningKind::UnusedData, [stranded(state, &group, service, node)]);
+            continue;
+        }
+        if is_start_meant || crate::backups::is_scratch_space(state, &group) {
+            continue;
+        }
         let host = &node.name;
         let warning = |message| Fault::new(ErrorCode::AlreadyExists, message).with("host", host);
         if is_scaled_away(&group, &members) {
             let message =
                 format!("with fewer replicas, the data of {} on {host} is unused", group.key);
             findings.warn(WarningKind::UnusedData, [warning(message)]);
-        } else if let Some((_, new)) = members.iter().find(|member| leaves(&group, member, node)) {
+        } else if let Some((_, service)) = excluded {
             let message = format!(
                 "the placement of {} excludes {host}, so its next container lacks the data that it has there",
-                new.name
+                service.name
             );
             findings.warn(WarningKind::EmptyStart, [warning(message)]);
         }
@@ -52,9 +63,23 @@ fn is_scaled_away(group: &DataGroup, members: &[Member<'_>]) -> bool {
         && !members.iter().any(|(_, new)| has_slot(new))
 }
 
-/// A replica with a named volume waits for its node instead, of which `move_hints` warns.
-fn leaves(group: &DataGroup, (old, new): &Member<'_>, node: &Node) -> bool {
+fn is_newly_excluded((old, new): &Member<'_>, node: &Node) -> bool {
+    old.placement.admits(node) && !new.placement.admits(node)
+}
+
+/// A replica with a named volume starts on no other node. Any other replica leaves its data behind.
+fn waits_for_node(group: &DataGroup, service: &ServiceSpec) -> bool {
     let has_volume = group.parts.iter().any(|(part, _)| matches!(part.kind, PartKind::Volume(_)));
-    let waits = has_volume && new.mode != ServiceMode::Global;
-    !waits && old.placement.admits(node) && !new.placement.admits(node)
+    has_volume && service.mode != ServiceMode::Global
+}
+
+/// The replica goes on running, so nothing else would show that it cannot start again.
+fn stranded(state: &State, group: &DataGroup, service: &ServiceSpec, node: &Node) -> Warning {
+    let mut message =
+        format!("the placement of {} excludes {}, which has its data", service.name, node.name);
+    if state.feature_level() >= level::MOVES {
+        message = format!("{message}; {}", way_to_other_node(state, group));
+    }
+    let warning = Fault::new(ErrorCode::Unschedulable, message);
+    warning.with("service", &service.name).with("host", &node.name)
 }

@@ -12,6 +12,7 @@ use jaco_endpoints::view::ResolveImage;
 use jaco_fixtures::golden;
 use jaco_model::ErrorCode;
 use jaco_model::command::Command;
+use jaco_model::entity::NodeStatus;
 
 #[test]
 fn each_change_to_data_is_listed() {
@@ -78,10 +79,13 @@ fn twenty_ordinary_commits_list_nothing() {
 #[test]
 fn a_failed_read_delays_a_follow_and_warns_a_person() {
     let db = |image: &str| format!("db: {{image: {image}, volumes: [/cache]}}");
+    let named =
+        |image: &str| format!("db: {{image: '{image}', volumes: ['data:/var/lib/postgresql']}}");
     let with_backup = "new: {image: app, volumes: ['data:/data'], x-jaco: {backup: {to: offsite}}}";
     for (before, after, code) in [
         (db("app"), db("unreadable"), ErrorCode::ImagePullFailed),
         (db("unreadable"), db("app"), ErrorCode::ImagePullFailed),
+        (named("unreadable"), named("postgres:19"), ErrorCode::ImagePullFailed),
         (db("app"), format!("{}, {with_backup}", db("app")), ErrorCode::TargetUnavailable),
     ] {
         let world = World::running(&before);
@@ -92,6 +96,32 @@ fn a_failed_read_delays_a_follow_and_warns_a_person() {
         let warnings = world.decide(&spec, Options::default()).warnings;
         assert!(warnings.iter().any(|warning| warning.message == delay.message), "{warnings:?}");
     }
+}
+
+#[test]
+fn a_follow_replaces_an_unreadable_image_that_cannot_have_placed_the_data() {
+    let db = |image: &str| format!("db: {{image: {image}, volumes: ['data:/data']}}");
+    let world = World::running(&db("unreadable"));
+    let unattended = Options { is_unattended: true, ..Options::default() };
+    assert_eq!(world.decide(&world.compile(&db("app")), unattended).warnings, []);
+}
+
+#[test]
+fn a_node_that_is_down_delays_only_a_commit_with_a_new_volume() {
+    let web = |mount| format!("web: {{image: app, volumes: ['{mount}']}}");
+    let mut world = World::running("web: {image: app}");
+    world.set_status("c", NodeStatus::Down);
+    let unattended = || Options { is_unattended: true, ..Options::default() };
+    let mut spec = world.compile(&web("data:/data"));
+    spec.volumes.get_mut("data").unwrap().name = "from_compose".to_owned();
+    let delay = world.try_decide(&spec, unattended()).unwrap_err();
+    assert!(delay.code.is_retryable());
+    assert_eq!(delay.message, "c was not searched for existing data: it is down");
+    let warnings = world.decide(&spec, Options::default()).warnings;
+    assert!(warnings.iter().any(|warning| warning.message == delay.message), "{warnings:?}");
+
+    let decision = world.decide(&world.compile(&web("/srv/site:/site:ro")), unattended());
+    assert_eq!(decision.data_changes().count(), 0);
 }
 
 #[test]
