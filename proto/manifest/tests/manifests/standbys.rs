@@ -86,6 +86,14 @@ fn a_bad_value_is_told_its_bounds() {
 }
 
 #[test]
+fn replicas_with_a_volume_each_are_told_how_to_share_it() {
+    let web =
+        "web: {image: x, volumes: ['data:/up'], deploy: {replicas: 3}, x-jaco: {standby: auto}}";
+    assert!(errors(web).contains("`shared: true`"), "{}", errors(web));
+    assert_eq!(errors(&web.replace("data:", "common:")), "");
+}
+
+#[test]
 fn a_mount_that_cannot_move_is_named() {
     for (mount, expected) in [
         ("outside:/more", "/more of db, which is an external volume"),

@@ -40,6 +40,34 @@ async fn an_approval_applies_its_commit_and_starts_no_stopped_service() {
 }
 
 #[actix_web::test]
+async fn the_advised_command_takes_no_newer_image_of_an_unchanged_tag() {
+    let server = following(request()).await;
+    let images = || server.daemon.state().current(&"shop".into()).unwrap().images.clone();
+    server.daemon.change(|state| {
+        let key = state.revisions.keys().next().unwrap().clone();
+        let record = Arc::make_mut(state.revisions.get_mut(&key).unwrap());
+        record.images.values_mut().for_each(|pin| pin.digest = "sha256:earlier".to_owned());
+    });
+    let web = format!("{V1}, ports: ['8080:80']");
+    let reason = blocked(&server, &web).await;
+    assert!(reason.details["next"].ends_with("jaco follow approve shop c1"), "{reason:?}");
+    server.call(approve("c1")).await.unwrap();
+    assert_eq!(push(&server, apply(&web)).await.revision, Some(2));
+    assert_eq!(images()["web"].digest, "sha256:earlier");
+}
+
+#[actix_web::test]
+async fn a_commit_that_keeps_the_mounts_but_ends_the_backups_is_blocked() {
+    let server = following(request()).await;
+    let with_backup = format!("{V1}, x-jaco: {{backup: {{to: offsite}}}}");
+    server.daemon.commit(data::change(DataChange::StoreTarget(data::target("offsite")))).unwrap();
+    server.call(apply(&with_backup)).await.unwrap();
+    push(&server, apply(&with_backup)).await;
+    assert!(blocked(&server, V1).await.message.contains("ends the backups"));
+    assert_eq!(revision(&server), 2);
+}
+
+#[actix_web::test]
 async fn an_approval_does_not_pass_to_a_commit_that_has_come_meanwhile() {
     let server = following(request()).await;
     blocked(&server, ON_OTHER).await;
