@@ -60,6 +60,21 @@ fn many_slow_replicas_do_not_hold_up_another_service() {
 }
 
 #[test]
+fn an_argument_that_the_engine_quotes_is_not_reported() {
+    let mut script = Script::new();
+    let mut web = fixture::service("web");
+    // The fake engine fails a start with these words.
+    let argument = "no such file";
+    web.container.command = Some(vec![format!("serve {argument}")]);
+    script.world.write(fixture::apply(&[web]));
+    let text = "engine up\nfail start 9\nplace shop-web-0.g1\nrun 0.5";
+    text.lines().for_each(|line| script.run_command(line));
+    let status = &script.world.state.instances[&instance("shop-web-0.g1")].status;
+    let reported = format!("{:?}", status.fault);
+    assert!(reported.contains("***") && !reported.contains(argument), "{reported}");
+}
+
+#[test]
 fn at_most_four_images_are_pulled_at_once() {
     let each =
         |text: &str| (0..6).map(|index| text.replace('N', &index.to_string())).collect::<String>();

@@ -7,6 +7,7 @@ mod engine;
 mod fixture;
 mod golden;
 mod random;
+mod retired_services;
 mod script;
 mod standbys;
 mod trace;
