@@ -109,3 +109,16 @@ fn failed(image: &str) -> impl FnOnce(PullFault) -> Fault {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use jaco_runtime::PullReason;
+
+    #[test]
+    fn a_rate_limit_keeps_the_delay_that_the_registry_asks_for() {
+        let limit = PullFault::new(PullReason::RateLimited, "too many requests");
+        let fault = failed("app")(PullFault { retry_after_ms: Some(1), ..limit });
+        assert_eq!(fault.detail("retry_after_ms"), Some("1"));
+    }
+}

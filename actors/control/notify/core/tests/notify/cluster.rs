@@ -222,7 +222,7 @@ impl Cluster {
         }
     }
 
-    fn apply(&mut self, command: Command) {
+    pub(crate) fn apply(&mut self, command: Command) {
         self.earlier = self.state.clone();
         self.written += 1;
         let index = self.state.applied_index + 1;

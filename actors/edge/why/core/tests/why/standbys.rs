@@ -97,6 +97,24 @@ fn the_alert_of_a_lost_majority_has_the_commands_that_reach_a_standby() {
 }
 
 #[test]
+fn the_alert_of_two_diverged_copies_offers_to_promote_neither() {
+    let mut world = World::new();
+    for line in ["standby manual", "data start", "data volume"] {
+        world.run(line);
+    }
+    for (placement, is_offered) in [("standby on n3", true), ("standby on n1", false)] {
+        for line in [placement, "standby whole", "standby diverged"] {
+            world.run(line);
+        }
+        let problems =
+            jaco_why::problems(&Arc::new(world.state.clone()), world.state.cluster_time());
+        let alert = problems.into_iter().find(|problem| problem.kind == ProblemKind::DataDiverged);
+        let hint = alert.unwrap().hint.unwrap();
+        assert_eq!(hint.contains("jaco promote"), is_offered, "{hint}");
+    }
+}
+
+#[test]
 fn each_diverged_copy_is_named() {
     let mut world = World::new();
     for line in ["standby manual", "data start", "data volume"] {

@@ -171,6 +171,21 @@ fn a_log_covers_its_directory_but_no_configuration() {
 }
 
 #[test]
+fn a_dropped_slot_needs_a_point_but_a_dropped_database_does_not() {
+    let mut group = Group::new();
+    for name in ["base", "base/5", "pg_replslot", "pg_replslot/a"] {
+        group.source.change(&path(name), &Change::Create(Kind::Directory)).unwrap();
+    }
+    group.source.tick();
+    group.look(SECOND).unwrap();
+    for (name, is_logged) in [("base/5", true), ("pg_replslot/a", false)] {
+        group.source.change(&path(name), &Change::Remove).unwrap();
+        let comparison = group.agents.source_side.compare(&group.source, &[EntryPath::root(0)]);
+        assert_eq!(comparison.unwrap() == Comparison::Logged, is_logged, "{name}");
+    }
+}
+
+#[test]
 fn a_log_covers_no_dropped_slot_and_no_file_of_an_extension() {
     let mut group = Group::new();
     for name in ["base", "base/5", "pg_replslot", "pg_replslot/a"] {
