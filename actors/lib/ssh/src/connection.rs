@@ -2,7 +2,7 @@
 
 use crate::host_key::{self, Pin, Verifier};
 use crate::{Error, Identity};
-use russh::client::{self, Config, Handle, Msg};
+use russh::client::{self, Config, GexParams, Handle, Msg};
 use russh::keys::{Algorithm, PublicKey};
 use russh::{Channel, kex};
 use std::fmt;
@@ -13,16 +13,24 @@ use tokio::net::TcpStream;
 /// A connection ends after three of these intervals without a sign of the server.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// russh's defaults omit ECDH, which servers without Curve25519 need.
+/// russh's defaults omit ECDH, which servers without Curve25519 need. The group exchange
+/// (RFC 4419) is for those without any curve, such as Azure DevOps.
 const KEY_EXCHANGES: &[kex::Name] = &[
     kex::CURVE25519,
     kex::CURVE25519_PRE_RFC_8731,
     kex::ECDH_SHA2_NISTP256,
     kex::ECDH_SHA2_NISTP384,
     kex::ECDH_SHA2_NISTP521,
+    kex::DH_GEX_SHA256,
     kex::EXTENSION_SUPPORT_AS_CLIENT,
     kex::EXTENSION_OPENSSH_STRICT_KEX_AS_CLIENT,
 ];
+
+/// The sizes of an exchanged group (RFC 8270). russh's defaults refuse 2048 bits, and ask for the
+/// slowest size.
+const GROUP_BITS_MIN: usize = 2048;
+const GROUP_BITS_PREFERRED: usize = 3072;
+const GROUP_BITS_MAX: usize = 8192;
 
 /// A connection after the login. It ends when it and its channels are dropped.
 pub struct Connection {
@@ -112,6 +120,7 @@ async fn shake_hands(
     let mut config = Config::default();
     config.keepalive_interval = Some(KEEPALIVE);
     config.preferred.kex = KEY_EXCHANGES.into();
+    config.gex = GexParams::new(GROUP_BITS_MIN, GROUP_BITS_PREFERRED, GROUP_BITS_MAX)?;
     config.preferred.key = algorithms.into();
     let seen = Arc::default();
     let verifier = Verifier { pin: pin.cloned(), seen: Arc::clone(&seen) };

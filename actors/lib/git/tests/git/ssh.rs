@@ -33,6 +33,16 @@ async fn the_checkout_equals_gits_in_both_protocols_and_each_command_ends() {
 }
 
 #[tokio::test]
+async fn a_server_with_only_rsa_and_the_group_exchange_is_reached() {
+    let (server, repository) = serve_sample("shop");
+    let mut sshd = GitSshServer::start(Ipv4Addr::LOCALHOST, false).unwrap();
+    sshd.restart_without_curves().unwrap();
+    let remote = over_ssh(&sshd.url(&server.bare("shop")), &sshd.identity(), None);
+    let head = assert_serves(&remote, &repository).await;
+    assert_eq!(head.host_key, Some(sshd.host_key().unwrap()));
+}
+
+#[tokio::test]
 async fn a_wrong_setup_is_refused_with_its_cause() {
     let (server, _) = serve_sample("shop");
     let mut sshd = GitSshServer::start(Ipv4Addr::LOCALHOST, true).unwrap();
