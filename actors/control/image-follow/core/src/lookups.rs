@@ -3,7 +3,7 @@
 //! Each registry gets one request at a time, so that a 429 is the last one, and a registry that hangs
 //! delays no other.
 
-use crate::settings::{HUB_INTERVAL, RATE_LIMIT_DELAY, RETRY_MIN};
+use crate::settings::{HUB_INTERVAL, RATE_LIMIT_DELAY, RATE_LIMIT_FIRST_DELAY, RETRY_MIN};
 use crate::watch::{Query, Watch, registry_of};
 use crate::{Effect, FoundTag, TagLookup};
 use jaco_kit_core::{OpId, OpIds};
@@ -154,13 +154,22 @@ impl Lookups {
         let result = match result {
             Ok(FoundTag { digest, layouts }) => TagStep::found(digest, layouts),
             Err(fault) if fault.detail("reason") == Some(RATE_LIMITED) => {
-                let until = now.after(rate_limit_delay(&fault));
+                let until = now.after(rate_limit_delay(&fault, self.limited_for(&running, now)));
                 self.limited.insert(running.registry.clone(), until);
                 rate_limited(&running.registry, until)
             }
             Err(fault) => TagStep::failed(&fault, None),
         };
         self.share(running, &result);
+    }
+
+    /// Returns the time for which the tags of a look-up have been failing, if a 429 came last.
+    fn limited_for(&self, running: &Running, now: WallMs) -> Millis {
+        let watches = running.served.iter().filter_map(|(key, _)| self.watches.get(key));
+        let limited = watches.filter(|watch| watch.tag.limited_until.is_some());
+        let outages = limited.filter_map(|watch| watch.tag.outage.as_ref());
+        let since = outages.map(|outage| outage.since).min().unwrap_or(now);
+        Millis(now.0.saturating_sub(since.0))
     }
 
     fn share(&mut self, running: Running, result: &TagStep) {
@@ -173,9 +182,10 @@ impl Lookups {
 }
 
 /// Returns the delay that a 429 asks for, within limits. GHCR asks for a millisecond or less.
-fn rate_limit_delay(fault: &Fault) -> Millis {
+/// If it names none, waiting for as long as the limit has `lasted` doubles the delay.
+fn rate_limit_delay(fault: &Fault, lasted: Millis) -> Millis {
     let asked = fault.detail("retry_after_ms").and_then(|delay| delay.parse().ok());
-    asked.map_or(RATE_LIMIT_DELAY, Millis).clamp(RETRY_MIN, RATE_LIMIT_DELAY)
+    asked.map_or(lasted.max(RATE_LIMIT_FIRST_DELAY), Millis).clamp(RETRY_MIN, RATE_LIMIT_DELAY)
 }
 
 fn rate_limited(registry: &str, until: WallMs) -> TagStep {

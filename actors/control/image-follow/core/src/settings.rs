@@ -7,7 +7,9 @@ use std::time::Duration;
 pub(crate) const HUB_INTERVAL: Millis = Millis::secs(3_600);
 /// The first part of an outage, in which [`HUB_INTERVAL`] delays no retry.
 pub(crate) const NEW_OUTAGE: Millis = Millis::secs(60);
-/// The time for which a registry is not asked after a 429, unless that names a shorter one.
+/// The time for which a registry is not asked after its first 429 that names no delay.
+pub(crate) const RATE_LIMIT_FIRST_DELAY: Millis = Millis::secs(60);
+/// The longest time for which a registry is not asked after a 429.
 pub(crate) const RATE_LIMIT_DELAY: Millis = Millis::secs(3_600);
 /// The first delay after a failed look-up.
 pub(crate) const RETRY_MIN: Millis = Millis::secs(10);

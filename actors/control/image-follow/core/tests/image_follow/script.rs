@@ -5,6 +5,7 @@
 //! | `service D S IMAGE OPTION…` | writes a service into the files; [`set_option`] has the options |
 //! | `apply D [TOKEN]` | applies them with the digests that the registry has |
 //! | `push IMAGE DIGEST`, `fail IMAGE REASON` | sets the registry's answer, which is `v1` at first |
+//! | `retry-after MS` | sets the delay that its errors ask for |
 //! | `delay IMAGE`, `release IMAGE` | keeps its answers on their way |
 //! | `backup succeeds`, `backup fails` | ends the backups in progress |
 //! | `elect`, `lose N` | gives a new leader; fails its next proposals |
@@ -44,6 +45,7 @@ pub(crate) fn run(world: &mut World, line: &str) {
         ["fail", image, reason] => {
             _ = world.tags.insert(canonical_reference(image), Err(reason.into()))
         }
+        ["retry-after", delay] => world.retry_after_ms = Some(delay.parse().unwrap()),
         ["delay", image] => _ = world.delayed.entry(canonical_reference(image)).or_default(),
         ["release", image] => {
             let answers = world.delayed.remove(&canonical_reference(image));
