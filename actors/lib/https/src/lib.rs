@@ -15,4 +15,5 @@ mod upload;
 pub use client::{CLIENT_NAME, HttpsClient, client, client_for, client_with, transfer_client_for};
 pub use distrust::is_distrust;
 pub use headers::read_headers;
+pub use proxy::PublicProxyConnector;
 pub use trust::{Trust, trusting_nothing};

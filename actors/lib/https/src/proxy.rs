@@ -8,10 +8,14 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tower_service::Service;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type Stream = <HttpConnector as Service<Uri>>::Response;
+
+/// The wait for the addresses of a host. Behind a proxy, queries for public names may get no answer.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The connector below TLS. A proxy gets a `CONNECT` request, and so sees only the host's name.
 #[derive(Clone, Debug)]
@@ -46,6 +50,68 @@ impl Service<Uri> for Connector {
     fn call(&mut self, url: Uri) -> Self::Future {
         let proxy = self.proxy_for(&url);
         Box::pin(async move { connect(proxy, url).await.inspect(limit_unsent_bytes) })
+    }
+}
+
+/// A connector that also leaves out the proxy for a host that has only private addresses. It chooses
+/// before it connects, so the refusal of a proxy is final.
+#[derive(Clone, Debug)]
+pub struct PublicProxyConnector(Connector);
+
+impl PublicProxyConnector {
+    pub fn from_env() -> PublicProxyConnector {
+        PublicProxyConnector(Connector::from_env())
+    }
+}
+
+impl Service<Uri> for PublicProxyConnector {
+    type Response = Stream;
+    type Error = Error;
+    type Future = Pin<Box<dyn Future<Output = Result<Stream, Error>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        let Some(proxy) = self.0.proxy_for(&url) else { return Box::pin(connect(None, url)) };
+        Box::pin(async move {
+            let addresses = resolve(&url).await;
+            connect_by_addresses(proxy, url, &addresses).await
+        })
+    }
+}
+
+/// Returns no address for a name that this host cannot resolve, which the proxy may.
+async fn resolve(url: &Uri) -> Vec<IpAddr> {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+    match tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, 0_u16))).await {
+        Ok(Ok(found)) => found.map(|address| address.ip()).collect(),
+        Ok(Err(_)) | Err(_) => Vec::new(),
+    }
+}
+
+async fn connect_by_addresses(
+    proxy: Intercept,
+    url: Uri,
+    addresses: &[IpAddr],
+) -> Result<Stream, Error> {
+    if !addresses.is_empty() && addresses.iter().all(is_private) {
+        return connect(None, url).await;
+    }
+    connect(Some(proxy), url).await
+}
+
+fn is_private(address: &IpAddr) -> bool {
+    match address.to_canonical() {
+        IpAddr::V4(address) => {
+            // RFC 6598, which VPNs such as Tailscale use.
+            let is_shared = matches!(address.octets(), [100, 64..=127, _, _]);
+            is_shared || address.is_private() || address.is_loopback() || address.is_link_local()
+        }
+        IpAddr::V6(address) => {
+            address.is_unique_local() || address.is_loopback() || address.is_unicast_link_local()
+        }
     }
 }
 
@@ -97,6 +163,45 @@ mod tests {
         ] {
             let proxy = through("proxy.example:3128").proxy_for(&url.parse().unwrap());
             assert_eq!(proxy.is_some(), expected, "{url}");
+        }
+    }
+
+    /// Answers each request for a tunnel with `status`.
+    async fn serve_proxy(listener: &tokio::net::TcpListener, status: &str) {
+        while let Ok((mut socket, _)) = listener.accept().await {
+            let mut head = Vec::new();
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(socket.read_u8().await.unwrap());
+            }
+            socket.write_all(format!("HTTP/1.1 {status}\r\n\r\n").as_bytes()).await.unwrap();
+        }
+    }
+
+    /// The listed addresses only decide. Each connection goes to one of the two listeners.
+    #[tokio::test]
+    async fn only_a_private_host_is_reached_directly_even_if_the_proxy_refuses() {
+        let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connector = through(&format!("http://{}", proxy.local_addr().unwrap()));
+        let url: Uri = format!("https://{}", server.local_addr().unwrap()).parse().unwrap();
+        assert_eq!(resolve(&url).await, [server.local_addr().unwrap().ip()]);
+        for (listed, status, expected) in [
+            ("192.0.2.1", "200 OK", Some(&proxy)),
+            ("192.0.2.1", "403 Forbidden", None),
+            ("", "200 OK", Some(&proxy)),
+            ("10.0.0.1 2001:db8::1", "200 OK", Some(&proxy)),
+            ("10.0.0.1 100.64.0.1 127.0.1.1 fd00::1 ::ffff:192.168.0.1", "200 OK", Some(&server)),
+        ] {
+            let addresses: Vec<IpAddr> =
+                listed.split_whitespace().map(|word| word.parse().unwrap()).collect();
+            let intercept = connector.0.intercept(&url).unwrap();
+            let opened = tokio::select! {
+                () = serve_proxy(&proxy, status) => panic!("the proxy has ended"),
+                opened = connect_by_addresses(intercept, url.clone(), &addresses) => opened,
+            };
+            let peer = opened.ok().map(|stream| stream.inner().peer_addr().unwrap());
+            let expected = expected.map(|listener| listener.local_addr().unwrap());
+            assert_eq!(peer, expected, "{listed}: {status}");
         }
     }
 

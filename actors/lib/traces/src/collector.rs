@@ -6,7 +6,7 @@ use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
 use hyper_rustls::HttpsConnectorBuilder;
-use jaco_https::{Trust, trusting_nothing};
+use jaco_https::{PublicProxyConnector, Trust, trusting_nothing};
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 use std::sync::OnceLock;
@@ -106,7 +106,9 @@ impl Collector {
 
     async fn exchange(&self, path: &str, body: Bytes) -> Result<StatusCode, Cause> {
         let builder = HttpsConnectorBuilder::new().with_tls_config(self.tls()?);
-        let stream = builder.https_or_http().enable_http1().build().call(self.uri.clone()).await?;
+        let mut connector =
+            builder.https_or_http().enable_http1().wrap_connector(PublicProxyConnector::from_env());
+        let stream = connector.call(self.uri.clone()).await?;
         let (mut sender, connection) = http1::handshake(stream).await?;
         let mut request = Request::post(self.target(path)).body(Full::new(body))?;
         *request.headers_mut() = self.headers.clone();
