@@ -1,6 +1,7 @@
 //! The calls about the images in a node's engine, and their handlers.
 
 use crate::Images;
+use crate::comparisons::Comparison;
 use jaco_model::view::EngineImage;
 use jaco_model::{ContentId, InstanceId};
 use jaco_peers::rpc::{Call, Handlers, Method};
@@ -33,6 +34,18 @@ impl Call for Export {
     type Reply = ContentId;
 }
 
+/// Asks whether two digests have the same image. The node pulls those that it lacks.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Compare {
+    pub(crate) compare: Comparison,
+}
+
+impl Call for Compare {
+    const METHOD: Method = Method::Images;
+    const TIMEOUT: Duration = Duration::from_secs(600);
+    type Reply = bool;
+}
+
 /// Releases archives, and removes the loaded images that nothing needs.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Release {
@@ -63,6 +76,9 @@ impl Images {
         handlers.call(self.clone(), async |images, _, Find { find }| images.find(&find).await);
         handlers
             .call(self.clone(), async |images, _, Export { export }| images.export(&export).await);
+        handlers.call(self.clone(), async |images, _, Compare { compare }| {
+            images.compare_here(&compare).await
+        });
         handlers.call(self.clone(), async |images, _, Release { release }| {
             images.release_here(release).await
         });

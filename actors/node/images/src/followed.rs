@@ -9,7 +9,6 @@ use jaco_model::spec::PullPolicy;
 use jaco_model::view::ProjectFiles;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{Lookup, WantedImage};
-use std::collections::BTreeMap;
 
 impl Images {
     /// Returns the digest that the registry has now. Unlike in an apply, no engine's copy and no earlier
@@ -29,11 +28,12 @@ impl Images {
                 format!("{reference}: the registry names an image that was built on a node");
             return Err(Fault::new(ErrorCode::Forbidden, message).with("image", reference));
         }
-        let mut layouts = BTreeMap::new();
-        for digest in tag.unread_digests(&self.state(), &pin.digest) {
-            layouts.insert(digest.clone(), self.read_layout(tag, &digest).await?);
+        let equal_digests = self.find_equal_digests(tag, &pin.digest).await?;
+        let mut found = FoundTag { digest: pin.digest, equal_digests, ..FoundTag::default() };
+        for digest in tag.unread_digests(&self.state(), &found) {
+            found.layouts.insert(digest.clone(), self.read_layout(tag, &digest).await?);
         }
-        Ok(FoundTag { digest: pin.digest, layouts })
+        Ok(found)
     }
 
     async fn read_layout(&self, tag: &TagLookup, digest: &str) -> Result<ImageLayout, Fault> {

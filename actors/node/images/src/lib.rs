@@ -6,6 +6,7 @@
 
 mod calls;
 mod choice;
+mod comparisons;
 mod config;
 mod confined;
 mod followed;
@@ -43,6 +44,8 @@ pub struct Images {
     /// Held during the push that follows a save, which takes a core of the host.
     recording: Arc<Mutex<()>>,
     lookups: Mutex<Vec<resolve::Cached>>,
+    /// The outcomes for the newest digest of each followed tag, so that a look-up repeats no pull.
+    comparisons: Mutex<BTreeMap<comparisons::Comparison, bool>>,
     /// The last known progress of pulls on other nodes.
     progress: Arc<Mutex<BTreeMap<InstanceId, String>>>,
     pulled: Mutex<pulled::PulledImages>,
@@ -65,6 +68,7 @@ impl Images {
             exports: Mutex::default(),
             recording: Arc::default(),
             lookups: Mutex::default(),
+            comparisons: Mutex::default(),
             progress: Arc::default(),
             pulled: Mutex::default(),
             notes_dir: data_dir.join("pulled"),

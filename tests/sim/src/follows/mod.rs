@@ -71,7 +71,7 @@ impl World {
 
     pub(crate) fn send_digest(&mut self, daemon: Incarnation, op: OpId) {
         // No simulated service with data follows its image.
-        let found = FoundTag { digest: self.git.digest(), layouts: Default::default() };
+        let found = FoundTag { digest: self.git.digest(), ..FoundTag::default() };
         let answer = jaco_image_follow_core::Input::LookedUp { op, result: Ok(found) };
         let delay = self.random.between(10 * MILLI, SECOND);
         self.after(delay, Event::Deliver(daemon, Box::new(Delivery::ImageFollow(answer))));

@@ -1,5 +1,6 @@
 //! The effects of the core.
 
+use crate::FoundTag;
 use jaco_kit_core::OpId;
 use jaco_model::DeploymentName;
 use jaco_model::command::TagChange;
@@ -38,10 +39,10 @@ pub struct TagLookup {
 }
 
 impl TagLookup {
-    /// Returns the images whose layouts belong to the answer, if the tag has the digest `head`.
-    pub fn unread_digests(&self, state: &State, head: &str) -> BTreeSet<String> {
+    /// Returns the images whose layouts belong to the answer.
+    pub fn unread_digests(&self, state: &State, found: &FoundTag) -> BTreeSet<String> {
         let images =
             self.served.iter().filter_map(|name| state.followed_image(name, &self.reference));
-        images.flat_map(|image| image.unread_digests(head)).collect()
+        images.flat_map(|image| image.unread_digests(found.head_for(image.deployment()))).collect()
     }
 }

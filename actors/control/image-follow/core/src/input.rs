@@ -1,8 +1,8 @@
 //! The inputs of the core.
 
 use jaco_kit_core::{OpId, Policy, Queued};
-use jaco_model::Fault;
 use jaco_model::data::ImageLayout;
+use jaco_model::{DeploymentName, Fault};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +26,19 @@ pub enum Input {
 }
 
 /// The image that a tag has now.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct FoundTag {
     pub digest: String,
+    /// The [`crate::Candidate`] that has the same images, for each deployment that has one.
+    pub equal_digests: BTreeMap<DeploymentName, String>,
     /// The layout of each of [`crate::TagLookup::unread_digests`].
     pub layouts: BTreeMap<String, ImageLayout>,
+}
+
+impl FoundTag {
+    pub(crate) fn head_for(&self, deployment: &DeploymentName) -> &str {
+        self.equal_digests.get(deployment).unwrap_or(&self.digest)
+    }
 }
 
 impl Queued for Input {

@@ -11,10 +11,12 @@ mod effect;
 mod input;
 mod settings;
 
+mod comparison;
 mod core;
 mod lookups;
 mod watch;
 
 pub use crate::core::ImageFollowCore;
+pub use comparison::{Candidate, UsedPlatform};
 pub use effect::{Effect, TagLookup};
 pub use input::{FoundTag, Input};

@@ -68,7 +68,7 @@ impl Lookups {
             let (lookup, running) = self.begin(&query, now);
             if let Some(until) = self.limited.get(&running.registry) {
                 let result = rate_limited(&running.registry, *until);
-                self.share(running, &result);
+                self.share(running, |_| result.clone());
             } else {
                 let op = ops.next_id();
                 self.running.insert(op, running);
@@ -152,7 +152,11 @@ impl Lookups {
     pub(crate) fn finish(&mut self, op: OpId, result: Result<FoundTag, Fault>, now: WallMs) {
         let Some(running) = self.running.remove(&op) else { return };
         let result = match result {
-            Ok(FoundTag { digest, layouts }) => TagStep::found(digest, layouts),
+            Ok(found) => {
+                return self.share(running, |deployment| {
+                    TagStep::found(found.head_for(deployment).to_owned(), found.layouts.clone())
+                });
+            }
             Err(fault) if fault.detail("reason") == Some(RATE_LIMITED) => {
                 let until = now.after(rate_limit_delay(&fault, self.limited_for(&running, now)));
                 self.limited.insert(running.registry.clone(), until);
@@ -160,7 +164,7 @@ impl Lookups {
             }
             Err(fault) => TagStep::failed(&fault, None),
         };
-        self.share(running, &result);
+        self.share(running, |_| result.clone());
     }
 
     /// Returns the time for which the tags of a look-up have been failing, if a 429 came last.
@@ -172,10 +176,11 @@ impl Lookups {
         Millis(now.0.saturating_sub(since.0))
     }
 
-    fn share(&mut self, running: Running, result: &TagStep) {
+    fn share(&mut self, running: Running, result_for: impl Fn(&DeploymentName) -> TagStep) {
         for (key, version) in running.served {
             let (deployment, reference) = key.clone();
-            let change = TagChange { deployment, reference, version, step: result.clone() };
+            let step = result_for(&deployment);
+            let change = TagChange { deployment, reference, version, step };
             self.results.insert(key, change);
         }
     }

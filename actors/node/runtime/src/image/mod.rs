@@ -1,5 +1,6 @@
 //! Images: resolving references, pulling, loading and exporting.
 
+mod compare;
 mod fault;
 mod layer_check;
 mod local;

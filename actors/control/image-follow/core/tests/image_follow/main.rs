@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
 mod harmful_images;
+mod indexes;
 mod outages;
 mod properties;
 mod script;

@@ -4,7 +4,7 @@ use crate::script::{output, run};
 use crate::world::World;
 
 /// Runs commands, and checks that their output has this text and no alert.
-fn expect(world: &mut World, commands: &[&str], text: &str) {
+pub(crate) fn expect(world: &mut World, commands: &[&str], text: &str) {
     for command in commands {
         run(world, command);
     }
@@ -12,7 +12,7 @@ fn expect(world: &mut World, commands: &[&str], text: &str) {
     assert!(output.contains(text) && !output.contains("follow_stuck"), "{output}");
 }
 
-fn following(image: &str) -> World {
+pub(crate) fn following(image: &str) -> World {
     let mut world = World::new();
     run(&mut world, &format!("service shop web {image} every=1m"));
     run(&mut world, "apply shop");

@@ -176,12 +176,22 @@ impl World {
                 Some(delay) => registry_error(&reason).with("retry_after_ms", delay),
                 None => registry_error(&reason),
             });
-        let result = result.map(|digest| {
-            let unread = lookup.unread_digests(&self.state, &digest).into_iter();
-            FoundTag { digest, layouts: unread.map(with_layout).collect() }
-        });
+        let result = result.map(|digest| self.inspect(lookup, digest));
         let queue = self.delayed.get_mut(&lookup.reference).unwrap_or(&mut self.inputs);
         queue.push(Input::LookedUp { op, result });
+    }
+
+    fn inspect(&self, lookup: &TagLookup, digest: String) -> FoundTag {
+        let mut found = FoundTag { digest, ..FoundTag::default() };
+        for known in lookup.candidates(&self.state, &found.digest) {
+            let is_equal =
+                |arch: &str| image_in(&known.digest, arch) == image_in(&found.digest, arch);
+            if known.platforms.keys().all(|platform| is_equal(&platform.arch)) {
+                found.equal_digests.entry(known.deployment).or_insert(known.digest);
+            }
+        }
+        let unread = lookup.unread_digests(&self.state, &found);
+        FoundTag { layouts: unread.into_iter().map(with_layout).collect(), ..found }
     }
 
     /// A long-running service fails if its digest begins with `bad`.
@@ -223,6 +233,12 @@ impl World {
 
 fn registry_error(reason: &str) -> Fault {
     Fault::new(ErrorCode::ImagePullFailed, format!("{reason} error")).with("reason", reason)
+}
+
+/// The index with the digest `v1,v2` has the image `v2` for `arm64`, and `v1` for all others.
+fn image_in<'a>(digest: &'a str, arch: &str) -> &'a str {
+    let (usual, arm) = digest.split_once(',').unwrap_or((digest, digest));
+    if arch == "arm64" { arm } else { usual }
 }
 
 /// The image with the digest `v2+/data/db` has that `VOLUME`.
