@@ -65,6 +65,54 @@ fn a_moved_tag_is_rolled_out_after_a_backup() -> Result<()> {
     })
 }
 
+#[test]
+fn only_a_new_image_of_the_own_platform_replaces_a_container() -> Result<()> {
+    with_cluster("index", 1, 1, |c| {
+        let node = c.node(0);
+        let _registry = Server::registry(node.host())?;
+        for version in ["one", "two"] {
+            publish(c, &format!("app:{version}"), version)?;
+        }
+        publish_index(node, "one", "one")?;
+        let app = service("127.0.0.1:5000/app:1", json!({ "follow_image": true }));
+        apply(node, "shop", json!({ "services": { "web": app, "db": app } }))?.exits(0)?;
+        for (own, n_updates) in [("one", 0), ("two", 1)] {
+            publish_index(node, own, "two")?;
+            resume(node, "shop")?.exits(0)?;
+            ensure!(count_updates(node, "shop")? == n_updates, "with the image {own}");
+            await_version(node, own)?;
+        }
+        Ok(())
+    })
+}
+
+/// Makes `app:1` an index of two tags: `own` for the node's architecture, and `other` for another.
+fn publish_index(node: &Node, own: &str, other: &str) -> Result<()> {
+    let image_type = "application/vnd.docker.distribution.manifest.v2+json";
+    let index_type = "application/vnd.docker.distribution.manifest.list.v2+json";
+    let request = |tag: &str, options: &[&str]| -> Result<String> {
+        let mut curl = node.host().command("curl");
+        curl.args(["--fail", "--silent", "--noproxy", "*"]).args(options);
+        curl.arg(format!("http://127.0.0.1:5000/v2/app/manifests/{tag}"));
+        Ok(Run::of(&mut curl)?.exits(0)?.stdout.to_lowercase())
+    };
+    let own_arch = node.engine().get("/version")?["Arch"].clone();
+    let mut manifests = Vec::new();
+    for (tag, arch) in [(own, own_arch), (other, json!("s390x"))] {
+        let head = request(tag, &["--head", "--header", &format!("Accept: {image_type}")])?;
+        let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name));
+        manifests.push(json!({
+            "mediaType": image_type,
+            "digest": header("docker-content-digest: ").context("no digest")?,
+            "size": header("content-length: ").context("no size")?.parse::<u64>()?,
+            "platform": { "os": "linux", "architecture": arch },
+        }));
+    }
+    let index = json!({ "schemaVersion": 2, "mediaType": index_type, "manifests": manifests });
+    let header = format!("Content-Type: {index_type}");
+    request("1", &["--request", "PUT", "--header", &header, "--data", &index.to_string()]).map(drop)
+}
+
 /// Deploys and deletes four images, and returns their ids. Only the last is JACO's alone.
 fn leave_unused_images(c: &Cluster) -> Result<Vec<String>> {
     let node = c.node(0);
