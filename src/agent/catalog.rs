@@ -13,8 +13,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use trees::Trees;
 
-pub(crate) use trees::infer_contents;
-
 /// Returns the backups, with the damage that is noted.
 pub(crate) fn list(daemon: &Daemon, repository: &Repository) -> Result<Catalog, Fault> {
     let Some(target) = Opened::open(daemon, repository)? else { return Ok(Catalog::default()) };
@@ -71,7 +69,11 @@ pub(crate) fn read(target: &Opened, losses: Option<&BTreeSet<Id>>) -> Result<Cat
             notes.is_damaged = !measure.is_whole;
             backup.is_verified &= measure.is_whole;
             if notes.is_foreign {
-                backup.contents = trees.contents(snapshot);
+                match trees.contents(snapshot) {
+                    Some(contents) => backup.contents = contents,
+                    // It would otherwise pass for a snapshot of other files.
+                    None => catalog.unreadable.push(backup.id.clone()),
+                }
                 backup.size = measure.size;
             }
         }

@@ -32,8 +32,7 @@ pub(crate) fn run(
 }
 
 fn dump(snapshot: &Snapshot, output: &mut Output<'_>) -> Result<(), Fault> {
-    let Some(name) = &snapshot.contents.dump else { return Err(no_dump()) };
-    let file = snapshot.find(&format!("dumps/{name}"))?;
+    let file = snapshot.dump()?.ok_or_else(no_dump)?;
     for piece in snapshot.pieces(&file)? {
         output.add_piece(piece)?;
     }

@@ -4,13 +4,11 @@ mod packs;
 mod walk;
 
 use crate::backend::locked;
-use crate::catalog::infer_contents;
 use crate::daemon::Daemon;
 use crate::damage::PACK_DETAIL;
 use crate::parallel::in_parallel;
 use crate::repository::{self, Description, fault};
 use bytes::Bytes;
-use jaco_model::entity::Contents;
 use jaco_model::{ErrorCode, Fault};
 use packs::{Packs, Span};
 use rustic_core::repofile::{BlobType, Node, NodeType, PackId, SnapshotId};
@@ -41,8 +39,7 @@ pub(crate) struct Snapshot {
     unindexed: OnceLock<Option<Repository<IndexedFullStatus>>>,
     packs: Arc<Packs>,
     pub(crate) root: Node,
-    pub(crate) contents: Contents,
-    /// False if another program has rewritten the snapshot, so that `contents` is inferred.
+    /// False if another program has rewritten the snapshot.
     pub(crate) is_described: bool,
     /// The results of the tests for zeros.
     holes: Mutex<BTreeMap<DataId, bool>>,
@@ -79,10 +76,8 @@ impl Snapshot {
             .and_then(Repository::to_indexed)
             .map_err(fault)?;
         let root = Node { node_type: NodeType::Dir, subtree: Some(file.tree), ..Node::default() };
-        let described = Description::of(&file).map(|description| description.contents);
         Ok(Snapshot {
-            is_described: described.is_some(),
-            contents: described.unwrap_or_else(|| infer_contents(&repository, &file)),
+            is_described: Description::of(&file).is_some(),
             repository,
             unindexed: OnceLock::new(),
             packs,
@@ -128,6 +123,14 @@ impl Snapshot {
             node = found;
         }
         Ok(Some(node))
+    }
+
+    /// Returns the file of the dump, if the backup has one.
+    pub(crate) fn dump(&self) -> Result<Option<Node>, Fault> {
+        let Some(directory) = self.find_below(&self.root, Path::new("dumps"))? else {
+            return Ok(None);
+        };
+        Ok(self.entries(&directory)?.into_iter().find(Node::is_file))
     }
 
     fn entries(&self, directory: &Node) -> Result<Vec<Node>, Fault> {

@@ -5,7 +5,7 @@
 use crate::repository::Opened;
 use jaco_model::entity::{Contents, Part, PartKind};
 use rustic_core::repofile::{Chunker, Node, SnapshotFile};
-use rustic_core::{Id, IndexedFullStatus, PackedId, Repository, TreeId};
+use rustic_core::{Id, IndexedFullStatus, PackedId, Repository, RusticResult, TreeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 type Indexed = Repository<IndexedFullStatus>;
@@ -36,9 +36,9 @@ impl Trees {
         }
     }
 
-    pub(super) fn contents(&self, snapshot: &SnapshotFile) -> Contents {
-        let inferred = self.repository.as_ref().map(|indexed| infer_contents(indexed, snapshot));
-        inferred.unwrap_or_default()
+    /// Returns `None` if a directory that names parts cannot be read.
+    pub(super) fn contents(&self, snapshot: &SnapshotFile) -> Option<Contents> {
+        infer_contents(self.repository.as_ref()?, snapshot).ok()
     }
 
     /// It needs no recursion, because directories may be nested to any depth.
@@ -92,20 +92,20 @@ impl Trees {
 ///
 /// The tree lacks the path of a named volume. Nor does it tell an anonymous volume from a host
 /// directory, so both count as the latter, which needs more rights.
-pub(crate) fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> Contents {
-    let root = entries(repository, Some(snapshot.tree));
+fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> RusticResult<Contents> {
+    let root = entries(repository, Some(snapshot.tree))?;
     let below = |directory: &str| {
         let node = root.iter().find(|node| name(node) == directory);
         entries(repository, node.and_then(|node| node.subtree))
     };
     let mut parts = Vec::new();
     let group_service = snapshot.hostname.split(['/', '@']).nth(1).unwrap_or_default();
-    for volume in below("volumes").iter().filter(|node| node.is_dir()) {
+    for volume in below("volumes")?.iter().filter(|node| node.is_dir()) {
         let kind = PartKind::Volume(name(volume));
         parts.push(Part { kind, service: group_service.into(), target: String::new() });
     }
-    for service in below("mounts") {
-        for mount in entries(repository, service.subtree).iter().filter(|node| node.is_dir()) {
+    for service in below("mounts")? {
+        for mount in entries(repository, service.subtree)?.iter().filter(|node| node.is_dir()) {
             let target = format!("/{}", name(mount).replace("%2F", "/").replace("%25", "%"));
             parts.push(Part {
                 kind: PartKind::Directory,
@@ -114,14 +114,13 @@ pub(crate) fn infer_contents(repository: &Indexed, snapshot: &SnapshotFile) -> C
             });
         }
     }
-    let dump = below("dumps").iter().find(|node| node.is_file()).map(name);
-    Contents { parts, dump, ..Contents::default() }
+    let dump = below("dumps")?.iter().find(|node| node.is_file()).map(name);
+    Ok(Contents { parts, dump, ..Contents::default() })
 }
 
-/// Returns no entries for a tree that is absent or cannot be read.
-fn entries(repository: &Indexed, tree: Option<TreeId>) -> Vec<Node> {
-    let Some(tree) = tree else { return Vec::new() };
-    repository.get_tree(&tree).map(|tree| tree.nodes).unwrap_or_default()
+fn entries(repository: &Indexed, tree: Option<TreeId>) -> RusticResult<Vec<Node>> {
+    let Some(tree) = tree else { return Ok(Vec::new()) };
+    Ok(repository.get_tree(&tree)?.nodes)
 }
 
 fn name(node: &Node) -> String {

@@ -2,9 +2,9 @@
 
 use super::Site;
 use crate::daemon::{PASSWORD, repository};
-use jaco_model::WallMs;
 use jaco_model::entity::{Part, PartKind};
 use jaco_model::spec::IdShift;
+use jaco_model::{ErrorCode, WallMs};
 use jaco_wire::agent::{BackUpTask, IdShifts, RestoreTask, RestoredPlace, Task};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -54,4 +54,23 @@ fn a_snapshot_is_restored_after_restic_has_tagged_or_copied_it() {
         let owner = |path: &std::path::Path| path.metadata().unwrap().uid();
         assert_eq!(owner(&restored.join("file")), owner(&site.data));
     }
+}
+
+#[test]
+fn a_snapshot_whose_tree_cannot_be_read_is_not_taken_for_empty() {
+    let site = Site::with_file("rows");
+    site.back_up();
+    site.restic(&["tag", "--set", "before-the-upgrade"]);
+    let id = site.catalog(Task::List).backups[0].id.clone();
+    let export_dump = || {
+        let task = Task::Export { repository: repository(true), backup: id.clone(), is_dump: true };
+        site.daemon.run(task).unwrap_err().code
+    };
+    assert_eq!(export_dump(), ErrorCode::NotFound);
+
+    for file in [site.stored("index"), site.stored("data")].concat() {
+        fs::remove_file(file).unwrap();
+    }
+    assert_eq!(export_dump(), ErrorCode::BackupInvalid);
+    assert_eq!(site.catalog(Task::List).unreadable, [id]);
 }
