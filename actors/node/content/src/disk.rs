@@ -138,7 +138,26 @@ impl Disk {
     }
 
     pub(crate) fn is_complete(&self, id: &ContentId) -> bool {
-        self.index(id).is_ok_and(|chunks| chunks.iter().all(|chunk| self.has_chunk(chunk)))
+        matches!(self.has(id), Ok(true))
+    }
+
+    /// Like [`Disk::is_complete`], but fails if the disk cannot tell.
+    pub(crate) fn has(&self, id: &ContentId) -> Result<bool> {
+        let Some(chunks) = self.usable_index(id)? else { return Ok(false) };
+        for chunk in &chunks {
+            if !self.path(Area::Chunks, chunk)?.try_exists()? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns `None` for an index that is missing, damaged, or sealed in another lineage.
+    fn usable_index(&self, id: &ContentId) -> Result<Option<Vec<ContentId>>> {
+        match self.index(id) {
+            Err(Error::Missing(_) | Error::Damaged(_) | Error::NoKey) => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     /// The plaintext of content, one chunk in memory at a time.
@@ -206,7 +225,7 @@ impl Disk {
             } else if is_old(&path) {
                 fs::remove_file(path)?;
             } else {
-                needed.extend(self.index(&id).unwrap_or_default());
+                needed.extend(self.usable_index(&id)?.unwrap_or_default());
             }
         }
         for (id, path) in self.list(Area::Chunks)? {

@@ -604,3 +604,43 @@ async fn every_node_keeps_a_secret() {
     world.refer_to(&id);
     eventually(|| world.holders(&id).len() == 5).await;
 }
+
+/// Replaces a file by a link to itself, which not even root can read.
+fn make_unreadable(file: &Path) {
+    std::fs::remove_file(file).unwrap();
+    std::os::unix::fs::symlink(file, file).unwrap();
+}
+
+#[tokio::test]
+async fn unreadable_content_is_fetched_again_and_is_never_taken_for_lost() {
+    let world = World::new(&["a", "b"]);
+    let id = world.upload("a", b"hush").await;
+    world.tasks.lock().unwrap().values().for_each(JoinHandle::abort);
+    world.refer_to(&id);
+    let a = world.store("a");
+    let b = world.store("b");
+    make_unreadable(&world.chunk_path("a", &id));
+    assert_eq!(a.read(id.clone(), 99).await.unwrap(), b"hush");
+
+    make_unreadable(&world.chunk_path("a", &id));
+    std::fs::remove_file(world.chunk_path("b", &id)).unwrap();
+    a.has(&id).await.unwrap_err();
+    for store in [&a, &b] {
+        store.read_unless_lost(&id, 99).await.unwrap_err();
+    }
+    b.evacuate(&"a".into()).await.unwrap_err();
+
+    std::fs::remove_file(world.chunk_path("a", &id)).unwrap();
+    assert_eq!(b.read_unless_lost(&id, 99).await.unwrap(), None);
+    b.evacuate(&"a".into()).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_chunks_of_an_unreadable_index_are_no_garbage() {
+    let world = World::new(&["a"]);
+    let id = world.upload("a", b"one").await;
+    let disk = world.store("a").disk().await.unwrap();
+    make_unreadable(&disk.root.join("indexes").join(id.as_str()));
+    disk.collect_garbage(&BTreeSet::new(), Duration::ZERO).unwrap_err();
+    assert_eq!(world.holders(&id), ["a"]);
+}

@@ -55,6 +55,14 @@ impl Store {
             if fault.code != ErrorCode::NotFound {
                 return Err(Error::Cluster(fault));
             }
+            // The fetch has passed over a node that cannot read its disk.
+            if let Err(Error::Cluster(cause)) = self.is_on(leaving, id).await
+                && cause.code == ErrorCode::StorageFailed
+            {
+                let hint = "the node may have the only copy of a secret, file or image; repair its \
+                            storage, or give that up with --force";
+                return Err(Error::Cluster(cause.with("hint", hint)));
+            }
         }
         Ok(())
     }
@@ -91,16 +99,19 @@ impl Store {
     /// Fetches the index from the first member that has the content, and starts batches of chunks
     /// until `time` is up. Returns that member if chunks are left.
     pub(crate) async fn fetch_for(&self, id: &ContentId, time: Duration) -> Result<Option<NodeId>> {
-        if self.has(id).await? {
-            return Ok(None);
-        }
+        let mut outcome = match self.has(id).await {
+            Ok(true) => return Ok(None),
+            Ok(false) => Err(Error::Missing(id.clone())),
+            // The copy of a peer may replace the unreadable one.
+            Err(error @ Error::Io(_)) => Err(error),
+            Err(error) => return Err(error),
+        };
         let state = self.state();
         let me = self.cluster.me();
         let mut replies = FuturesUnordered::new();
         for node in state.nodes.keys().filter(|node| Some(*node) != me.as_ref()) {
             replies.push(async move { (node, self.is_on(node, id).await) });
         }
-        let mut outcome = Err(Error::Missing(id.clone()));
         while outcome.is_err()
             && let Some((node, reply)) = replies.next().await
         {
@@ -211,10 +222,14 @@ impl Store {
         }
     }
 
-    /// Returns true if all chunks of the content are on this node.
+    /// Returns true if all chunks of the content are on this node. Fails if the disk cannot tell.
     pub async fn has(&self, id: &ContentId) -> Result<bool> {
         let id = id.clone();
-        self.on_disk(move |disk| Ok(disk.touch(Area::Indexes, &id) && disk.is_complete(&id))).await
+        self.on_disk(move |disk| {
+            disk.touch(Area::Indexes, &id);
+            disk.has(&id)
+        })
+        .await
     }
 
     /// Succeeds if a peer opens the data keys, which it needs to look up any content.
@@ -232,7 +247,7 @@ impl Store {
             Err(Error::Missing(_)) => {}
             read => return read.map(Some),
         }
-        // A fetch also reports content as missing if it cannot read the disk or reach a peer.
+        // A fetch also reports content as missing if it lacks the key, or a peer has failed.
         let own_id = id.clone();
         match self.on_disk(move |disk| disk.index(&own_id)).await {
             Ok(_) | Err(Error::Missing(_) | Error::Damaged(_)) => {}

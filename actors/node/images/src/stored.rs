@@ -127,7 +127,7 @@ impl Images {
     pub(crate) async fn export(&self, image: &EngineImage) -> Result<ContentId, Fault> {
         let mut exports = self.exports.lock().await;
         if let Some(content) = exports.get(&image.id)
-            && self.store.has(content).await?
+            && matches!(self.store.has(content).await, Ok(true))
         {
             return Ok(content.clone());
         }
