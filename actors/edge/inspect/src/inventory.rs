@@ -96,7 +96,7 @@ async fn list_writers(
 ) -> Result<(Vec<Writer>, BTreeMap<String, String>), EngineFault> {
     let locate = |name: String| (names.in_engine(&name).unwrap_or_else(|| name.clone()), name);
     let sources: Vec<_> = sources.into_iter().map(locate).collect();
-    let real = engine.real_paths(sources.iter().map(|(location, _)| location.clone()).collect());
+    let real = engine.likely_paths(sources.iter().map(|(location, _)| location.clone()).collect());
     let (mut writers, real) = try_join(engine.writers(cluster_id, None), real).await?;
     for mount in writers.iter_mut().flat_map(|writer| &mut writer.mounts) {
         mount.source = names.in_specs(&mount.source);

@@ -6,7 +6,9 @@ use crate::error::{error_message, status};
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType};
 use bollard::query_parameters::CreateContainerOptions;
 use jaco_kit::task;
+use jaco_runtime_core::EngineFault;
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -41,33 +43,55 @@ pub async fn path_content(engine: Option<&Engine>, path: &str) -> Option<PathCon
 }
 
 /// Resolves the symlinks in a path as far as the daemon can see. Returns `None` for a socket, pipe
-/// or device.
-pub(crate) async fn real_path(path: String) -> Option<String> {
-    match look_up(&path, resolve).await {
-        Some(real) => Some(real?.display().to_string()),
-        None => Some(path),
+/// or device. Fails if the file system reports an error or does not answer.
+pub(crate) async fn real_path(path: &str) -> Result<Option<String>, EngineFault> {
+    let resolved = look_up(path, resolve).await.unwrap_or_else(|| Err(ErrorKind::TimedOut.into()));
+    match resolved {
+        Ok(real) => Ok(real.map(|real| real.display().to_string())),
+        Err(error) => {
+            Err(EngineFault { op: "resolve path", reason: format!("{path}: {error}"), retry: true })
+        }
     }
 }
 
-fn resolve(path: &Path) -> Option<PathBuf> {
-    if std::fs::metadata(path).is_ok_and(|found| !found.is_dir() && !found.is_file()) {
-        return None;
+fn resolve(path: &Path) -> io::Result<Option<PathBuf>> {
+    if visible(std::fs::metadata(path))?.is_some_and(|found| !found.is_dir() && !found.is_file()) {
+        return Ok(None);
     }
     let mut path = path.to_owned();
     // `canonicalize` fails on a link whose target is hidden or missing, so such links are followed
     // here. The limit is the kernel's.
     for _ in 0..40 {
-        let (real, rest) = path.ancestors().find_map(|above| {
-            Some((std::fs::canonicalize(above).ok()?, path.strip_prefix(above).ok()?))
-        })?;
+        let Some((real, rest)) = split_visible(&path)? else { return Ok(None) };
         let mut rest = rest.components();
-        let Some(next) = rest.next() else { return Some(real) };
-        let Ok(target) = std::fs::read_link(real.join(next)) else {
-            return Some(real.join(next).components().chain(rest).collect());
-        };
-        path = real.join(target).components().chain(rest).collect();
+        let Some(next) = rest.next() else { return Ok(Some(real)) };
+        let entry = real.join(next);
+        if !visible(entry.symlink_metadata())?.is_some_and(|found| found.is_symlink()) {
+            return Ok(Some(entry.components().chain(rest).collect()));
+        }
+        path = real.join(std::fs::read_link(entry)?).components().chain(rest).collect();
     }
-    Some(path)
+    Ok(Some(path))
+}
+
+/// Returns the real path of the longest prefix that the daemon can see, and the rest.
+fn split_visible(path: &Path) -> io::Result<Option<(PathBuf, &Path)>> {
+    for above in path.ancestors() {
+        if let Some(real) = visible(std::fs::canonicalize(above))? {
+            let rest = path.strip_prefix(above).expect("an ancestor is a prefix");
+            return Ok(Some((real, rest)));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns `None` for a path that is missing, or that only the engine has the right to see.
+fn visible<T>(lookup: io::Result<T>) -> io::Result<Option<T>> {
+    let unseen = [ErrorKind::NotFound, ErrorKind::NotADirectory, ErrorKind::PermissionDenied];
+    match lookup {
+        Err(error) if unseen.contains(&error.kind()) => Ok(None),
+        found => found.map(Some),
+    }
 }
 
 /// Runs a blocking lookup. Returns `None` if it does not finish in time.
@@ -113,5 +137,30 @@ impl Engine {
             return Some(PathContent::Missing);
         }
         if status(&error) == Some(404) { Some(PathContent::Present) } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn a_link_to_a_missing_directory_is_followed_but_a_failed_lookup_is_an_error() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        symlink("disk", root.join("data")).unwrap();
+        assert_eq!(resolve(&root.join("data/db")).unwrap(), Some(root.join("disk/db")));
+
+        symlink("disk", root.join("disk")).unwrap();
+        resolve(&root.join("data/db")).unwrap_err();
+    }
+
+    #[tokio::test]
+    async fn a_path_whose_lookup_hangs_has_no_real_path() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().display().to_string();
+        STUCK.lock().unwrap().insert(path.clone());
+        assert!(real_path(&path).await.unwrap_err().retry);
     }
 }

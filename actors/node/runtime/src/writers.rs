@@ -13,6 +13,14 @@ use jaco_model::data::DataSource;
 use jaco_runtime_core::{DataMount, EngineFault, Label, SHARE_LABEL, Writer};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The search for the real path of a volume name or an absolute path.
+struct Lookup {
+    source: String,
+    /// The path before its links are followed.
+    written: String,
+    real: Result<Option<String>, EngineFault>,
+}
+
 impl Engine {
     /// Returns the running foreign containers and all containers of this cluster that have writable
     /// mounts. The container `own` is always included. It and the foreign ones have their times.
@@ -29,7 +37,7 @@ impl Engine {
             listed.into_iter().filter_map(|summary| writer(summary, cluster_id)).collect();
         let sources =
             writers.iter().flat_map(|writer| &writer.mounts).map(|mount| mount.source.clone());
-        let real = self.real_paths(sources.collect()).await?;
+        let real = self.likely_paths(sources.collect()).await?;
         for writer in &mut writers {
             writer.mounts.retain_mut(|mount| {
                 let Some(path) = real.get(&mount.source) else { return false };
@@ -48,11 +56,32 @@ impl Engine {
     }
 
     /// Returns the real path of each volume name and absolute path. Sockets and devices are left
-    /// out, and a volume without a directory on this host keeps its name.
+    /// out, and a volume without a directory on this host keeps its name. Fails if a lookup does.
     pub async fn real_paths(
         &self,
         sources: BTreeSet<String>,
     ) -> Result<BTreeMap<String, String>, EngineFault> {
+        let mut paths = BTreeMap::new();
+        for Lookup { source, real, .. } in self.look_up_sources(sources).await? {
+            paths.extend(real?.map(|real| (source, real)));
+        }
+        Ok(paths)
+    }
+
+    /// Like [`Engine::real_paths`], but a path whose lookup fails stays as it is written. One dead
+    /// network mount must not hold up the other services of the host.
+    pub async fn likely_paths(
+        &self,
+        sources: BTreeSet<String>,
+    ) -> Result<BTreeMap<String, String>, EngineFault> {
+        let mut paths = BTreeMap::new();
+        for Lookup { source, written, real } in self.look_up_sources(sources).await? {
+            paths.extend(real.unwrap_or(Some(written)).map(|real| (source, real)));
+        }
+        Ok(paths)
+    }
+
+    async fn look_up_sources(&self, sources: BTreeSet<String>) -> Result<Vec<Lookup>, EngineFault> {
         let mut volumes = Vec::new();
         if sources.iter().any(|source| !DataSource::parse(source).is_directory()) {
             volumes = self.local_volumes().await?;
@@ -65,11 +94,12 @@ impl Engine {
             let name = name.to_owned();
             async move {
                 let is_directory = DataSource::parse(&name).is_directory();
-                let real = if is_directory { real_path(name).await? } else { name };
-                Some((source, real))
+                let real =
+                    if is_directory { real_path(&name).await } else { Ok(Some(name.clone())) };
+                Lookup { source, written: name, real }
             }
         });
-        Ok(join_all(lookups).await.into_iter().flatten().collect())
+        Ok(join_all(lookups).await)
     }
 
     async fn add_times(&self, writer: &mut Writer) -> Result<(), EngineFault> {

@@ -43,9 +43,9 @@ impl Engine {
             return Ok(Some(VolumeLayout::Mounted));
         };
         // Some users replace `_data` with a link to another disk, and the agent follows no link.
-        let expected = real_path(above.to_owned()).await;
+        let expected = real_path(above).await?;
         let expected = expected.map(|real| format!("{real}/{}", VolumeLayout::FILES));
-        if real_path(volume.mountpoint.clone()).await != expected {
+        if real_path(&volume.mountpoint).await? != expected {
             return Ok(Some(VolumeLayout::Mounted));
         }
         Ok(Some(VolumeLayout::Below(above.to_owned())))

@@ -50,9 +50,10 @@ impl Replaced {
         for other in &mut candidates {
             decode_target_path(state, other);
         }
-        let paths = candidates.iter().map(|other| other.path.clone()).chain([source.clone()]);
-        let real_paths = engine.real_paths(paths.collect()).await.map_err(engine_fault)?;
-        let Some(real) = real_paths.get(&source).map(PathBuf::from) else { return Ok(None) };
+        let own = engine.real_paths([source.clone()].into()).await.map_err(engine_fault)?;
+        let Some(real) = own.get(&source).map(PathBuf::from) else { return Ok(None) };
+        let paths = candidates.iter().map(|other| other.path.clone()).collect();
+        let real_paths = engine.likely_paths(paths).await.map_err(engine_fault)?;
         let mut foreign = Vec::new();
         for other in candidates {
             let other_real = real_paths.get(&other.path).map(Path::new);
