@@ -140,6 +140,7 @@ mod tests {
 
         fs::write(&notes.0, "").unwrap();
         notes.read::<u32>("a").await.unwrap_err();
+        notes.has("a").await.unwrap_err();
         assert!(notes.list::<u32>().await.failure.is_some());
     }
 

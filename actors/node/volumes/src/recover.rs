@@ -30,3 +30,20 @@ pub(crate) async fn run(volumes: &Volumes) -> Result<(), Fault> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+    use futures_util::FutureExt;
+
+    #[tokio::test]
+    async fn only_a_missing_directory_leaves_nothing_to_clean_up() {
+        let directory = tempfile::tempdir().unwrap();
+        let volumes = samples::volumes(directory.path());
+        assert_eq!(run(&volumes).now_or_never(), Some(Ok(())));
+
+        std::os::unix::fs::symlink(&*volumes.directory, &*volumes.directory).unwrap();
+        assert_eq!(run(&volumes).now_or_never(), None, "it waits for the engine");
+    }
+}

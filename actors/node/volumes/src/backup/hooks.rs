@@ -124,3 +124,21 @@ fn failed(hook: &str, cause: Fault) -> Fault {
     let message = format!("`backup.{hook}` has failed: {}", cause.message);
     Fault { code: ErrorCode::HookFailed, message, ..cause }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+
+    #[tokio::test]
+    async fn a_hook_with_a_damaged_note_fails_and_stays_owed() {
+        let directory = tempfile::tempdir().unwrap();
+        let volumes = samples::volumes(directory.path());
+        let key = samples::group("db");
+        after(&volumes, &key).await.unwrap();
+
+        samples::damage(&volumes.owed_hooks, &key.to_string()).await;
+        after(&volumes, &key).await.unwrap_err();
+        assert_eq!(volumes.owed_hooks.has(&key.to_string()).await, Ok(true));
+    }
+}

@@ -158,3 +158,26 @@ async fn is_present(engine: &Engine, copy: &FoundCopy) -> Result<bool, Fault> {
     };
     Ok(look_up(engine, &path).await? != PathContent::Missing)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+    use jaco_fixtures::data::directory_copy;
+
+    #[tokio::test]
+    async fn a_copy_with_a_damaged_note_is_neither_judged_nor_marked() {
+        let directory = tempfile::tempdir().unwrap();
+        let volumes = samples::volumes(directory.path());
+        let copy = directory_copy(&"a".into(), "/srv/db", 1, Role::Retired);
+        let membership = Membership::of(&volumes, &volumes.state()).unwrap();
+        note(&volumes, &copy).await.unwrap();
+        check_judged(&volumes, &copy).await.unwrap();
+        compare(&volumes, &membership).await.unwrap();
+
+        samples::damage(&volumes.whole_copies, &copy.key.numbered()).await;
+        note(&volumes, &copy).await.unwrap_err();
+        check_judged(&volumes, &copy).await.unwrap_err();
+        compare(&volumes, &membership).await.unwrap_err();
+    }
+}

@@ -257,3 +257,27 @@ async fn is_gone(volumes: &Volumes, work: &StandbyWork) -> Result<bool, Fault> {
     }
     Ok(false)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+    use jaco_fixtures::data::directory_copy;
+
+    #[tokio::test]
+    async fn a_former_standby_with_a_damaged_note_is_kept_but_not_promoted() {
+        let directory = tempfile::tempdir().unwrap();
+        let volumes = samples::volumes(directory.path());
+        let copy = directory_copy(&"a".into(), "/srv/db", 1, Role::Retired);
+        let key = copy.key.clone();
+        let work = StandbyWork { id: 1, copies: vec![copy], id_shifts: IdShifts::default() };
+        samples::damage(&volumes.standby_work, &work.owner()).await;
+        // A copy that this node has not filled was never a standby.
+        close_before_promotion(&volumes, &[&key]).await.unwrap();
+
+        volumes.own_copies.write(&key.numbered(), Vec::new()).await.unwrap();
+        close_ended(&volumes).await.unwrap();
+        close_before_promotion(&volumes, &[&key]).await.unwrap_err();
+        work.noted_shifts(&volumes).await.unwrap_err();
+    }
+}
