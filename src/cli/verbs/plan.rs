@@ -262,7 +262,12 @@ fn replica_changes(plan: &PlanView) -> String {
         text.push_str(&format!("  {}\n", line(change)));
     }
     for volume in &plan.volumes {
-        text.push_str(&format!("+ volume {volume}\n"));
+        match plan.volume_hosts.get(volume) {
+            Some(hosts) => {
+                text.extend(hosts.iter().map(|host| format!("+ volume {volume} on {host}\n")))
+            }
+            None => text.push_str(&format!("+ volume {volume}\n")),
+        }
     }
     for path in &plan.uploads {
         text.push_str(&format!("^ upload {path} (mounted as a copy)\n"));
@@ -352,6 +357,18 @@ mod tests {
         };
         assert_eq!(shown(true), "Entry:\n  outcome\nNo changes\n");
         assert_eq!(shown(false), "Entry:\n  ! outcome\nNo changes\n");
+    }
+
+    #[test]
+    fn a_volume_on_several_nodes_takes_a_line_for_each() {
+        let plan = PlanView {
+            changes: vec![ChangeView { action: ReplicaAction::Create, ..ChangeView::default() }],
+            volumes: vec!["db".to_owned(), "up".to_owned()],
+            volume_hosts: [("up".to_owned(), vec!["a".to_owned(), "b".to_owned()])].into(),
+            ..PlanView::default()
+        };
+        let shown = replica_changes(&plan);
+        assert!(shown.contains("+ volume db\n+ volume up on a\n+ volume up on b\n"), "{shown}");
     }
 
     #[test]

@@ -57,6 +57,9 @@ pub struct PlanView {
     pub changes: Vec<ChangeView>,
     /// Volumes that would be created.
     pub volumes: Vec<String>,
+    /// The hosts of those `volumes` of which several nodes would each get their own.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_hosts: BTreeMap<String, Vec<String>>,
     /// The new and changed project paths that are copied to the nodes, such as `./nginx.conf`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uploads: Vec<String>,

@@ -17,7 +17,7 @@ use jaco_model::{
     DeploymentName, ErrorCode, Fault, Identity, NodeName, ReplicaId, RequestId, Revision,
     ServiceName, WallMs,
 };
-use jaco_state::State;
+use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -211,6 +211,7 @@ impl DryRun {
         let services = self.state.current(&self.name).map(|record| &record.spec.services);
         let is_kept =
             |name: &String| services.is_some_and(|services| services.contains_key(name.as_str()));
+        let new_volumes = self.new_volumes(before);
         PlanView {
             started: before.stopped_services(&self.name).into_iter().filter(is_kept).collect(),
             overrides: self.state.overrides(&self.name),
@@ -223,7 +224,8 @@ impl DryRun {
             from_revision: from.0,
             to_revision: to.0,
             changes,
-            volumes: self.new_volumes(before),
+            volumes: new_volumes.keys().cloned().collect(),
+            volume_hosts: new_volumes.into_iter().filter(|(_, hosts)| hosts.len() > 1).collect(),
             unplaced: self.unplaced(),
             warnings: Vec::new(),
             expected_downtime_seconds: if is_known { Some(0.0) } else { None },
@@ -384,16 +386,18 @@ impl DryRun {
         node.drain.is_some().then_some("drain")
     }
 
-    fn new_volumes(&self, before: &State) -> Vec<String> {
-        let mut made = BTreeSet::new();
+    /// Returns the hosts of each volume that the dry run has created.
+    fn new_volumes(&self, before: &State) -> BTreeMap<String, Vec<String>> {
+        let mut made: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for key @ (name, node) in self.state.volumes.keys() {
             if !before.volumes.contains_key(key)
                 && !preview_promotions::is_standby(before, name, node)
             {
-                made.insert(name.clone());
+                made.entry(name.clone()).or_default().push(host_of(before, node));
             }
         }
-        made.into_iter().collect()
+        made.values_mut().for_each(|hosts| hosts.sort());
+        made
     }
 
     /// Returns the slots that still have no node at the end of the dry run.

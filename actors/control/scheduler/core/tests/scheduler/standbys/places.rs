@@ -82,3 +82,11 @@ fn a_rollback_to_a_standby_that_cannot_be_says_why_and_blocks_no_scale() {
     cluster.wait(60);
     assert!(cluster.standby("list").starts_with("shop/db: current on"));
 }
+
+#[test]
+fn the_refusal_of_replicas_with_their_own_data_names_a_shared_volume() {
+    let mut cluster = Cluster::protected("db volume=data per_replica standby=manual");
+    let scale = Command::Scale { deployment: shop(), services: [("db".into(), 3)].into() };
+    let fault = cluster.world.send(scale).unwrap_err();
+    assert!(fault.detail("hint").unwrap().contains("`shared: true`"), "{fault:?}");
+}

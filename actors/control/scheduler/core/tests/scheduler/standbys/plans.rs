@@ -1,4 +1,4 @@
-//! Tests of the promotions that `jaco plan --without-node` shows.
+//! Tests of the promotions and the volumes that `jaco plan` shows.
 
 use super::{AUTO, Cluster, MANUAL, revision};
 use crate::world;
@@ -65,4 +65,13 @@ fn a_plan_promises_no_promotion_that_would_be_refused() {
     let promotion = &plan.promotions[0];
     assert_eq!(promotion.after_seconds, None);
     assert!(promotion.rejection.as_ref().unwrap().contains("the standby lacks"), "{plan:#?}");
+}
+
+#[test]
+fn a_plan_names_each_node_that_gets_its_own_volume() {
+    let spec = revision("web replicas=3 volume=uploads; db volume=data");
+    let plan = Cluster { world: world::World::new(3), spec }.plan_without(&[]);
+    assert_eq!(plan.volumes, ["jaco_shop_data", "jaco_shop_uploads"]);
+    assert_eq!(plan.volume_hosts.len(), 1, "{plan:#?}");
+    assert_eq!(plan.volume_hosts["jaco_shop_uploads"], ["a", "b", "c"]);
 }

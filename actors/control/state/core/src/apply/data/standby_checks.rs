@@ -81,8 +81,8 @@ fn check_spec_of(state: &State, spec: &DeploymentSpec, group: &DataGroup) -> Res
 }
 
 fn several_groups(group: &DataGroup) -> Fault {
-    let hint =
-        "an old copy of one member harms a database cluster; run one replica, or remove `standby`";
+    let hint = "run one replica, set `shared: true` on a volume that the replicas may write \
+                together, or remove `standby`; an old copy of one member harms a database cluster";
     refusal(group, "its replicas have data of their own", hint)
 }
 
