@@ -48,8 +48,8 @@ pub use certificate::{
 };
 pub use cluster_backup::{ClusterBackup, FailedBackup};
 pub use data::{
-    Backup, BackupTarget, Contents, CopyKey, Failures, ForgottenBackup, GroupKey, GroupRecord,
-    Marker, Part, PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
+    Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupKey,
+    GroupRecord, Marker, Part, PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
 };
 pub use data_operation::{
     DataOperation, DataPhase, DataWork, LostPrimary, OverwrittenPart, PromoteWork, PromotionCause,

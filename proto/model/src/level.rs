@@ -270,6 +270,9 @@ pub const ENTRY: u32 = 7;
 /// back, waits for one.
 pub const APPROVALS: u32 = 8;
 
+/// Enables [`crate::entity::Divergence`], and the time of the log in the reports of a standby.
+pub const LOG_TIMES: u32 = 8;
+
 /// Enables [`crate::entity::Follow::backups`].
 pub const COMMIT_BACKUPS: u32 = 8;
 

@@ -78,6 +78,7 @@ mod tests {
                 is_marked: true,
                 unsaved: None,
                 is_expired: false,
+                divergence: None,
             };
             state.volume_copies.insert(key, copy.into());
         }

@@ -50,8 +50,14 @@ async fn attempt(volumes: &Volumes, operation: &DataOperation) -> Result<DataRep
     copies::check_alone(&engine, &state, operation).await?;
     let anonymous = replaced_anonymous(&engine, &promoted).await?;
     if operation.takes_standby() {
-        let data_as_of = standbys::settle_for_promotion(volumes, &state, operation).await?;
-        return Ok(DataReport::Settled { operation: operation.id, data_as_of, anonymous });
+        let (data_as_of, log_as_of) =
+            standbys::settle_for_promotion(volumes, &state, operation).await?;
+        return Ok(DataReport::Settled {
+            operation: operation.id,
+            data_as_of,
+            log_as_of,
+            anonymous,
+        });
     }
     let keys = Vec::from_iter(promoted.iter().map(|copy| &copy.key));
     work::close_before_promotion(volumes, &keys).await?;

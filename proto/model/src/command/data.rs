@@ -206,6 +206,9 @@ pub enum DataReport {
     Settled {
         operation: u64,
         data_as_of: WallMs,
+        /// The time that the log of a database in the copies has reached, if that is later.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        log_as_of: Option<WallMs>,
         anonymous: Vec<(Part, String)>,
     },
     /// From the primary's node of a group with a standby: no process of the group runs and the engine
@@ -243,6 +246,13 @@ impl DataReport {
             DataReport::Damaged { .. } => level::BACKUP_FINDINGS,
             DataReport::TargetWait { .. } => level::TARGET_WAITS,
             DataReport::Move { .. } => return Feature { level: level::MOVES, name: "a move" },
+            DataReport::Settled { log_as_of: Some(_), .. }
+            | DataReport::Standby {
+                step: StandbyReport::Diverged { log_as_of: Some(_), .. },
+                ..
+            } => {
+                return Feature { level: level::LOG_TIMES, name: "the time of a standby's log" };
+            }
             DataReport::Standby { .. }
             | DataReport::Settled { .. }
             | DataReport::Halted { .. }

@@ -32,7 +32,12 @@ pub enum StandbyReport {
     /// It is younger than `max_age` again.
     Current,
     /// The source has other roots or a lower count, so the copies must not be overwritten.
-    Diverged { data_as_of: WallMs },
+    Diverged {
+        data_as_of: WallMs,
+        /// The time that the log of a database in the copies has reached, if that is later.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        log_as_of: Option<WallMs>,
+    },
     /// A copy no longer exists, or the copies are no whole point any more.
     Gone,
     /// The data that a move has left cannot be refreshed, because it has a mount point. It is retired.

@@ -166,6 +166,19 @@ pub struct VolumeCopy {
     /// retirement.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_expired: bool,
+    /// Set only while the role is `diverged`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub divergence: Option<Divergence>,
+}
+
+/// The times that tell which writes are only in a diverged copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Divergence {
+    /// It was the primary, and a standby with these times has taken its place.
+    Replaced { data_as_of: WallMs, log_as_of: Option<WallMs> },
+    /// It was a standby, whose database log reaches beyond the time of its other files.
+    Logged { log_as_of: WallMs },
 }
 
 /// Files of a retired copy that no backup has.

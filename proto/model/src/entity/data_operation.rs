@@ -174,6 +174,9 @@ pub struct PromoteWork {
     pub copies: Vec<CopyKey>,
     /// The time of their data. That of a standby is exact from the phase `stopping` on.
     pub data_as_of: WallMs,
+    /// The time that the log of a database in the copies has reached, if that is later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_as_of: Option<WallMs>,
     pub skips_jobs: bool,
     #[serde(default, skip_serializing_if = "PromotionCause::is_user")]
     pub cause: PromotionCause,

@@ -116,9 +116,11 @@ pub enum StandbyState {
         time: WallMs,
         /// True if the point has a log, which may have advanced the time beyond its own.
         is_logged: bool,
+        /// The time that this log has reached, if other files hold `time` back.
+        log_time: Option<WallMs>,
     },
     /// They are whole as of `time`, but the source has other data, or older data.
-    Diverged { time: WallMs, reason: Fault },
+    Diverged { time: WallMs, log_time: Option<WallMs>, reason: Fault },
     /// They are no whole point, and must never be promoted.
     Damaged(Fault),
 }

@@ -147,9 +147,12 @@ fn name(ledger: &Ledger) -> Option<&str> {
 fn with_log(ledger: &Ledger, log_time: Option<WallMs>) -> StandbyState {
     let Some(point) = ledger.point() else { return ledger.state() };
     let time = point.time_with_log(log_time.unwrap_or_default());
+    let log_time = log_time.filter(|reached| *reached > time);
     match ledger.state() {
-        StandbyState::Whole { .. } => StandbyState::Whole { time, is_logged: point.run.is_some() },
-        StandbyState::Diverged { reason, .. } => StandbyState::Diverged { time, reason },
+        StandbyState::Whole { .. } => {
+            StandbyState::Whole { time, is_logged: point.run.is_some(), log_time }
+        }
+        StandbyState::Diverged { reason, .. } => StandbyState::Diverged { time, log_time, reason },
         state @ (StandbyState::Filling | StandbyState::Damaged(_)) => state,
     }
 }

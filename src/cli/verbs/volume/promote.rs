@@ -244,8 +244,8 @@ fn loss(PromotionPlanView { group, node, data_as_of, lost, .. }: &PromotionPlanV
         );
     }
     format!(
-        "{group} on {node}: data as of {data_as_of}; {fate}. Writes after {data_as_of} stay only \
-         there."
+        "{group} on {node}: data as of {data_as_of}; {fate}. Writes after {data_as_of} may stay \
+         only there."
     )
 }
 
@@ -299,7 +299,7 @@ mod tests {
         assert_eq!(
             question(&plan),
             "shop/db on b: data as of 14:05:10; a was lost at 14:05:12, and may still be running. \
-             Writes after 14:05:10 stay only there. Promote it?"
+             Writes after 14:05:10 may stay only there. Promote it?"
         );
         plan.data_as_of.clear();
         assert!(question(&plan).starts_with("shop/db on b: data of an unknown time; a was lost"));

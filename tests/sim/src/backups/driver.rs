@@ -300,7 +300,12 @@ impl World {
         let anonymous = Vec::new();
         if operation.takes_standby() {
             let data_as_of = self.settle_for_promotion(host, state, operation)?;
-            return Ok(DataReport::Settled { operation: operation.id, data_as_of, anonymous });
+            return Ok(DataReport::Settled {
+                operation: operation.id,
+                data_as_of,
+                log_as_of: None,
+                anonymous,
+            });
         }
         for copy in operation.incoming().into_iter().filter_map(|key| state.volume_copies.get(key))
         {

@@ -117,6 +117,7 @@ pub(crate) fn settlement(state: &State, group: &GroupKey) -> Option<Command> {
     let settled = DataReport::Settled {
         operation: operation.id,
         data_as_of: state.cluster_time(),
+        log_as_of: None,
         anonymous: Vec::new(),
     };
     Some(report_of(&operation.node, settled))

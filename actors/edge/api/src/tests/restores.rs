@@ -282,6 +282,7 @@ async fn after_a_deletion() -> Server {
         is_marked: true,
         unsaved: None,
         is_expired: false,
+        divergence: None,
     };
     server.daemon.change(|state| _ = state.volume_copies.insert(copy.key.clone(), copy.into()));
     server

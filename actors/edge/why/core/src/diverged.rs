@@ -6,10 +6,10 @@ use crate::chain::BrokenLink;
 use crate::checks::Context;
 use crate::endpoint::is_down;
 use jaco_kit_core::shell_quote;
-use jaco_model::DeploymentName;
-use jaco_model::entity::{GroupKey, Role, VolumeCopy};
+use jaco_model::entity::{Divergence, GroupKey, Role, VolumeCopy};
 use jaco_model::prose::list;
 use jaco_model::view::{Problem, ProblemKind};
+use jaco_model::{DeploymentName, WallMs};
 use jaco_state::{State, host_of};
 use std::collections::BTreeMap;
 
@@ -78,9 +78,35 @@ fn title(state: &State, copy: &VolumeCopy) -> String {
     format!("copy {} of {} on {}", copy.key.number, copy.group, host_of(state, &copy.key.node))
 }
 
-/// Each time of data is a lower bound: a lost node may have run on, and the log of a database
-/// reaches beyond the time of a standby's other files.
 fn detail(cx: Context<'_>, copy: &VolumeCopy) -> String {
+    let lead = title(cx.state, copy);
+    let own_time = copy.data_as_of;
+    match copy.divergence {
+        // A lost node may have run on.
+        Some(Divergence::Replaced { data_as_of, log_as_of }) => format!(
+            "{lead} was in use until {own_time} or later, and its services went on with {}; later \
+             writes may be only in that copy",
+            data_of(data_as_of, log_as_of)
+        ),
+        Some(Divergence::Logged { log_as_of }) => format!(
+            "{lead} has {}, and may have writes that its services lack; it has been kept apart \
+             since {}",
+            data_of(own_time, Some(log_as_of)),
+            copy.changed_at
+        ),
+        None => detail_with_bounds(cx, copy),
+    }
+}
+
+fn data_of(time: WallMs, log_time: Option<WallMs>) -> String {
+    match log_time {
+        Some(log_time) => format!("the database of {log_time} and the other files of {time}"),
+        None => format!("the data of {time}"),
+    }
+}
+
+/// Without a [`Divergence`], the log of a database may reach beyond each recorded time.
+fn detail_with_bounds(cx: Context<'_>, copy: &VolumeCopy) -> String {
     let lead = title(cx.state, copy);
     let own_time = copy.data_as_of;
     let has_replaced_it =

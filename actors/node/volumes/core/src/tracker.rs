@@ -64,7 +64,7 @@ impl Tracker {
 
     /// Records the news of the standby's agent.
     pub fn record(&mut self, news: &StandbyNews, now: Mono) {
-        let StandbyState::Whole { time, is_logged } = news.state else {
+        let StandbyState::Whole { time, is_logged, .. } = news.state else {
             self.as_of = None;
             return;
         };

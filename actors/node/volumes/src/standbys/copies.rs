@@ -10,7 +10,7 @@ use jaco_model::entity::{
     DataOperation, Part, PromotionCause, Role, Standby, StandbyPlace, VolumeCopy,
 };
 use jaco_model::spec::{IdShift, StandbySpec};
-use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_model::{ErrorCode, Fault, WallMs, level};
 use jaco_runtime::Engine;
 use jaco_state::State;
 use jaco_volumes_core::standby_at;
@@ -164,17 +164,18 @@ impl<'a> Copies<'a> {
     }
 }
 
-/// Makes the standby that a promotion takes one whole point, and returns the time of its data. Its
-/// maintenance has ended by then.
+/// Makes the standby that a promotion takes one whole point, and returns the times of its data and of
+/// its log. Its maintenance has ended by then.
 pub(crate) async fn settle_for_promotion(
     volumes: &Volumes,
     state: &State,
     operation: &DataOperation,
-) -> Result<WallMs, Fault> {
+) -> Result<(WallMs, Option<WallMs>), Fault> {
     let standby = state.standbys.get(&operation.group);
     let id = standby.and_then(|standby| standby.whole()).ok_or_else(no_standby)?.id;
-    let as_of = match Copies::of_standby(volumes, state, id).await?.settle().await? {
-        StandbyState::Whole { time, .. } | StandbyState::Diverged { time, .. } => time,
+    let (as_of, log_time) = match Copies::of_standby(volumes, state, id).await?.settle().await? {
+        StandbyState::Whole { time, log_time, .. }
+        | StandbyState::Diverged { time, log_time, .. } => (time, log_time),
         StandbyState::Filling => return Err(no_standby()),
         StandbyState::Damaged(reason) => return Err(super::work::damaged(&reason)),
     };
@@ -187,7 +188,12 @@ pub(crate) async fn settle_for_promotion(
         let freshness = lock(&held).tracker.freshness;
         freshness.check_age_at_loss(max_age.std(), now())?;
     }
-    Ok(as_of)
+    Ok((as_of, reported_log_time(&volumes.state(), log_time)))
+}
+
+/// Returns `None` while the cluster would reject a report with that time.
+pub(super) fn reported_log_time(state: &State, log_time: Option<WallMs>) -> Option<WallMs> {
+    if state.feature_level() >= level::LOG_TIMES { log_time } else { None }
 }
 
 fn no_standby() -> Fault {

@@ -1,7 +1,7 @@
 //! The standby's side: attempts without end, each with one stream and one agent.
 
 use super::calls::{FeedStandby, ListStandbyParts, SourceParts};
-use super::copies::Copies;
+use super::copies::{Copies, reported_log_time};
 use super::{Held, age, changed, lock, monitor, now};
 use crate::agent::{Agent, Session, unexpected};
 use crate::copies::note_as_own;
@@ -156,9 +156,10 @@ impl Maintenance<'_> {
     fn ending(&self, found: StandbyState) -> Result<StandbyReport, Fault> {
         let id = self.id;
         match found {
-            StandbyState::Diverged { time, reason } => {
+            StandbyState::Diverged { time, log_time, reason } => {
                 tracing::warn!(id, %reason, "a standby is kept, because its source has other data");
-                Ok(StandbyReport::Diverged { data_as_of: time })
+                let log_as_of = reported_log_time(&self.volumes.state(), log_time);
+                Ok(StandbyReport::Diverged { data_as_of: time, log_as_of })
             }
             StandbyState::Damaged(reason) => {
                 tracing::warn!(id, %reason, "a standby is damaged, and is filled anew");

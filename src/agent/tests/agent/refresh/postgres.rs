@@ -232,7 +232,11 @@ fn the_time_of_the_log_advances_while_that_of_the_other_files_stands_still() {
         rest();
     }
     let (state, rows) = trial.promote();
-    assert_eq!(state, StandbyState::Whole { time: paused_at, is_logged: true });
+    let StandbyState::Whole { time, is_logged: true, log_time } = state else {
+        panic!("{state:?}")
+    };
+    assert_eq!(time, paused_at);
+    assert!(log_time >= wanted, "{log_time:?}");
     assert_eq!(rows, "10|10");
 }
 

@@ -28,7 +28,7 @@ fn capturing(now: u64, capture: Capture) -> Look {
 }
 
 fn whole(time: u64) -> StandbyState {
-    StandbyState::Whole { time: WallMs(time), is_logged: false }
+    StandbyState::Whole { time: WallMs(time), is_logged: false, log_time: None }
 }
 
 /// Waits until all stamps can be trusted.

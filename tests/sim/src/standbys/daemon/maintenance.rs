@@ -322,7 +322,7 @@ impl World {
         match found {
             StandbyState::Diverged { time, .. } => {
                 self.count(Milestone::Divergence);
-                Ok(Some(StandbyReport::Diverged { data_as_of: time }))
+                Ok(Some(StandbyReport::Diverged { data_as_of: time, log_as_of: None }))
             }
             StandbyState::Damaged(reason) => {
                 self.violate(format!("invariant 251: a standby is damaged: {reason}"));

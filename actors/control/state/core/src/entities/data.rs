@@ -2,7 +2,9 @@
 
 use crate::state_hash::{DigestSum, forget_text};
 use crate::store::{Entity, Visit};
-use jaco_model::entity::{BackupTarget, DataOperation, DataWork, GroupRecord, Standby, VolumeCopy};
+use jaco_model::entity::{
+    BackupTarget, DataOperation, DataWork, Divergence, GroupRecord, Standby, VolumeCopy,
+};
 
 impl Entity for BackupTarget {
     fn visit_times(&mut self, visit: Visit<'_>) {
@@ -49,6 +51,14 @@ impl Entity for VolumeCopy {
     fn visit_times(&mut self, visit: Visit<'_>) {
         visit(&mut self.data_as_of);
         visit(&mut self.changed_at);
+        match &mut self.divergence {
+            Some(Divergence::Replaced { data_as_of, log_as_of }) => {
+                visit(data_as_of);
+                log_as_of.iter_mut().for_each(visit);
+            }
+            Some(Divergence::Logged { log_as_of }) => visit(log_as_of),
+            None => {}
+        }
     }
 }
 

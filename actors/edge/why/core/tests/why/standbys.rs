@@ -6,6 +6,7 @@ use jaco_model::command::{Command, DataChange, DataReport, DataStep, StandbyRepo
 use jaco_model::entity::{NodeStatus, Role};
 use jaco_model::spec::{Failover, StandbySpec};
 use jaco_model::view::ProblemKind;
+use jaco_model::{WallMs, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -23,7 +24,9 @@ impl World {
             ["whole"] => self.report_standby(StandbyReport::Whole { data_as_of }),
             ["stale"] => self.report_standby(StandbyReport::Stale { data_as_of }),
             ["current"] => self.report_standby(StandbyReport::Current),
-            ["diverged"] => self.report_standby(StandbyReport::Diverged { data_as_of }),
+            ["diverged"] => {
+                self.report_standby(StandbyReport::Diverged { data_as_of, log_as_of: None })
+            }
             ["hindered", code] => {
                 self.report_standby(StandbyReport::Hindered { cause: Some(fault(code)) });
             }
@@ -38,8 +41,12 @@ impl World {
             ["settled"] => {
                 let open = self.state.open_operation(&group()).unwrap();
                 let node = open.node.clone();
-                let report =
-                    DataReport::Settled { operation: open.id, data_as_of, anonymous: Vec::new() };
+                let report = DataReport::Settled {
+                    operation: open.id,
+                    data_as_of,
+                    log_as_of: None,
+                    anonymous: Vec::new(),
+                };
                 self.send(Command::ReportData { node, report: Box::new(report) });
             }
             ["discard"] => {
@@ -138,4 +145,59 @@ fn each_diverged_copy_is_named() {
     assert!(jaco_why::superseding(&state, &first, &second).is_some());
     assert!(jaco_why::superseding(&state, &second, &second).is_none());
     assert!(jaco_why::superseding(&state, &second, &first).is_none());
+}
+
+const FILES_AS_OF: WallMs = WallMs(1_000);
+const LOG_AS_OF: WallMs = WallMs(9_000);
+
+fn with_standby(feature_level: u32) -> World {
+    let mut world = World::new();
+    for line in ["standby manual", "data start", "data volume", "standby on n3", "standby whole"] {
+        world.run(line);
+    }
+    Arc::make_mut(world.state.cluster.as_mut().unwrap()).feature_level = feature_level;
+    world
+}
+
+fn after_promotion(feature_level: u32, log_as_of: Option<WallMs>) -> World {
+    let mut world = with_standby(feature_level);
+    world.run("standby loses n2");
+    world.run("standby promote");
+    let operation = world.state.open_operation(&group()).unwrap().id;
+    let report = DataReport::Settled {
+        operation,
+        data_as_of: FILES_AS_OF,
+        log_as_of,
+        anonymous: Vec::new(),
+    };
+    world.send(Command::ReportData { node: "n3".into(), report: Box::new(report) });
+    world.run("data retire");
+    world.run("data switch");
+    world
+}
+
+fn diverged_summary(world: &World) -> String {
+    let state = Arc::new(world.state.clone());
+    jaco_why::diverged_copies(&state, state.cluster_time()).remove(0).summary
+}
+
+#[test]
+fn a_diverged_copy_is_described_with_the_time_of_the_log() {
+    let times = format!("the database of {LOG_AS_OF} and the other files of {FILES_AS_OF}");
+    let summary = diverged_summary(&after_promotion(level::LOG_TIMES, Some(LOG_AS_OF)));
+    assert!(summary.contains(&format!("went on with {times};")), "{summary}");
+
+    let mut world = with_standby(level::LOG_TIMES);
+    world.report_standby(StandbyReport::Diverged {
+        data_as_of: FILES_AS_OF,
+        log_as_of: Some(LOG_AS_OF),
+    });
+    let summary = diverged_summary(&world);
+    assert!(summary.contains(&format!("has {times},")), "{summary}");
+}
+
+#[test]
+fn below_the_level_of_log_times_the_time_is_a_bound() {
+    let summary = diverged_summary(&after_promotion(level::STANDBYS, None));
+    assert!(summary.contains(&format!("the data of {FILES_AS_OF} or later;")), "{summary}");
 }

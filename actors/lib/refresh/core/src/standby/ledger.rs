@@ -101,8 +101,10 @@ impl Ledger {
         }
         let Some(Point { time, .. }) = &self.point else { return StandbyState::Filling };
         match &self.divergence {
-            Some(reason) => StandbyState::Diverged { time: *time, reason: reason.clone() },
-            None => StandbyState::Whole { time: *time, is_logged: false },
+            Some(reason) => {
+                StandbyState::Diverged { time: *time, log_time: None, reason: reason.clone() }
+            }
+            None => StandbyState::Whole { time: *time, is_logged: false, log_time: None },
         }
     }
 

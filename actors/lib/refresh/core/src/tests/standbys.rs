@@ -14,7 +14,7 @@ const SECOND: WallMs = WallMs(2_000);
 const THIRD: WallMs = WallMs(3_000);
 
 fn whole(time: WallMs) -> StandbyState {
-    StandbyState::Whole { time, is_logged: false }
+    StandbyState::Whole { time, is_logged: false, log_time: None }
 }
 
 fn settled(copy: &mut Disk) -> StandbyState {

@@ -54,6 +54,7 @@ pub(crate) fn copy(world: &mut World, words: &[&str]) {
         is_marked: rest != ["unmarked"],
         unsaved: None,
         is_expired: false,
+        divergence: None,
     };
     world.engine.volumes.entry(copy.location()).or_default();
     world.state.volume_copies.insert(key, Arc::new(copy));

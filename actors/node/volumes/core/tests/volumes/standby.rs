@@ -68,7 +68,8 @@ fn move_to_standby(phase: DataPhase) -> DataOperation {
 }
 
 fn refresh(tracker: &mut Tracker, second: u64) {
-    let state = StandbyState::Whole { time: WallMs(second * 1_000), is_logged: false };
+    let state =
+        StandbyState::Whole { time: WallMs(second * 1_000), is_logged: false, log_time: None };
     tracker.record(&StandbyNews { state, age: Some(Millis(0)) }, Mono(second * 1_000));
 }
 
@@ -129,7 +130,7 @@ fn a_source_whose_data_has_diverged_does_not_feed() {
 /// Returns the tracker of a standby with a log, whose other files are of the second 100.
 fn logged_tracker() -> Tracker {
     let mut tracker = Tracker::new(ID, Mono(0));
-    let state = StandbyState::Whole { time: WallMs(100_000), is_logged: true };
+    let state = StandbyState::Whole { time: WallMs(100_000), is_logged: true, log_time: None };
     tracker.record(&StandbyNews { state, age: Some(Millis(0)) }, Mono(100_000));
     tracker
 }

@@ -65,7 +65,12 @@ fn a_job_runs_again_if_the_standby_lacks_its_work_unless_the_user_skips_it() {
             let promote = DataChange::PromoteStandby { group, skips_jobs };
             cluster.world.send(fixtures::change(promote)).unwrap();
             let data_as_of = if has_work { after } else { before };
-            let settled = DataReport::Settled { operation: 1, data_as_of, anonymous: Vec::new() };
+            let settled = DataReport::Settled {
+                operation: 1,
+                data_as_of,
+                log_as_of: None,
+                anonymous: Vec::new(),
+            };
             cluster.world.send(fixtures::report(&cluster.world.node_id("b"), settled)).unwrap();
             cluster.wait(60);
 

@@ -182,7 +182,12 @@ fn next_report(
         }
         (DataWork::Promote(work), DataPhase::Waiting) if work.takes_standby => {
             let data_as_of = work.lost.as_ref().map_or(now, |lost| WallMs(lost.since.0 - 1_000));
-            Some(DataReport::Settled { operation, data_as_of, anonymous: Vec::new() })
+            Some(DataReport::Settled {
+                operation,
+                data_as_of,
+                log_as_of: None,
+                anonymous: Vec::new(),
+            })
         }
         (DataWork::Promote(_), DataPhase::Waiting) => {
             Some(DataReport::Filled { operation, anonymous: Vec::new() })

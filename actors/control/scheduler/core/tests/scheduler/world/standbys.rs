@@ -59,7 +59,7 @@ fn transition(word: &str, data_as_of: WallMs) -> StandbyReport {
     match word {
         "stale" => StandbyReport::Stale { data_as_of },
         "current" => StandbyReport::Current,
-        "diverged" => StandbyReport::Diverged { data_as_of },
+        "diverged" => StandbyReport::Diverged { data_as_of, log_as_of: None },
         "gone" => StandbyReport::Gone,
         "unfit" => StandbyReport::Unfit,
         _ => panic!("no such report: {word}"),

@@ -58,6 +58,7 @@ pub(super) fn add_filling(
             is_marked: false,
             unsaved: None,
             is_expired: false,
+            divergence: None,
         });
         added.push((saved, key));
     }
@@ -92,7 +93,14 @@ pub(super) fn record_anonymous(
 /// Stores a copy with a role that its node has yet to act on.
 pub(super) fn set_role(tx: &mut Tx<'_>, copy: &VolumeCopy, role: Role) {
     if copy.role != role {
-        tx.state.put(VolumeCopy { role, changed_at: tx.now, is_marked: false, ..copy.clone() });
+        let divergence = if role == Role::Diverged { copy.divergence } else { None };
+        tx.state.put(VolumeCopy {
+            role,
+            changed_at: tx.now,
+            is_marked: false,
+            divergence,
+            ..copy.clone()
+        });
         tx.mark_changed(&copy.group.deployment);
     }
 }

@@ -28,6 +28,7 @@ pub(super) fn record(tx: &mut Tx<'_>, reported: &[FoundCopy]) {
             is_marked: role == found.marker.role,
             unsaved: None,
             is_expired: false,
+            divergence: None,
         };
         if role == Role::Diverged {
             let host = host_of(tx.state, &copy.key.node);

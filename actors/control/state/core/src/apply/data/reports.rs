@@ -72,8 +72,8 @@ fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
     let reached = operation.phase;
     match report {
         DataReport::Move { step, .. } => moves::follow(tx, operation, step),
-        DataReport::Settled { data_as_of, anonymous, .. } if reached < Stopping => {
-            standby_promotions::settled(tx, operation, *data_as_of, anonymous);
+        DataReport::Settled { data_as_of, log_as_of, anonymous, .. } if reached < Stopping => {
+            standby_promotions::settled(tx, operation, *data_as_of, *log_as_of, anonymous);
         }
         // These would let a move, or the promotion of a standby, skip its own steps.
         DataReport::Phase { .. } | DataReport::Filled { .. }

@@ -90,11 +90,12 @@ pub(super) fn settled(
     tx: &mut Tx<'_>,
     operation: &DataOperation,
     data_as_of: WallMs,
+    log_as_of: Option<WallMs>,
     anonymous: &[(Part, String)],
 ) {
     let Some(work) = operation.as_promotion().filter(|work| work.takes_standby) else { return };
     set_time(tx, &work.copies, data_as_of);
-    let work = DataWork::Promote(PromoteWork { data_as_of, ..work.clone() });
+    let work = DataWork::Promote(PromoteWork { data_as_of, log_as_of, ..work.clone() });
     restores::filled(tx, &DataOperation { work, ..operation.clone() }, anonymous);
 }
 

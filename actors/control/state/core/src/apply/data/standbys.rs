@@ -18,8 +18,8 @@ use crate::query::DataGroup;
 use crate::{State, host_of};
 use jaco_model::command::{StandbyReport, StandbyStep};
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, GroupKey, Part, Role, Standby, StandbyPhase, StandbyPlace,
-    Unsaved, VolumeCopy,
+    AuditType, CopyKey, DataOperation, Divergence, GroupKey, Part, Role, Standby, StandbyPhase,
+    StandbyPlace, Unsaved, VolumeCopy,
 };
 use jaco_model::{Fault, NodeId, WallMs};
 
@@ -119,9 +119,12 @@ pub(super) fn follow(
             enter(tx, &standby, place, Stale);
         }
         (StandbyReport::Current, Stale) => enter(tx, &standby, place, Current),
-        (StandbyReport::Diverged { data_as_of }, Current | Stale) => {
+        (StandbyReport::Diverged { data_as_of, log_as_of }, Current | Stale) => {
             set_time(tx, &place.copies, *data_as_of);
             diverge(tx, &standby, "its primary has other or older data");
+            if let Some(log_as_of) = *log_as_of {
+                set_log_time(tx, &place.copies, log_as_of);
+            }
         }
         (StandbyReport::Diverged { .. }, Filling) => {
             release(tx, &standby, "its primary has other or older data");
@@ -277,6 +280,18 @@ pub(super) fn give_up(tx: &mut Tx<'_>, standby: &Standby, role: Role, reason: &s
         Standby { place: None, fault: None, absent_since, halted_since: None, ..standby.clone() };
     store(tx, left.clone());
     left
+}
+
+/// Records the time of the log in those of the copies that have diverged.
+fn set_log_time(tx: &mut Tx<'_>, keys: &[CopyKey], log_as_of: WallMs) {
+    let divergence = Some(Divergence::Logged { log_as_of });
+    for key in keys {
+        if let Some(copy) = tx.state.volume_copies.get(key).cloned()
+            && copy.role == Role::Diverged
+        {
+            tx.state.put(VolumeCopy { divergence, ..VolumeCopy::clone(&copy) });
+        }
+    }
 }
 
 /// Records the time of the data in these copies.

@@ -17,8 +17,8 @@ use crate::query::{DataGroup, RestoreLock};
 use crate::{State, host_of};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{
-    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, GroupRecord, Instance,
-    InstanceState, Part, PartKind, Replica, Role, Unsaved, Volume, VolumeCopy,
+    AuditType, CopyKey, DataOperation, DataPhase, DataWork, Desired, Divergence, GroupRecord,
+    Instance, InstanceState, Part, PartKind, Replica, Role, Unsaved, Volume, VolumeCopy,
 };
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
@@ -81,11 +81,13 @@ fn diverge_lost_primary(tx: &mut Tx<'_>, group: &DataGroup, operation: &DataOper
     let Some(lost) = &work.lost else { return };
     let state = tx.state.clone();
     let now = tx.now;
+    let replaced = Divergence::Replaced { data_as_of: work.data_as_of, log_as_of: work.log_as_of };
+    let divergence = (state.feature_level() >= level::LOG_TIMES).then_some(replaced);
     let was_primary = |copy: &&VolumeCopy| {
         copy.key.node == lost.node && copy.role == Role::Retired && copy.changed_at == now
     };
     for copy in state.copies_of_group(group).filter(was_primary) {
-        let kept = VolumeCopy { data_as_of: lost.since, unsaved: None, ..copy.clone() };
+        let kept = VolumeCopy { data_as_of: lost.since, unsaved: None, divergence, ..copy.clone() };
         copies::set_role(tx, &kept, Role::Diverged);
         events::copy_diverged(tx, &kept);
     }
@@ -251,6 +253,7 @@ fn original(
         is_marked: false,
         unsaved: None,
         is_expired: false,
+        divergence: None,
     };
     if !old.is_directory() {
         let volume = state.volumes.get(&(old.key.name.clone(), old.key.node.clone()));
