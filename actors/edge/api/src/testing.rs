@@ -1,5 +1,7 @@
 //! [`TestDaemon`]: a [`Backend`] over the real state machine and a real content store, without
 //! raft, peers or an engine.
+//!
+//! Long because the daemon answers every call of the backend.
 
 mod link;
 
@@ -62,6 +64,8 @@ pub(crate) struct TestDaemon {
     pub(crate) backups: Mutex<BTreeMap<String, Vec<Backup>>>,
     /// By the id of the backup.
     pub(crate) backup_notes: Mutex<BTreeMap<String, Notes>>,
+    /// The ids of the damaged snapshots in every repository.
+    pub(crate) unreadable_snapshots: Mutex<Vec<String>>,
     pub(crate) rings: Mutex<BTreeMap<NodeId, UsageRing>>,
     pub(crate) disks: Mutex<Disks>,
     /// The number of consistent reads.
@@ -105,6 +109,7 @@ impl TestDaemon {
             stall: Mutex::default(),
             backups: Mutex::default(),
             backup_notes: Mutex::default(),
+            unreadable_snapshots: Mutex::default(),
             rings: Mutex::default(),
             disks: Mutex::default(),
             reads: AtomicUsize::default(),
@@ -258,7 +263,12 @@ impl Backend for TestDaemon {
     fn list_backups(&self, _: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {
         let backups = self.backups.lock().unwrap().get(&group.to_string()).cloned();
         let notes = self.backup_notes.lock().unwrap().clone();
-        Box::pin(ready(Ok(Catalog { notes, ..Catalog::of(backups.unwrap_or_default()) })))
+        let unreadable = self.unreadable_snapshots.lock().unwrap().clone();
+        Box::pin(ready(Ok(Catalog {
+            notes,
+            unreadable,
+            ..Catalog::of(backups.unwrap_or_default())
+        })))
     }
 
     fn check_backups(&self, target: &str, group: &GroupKey) -> BoxFuture<Result<Catalog, Fault>> {

@@ -94,3 +94,11 @@ async fn a_late_restore_from_names_the_command_that_replaces_data() {
                     `jaco volume restore shop/db` replaces it by a backup";
     assert!(text.starts_with(expected), "{text}");
 }
+
+#[actix_web::test]
+async fn a_start_beside_a_snapshot_that_cannot_be_read_is_named() {
+    let server = cluster().await;
+    server.daemon.unreadable_snapshots.lock().unwrap().push("aa110000".to_owned());
+    let said = warnings(&server, request(SHOP)).await.unwrap();
+    assert!(said.contains("shop/db starts without the data of snapshot aa110000"), "{said}");
+}

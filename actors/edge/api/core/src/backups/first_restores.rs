@@ -99,7 +99,10 @@ fn restore_of(
     earlier: &[NewRestore],
     findings: &mut Findings,
 ) -> Result<Option<NewRestore>, Fault> {
-    let Some(backup) = listing.latest_with_files() else { return Ok(None) };
+    let Some(backup) = listing.latest_with_files() else {
+        findings.warn(WarningKind::EmptyStart, listing.unreadable_start(&group.key));
+        return Ok(None);
+    };
     restore::check_access(state, rights, &group.key, &backup.contents.parts)?;
     findings.warn(WarningKind::DataAdvice, listing.doubts(backup, true));
     let backup = listing.fitted_to(backup, group);

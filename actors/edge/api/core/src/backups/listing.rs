@@ -160,6 +160,16 @@ impl Listing {
         Some(Fault::new(ErrorCode::ValidationFailed, message))
     }
 
+    /// Warns a group that gets no backup, if the target may have one that cannot be read.
+    pub(super) fn unreadable_start(&self, group: &GroupKey) -> Option<Warning> {
+        let id = self.catalog.unreadable.first()?;
+        let message = format!(
+            "{group} starts without the data of snapshot {id:.8} in target {}, which is damaged",
+            self.target
+        );
+        Some(Fault::new(ErrorCode::BackupInvalid, message))
+    }
+
     fn unreadable(&self) -> Option<Warning> {
         let id = self.catalog.unreadable.first()?;
         let message =

@@ -130,7 +130,10 @@ fn judge(
     findings: &mut Findings,
 ) {
     let Lacking { group, target, missing } = lacking;
-    let Some(newest) = listing.latest() else { return };
+    let Some(newest) = listing.latest() else {
+        findings.warn(WarningKind::EmptyStart, listing.unreadable_start(&group.key));
+        return;
+    };
     let key = &group.key;
     let backups = format!("target {target} has its backups, the newest of {}", newest.time);
     let restore = restore_command(after, lacking, listing);
