@@ -107,14 +107,7 @@ impl ImageFiles {
         for name in POSTGRES_PROGRAMS.into_iter().chain(["postgres"]).chain(checker) {
             let program = Program::in_conda_root(&root, &format!("postgresql={version}"), name)?;
             let program = program.context("this version of PostgreSQL needs micromamba")?;
-            for (place, source) in program.files()? {
-                let Ok(below) = source.strip_prefix(&root) else {
-                    self.add(&place, &source)?;
-                    continue;
-                };
-                let below = below.strip_prefix("bin/..").unwrap_or(below);
-                self.add(&inside.join(PathBuf::from_iter(below.components())), &source)?;
-            }
+            self.add_installed(&program, &root, inside)?;
         }
         for name in POSTGRES_MODULES {
             self.add(&inside.join("lib").join(name), &root.join("lib").join(name))?;
@@ -144,6 +137,30 @@ impl ImageFiles {
         let program = Program::fetch(package, name)?;
         program.files()?.iter().try_for_each(|(inside, source)| self.add(inside, source))?;
         Ok(program)
+    }
+
+    /// Adds programs of a package of conda-forge, such as `mysql=9`, with their libraries to `/usr`.
+    pub fn add_conda_programs(&mut self, package: &str, names: &[&str]) -> Result<()> {
+        let root = conda_root(&package.replace('=', ""));
+        for name in names {
+            let program = Program::in_conda_root(&root, package, name)?;
+            let program = program.with_context(|| format!("{name} needs micromamba"))?;
+            self.add_installed(&program, &root, Path::new("usr"))?;
+        }
+        Ok(())
+    }
+
+    /// Adds a program with its libraries. The files below `root` go to the directory `inside`.
+    fn add_installed(&mut self, program: &Program, root: &Path, inside: &Path) -> Result<()> {
+        for (place, source) in program.files()? {
+            let Ok(below) = source.strip_prefix(root) else {
+                self.add(&place, &source)?;
+                continue;
+            };
+            let below = below.strip_prefix("bin/..").unwrap_or(below);
+            self.add(&inside.join(PathBuf::from_iter(below.components())), &source)?;
+        }
+        Ok(())
     }
 
     /// Adds a file or a directory of this machine.

@@ -148,8 +148,8 @@ mod tests {
 
     #[test]
     fn each_suite_has_a_switch() {
-        for name in
-            "engines moves standby entry plug points s3 gitea releases api kernel".split(' ')
+        for name in "engines moves standby entry plug points recipes s3 gitea releases api kernel"
+            .split(' ')
         {
             assert_eq!(suites_of(&format!("--{name}")).unwrap(), name);
         }
@@ -159,14 +159,16 @@ mod tests {
 
     #[test]
     fn a_suite_of_several_tests_accepts_a_word() {
-        for name in "engines moves standby entry points s3 gitea releases kernel".split(' ') {
+        for name in "engines moves standby entry points recipes s3 gitea releases kernel".split(' ')
+        {
             assert_eq!(suites_of(&format!("--{name} word")).unwrap(), name);
         }
     }
 
     #[test]
     fn all_has_the_plug_and_the_guests() {
-        let expected = "default slow gitea entry engines s3 api plug points moves standby kernel";
+        let expected =
+            "default slow gitea entry engines s3 api plug points recipes moves standby kernel";
         assert_eq!(suites_of("--all").unwrap(), expected);
         assert_eq!(suites_of("--all word").unwrap(), "default");
     }

@@ -53,7 +53,7 @@ pub(super) const RELEASES: Suite = Suite {
 };
 
 /// In the order in which `--all` runs them.
-pub(super) static SUITES: [Suite; 13] = [
+pub(super) static SUITES: [Suite; 14] = [
     DEFAULT,
     Suite {
         name: "slow",
@@ -95,6 +95,11 @@ pub(super) static SUITES: [Suite; 13] = [
         name: "points",
         about: "50 backups of databases under load, each restored with restic",
         parts: &[Part::Tests(Scope::Targets(&["points"]))],
+    },
+    Suite {
+        name: "recipes",
+        about: "the manual's recipes on databases that have data; needs micromamba",
+        parts: &[Part::Tests(Scope::Targets(&["recipes"]))],
     },
     Suite {
         name: "moves",

@@ -1,0 +1,6 @@
+# Keeps a connection open, as an application does, so that new rows stay in the `-wal` file.
+{
+    echo "PRAGMA journal_mode=WAL; SELECT count(*) FROM sqlite_schema;"
+    echo ".output /tmp/open"
+    sleep infinity
+} | sqlite3 /data/shop.db
