@@ -120,6 +120,7 @@ pub(crate) fn check(flags: &InputFlags, rules: &Rules) -> Result<Checked, Proble
             // A remote command means the same through each server, even if one is this host.
             host_id: if rules.is_remote { String::new() } else { jaco_kit::host_id() },
             proxies: rules.proxies.clone(),
+            followed: commit.is_some() && rules.level >= level::FOLLOW_WORDS,
             ..project(&loaded, &outcome, paths.into_inner())
         }),
         name: loaded.name.name.to_string(),

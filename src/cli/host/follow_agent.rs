@@ -6,7 +6,6 @@
 use crate::build::WhenMissing;
 use crate::client::Client;
 use crate::commit::Commit;
-use crate::commit::directories::advise_follow;
 use crate::manifest::{Checked, load_silently};
 use crate::notices::Notices;
 use crate::server::Server;
@@ -59,7 +58,7 @@ fn perform(globals: &Globals, client: &Client, task: &Task) -> Result<(), Fault>
     let origin =
         Origin { repository: origin::in_repository(&task.url, directory), ..Origin::default() };
     let request = ApplyRequest { origin, ..ApplyRequest::default() };
-    apply(globals, client, &checked, request).map_err(advise_follow).map_err(|failure| {
+    apply(globals, client, &checked, request).map_err(|failure| {
         rewrite(first_error(failure), |text| checked.loaded.decryption.values.hide_in_text(text))
     })
 }

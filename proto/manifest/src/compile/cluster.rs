@@ -42,6 +42,8 @@ pub struct ClusterContext<'a> {
     pub rebinds: bool,
     /// `--new-volumes`: a written directory that no node has starts as an empty volume.
     pub has_new_volumes: bool,
+    /// True for the files of a follow, whose errors have other advice.
+    pub is_followed: bool,
     /// True on a client that is not on a node. Paths that it lacks may be bound on one.
     pub is_remote_client: bool,
     /// False for a caller without the privileged right, whose new paths are not bound in place.
@@ -67,6 +69,7 @@ impl Default for ClusterContext<'_> {
             volumes: BTreeSet::new(),
             rebinds: false,
             has_new_volumes: false,
+            is_followed: false,
             is_remote_client: false,
             adds_binds: true,
             failed_service: None,

@@ -41,6 +41,7 @@ mod interface_test;
 mod job;
 mod mounts;
 mod networks;
+mod path_advice;
 mod path_nodes;
 mod path_uses;
 mod pipeline;

@@ -17,6 +17,7 @@ use super::context::{Context, Location, Spanned};
 use super::deployed_mounts::Deployed;
 use super::file_names::{is_data_file, is_file_name};
 use super::mounts::MountDraft;
+use super::path_advice::PathObstacle;
 use super::path_uses::{PathUse, PathUses};
 use super::project_pins::Pins;
 use super::service::Draft;
@@ -137,7 +138,8 @@ impl ProjectPaths<'_> {
                     has_changed = true;
                 } else if is_away && !value.mount.read_only && self.would_lose(&deployed, &path) {
                     let message = format!(
-                        "./{path} may have data on a node; name that path, or start with an empty volume by --new-volumes"
+                        "./{path} may have data on a node; {}",
+                        PathObstacle::DataOnNode.advice(cluster)
                     );
                     fail(cx, location, message);
                 } else if is_away || is_shared || is_volume {
@@ -297,20 +299,24 @@ impl ProjectPaths<'_> {
 
     /// Treats a path with data when no node has the project directory.
     fn away_from_node(&self, path: &str, uses: &[&PathUse], writers: &[&PathUse]) -> Treatment {
+        let cluster = &self.input.cluster;
         let is_file = |path: &str| matches!(self.kind(path), PathKind::File(_));
         let rejected = |why: String| {
             Treatment::Rejected(format!(
-                "./{path} {why} but is not on a cluster node; add :ro, or run the apply on a node"
+                "./{path} {why} but is not on a cluster node; {}",
+                PathObstacle::Written.advice(cluster)
             ))
         };
         if self.kind(path) == PathKind::Other {
             return Treatment::Rejected(format!(
-                "./{path} cannot be uploaded: it is a pipe, socket or device, or unreadable; use an absolute path, or run the apply on a node"
+                "./{path} cannot be uploaded: it is a pipe, socket or device, or unreadable; {}",
+                PathObstacle::NoUpload.advice(cluster)
             ));
         }
         if writers.is_empty() || path.contains("{{") {
             let message = format!(
-                "./{path} differs between replicas, so it cannot be uploaded; use an absolute path, or run the apply on a node"
+                "./{path} differs between replicas, so it cannot be uploaded; {}",
+                PathObstacle::NoUpload.advice(cluster)
             );
             return Treatment::Rejected(message);
         }
@@ -322,9 +328,10 @@ impl ProjectPaths<'_> {
         let is_written = self.kind(path) == PathKind::NonEmptyDir
             && are_all_relative
             && writers.iter().any(|writer| writer.real == real);
-        if is_written && !self.input.cluster.has_new_volumes {
+        if is_written && !cluster.has_new_volumes {
             return Treatment::Rejected(format!(
-                "./{path} is writable but is not on a cluster node; add :ro, run the apply on a node, or start with an empty volume by --new-volumes"
+                "./{path} is writable but is not on a cluster node; {}",
+                PathObstacle::WrittenDirectory.advice(cluster)
             ));
         }
         if !(self.is_empty(path) || is_written) || !are_all_relative {

@@ -5,6 +5,7 @@
 
 use super::binds::{fail, project_path};
 use super::context::{Context, Spanned};
+use super::path_advice::PathObstacle;
 use super::service::Draft;
 use super::{Input, PathKind};
 use jaco_model::name::normalise_path;
@@ -36,7 +37,8 @@ pub(super) fn resolve(
         let Some(directory) = cluster.bind_directory() else {
             if cluster.require_level(cx, location, "a relative device") {
                 let message = format!(
-                    "the device ./{path} is not on a cluster node; use an absolute path, or run the apply on a node"
+                    "the device ./{path} is not on a cluster node; {}",
+                    PathObstacle::NoUpload.advice(cluster)
                 );
                 fail(cx, location, message);
             }

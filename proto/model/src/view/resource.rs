@@ -64,6 +64,9 @@ pub struct ProjectFiles {
     /// Gives `proxies` to every service, even if that alone replaces its containers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub renew_proxies: bool,
+    /// The files are those of a follow. This changes only the advice in errors.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub followed: bool,
 }
 
 /// The caller's choice for data that exists before an apply.

@@ -8,7 +8,6 @@ use super::wait::{Waiter, current_revision, removed, require_applied};
 use crate::build::WhenMissing;
 use crate::client::Client;
 use crate::commit::Commit;
-use crate::commit::directories::advise_follow;
 use crate::input_flags::{InputFlags, with_input_flags};
 use crate::manifest::{Rules, check, load_options, load_valid};
 use crate::notices::Notices;
@@ -84,9 +83,8 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
     let flags = commit.into_flags(Some(&name), &body.project, &body.values);
     check_key_fits(&flags)?;
     if current_revision(client, &name)?.is_none() {
-        deploy(globals, client, &waiter, &flags).map_err(advise_follow).inspect_err(|_| {
-            notice(globals, "The follow is not added, because the first apply has not succeeded.");
-        })?;
+        deploy(globals, client, &waiter, &flags)
+            .inspect_err(|failure| note_failed_apply(globals, failure))?;
     }
     note_unfollowed_directories(globals, &checkout, &flags);
     let headline = format!("{name} follows the branch {} of {}\n", body.branch, body.url);
@@ -127,6 +125,13 @@ fn check_key_fits(flags: &InputFlags) -> Outcome {
     let mut faults = problems.faults();
     faults.retain(|fault| fault.code == ErrorCode::DecryptFailed);
     if faults.is_empty() { Ok(()) } else { Err(Failure::manifest(faults)) }
+}
+
+fn note_failed_apply(globals: &Globals, failure: &Failure) {
+    notice(globals, "The follow is not added, because the first apply has not succeeded.");
+    if failure.is(ErrorCode::AlreadyExists) {
+        notice(globals, "To pass a flag such as --adopt-volumes, run your own `jaco apply` first.");
+    }
 }
 
 /// Names the directories whose committed files never reach a container.

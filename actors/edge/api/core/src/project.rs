@@ -69,6 +69,7 @@ pub(crate) fn site<'a>(
         current,
         volumes: existing.map(|volume| &volume.key).chain(declared).cloned().collect(),
         has_new_volumes: project.has_new_volumes(),
+        is_followed: project.followed,
         is_remote_client: false,
         adds_binds: true,
         failed_service: record.and_then(|record| record.failure.as_ref()?.detail("service")),

@@ -87,7 +87,7 @@ impl RunningCheck {
     async fn decide(
         &self,
         cluster: &Cluster,
-        documents: DocumentsRequest,
+        mut documents: DocumentsRequest,
         origin: Origin,
         result: String,
     ) -> ApiResult<Option<FollowFinding>> {
@@ -99,6 +99,9 @@ impl RunningCheck {
         }
         let is_held = state.is_follow_held(&follow.deployment);
         let approval = follow.approval_of(&result);
+        if let Some(project) = &mut documents.project {
+            project.followed = true;
+        }
         let options = Options {
             drop_guards: approval.allows(Consent::DropGuards),
             share_data: approval.allows(Consent::ShareData),

@@ -1,6 +1,7 @@
 //! Adding a follow, and the checks of its commits through the real socket of an agent.
 
 mod approvals;
+mod directories;
 
 use super::Server;
 use crate::serve_follow_agent;
