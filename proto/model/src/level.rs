@@ -276,6 +276,9 @@ pub const LOG_TIMES: u32 = 8;
 /// Errors about paths and rights have words that fit a follow.
 pub const FOLLOW_WORDS: u32 = 8;
 
+/// Enables [`crate::entity::Follow::unfollowed`].
+pub const UNFOLLOWED_PATHS: u32 = 8;
+
 /// Enables [`crate::entity::Follow::backups`].
 pub const COMMIT_BACKUPS: u32 = 8;
 

@@ -45,6 +45,9 @@ pub struct FollowedCommit {
     pub commit: String,
     /// The keyed digest of its documents and uploads.
     pub result: String,
+    /// The new [`Follow::unfollowed`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfollowed: Vec<String>,
 }
 
 /// Payload of [`super::Command::ReportFollow`].
@@ -74,8 +77,12 @@ pub enum FollowNews {
 pub enum FollowFinding {
     /// Its result is the last one tried.
     Tried,
-    /// The follow is held, and the commit has what runs.
-    Matches { result: String },
+    /// The commit has what runs, which ends a hold.
+    Matches {
+        result: String,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        unfollowed: Vec<String>,
+    },
     /// The follow is held, and the commit has something else.
     Differs(Fault),
     /// `result` is `None` if the files have none.

@@ -34,6 +34,9 @@ pub struct Follow {
     /// The operations that back up the data before the head brings new images.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<u64>,
+    /// The project paths that count as data, although the commit that runs has files there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unfollowed: Vec<String>,
 }
 
 /// The part of a follow that only an admin sets.

@@ -22,7 +22,8 @@ pub struct FollowView {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head: Option<String>,
     pub state: FollowState,
-    /// The cause of any state but `current`. `applying` has one if it waits for something.
+    /// The cause of any state but `current`. `applying` has one if it waits for something, and
+    /// `current` if committed files do not reach the containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Fault>,
     /// The time at which the source was last asked, in RFC 3339. Omitted if it is not known.

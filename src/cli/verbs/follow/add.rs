@@ -141,7 +141,7 @@ fn note_unfollowed_directories(globals: &Globals, checkout: &Checkout, flags: &I
     for directory in checkout.written_directories(spec) {
         let text = format!(
             "notice: commits to {directory} are not deployed, because a writable directory counts \
-             as data; add :ro, or mount its files one by one"
+             as data; move its files to another path, and mount that with :ro"
         );
         notice(globals, &text);
     }

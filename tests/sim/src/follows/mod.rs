@@ -103,11 +103,12 @@ impl World {
         };
         if follow.hold.is_some() {
             if changes_nothing(state.current(name)?, &request) {
-                return Some(FollowFinding::Matches { result: commit });
+                return Some(FollowFinding::Matches { result: commit, unfollowed: Vec::new() });
             }
             return Some(FollowFinding::Differs(Fault::new(ErrorCode::RevisionConflict, "image")));
         }
-        request.followed = Some(FollowedCommit { basis, result: commit.clone(), commit });
+        request.followed =
+            Some(FollowedCommit { basis, result: commit.clone(), commit, unfollowed: Vec::new() });
         let envelope = Envelope {
             request_id: RequestId(self.random.id()),
             identity: Follow::identity_of(name),

@@ -1,11 +1,15 @@
 //! The rules in which the apply of a follow differs from that of a person.
 
 use crate::{Decision, Facts, describe_changes};
-use jaco_endpoints::view::{DocumentsRequest, ProjectFiles, Warning};
+use jaco_endpoints::view::{DocumentsRequest, PathKind, ProjectFiles, Warning};
 use jaco_model::command::{ApplyDeployment, FollowFinding};
 use jaco_model::entity::{Approval, Consent, Follow, RevisionRecord};
+use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_state::{State, UpdateBackups};
+
+/// The most paths that a follow names as not deployed.
+const UNFOLLOWED_MAX: usize = 16;
 
 /// Keeps only what a repository can have: no host, images, credentials or choice of volumes.
 pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
@@ -24,6 +28,41 @@ pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
 /// Returns true if the command has what runs. Its documents may spell that differently.
 pub fn changes_nothing(current: &RevisionRecord, command: &ApplyDeployment) -> bool {
     *current.spec == command.spec && current.images == command.images
+}
+
+/// Returns the paths in which a commit has files, while `spec` mounts a volume or a node's files.
+pub fn unfollowed_paths(
+    state: &State,
+    project: &ProjectFiles,
+    spec: &DeploymentSpec,
+) -> Vec<String> {
+    if state.feature_level() < level::UNFOLLOWED_PATHS {
+        return Vec::new();
+    }
+    let bound = spec.bound_paths();
+    let mut unfollowed = Vec::new();
+    for (path, kind) in &project.paths {
+        let is_committed =
+            !path.starts_with('/') && matches!(kind, PathKind::NonEmptyDir | PathKind::File(1..));
+        let is_uploaded =
+            spec.files().any(|file| file.source.project_path() == Some(path.as_str()));
+        let is_data =
+            bound.contains_key(path) || spec.volumes.contains_key(&jaco_manifest::volume_key(path));
+        if is_committed && is_data && !is_uploaded {
+            unfollowed.push(path.replace(char::is_control, " "));
+        }
+    }
+    unfollowed.truncate(UNFOLLOWED_MAX);
+    unfollowed
+}
+
+/// Returns the finding for files that were tried before. They may have been applied at a feature
+/// level that records no `unfollowed` paths.
+pub fn repeated_finding(follow: &Follow, result: String, unfollowed: Vec<String>) -> FollowFinding {
+    if follow.refusal.is_none() && follow.unfollowed != unfollowed {
+        return FollowFinding::Matches { result, unfollowed };
+    }
+    FollowFinding::Tried
 }
 
 /// Says how the revision that the head would make differs from the current one.

@@ -94,8 +94,11 @@ impl RunningCheck {
         let FollowCheck { follow, basis, commit } = self.check.clone();
         let state = cluster.state()?;
         state.checked_follow(&follow.deployment, basis, cluster.backend.cluster_time())?;
+        let project = documents.project.clone().unwrap_or_default();
         if follow.hold.is_none() && follow.tried.as_ref() == Some(&result) {
-            return Ok(Some(FollowFinding::Tried));
+            let unfollowed =
+                follows::unfollowed_paths(&state, &project, &self.current(&state)?.spec);
+            return Ok(Some(follows::repeated_finding(&follow, result, unfollowed)));
         }
         let is_held = state.is_follow_held(&follow.deployment);
         let approval = follow.approval_of(&result);
@@ -116,8 +119,9 @@ impl RunningCheck {
         let (facts, mut decision) =
             gather::decide(cluster, &request.caller, documents, options, Goal::Act).await?;
         let current = self.current(&facts.state)?;
+        let unfollowed = follows::unfollowed_paths(&state, &project, &decision.command.spec);
         if is_held && follows::changes_nothing(current, &decision.command) {
-            return Ok(Some(FollowFinding::Matches { result }));
+            return Ok(Some(FollowFinding::Matches { result, unfollowed }));
         }
         if is_held {
             let after = cluster.checked_preview(&decision.settled_command())?;
@@ -131,7 +135,7 @@ impl RunningCheck {
         if let Some(delay) = follows::await_backups(&facts, &follow, &decision.command) {
             return Ok(Some(delay));
         }
-        decision.command.followed = Some(FollowedCommit { basis, commit, result });
+        decision.command.followed = Some(FollowedCommit { basis, commit, result, unfollowed });
         let (command, _) = act::stage(cluster, &request, &facts.state, decision).await?;
         cluster.commit(None, cluster.envelope(&request, command)).await?;
         Ok(None)

@@ -23,7 +23,9 @@ pub(crate) fn link(follow: &FollowView) -> Link {
     let finding = format!("{source} ({})", follow.state);
     let Some(reason) = &follow.reason else { return Ok(finding) };
     let finding = format!("{finding}: {}", reason.message);
-    if matches!(follow.state, FollowState::Held | FollowState::Paused) && !follow.stuck {
+    if matches!(follow.state, FollowState::Current | FollowState::Held | FollowState::Paused)
+        && !follow.stuck
+    {
         return Ok(finding);
     }
     let mut advice =

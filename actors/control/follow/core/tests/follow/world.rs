@@ -211,7 +211,12 @@ impl World {
             "late" if !self.has_late_image => error(ErrorCode::ImagePullFailed, "no such tag"),
             word if !self.state.is_follow_held(&follow.deployment) => {
                 self.note("apply");
-                let followed = Some(FollowedCommit { basis, commit, result: word.to_owned() });
+                let followed = Some(FollowedCommit {
+                    basis,
+                    commit,
+                    result: word.to_owned(),
+                    unfollowed: Vec::new(),
+                });
                 self.commit(Command::Apply(Box::new(ApplyDeployment {
                     followed,
                     ..revision(name, word)
@@ -219,7 +224,7 @@ impl World {
                 None
             }
             word if word == self.running(name) => {
-                Some(FollowFinding::Matches { result: word.to_owned() })
+                Some(FollowFinding::Matches { result: word.to_owned(), unfollowed: Vec::new() })
             }
             _ => Some(FollowFinding::Differs(Fault::new(ErrorCode::RevisionConflict, "differs"))),
         }

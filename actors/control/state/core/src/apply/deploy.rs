@@ -52,7 +52,7 @@ fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
             jobs::request_for_apply(tx, name, current);
         }
         if let Some(followed) = &request.followed {
-            follow::record_running(tx, name, &followed.commit, &followed.result);
+            follow::record_applied(tx, name, followed);
         }
         super::incidents::acknowledge_rollback(tx, name);
         let previous = deployment.and_then(|deployment| deployment.previous);
@@ -78,7 +78,7 @@ fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
     volume::mark_adopted(tx, name);
     let mut facts = vec![("deployment", name.to_string()), ("revision", revision.to_string())];
     if let Some(followed) = &request.followed {
-        follow::record_running(tx, name, &followed.commit, &followed.result);
+        follow::record_applied(tx, name, followed);
         facts.push(("commit", followed.commit.clone()));
     } else {
         follow::hold(tx, name, &format!("applied revision {revision}"));

@@ -74,6 +74,7 @@ fn add(tx: &mut Tx<'_>, name: &DeploymentName, settings: &FollowSettings) -> Res
         outage: None,
         approval: None,
         backups: Vec::new(),
+        unfollowed: Vec::new(),
     };
     tx.state.put(follow);
     tx.mark_changed(name);
@@ -153,8 +154,18 @@ pub(super) fn admit(
     Ok(follow.due == Some(FollowDuty::Apply))
 }
 
+pub(super) fn record_applied(tx: &mut Tx<'_>, name: &DeploymentName, followed: &FollowedCommit) {
+    record_running(tx, name, &followed.commit, &followed.result, &followed.unfollowed);
+}
+
 /// Records that the current revision has the files of a commit.
-pub(super) fn record_running(tx: &mut Tx<'_>, name: &DeploymentName, commit: &str, result: &str) {
+fn record_running(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    commit: &str,
+    result: &str,
+    unfollowed: &[String],
+) {
     let Some(current) = tx.state.current(name).cloned() else { return };
     if current.commit.is_none() {
         let commit = Some(commit.to_owned());
@@ -167,6 +178,7 @@ pub(super) fn record_running(tx: &mut Tx<'_>, name: &DeploymentName, commit: &st
         follow.approval = None;
         follow.tried = Some(result.to_owned());
         follow.revision = Some(current.number);
+        follow.unfollowed = unfollowed.to_vec();
     });
 }
 
@@ -186,7 +198,9 @@ fn record_finding(tx: &mut Tx<'_>, name: &DeploymentName, commit: &str, finding:
     let now = tx.now;
     match finding {
         FollowFinding::Tried => update(tx, name, |follow| end_check(follow, commit)),
-        FollowFinding::Matches { result } => record_running(tx, name, commit, result),
+        FollowFinding::Matches { result, unfollowed } => {
+            record_running(tx, name, commit, result, unfollowed);
+        }
         FollowFinding::Differs(difference) => {
             update(tx, name, |follow| record_difference(follow, commit, difference, now));
         }

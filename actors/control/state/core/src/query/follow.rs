@@ -136,7 +136,7 @@ impl State {
             None if follow.due.is_some() || (is_own && self.is_rolling_out(name)) => {
                 (FollowState::Applying, None)
             }
-            None => (FollowState::Current, None),
+            None => (FollowState::Current, unfollowed_reason(&follow.unfollowed)),
         }
     }
 
@@ -191,6 +191,18 @@ fn is_stuck(follow: &Follow, now: WallMs) -> bool {
     follow.refusal.is_some()
         || follow.outage.as_ref().is_some_and(|outage| has_lasted(outage.since))
         || follow.hold.as_ref().and_then(|hold| hold.behind_since).is_some_and(has_lasted)
+}
+
+fn unfollowed_reason(paths: &[String]) -> Option<Fault> {
+    if paths.is_empty() {
+        return None;
+    }
+    let listed = Vec::from_iter(paths.iter().map(|path| format!("./{path}"))).join(", ");
+    let message =
+        format!("commits to {listed} are not deployed: a writable mount has made that data");
+    // A path that has become a volume stays one, even with `:ro`.
+    let next = "to deploy such files, move them to another path, and mount that with :ro";
+    Some(Fault::new(ErrorCode::BindMountInvalid, message).with("next", next))
 }
 
 fn hold_reason(hold: Option<&FollowHold>) -> Fault {

@@ -40,7 +40,12 @@ fn following(settings: FollowSettings) -> Harness {
 /// Builds the apply of a check that begins in `state`.
 fn commit(state: &State, id: &str, service: ServiceSpec) -> Command {
     let basis = state.follow_basis(&"shop".into(), state.cluster_time()).expect("it may act");
-    let followed = Some(FollowedCommit { basis, commit: id.to_owned(), result: id.to_owned() });
+    let followed = Some(FollowedCommit {
+        basis,
+        commit: id.to_owned(),
+        result: id.to_owned(),
+        unfollowed: Vec::new(),
+    });
     Command::Apply(Box::new(ApplyDeployment {
         followed,
         ..fixture::apply_request("shop", vec![service])

@@ -15,7 +15,10 @@ impl World {
             ["resume"] => self.change_follow(FollowChange::Resume),
             ["rm"] => self.change_follow(FollowChange::Remove),
             [commit, "matches"] => {
-                self.report_check(commit, FollowFinding::Matches { result: commit.to_owned() });
+                self.report_check(
+                    commit,
+                    FollowFinding::Matches { result: commit.to_owned(), unfollowed: Vec::new() },
+                );
             }
             [commit, code] => {
                 let code = ErrorCode::ALL.iter().find(|known| known.as_str() == code).unwrap();
