@@ -34,6 +34,12 @@ pub struct Task {
     pub values: FollowValues,
 }
 
+/// The questions that `apply` would ask about routes from labels.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RouteRisks {
+    pub risks: Vec<String>,
+}
+
 /// The error that has ended an agent's work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ending {
@@ -44,6 +50,8 @@ pub struct Ending {
 endpoints! {
     /// Returns the agent's task.
     GetTask {} -> Json<Task> = get("/v1/agent/task", Authenticated);
+    /// Makes the apply that follows depend on an approval of these risks.
+    ReportRisks { body: RouteRisks } -> Json<()> = post("/v1/agent/risks", Authenticated);
     /// Ends the task. The agent may be removed before it has the reply.
     Finish { body: Ending } -> Json<()> = post("/v1/agent/finish", Authenticated);
 }

@@ -355,7 +355,7 @@ impl Command {
             Command::Start { .. } => user("start").since(level::STOPPING, "starting a service"),
             Command::Restart { .. } => user("restart"),
             Command::ChangeRuns { .. } => user("change_runs").since(level::JOBS, "a run"),
-            Command::ChangeFollow { change: FollowChange::Approve(_), .. } => {
+            Command::ChangeFollow { change: FollowChange::Approve { .. }, .. } => {
                 user("change_follow").since(level::APPROVALS, "an approval")
             }
             Command::ChangeFollow { .. } => user("change_follow").since(level::FOLLOWS, "a follow"),

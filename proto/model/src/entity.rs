@@ -10,6 +10,7 @@ mod audit;
 mod certificate;
 mod cluster_backup;
 mod data;
+mod data_choice;
 mod data_operation;
 mod defect;
 mod entry;
@@ -51,6 +52,7 @@ pub use data::{
     Backup, BackupTarget, Contents, CopyKey, Divergence, Failures, ForgottenBackup, GroupKey,
     GroupRecord, Marker, Part, PartKind, Role, Unsaved, VolumeCopy, numbered_copy,
 };
+pub use data_choice::DataChoice;
 pub use data_operation::{
     DataOperation, DataPhase, DataWork, LostPrimary, OverwrittenPart, PromoteWork, PromotionCause,
     RestoreOptions, RestoreWork,

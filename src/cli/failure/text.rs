@@ -4,6 +4,7 @@ use crate::failed_revision::short_log_tail;
 use crate::output::wrap_message;
 use jaco_endpoints::view::ErrorBody;
 use jaco_model::Fault;
+use jaco_model::entity::DataChoice;
 
 /// The details that explain and locate an error. All that are not listed here or below follow them.
 const FIRST: [&str; 5] = ["reason", "cause", "instance", "replica", "host"];
@@ -13,7 +14,8 @@ const LAST: [&str; 8] =
     ["output", "log_tail", "now", "replaced", "suggestion", "hint", "next", "cancel"];
 
 /// The details that only programs need, because the message has their meaning.
-const FOR_PROGRAMS: [&str; 11] = [
+const FOR_PROGRAMS: [&str; 12] = [
+    DataChoice::DETAIL,
     "line",
     "column",
     "field",

@@ -11,10 +11,12 @@ use crate::notices::Notices;
 use crate::server::Server;
 use crate::verbs::apply::{questions, send};
 use crate::{Failure, Format, Globals, Outcome, origin, upload};
-use jaco_endpoints::follow_agent::{Ending, Finish, GetTask, PACK, SOCKET, Task, WORK};
+use jaco_endpoints::follow_agent::{
+    Ending, Finish, GetTask, PACK, ReportRisks, RouteRisks, SOCKET, Task, WORK,
+};
 use jaco_endpoints::view::{ApplyRequest, FollowValues};
 use jaco_manifest::REDACTED;
-use jaco_model::entity::Origin;
+use jaco_model::entity::{DataChoice, Origin};
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::cmp::Reverse;
 use std::path::Path;
@@ -82,9 +84,8 @@ fn apply(
     checked: &Checked,
     mut request: ApplyRequest,
 ) -> Outcome {
-    if let Some(question) = questions::all(client, checked).into_iter().next() {
-        return Err(question.into());
-    }
+    let risks = questions::route_risks(client, checked);
+    client.call(ReportRisks { body: RouteRisks { risks } })?;
     request.documents = upload::project(client, checked, None)?;
     let notices = &mut Notices::default();
     send(globals, client, checked, request, WhenMissing::Report, DELETION_WAIT, notices).map(drop)
@@ -106,7 +107,7 @@ fn first_error(failure: Failure) -> Fault {
 fn rewrite(mut fault: Fault, hide: impl Fn(&str) -> String) -> Fault {
     fault.message = hide(&fault.message);
     for (key, value) in &mut fault.details {
-        if !matches!(key.as_str(), "reason" | "confirm") {
+        if !matches!(key.as_str(), "reason" | "confirm" | DataChoice::DETAIL) {
             *value = hide(value);
         }
     }

@@ -99,7 +99,8 @@ impl Handle for ResumeFollow {
 
 impl Handle for ApproveFollow {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<Vec<FollowView>> {
-        change(&api, &request, &self.name, FollowChange::Approve(self.body.id)).await
+        let approval = FollowChange::Approve { id: self.body.id, choice: self.body.choice };
+        change(&api, &request, &self.name, approval).await
     }
 }
 

@@ -1,7 +1,7 @@
 //! The requests that add a follow and approve its head, and the answer of its branch.
 
 use super::{FollowValues, GitLogin};
-use jaco_model::entity::FollowProject;
+use jaco_model::entity::{DataChoice, FollowProject};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +37,9 @@ pub struct FollowRequest {
 pub struct ApproveRequest {
     /// The id of the commit or the digest of the image; at least its first 7 digits.
     pub id: String,
+    /// One of the flags in the detail `choices` of the follow's reason, if it has that detail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub choice: Option<DataChoice>,
 }
 
 /// The head of a branch.

@@ -1,6 +1,6 @@
 //! The changes that users make to follows, and the results of the leader's checks.
 
-use crate::entity::{Follow, FollowSettings, GroupKey, Refusal};
+use crate::entity::{DataChoice, Follow, FollowSettings, GroupKey, Refusal};
 use crate::{DeploymentName, ErrorCode, Fault, Revision};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -19,7 +19,10 @@ pub enum FollowChange {
     /// Ends a pause and a hold, and has the head applied.
     Resume,
     /// Lets the commit or image go on whose id begins with these digits.
-    Approve(String),
+    Approve {
+        id: String,
+        choice: Option<DataChoice>,
+    },
     Remove,
 }
 

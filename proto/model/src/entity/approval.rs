@@ -1,5 +1,6 @@
 //! A person's approval of a commit that its follow may not apply alone.
 
+use super::DataChoice;
 use crate::access::{Rights, TokenScope};
 use crate::{ErrorCode, Fault};
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,9 @@ pub struct Approval {
     pub result: String,
     /// Each approval adds only the one that the follow has asked for.
     pub consents: BTreeSet<Consent>,
+    /// The flags that people have chosen from those that the follow has offered.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub choices: BTreeSet<DataChoice>,
 }
 
 /// Something that a commit may do only with an approval.
@@ -21,6 +25,8 @@ pub enum Consent {
     ChangeData,
     DropGuards,
     ShareData,
+    /// Serve a route from labels, which the former proxy may have protected.
+    PublishRoutes,
     /// Use the scope `deploy`.
     DeployAll,
     Privileged,
@@ -34,7 +40,8 @@ impl Approval {
     /// Returns the rights of a follow, with those that this commit is lent.
     pub fn widen(&self, rights: &Rights) -> Rights {
         let mut rights = rights.clone();
-        if self.allows(Consent::DeployAll) {
+        // The volumes to adopt are outside the deployment.
+        if self.allows(Consent::DeployAll) || self.choices.contains(&DataChoice::AdoptVolumes) {
             rights.scopes = [TokenScope::Deploy].into();
         }
         rights.privileged |= self.allows(Consent::Privileged);
@@ -49,10 +56,16 @@ impl Consent {
             (Some("change_data"), _) => Some(Consent::ChangeData),
             (Some("drop_guards"), _) => Some(Consent::DropGuards),
             (Some("share_data"), _) => Some(Consent::ShareData),
+            (Some("publish_routes"), _) => Some(Consent::PublishRoutes),
             (None, ErrorCode::Forbidden) => Some(Consent::DeployAll),
             (None, ErrorCode::PrivilegedRequired) => Some(Consent::Privileged),
             _ => None,
         }
+    }
+
+    /// Builds the refusal that asks for [`Consent::PublishRoutes`].
+    pub fn ask_about_routes(risks: &[String]) -> Fault {
+        Fault::new(ErrorCode::Usage, risks.join("; ")).with("confirm", "publish_routes")
     }
 
     /// Builds the refusal that asks for [`Consent::ChangeData`]. The count comes first, because a

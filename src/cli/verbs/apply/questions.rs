@@ -76,7 +76,7 @@ pub(crate) fn confirm_routes(globals: &Globals, client: &Client, checked: &Check
     Ok(())
 }
 
-fn route_risks(client: &Client, checked: &Checked) -> Vec<String> {
+pub(crate) fn route_risks(client: &Client, checked: &Checked) -> Vec<String> {
     let unconfirmed = &checked.outcome.unconfirmed_routes;
     if unconfirmed.is_empty() {
         return Vec::new();

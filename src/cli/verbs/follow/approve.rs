@@ -5,10 +5,11 @@ use crate::client::Client;
 use crate::output::{notice, show};
 use crate::progress::parse_timeout;
 use crate::reconnect::or_too_old;
-use crate::{Format, Globals, Outcome};
+use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::ApproveRequest;
 use jaco_endpoints::{ApproveFollow, ListFollows};
+use jaco_model::entity::DataChoice;
 
 /// deploy a commit or image that a follow has stopped at
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -20,6 +21,19 @@ pub(super) struct Approve {
     /// the commit or the image's digest, as `jaco follow ls` shows it
     #[argh(positional, arg_name = "ID")]
     id: String,
+    /// keep using the volumes that Docker Compose or an earlier cluster left on the nodes
+    #[argh(switch)]
+    adopt_volumes: bool,
+    /// start with empty volumes, even if a node or a backup target has data for them
+    #[argh(switch)]
+    new_volumes: bool,
+    /// replace mounted project files even if a container has changed them
+    #[argh(switch)]
+    discard_writes: bool,
+    /// fill the volumes that have no data in this cluster from their backups in this backup
+    /// target
+    #[argh(option, arg_name = "TARGET")]
+    restore_from: Option<String>,
     /// return as soon as the cluster has accepted the command
     #[argh(switch, short = 'd')]
     detach: bool,
@@ -30,9 +44,10 @@ pub(super) struct Approve {
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Approve) -> Outcome {
     let Approve { deployment: name, id, .. } = verb;
+    let body = ApproveRequest { id: id.clone(), choice: choice(verb)? };
     let waiter = Waiter::new(globals, client, parse_timeout(&verb.timeout)?);
     let revision_before = current_revision(client, name)?;
-    let call = ApproveFollow { name: name.clone(), body: ApproveRequest { id: id.clone() } };
+    let call = ApproveFollow { name: name.clone(), body };
     let mut approved =
         client.call(call).map_err(|failure| or_too_old(client, "know approvals", failure))?;
     approved.retain(|follow| follow.has_head(id));
@@ -58,4 +73,21 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Approve) -> Outcome
         show(globals, &follows, String::new);
     }
     outcome
+}
+
+fn choice(verb: &Approve) -> Result<Option<DataChoice>, Failure> {
+    let mut choices = Vec::from_iter(verb.restore_from.clone().map(DataChoice::RestoreFrom));
+    for (is_given, choice) in [
+        (verb.adopt_volumes, DataChoice::AdoptVolumes),
+        (verb.new_volumes, DataChoice::NewVolumes),
+        (verb.discard_writes, DataChoice::DiscardWrites),
+    ] {
+        if is_given {
+            choices.push(choice);
+        }
+    }
+    if choices.len() > 1 {
+        return Err(Failure::usage("pass one flag about data; `jaco follow ls` shows which"));
+    }
+    Ok(choices.pop())
 }

@@ -164,8 +164,10 @@ pub(crate) fn list_changes(
     findings.warn(WarningKind::LessProtection, state.renamed_group_warnings(spec));
     let Some(current) = state.current(&spec.name) else { return Ok(()) };
     let [before, after] = layouts::read_tables(request, facts, current, command, findings)?;
-    // These flags say that a start on other data is meant.
-    let is_meant = request.project.has_new_volumes() || request.project.rebinds();
+    // These flags say that a start on other data is meant. In an approval, they answer only the
+    // refusal that was shown.
+    let has_flag = request.project.has_new_volumes() || request.project.rebinds();
+    let is_meant = has_flag && !request.options.is_unattended;
     for change in path_changes(&before, &after) {
         let (kind, warning) = lost_paths::describe(state, &spec.name, &change);
         if !is_meant || kind == WarningKind::DeletedData {

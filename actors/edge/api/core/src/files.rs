@@ -4,6 +4,7 @@ use crate::decision::Findings;
 use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::{ProjectFiles, Warning};
 use jaco_model::command::ApplyDeployment;
+use jaco_model::entity::DataChoice;
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::State;
@@ -65,7 +66,7 @@ pub(crate) fn check_writes(state: &State, command: &ApplyDeployment, findings: &
     {
         let message = format!("{}; an apply needs --discard-writes", loss.message);
         findings.warn(WarningKind::Objection, [Warning { message, ..loss.clone() }]);
-        findings.objections.push(loss);
+        findings.objections.push(DataChoice::offer(loss, &[DataChoice::DiscardWrites]));
     }
     let mounted = mounted_copies(spec);
     let current = state.current(&spec.name);
@@ -88,7 +89,11 @@ pub(crate) fn check_writes(state: &State, command: &ApplyDeployment, findings: &
         };
         let was_mounted = mounted_before.contains(&copy.name);
         let kind = if was_mounted { WarningKind::UnusedData } else { WarningKind::DataAdvice };
-        findings.warn(kind, [Fault::new(ErrorCode::InUse, message).with("name", &copy.key)]);
+        let mut warning = Fault::new(ErrorCode::InUse, message).with("name", &copy.key);
+        if is_replaced {
+            warning = DataChoice::offer(warning, &[DataChoice::DiscardWrites]);
+        }
+        findings.warn(kind, [warning]);
     }
 }
 

@@ -1,9 +1,11 @@
 //! The rules in which the apply of a follow differs from that of a person.
 
-use crate::{Decision, Facts, describe_changes};
-use jaco_endpoints::view::{DocumentsRequest, PathKind, ProjectFiles, Warning};
+use crate::{Decision, Facts, Options, describe_changes};
+use jaco_endpoints::view::{
+    DocumentsRequest, PathKind, ProjectFiles, ResolveImage, VolumeChoice, Warning,
+};
 use jaco_model::command::{ApplyDeployment, FollowFinding};
-use jaco_model::entity::{Approval, Consent, Follow, RevisionRecord};
+use jaco_model::entity::{Approval, Consent, DataChoice, Follow, RevisionRecord};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_state::{State, UpdateBackups};
@@ -23,6 +25,40 @@ pub fn confine(documents: DocumentsRequest) -> DocumentsRequest {
         ..ProjectFiles::default()
     });
     DocumentsRequest { project, ..documents }
+}
+
+/// Returns the flags of a follow's apply. One that `is_held` only compares.
+pub fn options(approval: &Approval, is_held: bool) -> Options {
+    let restore_from = approval.choices.iter().find_map(|choice| match choice {
+        DataChoice::RestoreFrom(target) => Some(target.clone()),
+        DataChoice::AdoptVolumes | DataChoice::NewVolumes | DataChoice::DiscardWrites => None,
+    });
+    Options {
+        discard_writes: approval.choices.contains(&DataChoice::DiscardWrites),
+        drop_guards: approval.allows(Consent::DropGuards),
+        share_data: approval.allows(Consent::ShareData),
+        restore_from,
+        is_unattended: !is_held,
+        resolve_image: ResolveImage::Changed,
+        stops_at_objection: !is_held,
+        ..Options::default()
+    }
+}
+
+pub fn volume_choice(approval: &Approval) -> Option<VolumeChoice> {
+    approval.choices.iter().find_map(|choice| match choice {
+        DataChoice::AdoptVolumes => Some(VolumeChoice::Adopt),
+        DataChoice::NewVolumes => Some(VolumeChoice::New),
+        DataChoice::DiscardWrites | DataChoice::RestoreFrom(_) => None,
+    })
+}
+
+/// Refuses the routes from labels that nobody has approved.
+pub fn check_routes_approved(risks: &[String], approval: &Approval) -> Result<(), Fault> {
+    if risks.is_empty() || approval.allows(Consent::PublishRoutes) {
+        return Ok(());
+    }
+    Err(Consent::ask_about_routes(risks))
 }
 
 /// Returns true if the command has what runs. Its documents may spell that differently.
@@ -76,7 +112,11 @@ pub fn difference(current: &RevisionRecord, of_head: &RevisionRecord) -> Fault {
 
 /// Refuses the changes to data that nobody has approved.
 pub fn check_data_kept(decision: &Decision, approval: &Approval) -> Result<(), Fault> {
-    let changes = Vec::from_iter(decision.data_changes().map(|change| change.message.clone()));
+    let is_chosen = |change: &Warning| {
+        DataChoice::offered_by(change).iter().any(|choice| approval.choices.contains(choice))
+    };
+    let unasked = decision.data_changes().filter(|change| !is_chosen(change));
+    let changes = Vec::from_iter(unasked.map(|change| change.message.clone()));
     if changes.is_empty() || approval.allows(Consent::ChangeData) {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use crate::response::ApiResult;
 use crate::server::{admit_connection, serve_unix};
 use actix_web::dev::ServerHandle;
 use actix_web::web::ServiceConfig;
-use jaco_endpoints::follow_agent::{self, Finish, GetTask, Task};
+use jaco_endpoints::follow_agent::{self, Finish, GetTask, ReportRisks, Task};
 use jaco_endpoints::{
     AddChunk, AddChunks, AddContent, Apply, FindMissingChunks, GetCluster, GetDeployment,
     GetVersion, ListNodes, ListRoutes, Visit, Whoami,
@@ -78,6 +78,13 @@ impl Drop for StopOnDrop {
 impl Handle for GetTask {
     async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<Task> {
         Ok(check_of(&api)?.task())
+    }
+}
+
+impl Handle for ReportRisks {
+    async fn handle(self, api: Arc<Api>, _: RequestContext) -> ApiResult<()> {
+        *check_of(&api)?.route_risks() = self.body.risks;
+        Ok(())
     }
 }
 

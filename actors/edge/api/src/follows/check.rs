@@ -8,11 +8,9 @@ use crate::request::RequestContext;
 use crate::response::ApiResult;
 use jaco_api_core::{Options, files, follows};
 use jaco_endpoints::follow_agent::Task;
-use jaco_endpoints::view::{
-    AppliedView, ApplyRequest, DocumentsRequest, FollowValues, ResolveImage,
-};
+use jaco_endpoints::view::{AppliedView, ApplyRequest, DocumentsRequest, FollowValues};
 use jaco_model::command::{FollowCheck, FollowFinding, FollowedCommit};
-use jaco_model::entity::{Consent, Follow, Origin, RevisionRecord};
+use jaco_model::entity::{Follow, Origin, RevisionRecord};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{State, being_deleted};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -23,6 +21,7 @@ use tokio::sync::Notify;
 pub(crate) struct RunningCheck {
     check: FollowCheck,
     values: FollowValues,
+    route_risks: Mutex<Vec<String>>,
     outcome: Mutex<Outcome>,
     finished: Notify,
 }
@@ -38,7 +37,13 @@ struct Outcome {
 impl RunningCheck {
     pub(super) async fn new(cluster: &Cluster, check: FollowCheck) -> Result<RunningCheck, Fault> {
         let values = cluster.read_follow_secret(&check.follow.settings.values).await?;
-        Ok(RunningCheck { check, values, outcome: Mutex::default(), finished: Notify::new() })
+        Ok(RunningCheck {
+            check,
+            values,
+            route_risks: Mutex::default(),
+            outcome: Mutex::default(),
+            finished: Notify::new(),
+        })
     }
 
     pub(super) fn caller(&self) -> Caller {
@@ -102,18 +107,14 @@ impl RunningCheck {
         }
         let is_held = state.is_follow_held(&follow.deployment);
         let approval = follow.approval_of(&result);
+        if !is_held {
+            follows::check_routes_approved(&self.route_risks(), &approval)?;
+        }
         if let Some(project) = &mut documents.project {
             project.followed = true;
+            project.volumes = follows::volume_choice(&approval);
         }
-        let options = Options {
-            drop_guards: approval.allows(Consent::DropGuards),
-            share_data: approval.allows(Consent::ShareData),
-            is_unattended: !is_held,
-            resolve_image: ResolveImage::Changed,
-            origin,
-            stops_at_objection: !is_held,
-            ..Options::default()
-        };
+        let options = Options { origin, ..follows::options(&approval, is_held) };
         let rights = approval.widen(&follow.settings.rights);
         let request = RequestContext::new(Caller { rights, ..self.caller() })?;
         let (facts, mut decision) =
@@ -161,6 +162,10 @@ impl RunningCheck {
     pub(super) async fn finished(&self) -> Option<FollowFinding> {
         self.finished.notified().await;
         self.outcome().finding.take()
+    }
+
+    pub(super) fn route_risks(&self) -> MutexGuard<'_, Vec<String>> {
+        self.route_risks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn outcome(&self) -> MutexGuard<'_, Outcome> {

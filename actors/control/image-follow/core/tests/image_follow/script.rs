@@ -168,7 +168,8 @@ fn command(words: &[&str]) -> Command {
         ["pause", _] => Command::ChangeFollow { deployment, change: FollowChange::Pause },
         ["resume", _] => Command::ChangeFollow { deployment, change: FollowChange::Resume },
         ["approve", _, id] => {
-            Command::ChangeFollow { deployment, change: FollowChange::Approve(id.to_owned()) }
+            let change = FollowChange::Approve { id: id.to_owned(), choice: None };
+            Command::ChangeFollow { deployment, change }
         }
         ["rm", _] => Command::ChangeFollow { deployment, change: FollowChange::Remove },
         ["branch", _] => Command::ChangeFollow { deployment, change: add_branch() },

@@ -2,26 +2,33 @@
 
 use super::image_follow::{look_up_now, update_tag};
 use super::{Tx, follow};
-use crate::query::{TagStatus, next_approval};
+use crate::query::{TagStatus, approval_advice, next_approval};
 use jaco_model::access::Rights;
 use jaco_model::command::Reply;
-use jaco_model::entity::{AuditType, Follow, FollowDuty};
+use jaco_model::entity::{AuditType, DataChoice, Follow, FollowDuty};
 use jaco_model::image::canonical_reference;
 use jaco_model::view::{FollowState, FollowView};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 
-pub(super) fn approve(tx: &mut Tx<'_>, name: &DeploymentName, id: &str) -> Result<Reply, Fault> {
+pub(super) fn approve(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    id: &str,
+    choice: Option<&DataChoice>,
+) -> Result<Reply, Fault> {
     let mut refusal = no_head(name);
     // Two tags can have one digest.
     for view in tx.state.follow_views(name, tx.now).iter().filter(|view| view.has_head(id)) {
         let outcome = match view.git {
-            Some(_) => approve_commit(tx, name, view),
+            Some(_) => approve_commit(tx, name, view, choice),
+            None if choice.is_some() => Err(flag_for_image()),
             None => approve_image(tx, name, view),
         };
         match outcome {
             Ok(()) => {
                 let head = view.head.clone().unwrap_or_default();
-                let facts = [("deployment", name.to_string()), ("head", head)];
+                let mut facts = vec![("deployment", name.to_string()), ("head", head)];
+                facts.extend(choice.map(|choice| ("flag", choice.to_string())));
                 tx.audit(AuditType::FollowApprove, &facts);
                 return Ok(Reply::Done);
             }
@@ -31,15 +38,21 @@ pub(super) fn approve(tx: &mut Tx<'_>, name: &DeploymentName, id: &str) -> Resul
     Err(refusal)
 }
 
-fn approve_commit(tx: &mut Tx<'_>, name: &DeploymentName, view: &FollowView) -> Result<(), Fault> {
+fn approve_commit(
+    tx: &mut Tx<'_>,
+    name: &DeploymentName,
+    view: &FollowView,
+    choice: Option<&DataChoice>,
+) -> Result<(), Fault> {
     let follow: &Follow = &tx.state.follows[name];
     let is_waiting = view.state == FollowState::Blocked
         && follow.due.is_none()
         && tx.state.follow_basis(name, tx.now).is_some();
-    let approval = match next_approval(follow) {
-        Some(approval) if is_waiting => approval,
+    let advice = match approval_advice(follow) {
+        Some(advice) if is_waiting => advice,
         Some(_) | None => return Err(not_waiting(view)),
     };
+    let approval = next_approval(follow, choice).ok_or_else(|| wrong_choice(choice, &advice))?;
     check_lender(tx.rights(), &approval.widen(&Rights::default()))?;
     follow::update(tx, name, |follow| {
         follow::start_over(follow, FollowDuty::Apply);
@@ -73,6 +86,18 @@ fn approve_image(tx: &mut Tx<'_>, name: &DeploymentName, view: &FollowView) -> R
     look_up_now(&mut approved, tx.index);
     update_tag(tx, name, &reference, |tag| *tag = approved);
     Ok(())
+}
+
+fn wrong_choice(choice: Option<&DataChoice>, advice: &str) -> Fault {
+    let message = match choice {
+        Some(_) => "the commit does not wait for that flag",
+        None => "the commit needs a flag that says what becomes of the data",
+    };
+    Fault::new(ErrorCode::Usage, message).with("next", advice)
+}
+
+fn flag_for_image() -> Fault {
+    Fault::new(ErrorCode::Usage, "the approval of an image takes no flag about data")
 }
 
 fn no_head(name: &DeploymentName) -> Fault {

@@ -43,7 +43,7 @@ pub(super) fn check(tx: &Tx<'_>, command: &Command) -> Result<(), Fault> {
         | Command::Stop { deployment, .. }
         | Command::Start { deployment, .. }
         | Command::RecordSession { deployment, .. }
-        | Command::ChangeFollow { deployment, change: FollowChange::Pause | FollowChange::Resume | FollowChange::Approve(_) }
+        | Command::ChangeFollow { deployment, change: FollowChange::Pause | FollowChange::Resume | FollowChange::Approve { .. } }
         | Command::Restart {
             target:
                 RestartTarget::Deployment { deployment } | RestartTarget::Service { deployment, .. },

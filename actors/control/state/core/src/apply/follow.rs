@@ -27,7 +27,9 @@ pub(super) fn change(
             let hint = "to stop following its images, remove follow_image from its files and apply";
             return Err(no_follow(name).with("hint", hint));
         }
-        FollowChange::Approve(id) => return approvals::approve(tx, name, id),
+        FollowChange::Approve { id, choice } => {
+            return approvals::approve(tx, name, id, choice.as_ref());
+        }
         FollowChange::Pause => {
             pause(tx, name, format!("paused by {}", tx.identity));
             AuditType::FollowPause

@@ -5,7 +5,7 @@ use crate::State;
 use jaco_model::access::Rights;
 use jaco_model::command::FollowBasis;
 use jaco_model::entity::{
-    Approval, Consent, Follow, FollowDuty, FollowHold, Refusal, RolloutState,
+    Approval, Consent, DataChoice, Follow, FollowDuty, FollowHold, Refusal, RolloutState,
 };
 use jaco_model::view::{FollowState, FollowView, GitFollowView};
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, WallMs, level};
@@ -141,13 +141,24 @@ impl State {
     }
 
     fn with_way_on(&self, follow: &Follow, mut refusal: Fault) -> Fault {
-        if self.feature_level() < level::APPROVALS || next_approval(follow).is_none() {
+        if self.feature_level() < level::APPROVALS || follow.tried.is_none() {
             return refusal.with("next", apply_advice(follow));
         }
-        // It names the flags and tokens of an apply.
-        refusal.details.remove("hint");
-        let id = Follow::short_commit(follow.head.as_deref().unwrap_or_default());
-        refusal.with("next", approve_advice(&follow.deployment, id))
+        let asks_consent = Consent::asked_by(&refusal).is_some();
+        if let Some(advice) = approval_advice(follow) {
+            if asks_consent {
+                // It names `--yes`, or the ways of an apply to more rights.
+                refusal.details.remove("hint");
+            }
+            return refusal.with("next", advice);
+        }
+        if asks_consent || !DataChoice::offered_by(&refusal).is_empty() {
+            return refusal.with("next", apply_advice(follow));
+        }
+        let name = &follow.deployment;
+        let next =
+            format!("push a correction, or remove the cause and run: jaco follow resume {name}");
+        refusal.with("next", next)
     }
 
     /// Returns the reason if the token that has added the follow has ended.
@@ -173,12 +184,40 @@ impl State {
     }
 }
 
-/// Returns the approval that would let the blocked head go on, if there is one.
-pub(crate) fn next_approval(follow: &Follow) -> Option<Approval> {
+/// Returns the approval with which the blocked head goes on, if it waits for this answer.
+pub(crate) fn next_approval(follow: &Follow, choice: Option<&DataChoice>) -> Option<Approval> {
     let Some(Refusal::Blocked(refusal)) = &follow.refusal else { return None };
     let mut approval = follow.approval_of(follow.tried.as_ref()?);
-    let is_new = approval.consents.insert(Consent::asked_by(refusal)?);
-    if is_new { Some(approval) } else { None }
+    let Some(choice) = choice else {
+        let is_new = approval.consents.insert(Consent::asked_by(refusal)?);
+        return if is_new { Some(approval) } else { None };
+    };
+    let is_excluded = approval.choices.iter().any(|earlier| earlier.excludes(choice));
+    if is_excluded || !DataChoice::offered_by(refusal).contains(choice) {
+        return None;
+    }
+    approval.choices.insert(choice.clone());
+    Some(approval)
+}
+
+/// Names each command that would let the blocked head go on, if there is one.
+pub(crate) fn approval_advice(follow: &Follow) -> Option<String> {
+    let Some(Refusal::Blocked(refusal)) = &follow.refusal else { return None };
+    let name = &follow.deployment;
+    let id = Follow::short_commit(follow.head.as_deref()?);
+    if next_approval(follow, None).is_some() {
+        return Some(approve_advice(name, id));
+    }
+    let mut commands = Vec::new();
+    for choice in DataChoice::offered_by(refusal) {
+        if next_approval(follow, Some(&choice)).is_some() {
+            commands.push(format!("`jaco follow approve {name} {id} {choice}`"));
+        }
+    }
+    if commands.is_empty() {
+        return None;
+    }
+    Some(format!("to deploy it: {}", commands.join(" or ")))
 }
 
 pub(super) fn approve_advice(name: &DeploymentName, id: &str) -> String {

@@ -109,7 +109,7 @@ pub use entry_candidates::EntryObstacle;
 pub use entry_plan::EntryPlan;
 pub(crate) use entry_settings::entry_settings_of;
 pub use follow::check_follow_rights;
-pub(crate) use follow::next_approval;
+pub(crate) use follow::{approval_advice, next_approval};
 pub use foreign_paths::{ForeignPath, PathOwner};
 pub use goal::Goal;
 pub use image_follow::FollowedImage;

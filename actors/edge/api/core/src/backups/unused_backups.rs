@@ -17,7 +17,7 @@ use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{GroupKey, Part, PartKind};
+use jaco_model::entity::{DataChoice, GroupKey, Part, PartKind};
 use jaco_model::{ErrorCode, Fault};
 use jaco_state::{DataGroup, State};
 
@@ -162,7 +162,8 @@ fn judge(
     } else {
         let hint = format!("--restore-from {target} restores it; --new-volumes starts empty");
         let message = format!("{key} would start empty, although {backups}");
-        findings.object(fault(message).with("hint", hint));
+        let choices = [DataChoice::RestoreFrom(target.clone()), DataChoice::NewVolumes];
+        findings.object(DataChoice::offer(fault(message).with("hint", hint), &choices));
     }
 }
 

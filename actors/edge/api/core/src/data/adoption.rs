@@ -4,7 +4,7 @@ use super::earlier_copies::is_copy_of;
 use crate::inventory::{ComposeVolume, Found};
 use jaco_endpoints::view::{ProjectFiles, VolumeChoice};
 use jaco_model::access::Rights;
-use jaco_model::entity::{Node, Slot};
+use jaco_model::entity::{DataChoice, Node, Slot};
 use jaco_model::spec::{DeploymentSpec, ServiceMode, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, name};
 use jaco_state::{ReachItem, State, beyond_reach};
@@ -199,7 +199,8 @@ fn check_unused(found: &Found<'_>, volume: &str) -> Result<(), Fault> {
 fn choice_needed(offers: &[String]) -> Fault {
     let message = format!("Compose or Swarm left data of this project: {}", offers.join(", "));
     let hint = "--adopt-volumes takes it over; --new-volumes starts empty and leaves it alone";
-    Fault::new(ErrorCode::AlreadyExists, message).with("kind", "volume").with("hint", hint)
+    let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "volume");
+    DataChoice::offer(fault.with("hint", hint), &[DataChoice::AdoptVolumes, DataChoice::NewVolumes])
 }
 
 /// Returns true for `--adopt-volumes` if no volume of `spec` is adopted, by this apply or an earlier

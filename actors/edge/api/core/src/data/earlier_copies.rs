@@ -6,7 +6,7 @@
 use super::adoption::{Candidates, SlotVolume};
 use crate::inventory::{Found, LeftVolume};
 use jaco_endpoints::view::VolumeChoice;
-use jaco_model::entity::Node;
+use jaco_model::entity::{DataChoice, Node};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, name};
 use std::cmp::Reverse;
@@ -40,7 +40,11 @@ pub(super) fn adopt(
                 volume.adopted_from = vec![node.id.clone()];
                 candidates.remove(key);
             }
-            [_] => return Err(refusal(&volume.name, &copies, "--adopt-volumes goes on with it")),
+            [_] => {
+                let fault = refusal(&volume.name, &copies, "--adopt-volumes goes on with it");
+                let choices = [DataChoice::AdoptVolumes, DataChoice::NewVolumes];
+                return Err(DataChoice::offer(fault, &choices));
+            }
             [(_, newest), ..] => {
                 let advice = format!(
                     "`name: {}` under volumes.{key} goes on with the first, which was restored last",
@@ -108,7 +112,7 @@ fn refusal(volume: &str, copies: &[Current<'_>], advice: &str) -> Fault {
         "a restore that this cluster has no record of left the data of volume {volume} in {}",
         Vec::from_iter(places).join(" and ")
     );
-    Fault::new(ErrorCode::AlreadyExists, message)
+    DataChoice::offer(Fault::new(ErrorCode::AlreadyExists, message), &[DataChoice::NewVolumes])
         .with("kind", "volume")
         .with("name", volume)
         .with("hint", format!("{advice}; --new-volumes starts without it and leaves it alone"))

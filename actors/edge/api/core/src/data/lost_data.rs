@@ -9,6 +9,10 @@ use jaco_state::{State, host_of, require_scope};
 
 /// Returns that data, unless the caller may not give it up.
 pub(crate) fn given_up(request: &Request, state: &State) -> Result<GivenUp, Fault> {
+    // The flag of an approval was chosen for other data.
+    if request.options.is_unattended {
+        return Ok(GivenUp::new());
+    }
     let deployment = &request.compiled.spec.name;
     let only_project_paths = match request.project.volumes {
         Some(VolumeChoice::New | VolumeChoice::RebindNew) => false,

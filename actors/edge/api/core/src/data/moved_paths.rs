@@ -3,7 +3,7 @@
 
 use crate::project::places;
 use jaco_endpoints::view::ProjectFiles;
-use jaco_model::entity::Node;
+use jaco_model::entity::{DataChoice, Node};
 use jaco_model::spec::{BoundPath, DeploymentSpec, ServiceMode, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, level};
 use jaco_state::State;
@@ -113,6 +113,9 @@ fn would_start_empty(
              start without the data"
         )
     };
-    let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "path");
+    let mut fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "path");
+    if at.node != *host {
+        fault = DataChoice::offer(fault, &[DataChoice::NewVolumes]);
+    }
     fault.with("service", name).with("host", host).with("hint", hint)
 }

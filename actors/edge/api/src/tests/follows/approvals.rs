@@ -1,18 +1,20 @@
 //! The approval of a blocked commit, and the backups before a commit with a new image.
 
-use super::{Server, V1, V2, apply, following, push, request, revision};
-use jaco_endpoints::view::{ApproveRequest, FollowState};
-use jaco_endpoints::{ApproveFollow, ResumeFollow};
+use super::{Server, V1, V2, apply, check, following, push, request, revision};
+use jaco_endpoints::follow_agent::{ReportRisks, RouteRisks};
+use jaco_endpoints::view::{ApproveRequest, FollowState, ProjectFiles};
+use jaco_endpoints::{Apply, ApproveFollow, ResumeFollow};
 use jaco_fixtures::{data, follow};
 use jaco_model::command::{Command, DataChange, DataReport, FollowChange, VolumeReport};
 use jaco_model::data::ImageLayout;
+use jaco_model::entity::DataChoice;
 use jaco_model::{ErrorCode, Fault};
 use std::sync::Arc;
 
 const ON_OTHER: &str = "image: 'app:1', volumes: ['other:/data']";
 
 fn approve(id: &str) -> ApproveFollow {
-    ApproveFollow { name: "shop".into(), body: ApproveRequest { id: id.into() } }
+    ApproveFollow { name: "shop".into(), body: ApproveRequest { id: id.into(), choice: None } }
 }
 
 /// Checks a commit that must be blocked, and returns the reason.
@@ -93,12 +95,91 @@ async fn each_obstacle_needs_its_own_approval_by_one_who_has_the_right() {
     blocked(&server, &web.replace("8080", "8081")).await;
 }
 
+fn approve_with(choice: DataChoice) -> ApproveFollow {
+    let body = ApproveRequest { id: "c1".into(), choice: Some(choice) };
+    ApproveFollow { name: "shop".into(), body }
+}
+
+/// Returns a follow on a node where Compose has left the volume `left` of the project.
+async fn beside_compose() -> Server {
+    let server = following(request()).await;
+    server
+        .daemon
+        .hosts
+        .lock()
+        .unwrap()
+        .entry("a".into())
+        .or_default()
+        .volumes
+        .insert("shop_left".into(), false);
+    server
+}
+
+fn with_left_volume(mounts: &str) -> Apply {
+    let mut files = apply(&format!("image: 'app:1', volumes: [{mounts}]"));
+    let documents = &mut files.body.documents;
+    documents.compose = documents.compose.replace("other", "left");
+    documents.project = Some(ProjectFiles::default());
+    files
+}
+
+#[actix_web::test]
+async fn an_approval_carries_a_flag_that_the_follow_has_offered() {
+    for (choice, volume) in
+        [(DataChoice::AdoptVolumes, "shop_left"), (DataChoice::NewVolumes, "jaco_shop_left")]
+    {
+        let server = beside_compose().await;
+        let files = || with_left_volume("'data:/data', 'left:/left'");
+        let reason = push(&server, files()).await.reason.unwrap();
+        let command = format!("`jaco follow approve shop c1 {choice}`");
+        assert!(reason.details["next"].contains(&command), "{reason:?}");
+        for unasked in [approve("c1"), approve_with(DataChoice::DiscardWrites)] {
+            assert_eq!(server.refusal(unasked).await, ErrorCode::Usage);
+        }
+        let adoption = approve_with(DataChoice::AdoptVolumes);
+        assert_eq!(server.with_token("deploy:shop").refusal(adoption).await, ErrorCode::Forbidden);
+
+        server.call(approve_with(choice)).await.unwrap();
+        let view = push(&server, files()).await;
+        assert_eq!(view.revision, Some(2), "{view:?}");
+        let state = server.daemon.state();
+        assert_eq!(state.current(&"shop".into()).unwrap().spec.volumes["left"].name, volume);
+    }
+}
+
+#[actix_web::test]
+async fn a_flag_approves_no_change_to_other_data() {
+    let server = beside_compose().await;
+    push(&server, with_left_volume("'left:/data'")).await;
+    server.call(approve_with(DataChoice::NewVolumes)).await.unwrap();
+    let reason = push(&server, with_left_volume("'left:/data'")).await.reason.unwrap();
+    assert_eq!(reason.detail("confirm"), Some("change_data"));
+}
+
+#[actix_web::test]
+async fn a_route_from_labels_waits_for_an_approval() {
+    let server = following(request()).await;
+    let push_with_risk = async || {
+        check(&server, async |agent| {
+            let risks = vec!["a.test becomes public".to_owned()];
+            agent.call(ReportRisks { body: RouteRisks { risks } }).await.unwrap();
+            agent.call(apply(V2)).await.err()
+        })
+        .await
+    };
+    push_with_risk().await;
+    assert_eq!(revision(&server), 1);
+    server.call(approve("c1")).await.unwrap();
+    push_with_risk().await;
+    assert_eq!(revision(&server), 2);
+}
+
 #[actix_web::test]
 async fn a_cluster_without_approvals_names_the_apply() {
     let server = following(request()).await;
     server.daemon.change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).feature_level = 7);
     assert!(blocked(&server, ON_OTHER).await.details["next"].contains("jaco apply --name shop"));
-    let command = follow::change("shop", FollowChange::Approve("c1".into()));
+    let command = follow::change("shop", FollowChange::Approve { id: "c1".into(), choice: None });
     command.describe().needs.unwrap().check(7).unwrap_err();
 }
 
