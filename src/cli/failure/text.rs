@@ -14,7 +14,8 @@ const LAST: [&str; 8] =
     ["output", "log_tail", "now", "replaced", "suggestion", "hint", "next", "cancel"];
 
 /// The details that only programs need, because the message has their meaning.
-const FOR_PROGRAMS: [&str; 12] = [
+const FOR_PROGRAMS: [&str; 13] = [
+    "needs",
     DataChoice::DETAIL,
     "line",
     "column",

@@ -20,8 +20,8 @@ use std::io;
 
 /// The end of a derived digest, which tells it from a real one.
 const DERIVED: &str = "0000000000000000";
-const SOURCES: &str = "a token for one deployment takes images only from a registry (check the \
-                       name, and `docker login`), from its revisions, or from `apply --build`";
+const SOURCES: &str = "the scope of one deployment allows images only from a registry (check the \
+                       name and the login), from its revisions, or from `apply --build`";
 
 impl Images {
     /// Like [`Images::resolve`].

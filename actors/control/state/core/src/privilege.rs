@@ -88,7 +88,12 @@ impl State {
         } else {
             "remove these fields, or leave the service as it is deployed"
         };
-        refuse(&refused, hint)
+        if feature_level < level::FOLLOW_WORDS {
+            return refuse(&refused, hint);
+        }
+        // A revision may come from a follow, which has no token.
+        let hint = format!("{hint}; or have an admin grant the right with --allow-privileged");
+        refuse_for("this revision", &refused, &hint)
     }
 
     /// Rejects a new value for a secret or config that a privileged service mounts. With
@@ -147,6 +152,11 @@ struct Refusal {
 }
 
 fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
+    let hint = format!("{alternative}; or use a token issued with --allow-privileged");
+    refuse_for("the token", refused, &hint)
+}
+
+fn refuse_for(subject: &str, refused: &[Refusal], hint: &str) -> Result<(), Fault> {
     let Some(first) = refused.first() else { return Ok(()) };
     let fields = |refusal: &Refusal| {
         refusal.fields.iter().take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ")
@@ -155,12 +165,12 @@ fn refuse(refused: &[Refusal], alternative: &str) -> Result<(), Fault> {
         format!("{} service {} with {}", refusal.change, refusal.service, fields(refusal))
     };
     let changes: Vec<_> = refused.iter().take(NAMED_MAX).map(describe).collect();
-    let message = format!("the token needs the privileged right to {}", changes.join("; to "));
+    let message = format!("{subject} needs the privileged right to {}", changes.join("; to "));
     Err(Fault::new(ErrorCode::PrivilegedRequired, message)
         .with("service", &first.service)
         .with("fields", fields(first))
         .with("needs", "token")
-        .with("hint", format!("{alternative}; or use a token issued with --allow-privileged")))
+        .with("hint", hint))
 }
 
 /// Returns true if the revision is current, still runs, or may return by an automatic rollback.

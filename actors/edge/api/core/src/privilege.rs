@@ -89,8 +89,7 @@ fn added_existing_volume<'a>(state: &State, spec: &'a DeploymentSpec) -> Option<
 }
 
 fn unknown_volume_options(unsearched: Fault, name: &str) -> Fault {
-    let hint = format!(
-        "a token needs the privileged right to add the volume {name} unless every node answers"
-    );
+    let hint =
+        format!("adding the volume {name} needs the privileged right unless every node answers");
     unsearched.with("hint", hint)
 }

@@ -94,7 +94,7 @@ async fn every_class_needs_the_right_for_apply_plan_and_rollback() {
         let refusal = |change: &str| {
             let change = format!("{change} service web with {field}");
             format!(
-                "refused: privileged_required: the token needs the privileged right to {change}"
+                "refused: privileged_required: this revision needs the privileged right to {change}"
             )
         };
         let world = &mut World::new(&["a"]);

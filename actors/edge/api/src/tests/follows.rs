@@ -227,6 +227,7 @@ async fn a_commit_that_needs_a_person_is_blocked_until_one_applies_it() {
         let view = push(&server, apply(&web)).await;
         let reason = view.reason.unwrap();
         assert_eq!((view.state, reason.code, revision(&server)), (FollowState::Blocked, code, 1));
+        assert!(!reason.message.contains("token"), "{reason}");
         assert!(reason.details["next"].ends_with("jaco follow approve shop c1"));
 
         let applied = server.call(apply(&web)).await.unwrap();

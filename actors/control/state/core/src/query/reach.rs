@@ -74,19 +74,29 @@ fn beyond_reach_at(feature_level: u32, deployment: &DeploymentName, added: &[Rea
         listed.push(format!("and {} more", added.len() - LISTED_MAX));
     }
     let listed = listed.join(", ");
+    let (refusal, hint) = reach_words(feature_level, deployment);
+    Fault::new(ErrorCode::Forbidden, format!("{refusal}: {listed}"))
+        .with("reason", "reach")
+        .with("deployment", deployment)
+        .with("additions", listed)
+        .with("hint", hint)
+}
+
+/// Returns the sentence and the hint. The newest name the scope, which a token or a follow may have.
+fn reach_words(feature_level: u32, deployment: &DeploymentName) -> (String, &'static str) {
     let addition = if feature_level >= level::PLAIN_WORDS {
         "access outside the deployment"
     } else {
         "to its reach"
     };
-    let message = format!("a token for \"{deployment}\" may not add {addition}: {listed}");
+    if feature_level >= level::FOLLOW_WORDS {
+        let hint = "make this change once with the scope `deploy` or `admin`, or on a node; later \
+                    revisions can then keep it";
+        return (format!("the scope deploy:{deployment} may not add {addition}"), hint);
+    }
     let hint = "make this change once with the scope `deploy` or `admin`, or on a node; the token \
                 can then keep it";
-    Fault::new(ErrorCode::Forbidden, message)
-        .with("reason", "reach")
-        .with("deployment", deployment)
-        .with("additions", listed)
-        .with("hint", hint)
+    (format!("a token for \"{deployment}\" may not add {addition}"), hint)
 }
 
 fn refuse_any(
