@@ -160,6 +160,22 @@ pub fn await_backups(
 /// Tells a person that the revision which they have just made holds the follow.
 pub fn hold_warning(state: &State, name: &DeploymentName) -> Option<Warning> {
     let follow = state.follows.get(name).filter(|follow| follow.pause.is_none())?;
+    let commit = state.current(name)?.commit.as_deref();
+    // The check that is due ends the hold of a revision with the files of the head.
+    let has_head = commit.is_some() && commit == follow.head.as_deref();
+    if follow.hold.is_none() || has_head {
+        return None;
+    }
+    let replaced = previous_revision(state, name).and_then(|record| record.commit.as_deref());
+    // The rollback of an image keeps the files, which a later commit need not have changed.
+    if commit.is_some() && commit == replaced {
+        let message = format!(
+            "{name} keeps its files, so it goes on following the branch {} unless that has other \
+             files; `jaco follow ls` shows it",
+            follow.settings.source.branch
+        );
+        return Some(Fault::new(ErrorCode::RevisionConflict, message).with("deployment", name));
+    }
     let mut message = format!(
         "{name} follows the branch {}, and the follow is now held: it applies no commit until the \
          branch has what runs, or until `jaco follow resume {name}`",
@@ -174,7 +190,7 @@ pub fn hold_warning(state: &State, name: &DeploymentName) -> Option<Warning> {
 /// Says how an apply differs from the commit that ran, which a stale checkout may never have had.
 fn replaced_commit(state: &State, name: &DeploymentName) -> Option<String> {
     let applied = state.current(name).filter(|record| record.restored_from.is_none())?;
-    let replaced = state.revision(name, state.deployments.get(name)?.previous?)?;
+    let replaced = previous_revision(state, name)?;
     let commit = Follow::short_commit(replaced.commit.as_deref()?);
     let mut parts = vec![format!("this apply replaces commit {commit}")];
     parts.extend(describe_changes(replaced, applied));
@@ -187,4 +203,8 @@ fn replaced_commit(state: &State, name: &DeploymentName) -> Option<String> {
     }
     parts.push("if your checkout lacks that commit, pull and apply again".to_owned());
     Some(parts.join("; "))
+}
+
+fn previous_revision<'a>(state: &'a State, name: &DeploymentName) -> Option<&'a RevisionRecord> {
+    state.revision(name, state.deployments.get(name)?.previous?).map(AsRef::as_ref)
 }

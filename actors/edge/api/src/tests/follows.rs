@@ -11,7 +11,7 @@ use jaco_endpoints::reply::Whole;
 use jaco_endpoints::view::*;
 use jaco_endpoints::{
     AddChunk, AddContent, AddFollow, Apply, Chunk, Endpoint, GetHistory, ListFollows, PauseFollow,
-    PlanFollow, ResumeFollow,
+    PlanFollow, ResumeFollow, Rollback,
 };
 use jaco_model::command::{Command, FollowCheck, FollowFinding, FollowNews, FollowReport};
 use jaco_model::entity::{FollowProject, Rollout, RolloutState};
@@ -333,4 +333,14 @@ async fn a_head_that_waits_for_a_rollout_says_so() {
     let reason = server.call(ListFollows {}).await.unwrap().remove(0).reason.unwrap();
     assert_eq!(reason.message, "the head waits for the rollout of revision 2");
     assert!(reason.details["next"].ends_with("jaco follow resume shop"));
+}
+
+#[actix_web::test]
+async fn a_rollback_to_the_files_of_the_head_announces_no_hold() {
+    let server = following(request()).await;
+    server.call(apply(V2)).await.unwrap();
+    let rollback = Rollback { name: "shop".into(), body: RollbackRequest::default() };
+    let warnings = format!("{:?}", server.call(rollback).await.unwrap().warnings);
+    assert!(!warnings.contains("held"), "{warnings}");
+    assert_eq!(push(&server, apply(V1)).await.state, FollowState::Current);
 }
