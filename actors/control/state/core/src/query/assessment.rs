@@ -367,7 +367,8 @@ impl<'a> Assessor<'a> {
             _ => None,
         };
         if declared.is_some_and(|dependency| dependency_met(state, name, dependency).is_ok()) {
-            return progressing;
+            // The stored reason stays until the rollout reaches this slot.
+            return Verdict::Progressing(None);
         }
         if deployment.stopped.contains(&other) {
             let Fault { message, details, .. } = stopped_fault(name, Some(&other));

@@ -271,3 +271,13 @@ fn a_kill_for_memory_is_stored_and_an_event_only_from_its_feature_level_on() {
         assert_eq!(shop.status(), (DeploymentStatus::Active, 1));
     }
 }
+
+#[test]
+fn a_dependency_that_is_met_is_no_reason_to_wait() {
+    let web = after("web", "db", Condition::ServiceHealthy);
+    let mut shop = Shop::new(&[service("db"), web.clone()]);
+    let unmet = jaco_state::dependency_met(&shop.0, &"shop".into(), &web.depends_on[0]);
+    shop.explain("web", unmet.expect_err("db is not ready"));
+    shop.report("db", Running, |_| {});
+    assert_eq!(shop.verdict("web"), Verdict::Progressing(None));
+}
