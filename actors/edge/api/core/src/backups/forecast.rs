@@ -47,20 +47,20 @@ pub(crate) fn of_revision(facts: &Facts, spec: &DeploymentSpec) -> Result<Vec<Wa
         let (Some(old), Some(new)) = (&group.backup, new) else { continue };
         if old.to == new.to && is_lower(&new.keep, &old.keep) && may_forget(state, new) {
             queries.push(query(&group, new));
-            lowered.push((group.key, new));
+            let changes = lowered_rules(&new.keep, &old.keep).join(", ");
+            lowered.push((group.key, new, changes));
         }
     }
     let answers = facts.backups.get_all(&queries, Need::Backups)?;
     let mut warnings = Vec::new();
-    for ((key, backup), answer) in lowered.into_iter().zip(answers) {
+    for ((key, backup, changes), answer) in lowered.into_iter().zip(answers) {
         let consequence = match answer {
             Ok(listing) => forgetting(&listing.catalog, backup, facts.cluster_time)
-                .unwrap_or_else(|| "its next backup forgets none, but later ones do".to_owned()),
-            Err(_) => {
-                "its next backup forgets those beyond it; the target has sent no list".to_owned()
-            }
+                .unwrap_or_else(|| "older backups are forgotten sooner".to_owned()),
+            Err(_) => "its next scheduled backup may forget older ones".to_owned(),
         };
-        let message = format!("`backup.keep` of {key} is lowered: {consequence}");
+        let message =
+            format!("this revision keeps fewer backups of {key} ({changes}), so {consequence}");
         warnings
             .push(Fault::new(ErrorCode::ValidationFailed, message).with("reason", "lower_keep"));
     }
@@ -88,10 +88,20 @@ fn query(group: &DataGroup, spec: &BackupSpec) -> BackupQuery {
 }
 
 pub(crate) fn is_lower(new: &Retention, old: &Retention) -> bool {
-    let counts = |keep: &Retention| {
-        [keep.last, keep.hourly, keep.daily, keep.weekly, keep.monthly, keep.yearly]
-    };
-    counts(new).into_iter().zip(counts(old)).any(|(new, old)| new < old)
+    !lowered_rules(new, old).is_empty()
+}
+
+fn lowered_rules(new: &Retention, old: &Retention) -> Vec<String> {
+    let rules = [
+        ("last", old.last, new.last),
+        ("hourly", old.hourly, new.hourly),
+        ("daily", old.daily, new.daily),
+        ("weekly", old.weekly, new.weekly),
+        ("monthly", old.monthly, new.monthly),
+        ("yearly", old.yearly, new.yearly),
+    ];
+    let lowered = rules.into_iter().filter(|(_, old, new)| new < old);
+    lowered.map(|(rule, old, new)| format!("`keep.{rule}` from {old} to {new}")).collect()
 }
 
 fn may_forget(state: &State, spec: &BackupSpec) -> bool {
