@@ -84,8 +84,8 @@ pub use recovery::{BackupSchedule, Lineage, LogOutline, Recovery, RecoveryKind};
 pub use rekey::{ExposedCertificate, ExposedCertificateId, KeyChange, Rekey, RevokedToken};
 pub use resource::{ClusterNetwork, Object, ObjectKey, ObjectUser};
 pub use revision::{
-    Deployment, Documents, Origin, RetiredService, RevisionRecord, RevisionStatus, ScaleOverride,
-    Volume,
+    Deployment, Documents, FormerHome, Origin, RetiredService, RevisionRecord, RevisionStatus,
+    ScaleOverride, Volume,
 };
 pub use rollout::{Rollout, RolloutState};
 pub use run::{Run, RunState, ScheduleKey, ScheduleRecord, Trigger};

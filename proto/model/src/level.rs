@@ -282,7 +282,7 @@ pub const UNFOLLOWED_PATHS: u32 = 8;
 /// Enables [`crate::entity::Follow::backups`].
 pub const COMMIT_BACKUPS: u32 = 8;
 
-/// Enables [`crate::entity::RetiredService`].
+/// Enables [`crate::entity::RetiredService`] and [`crate::entity::FormerHome`].
 pub const RETIRED_SERVICES: u32 = 8;
 
 /// The first version that supports each level.

@@ -33,6 +33,20 @@ pub struct Deployment {
     pub updated_at: WallMs,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: BTreeMap<ServiceName, RetiredService>,
+    /// At most one for each replica and node, with the latest last.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_homes: BTreeMap<ReplicaId, Vec<FormerHome>>,
+}
+
+/// A node on which a replica has left anonymous volumes, by its removal or by its placement.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerHome {
+    pub service: ServiceName,
+    pub slot: Slot,
+    pub node: NodeId,
+    /// The revision in which the replica left its previous home, or 0.
+    pub entered_in: Revision,
+    pub left_in: Revision,
 }
 
 /// A service that a revision has removed, and whose anonymous volumes stay for its return.

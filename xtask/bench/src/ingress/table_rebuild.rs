@@ -111,6 +111,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         scale: BTreeMap::new(),
         stopped: Default::default(),
         retired: BTreeMap::new(),
+        former_homes: BTreeMap::new(),
         deleting: None,
         origin: Origin::default(),
         updated_at: WallMs(0),

@@ -170,7 +170,7 @@ impl<'a> Placer<'a> {
                 OldInstance::Running => Freed::default(),
                 OldInstance::Gone => freed_by(state, slot, prefer),
             },
-            prefer,
+            prefer: former_home(cluster, service, slot, prefer).or(prefer),
             footprint,
             only: only.or(required.and_then(|node| cluster.index_of(node))),
             kept_on: kept_on.and_then(|node| cluster.index_of(node)),
@@ -184,6 +184,22 @@ impl<'a> Placer<'a> {
         self.lacks_addresses |= fault.code == ErrorCode::SubnetPoolExhausted;
         Err(fault)
     }
+}
+
+/// Returns the node on which a slot has left anonymous volumes, if the slot is new or its placement
+/// excludes its `last` node.
+fn former_home(
+    cluster: &ClusterCapacity<'_>,
+    service: &Service<'_>,
+    slot: &SlotView<'_>,
+    last: Option<NodeIndex>,
+) -> Option<NodeIndex> {
+    let homes = service.deployment.former_homes.get(&slot.id)?;
+    let is_admitted = |node: NodeIndex| service.spec.placement.admits(cluster.nodes()[node].node);
+    if slot.current.is_some() || !slot.lost.is_empty() || last.is_some_and(is_admitted) {
+        return None;
+    }
+    homes.iter().filter_map(|home| cluster.index_of(&home.node)).rfind(|node| is_admitted(*node))
 }
 
 /// Returns the required node of a slot that belongs to a global service or joins the namespaces of

@@ -28,6 +28,7 @@ mod domains;
 mod entry;
 mod events;
 mod follow;
+mod former_homes;
 mod idempotency;
 mod image;
 mod image_follow;

@@ -78,6 +78,9 @@ pub(super) fn expire(
     }
     let mut deployment = Deployment::clone(&tx.state.deployments[name]);
     deployment.retired.remove(service);
+    if tx.state.current(name).is_none_or(|record| !record.spec.services.contains_key(service)) {
+        super::former_homes::forget(&mut deployment, service);
+    }
     tx.state.put(deployment);
     tx.mark_changed(name);
     Ok(())

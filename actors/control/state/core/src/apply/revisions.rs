@@ -1,7 +1,7 @@
 //! Creates the revisions of a deployment and prunes its history.
 
 use super::spec_hash::spec_hash;
-use super::{Tx, address, jobs, retired_services, runs};
+use super::{Tx, address, former_homes, jobs, retired_services, runs};
 use crate::{Counter, ServiceKey, State};
 use jaco_model::entity::{
     Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
@@ -71,9 +71,12 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         origin: origin.unwrap_or_default(),
         updated_at: tx.now,
         retired,
+        former_homes: deployment.as_ref().map(|old| old.former_homes.clone()).unwrap_or_default(),
     });
     if let Some(current) = &current {
         end_revision(tx, current, content.replaced);
+        let returning = former_homes::follow_rollback(tx, current, &record);
+        record.with_anonymous_volumes.extend(returning);
     }
     super::written_file::keep_mounted(tx, &record.spec);
     inherit_counters(tx, &record.spec);

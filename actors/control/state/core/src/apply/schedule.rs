@@ -6,8 +6,8 @@
 use super::report::end_instance;
 use super::revisions::kept_revisions;
 use super::{
-    Tx, address, data, events, leftovers, next_generation, retired_services, runs, slot_address,
-    volume,
+    Tx, address, data, events, former_homes, leftovers, next_generation, retired_services, runs,
+    slot_address, volume,
 };
 use crate::store::Entity;
 use crate::{Counter, ServiceKey, State, shown_state};
@@ -122,7 +122,7 @@ fn add_replica(
             indexes.next();
         }
     }
-    // Only a restore and a retirement record the node of an anonymous volume.
+    // Only a restore and a retirement bind a new slot to the node of an anonymous volume.
     let retired_on = retired_services::take_home(tx.state, deployment, service, id);
     let restored_on = tx.state.anonymous_primaries(id).next().map(|copy| copy.key.node.clone());
     tx.state.put(Replica {
@@ -154,13 +154,7 @@ fn place(
     {
         return Err(stale(format!("{id} is stopped")));
     }
-    if next_generation(replica.generation) != Some(generation) {
-        let newest = replica.generation.0;
-        return Err(stale(format!(
-            "{id} is at generation {newest}, {} cannot follow",
-            generation.0
-        )));
-    }
+    check_next_generation(&replica, generation)?;
     let member = tx.state.nodes.get(node).ok_or_else(|| not_found("node", node))?;
     let takes_slot = member.schedulable || tx.state.is_kept_on(id, node);
     if member.status != NodeStatus::Ready || !takes_slot {
@@ -207,6 +201,7 @@ fn place(
     };
     // Set from the start: the node may be lost before its first report.
     instance.status.leased = tx.state.needs_lease(&instance);
+    former_homes::before_placement(tx.state, &replica, &instance);
     let mut replica = replica.as_ref().clone();
     replica.generation = generation;
     (replica.waiting, replica.restored_on) = (None, None);
@@ -217,6 +212,15 @@ fn place(
     slot_address::allocate(tx, &instance);
     tx.put_instance(instance, None);
     Ok(())
+}
+
+fn check_next_generation(replica: &Replica, generation: Generation) -> Result<(), Fault> {
+    if next_generation(replica.generation) == Some(generation) {
+        return Ok(());
+    }
+    let id = &replica.id;
+    let newest = replica.generation.0;
+    Err(stale(format!("{id} is at generation {newest}, {} cannot follow", generation.0)))
 }
 
 fn retire(tx: &mut Tx<'_>, id: &InstanceId) -> Result<(), Fault> {
@@ -277,6 +281,7 @@ fn remove_replica(tx: &mut Tx<'_>, id: &ReplicaId) -> Result<(), Fault> {
         return Err(stale(format!("{id} still has an instance")));
     }
     let Some(replica) = tx.state.take::<Replica>(id) else { return Ok(()) };
+    former_homes::after_removal(tx.state, &replica);
     let is_used_again = tx.state.feature_level() >= level::INDEX_REUSE;
     let key = (replica.deployment.clone(), replica.service.clone());
     slot_address::release_if_gone(tx, &key);
