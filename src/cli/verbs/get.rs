@@ -150,6 +150,12 @@ pub(super) fn volumes(globals: &Globals, client: &Client) -> Outcome {
         })
         .optional("LAST_BACKUP", |volume| Some(short_time(globals, volume.last_backup.as_ref()?)))
         .optional("NOTE", |volume| {
+            if let Some(time) = &volume.expires_at {
+                return Some(format!("anonymous, expires {}", short_time(globals, time)));
+            }
+            if volume.left_by.is_some() {
+                return Some("anonymous".to_owned());
+            }
             if volume.lost {
                 return Some("node removed".to_owned());
             }

@@ -53,6 +53,13 @@ pub struct VolumeView {
     /// For a copy that a move fills: the old node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving_from: Option<String>,
+    /// Set if the line stands for all anonymous volumes that this replica has left on the node.
+    /// `name` is then a pattern.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_by: Option<String>,
+    /// For the anonymous volumes of a removed service: the time of their deletion. RFC 3339.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<String>,
 }
 
 open_enum! {

@@ -7,8 +7,8 @@ use jaco_endpoints::view::*;
 use jaco_endpoints::*;
 use jaco_model::command::DataReport;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{PartKind, Role};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::entity::{FormerHome, PartKind, RetiredService, Role, Slot};
+use jaco_model::{ErrorCode, Fault, Revision, WallMs};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -150,4 +150,29 @@ async fn an_anonymous_volume_is_in_use_by_the_replica_that_mounts_it() {
     let copies = volumes.iter().filter(|volume| volume.name.starts_with("jaco_shop-db-0_"));
     let users = Vec::from_iter(copies.map(|volume| volume.in_use_by.join(" ")));
     assert_eq!(users, ["", "shop-db-0.g1"]);
+}
+
+#[actix_web::test]
+async fn left_anonymous_volumes_are_listed_and_expire_only_without_their_service() {
+    let server = shop().await;
+    for (service, replica) in [("db", "shop-db-1"), ("gone", "shop-gone-1")] {
+        let home = FormerHome {
+            service: service.into(),
+            slot: Slot::Index(1),
+            node: "a".into(),
+            entered_in: Revision(0),
+            left_in: Revision(1),
+        };
+        let retired = RetiredService { removed_at: WallMs(0), homes: [].into() };
+        server.daemon.change(|state| {
+            let deployment = Arc::make_mut(state.deployments.get_mut("shop").unwrap());
+            deployment.former_homes.insert(replica.into(), vec![home]);
+            deployment.retired.insert(service.into(), retired);
+        });
+    }
+    let volumes = server.call(ListVolumes {}).await.unwrap();
+    let left = volumes.iter().filter(|volume| volume.left_by.is_some());
+    let left = Vec::from_iter(left.map(|row| (row.name.as_str(), row.expires_at.clone())));
+    let after_a_week = WallMs(7 * 86_400_000).to_string();
+    assert_eq!(left, [("jaco_shop-db-1_*", None), ("jaco_shop-gone-1_*", Some(after_a_week))]);
 }
