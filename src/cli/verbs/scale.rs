@@ -1,5 +1,6 @@
 //! `jaco scale`: overrides the replica counts from the files.
 
+use super::apply::print_warning;
 use crate::client::Client;
 use crate::output::{notice, show};
 use crate::progress::{parse_timeout, reach_unless_stopped, wait_for};
@@ -40,6 +41,9 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: &Scale) -> Outcome {
             name: deployment.clone(),
             body: ScaleRequest { services },
         })?;
+        for warning in &scaled.warnings {
+            print_warning(globals, warning);
+        }
         work::announce(globals, &scaled.work);
         let lines = scaled.services.iter().map(|service| {
             format!("Scaled {deployment}/{}: {} -> {}\n", service.name, service.from, service.to)

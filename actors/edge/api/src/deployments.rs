@@ -2,12 +2,14 @@
 //!
 //! `apply.rs`, `rollback.rs`, `stop.rs`, `delete.rs` and `wait.rs` have the others.
 
+use crate::apply::{compute, gather};
 use crate::cluster_handle::Cluster;
 use crate::context::{Api, Handle};
 use crate::ports::with_ports;
 use crate::request::RequestContext;
 use crate::response::{ApiResult, invalid_field, rfc3339, unexpected_reply};
 use crate::target::find_deployment;
+use jaco_api_core::scale_warnings;
 use jaco_endpoints::view::{
     AppliedView, DeploymentState, DeploymentSummary, DeploymentView, RevisionView, ScaledService,
     ScaledView, ServiceMode, ServiceSummary, Warning,
@@ -91,6 +93,8 @@ impl Handle for GetHistory {
 
 impl Handle for Scale {
     async fn handle(self, api: Arc<Api>, request: RequestContext) -> ApiResult<ScaledView> {
+        // The warnings are no part of the receipt, which nodes of any version must read.
+        let mut warnings = Vec::new();
         let prepare = async {
             let deployment = find_deployment(&*api.state()?, &self.name)?;
             // Checked here, because all versions must apply a log entry in the same way.
@@ -103,7 +107,12 @@ impl Handle for Scale {
                 return Err(fault.with("service", service).into());
             }
             let services = self.body.services.iter().map(|(name, n)| (ServiceName::new(name), *n));
-            Ok((Command::Scale { deployment, services: services.collect() }, ()))
+            let services = BTreeMap::from_iter(services);
+            let command =
+                Command::Scale { deployment: deployment.clone(), services: services.clone() };
+            let facts = gather::facts(&api, api.states.unfiltered());
+            warnings = compute(move || scale_warnings(&facts, &deployment, services)).await?;
+            Ok((command, ()))
         };
         let (reply, (), work) = api.disrupt(&request.with_body(&self.body), prepare).await?;
         let Reply::Scaled { services } = reply else {
@@ -112,7 +121,7 @@ impl Handle for Scale {
         let services = services.into_iter();
         let services =
             services.map(|(name, (from, to))| ScaledService { name: name.to_string(), from, to });
-        Ok(ScaledView { deployment: self.name, services: services.collect(), work })
+        Ok(ScaledView { deployment: self.name, services: services.collect(), work, warnings })
     }
 }
 

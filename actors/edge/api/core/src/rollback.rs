@@ -1,13 +1,15 @@
 //! Decides and previews a rollback.
 //!
-//! Only the state machine chooses the revision to restore, in `apply/deploy.rs`. Both functions
+//! Only the state machine chooses the revision to restore, in `apply/deploy.rs`. The functions
 //! learn its choice by applying the command to a copy of the state.
 
 use crate::backups::forecast;
-use crate::decision::Objections;
-use crate::facts::{Facts, Undecided};
+use crate::data;
+use crate::decision::{Findings, Objections};
+use crate::facts::{Facts, Need, Undecided};
 use crate::plan::{Scenario, simulate};
 use crate::request::Requester;
+use crate::warning_kind::WarningKind;
 use jaco_endpoints::view::{PreviewView, RollbackRequest, Warning};
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Reply, Rollback};
@@ -60,11 +62,47 @@ pub fn decide(
     decision.warnings.extend(earlier_version_warnings(&after, deployment));
     let is_visible = |name: &DeploymentName| requester.rights.reads(name);
     decision.warnings.extend(after.rollback_warnings(deployment, &is_visible));
+    let mut findings = Findings::default();
     if requester.rights.deploys(deployment) {
         check_privileges(state, &requester.rights, restored)?;
-        decision.warnings.extend(forecast::of_revision(facts, &restored.spec)?);
+        findings.warn(WarningKind::LessProtection, forecast::of_revision(facts, &restored.spec)?);
     }
+    decision.warnings.extend(findings.finish().0);
     Ok(decision)
+}
+
+/// Returns the changes to data that follow from `command`. They are no part of [`decide`], because
+/// they need the layouts of images, for which a rollback must not wait long.
+pub fn data_changes(command: &Rollback, facts: &Facts) -> Result<Vec<Warning>, Undecided> {
+    let mut findings = Findings::default();
+    let trial = facts.try_command(&Requester::local(), Command::Rollback(command.clone()));
+    if let Ok((after, _)) = &trial
+        && let Some(restored) = after.current(&command.deployment)
+    {
+        data::list_rollback_changes(facts, command, restored, &mut findings)?;
+    }
+    Ok(findings.finish().0)
+}
+
+/// Like [`data_changes`], with a warning in place of each image that `facts` lack.
+pub fn data_changes_without_images(
+    command: &Rollback,
+    mut facts: Facts,
+) -> Result<Vec<Warning>, Fault> {
+    loop {
+        let need = match data_changes(command, &facts) {
+            Ok(warnings) => return Ok(warnings),
+            Err(Undecided::Refused(fault)) => return Err(fault),
+            Err(Undecided::Needs(need)) => *need,
+        };
+        let Need::Layouts(queries) = need else {
+            return Err(Fault::new(ErrorCode::Internal, "the changes to data need further facts"));
+        };
+        for query in queries {
+            let cause = Fault::new(ErrorCode::ImagePullFailed, "it was not read in time");
+            facts.layouts.insert(query, Err(cause));
+        }
+    }
 }
 
 /// Returns the revision that `decision` restores, and its effect.

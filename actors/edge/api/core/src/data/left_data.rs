@@ -90,7 +90,11 @@ impl<'a> NewMounts<'a> {
     /// Warns about the anonymous volumes of an earlier cluster, which decide no placement.
     fn anonymous_elsewhere(&self, service: &ServiceSpec, found: &Found<'_>) -> Option<Warning> {
         let retired = self.state.retired_service(&self.spec.name, &service.name);
-        if retired.is_some_and(|retired| !retired.homes.is_empty()) {
+        let first = name::replica_id(&self.spec.name, &service.name, 0);
+        let deployment = self.state.deployments.get(&self.spec.name);
+        if retired.is_some_and(|retired| !retired.homes.is_empty())
+            || deployment.is_some_and(|deployment| deployment.former_homes.contains_key(&first))
+        {
             return None;
         }
         if self.state.nodes.values().filter(|node| service.placement.admits(node)).count() == 1

@@ -4,6 +4,7 @@
 
 mod data_changes;
 mod harmful_commits;
+mod former_homes;
 mod histories;
 mod images;
 mod kept_data;

@@ -221,7 +221,7 @@ fn node(name: &str, raft_id: u64) -> Node {
 }
 
 /// The hosts are empty, no tag moves, and no backup target answers.
-fn answer(need: Need, facts: &mut Facts) {
+pub(crate) fn answer(need: Need, facts: &mut Facts) {
     match need {
         Need::Inventories(query) => {
             let answers = query.nodes.iter().map(|node| (node.clone(), Ok(Inventory::default())));
