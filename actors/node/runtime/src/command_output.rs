@@ -99,7 +99,7 @@ impl DriverHandle {
     ) -> Result<CommandOutput, Fault> {
         // Arguments may contain a password, so faults name only the program. By mistake, the first
         // item may be a whole command line.
-        let values = PrivateValues::of_command(&spec.command);
+        let values = PrivateValues::of_command(&spec.command, spec.user.as_deref());
         let program = values.hide_in_text(spec.command.first().map_or("", String::as_str));
         let subject = format!("`{program}` in {}", instance.id.replica);
         let not_started =

@@ -155,12 +155,13 @@ fn failure(exit_code: i64, error: ErrorCode, message: String) -> ExecReport {
     ExecReport::Ended { exit_code: Some(exit_code), fault: Some(fault) }
 }
 
-/// Hides the arguments of the command, which the engine quotes if it cannot start it.
+/// Hides the arguments and the user of the command, which the engine quotes if it cannot start it.
 fn without_arguments(mut report: ExecReport, run: &Run) -> ExecReport {
     if let ExecReport::Ended { fault: Some(fault), .. } = &mut report
         && let Some(command) = &run.options.command
     {
-        fault.message = PrivateValues::of_command(command).hide_in_text(&fault.message);
+        let values = PrivateValues::of_command(command, run.options.user.as_deref());
+        fault.message = values.hide_in_text(&fault.message);
     }
     report
 }

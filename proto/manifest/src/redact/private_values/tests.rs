@@ -3,7 +3,8 @@
 use super::PrivateValues;
 use jaco_fixtures::{data, deployment, service};
 use jaco_model::spec::{
-    Healthcheck, HealthcheckTest, Hook, HttpProbe, Probe, ProbeCheck, ProbeSpec, ServiceSpec,
+    Healthcheck, HealthcheckTest, Hook, HttpProbe, ObjectKind, Probe, ProbeCheck, ProbeSpec,
+    ServiceSpec,
 };
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::collections::BTreeMap;
@@ -25,6 +26,21 @@ const FIELDS: &[(&str, Plant)] = &[
     ("working_dir", |web, value| web.container.working_dir = Some(value.to_owned())),
     ("hostname", |web, value| web.container.hostname = Some(value.to_owned())),
     ("domainname", |web, value| web.container.domainname = Some(value.to_owned())),
+    ("group", |web, value| web.container.user = Some(format!("0:{value}"))),
+    ("extra_hosts", |web, value| web.container.extra_hosts = vec![format!("db:{value}")]),
+    ("dns", |web, value| web.container.dns = vec![value.to_owned()]),
+    ("dns_opt", |web, value| web.container.dns_opt = vec![format!("ndots:{value}")]),
+    ("dns_search", |web, value| web.container.dns_search = vec![value.to_owned()]),
+    ("mac_address", |web, value| web.container.mac_address = Some(value.to_owned())),
+    ("security_opt", |web, value| {
+        web.container.security.security_opt = vec![format!("label=type:{value}")]
+    }),
+    ("cgroup_parent", |web, value| web.container.security.cgroup_parent = Some(value.to_owned())),
+    ("device rule", |web, value| {
+        web.container.resources.device_cgroup_rules = vec![value.to_owned()]
+    }),
+    ("deploy.labels", |web, value| web.labels = map(value)),
+    ("grpc", |web, value| set_probe(web, ProbeCheck::Grpc { port: 80, service: value.to_owned() })),
     ("post_start", |web, value| web.container.post_start = vec![hook(value, "")]),
     ("pre_stop", |web, value| web.container.pre_stop = vec![hook(value, "")]),
     ("variable of a hook", |web, value| web.container.post_start = vec![hook("", value)]),
@@ -36,7 +52,8 @@ const FIELDS: &[(&str, Plant)] = &[
 ];
 
 /// Each value as it is, after Go's `%q`, and after a second `%q`.
-const VALUES: [[&str; 3]; 3] = [
+const VALUES: [[&str; 3]; 4] = [
+    ["marlin"; 3],
     ["hunter2-marker"; 3],
     [r#"a"b\c'größe"#, r#"a\"b\\c'größe"#, r#"a\\\"b\\\\c'größe"#],
     ["top\nmark\x1b\u{a0}1", r"top\nmark\x1b\u00a01", r"top\\nmark\\x1b\\u00a01"],
@@ -141,7 +158,12 @@ fn no_failure_quotes_the_value_of_any_field() {
         volume.driver_opts = map(spellings[0]);
         shop.volumes.insert("data".to_owned(), volume);
         assert_hidden("volume", &PrivateValues::of_service(&service("web", &[]), &shop), spellings);
-        assert_hidden("backup", &PrivateValues::of_command(&command(spellings[0])), spellings);
+        assert_hidden(
+            "backup",
+            &PrivateValues::of_command(&command(spellings[0]), None),
+            spellings,
+        );
+        assert_hidden("its user", &PrivateValues::of_command(&[], Some(spellings[0])), spellings);
     }
 }
 
@@ -149,13 +171,13 @@ fn no_failure_quotes_the_value_of_any_field() {
 fn a_short_password_is_hidden_in_its_line_and_alone() {
     for (line, shown) in [
         ("redis-server --requirepass pw42", "redis-server ***"),
-        ("mysql -ppw42", "mysql -p***"),
+        ("mysql -ppw42", "mysql ***"),
         ("psql postgres://ann:pw42@db/shop", "psql ***"),
         ("mount password=pw42,vers=3", "mount ***"),
         ("PGPASSWORD=pw42 psql", "***"),
         ("--password=pw42", "***"),
     ] {
-        let values = PrivateValues::of_command(&[line.to_owned()]);
+        let values = PrivateValues::of_command(&[line.to_owned()], None);
         assert_eq!(values.hide_in_text(line), shown);
         assert_eq!(values.hide_in_text("`pw42` is wrong"), "`***` is wrong", "{line}");
     }
@@ -163,7 +185,7 @@ fn a_short_password_is_hidden_in_its_line_and_alone() {
 
 #[test]
 fn a_cut_value_is_hidden() {
-    let values = PrivateValues::of_command(&command("hunter2-marker"));
+    let values = PrivateValues::of_command(&command("hunter2-marker"), None);
     let filler = "x".repeat(500);
     for (text, shown) in [
         ("r2-marker _", "*** _"),
@@ -187,9 +209,41 @@ fn programs_and_ordinary_words_stay() {
     let values = PrivateValues::of_service(&web, &deployment("shop", &[]));
     for text in [
         r#"exec: "/app/serve": stat /app/serve: no such file or directory"#,
-        "its healthcheck fails: exit code 1",
+        "exit code 1",
         "error mounting to rootfs",
     ] {
         assert_eq!(values.hide_in_text(text), text);
+    }
+    for (output, shown) in [("", ""), ("no healthcheck", "no ***")] {
+        let message = |output: &str| format!("its healthcheck fails: {output}");
+        let fault = Fault::new(ErrorCode::Unhealthy, message(output)).with("output", output);
+        assert_eq!(values.hide_in_fault(fault).message, message(shown));
+    }
+}
+
+#[test]
+fn a_part_of_an_argument_is_hidden_alone() {
+    for (argument, text, shown) in [
+        ("--colour=marlin", "marlin is no colour", "*** is no colour"),
+        ("https://example.com/hooks/T0-marker", "no hook T0-marker", "no hook ***"),
+        ("http://127.0.0.1:80/", "127.0.0.1 refuses", "127.0.0.1 refuses"),
+    ] {
+        assert_eq!(PrivateValues::of_command(&command(argument), None).hide_in_text(text), shown);
+    }
+}
+
+#[test]
+fn the_contents_of_secrets_and_configs_are_hidden() {
+    for (kind, content, text, shown) in [
+        (ObjectKind::Secret, "pw42\r\n", "pw42 is wrong", "*** is wrong"),
+        (ObjectKind::Secret, "first\nsecond\n", "got first second", "got *** ***"),
+        (ObjectKind::Secret, "db:5432:*:ann:marlin", "marlin is wrong", "*** is wrong"),
+        (ObjectKind::Secret, r#"{"pin": "marlin"}"#, "the pin marlin", "the pin ***"),
+        (ObjectKind::Config, "upstream T0-marker;", "T0-marker: no upstream", "***: no upstream"),
+    ] {
+        let contents = [(kind, content.as_bytes().to_vec())];
+        let values =
+            PrivateValues::with_contents(&service("web", &[]), &deployment("shop", &[]), &contents);
+        assert_eq!(values.hide_in_text(text), shown);
     }
 }
