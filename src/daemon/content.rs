@@ -10,10 +10,11 @@ use jaco_images::Images;
 use jaco_kit::{Branch, Clock, task};
 use jaco_membership::{Host, system_envelope};
 use jaco_model::command::Command;
-use jaco_model::spec::{FileMount, IdShift};
-use jaco_model::{DeploymentName, Fault, NodeId, WallMs};
+use jaco_model::spec::{FileMount, FileSource, IdShift, OBJECT_MAX};
+use jaco_model::{DeploymentName, ErrorCode, Fault, InstanceId, NodeId, WallMs};
 use jaco_peers::rpc::Rpc;
 use jaco_runtime::DriverHandle;
+use jaco_runtime_core::PrivateValues;
 use jaco_state::State;
 use jaco_volumes::Volumes;
 use std::path::PathBuf;
@@ -129,6 +130,34 @@ impl jaco_runtime::Content for Content {
         shift: IdShift,
     ) -> BoxFuture<'a, Result<PathBuf, Fault>> {
         Box::pin(async move { Ok(self.store.unpack(deployment, file, shift).await?) })
+    }
+
+    fn private_values<'a>(
+        &'a self,
+        instance: &'a InstanceId,
+    ) -> BoxFuture<'a, Result<Option<PrivateValues>, Fault>> {
+        Box::pin(async move {
+            let state = self.store.state();
+            let specs = state.instances.get(instance).and_then(|found| state.specs_of(found));
+            let Some((deployment, service)) = specs else {
+                return Err(Fault::new(ErrorCode::NotFound, format!("{instance} does not exist")));
+            };
+            let mut contents = Vec::new();
+            for file in &service.container.files {
+                if let FileSource::Object(object) = &file.source {
+                    let content = self.store.read(file.content.clone(), OBJECT_MAX).await?;
+                    contents.push((object.kind, content));
+                }
+            }
+            if contents.is_empty() {
+                return Ok(None);
+            }
+            // Large contents take too long for the thread of the driver.
+            let service = service.clone();
+            let deployment = deployment.clone();
+            let collect = move || PrivateValues::with_contents(&service, &deployment, &contents);
+            Ok(Some(task::blocking(collect).await))
+        })
     }
 
     fn report_writes(&self) -> BoxFuture<'_, ()> {

@@ -124,7 +124,7 @@ impl Store {
         .await
     }
 
-    pub(crate) fn state(&self) -> Arc<State> {
+    pub fn state(&self) -> Arc<State> {
         self.cluster.states().borrow().clone()
     }
 

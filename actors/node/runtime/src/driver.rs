@@ -11,6 +11,7 @@ use crate::image::{ImageSources, ImageUser, PullTable, WantedImage};
 use crate::lease_watchdog::Watchdog;
 use crate::logs::{LogQuery, LogStream};
 use crate::meters::{self, Request};
+use crate::private_output;
 use crate::probe::probe;
 use crate::process::Process;
 use crate::processes;
@@ -250,7 +251,11 @@ impl Inner {
                 self.cut_inputs.iter().for_each(|id| (self.deliver)(Input::InputCut(id.clone())));
                 self.holds.remind_core();
                 let request = async { self.engine("observe")?.observe(&self.cluster_id).await };
-                Input::Observed { op, result: request.await }
+                let mut result = request.await;
+                if let Ok(found) = &mut result {
+                    private_output::hide_in_health(&self.files, &mut found.containers).await;
+                }
+                Input::Observed { op, result }
             }
             Effect::FindProcesses { op, containers } => Input::ProcessesFound {
                 op,
@@ -304,18 +309,32 @@ impl Inner {
             }
             Effect::Inspect { op, container } => {
                 let request = async { self.engine("inspect")?.inspect(&container).await };
-                Input::Inspected { op, result: request.await }
+                let mut result = request.await;
+                if let Ok(found) = &mut result {
+                    private_output::hide_in_health(&self.files, found.as_mut_slice()).await;
+                }
+                Input::Inspected { op, result }
             }
-            Effect::Exec { op, container, hook, timeout } => {
+            Effect::Exec { op, instance, container, hook, timeout } => {
                 let request = async {
                     let engine = self.engine("exec")?;
                     engine.cutting_copies(&container, engine.exec(&container, &hook, timeout)).await
                 };
-                Input::Executed { op, result: contain("exec", request).await }
+                let mut result = contain("exec", request).await;
+                let output = match &mut result {
+                    Ok(outcome) => &mut outcome.output,
+                    Err(fault) => &mut fault.reason,
+                };
+                *output = private_output::hide(&self.files, &instance, output).await;
+                Input::Executed { op, result }
             }
-            Effect::Probe { op, address, check, timeout, container } => {
+            Effect::Probe { op, instance, address, check, timeout, container } => {
                 let probed = task::attempt(self.probe(&address, check, timeout, &container)).await;
-                Input::Probed { op, result: probed.unwrap_or_else(|bug| Err(bug.to_string())) }
+                let mut result = probed.unwrap_or_else(|bug| Err(bug.to_string()));
+                if let Err(output) = &mut result {
+                    *output = private_output::hide(&self.files, &instance, output).await;
+                }
+                Input::Probed { op, result }
             }
             Effect::CountConnections { op, container, ports, from, outside } => {
                 let is_outside = |peer: Ipv4Addr| outside.is_some_and(|pool| !pool.contains(&peer));

@@ -4,8 +4,8 @@
 use crate::saved_logs::SavedLogs;
 use futures_util::future::BoxFuture;
 use jaco_model::spec::{FileMount, IdShift};
-use jaco_model::{DeploymentName, Fault};
-use jaco_runtime_core::EngineFault;
+use jaco_model::{DeploymentName, Fault, InstanceId};
+use jaco_runtime_core::{EngineFault, PrivateValues};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +19,13 @@ pub trait Content: std::fmt::Debug + Send + Sync {
         file: &'a FileMount,
         shift: IdShift,
     ) -> BoxFuture<'a, Result<PathBuf, Fault>>;
+
+    /// Returns the values of an instance with the contents of its secrets and configs, or `None` if
+    /// it mounts neither.
+    fn private_values<'a>(
+        &'a self,
+        instance: &'a InstanceId,
+    ) -> BoxFuture<'a, Result<Option<PrivateValues>, Fault>>;
 
     /// Records the files that containers have written to. A failure is retried in the background.
     fn report_writes(&self) -> BoxFuture<'_, ()>;

@@ -134,6 +134,8 @@ pub enum Effect {
     Exec {
         /// Answered by `Executed`.
         op: OpId,
+        /// The instance whose secrets are hidden in the output.
+        instance: InstanceId,
         container: String,
         hook: Hook,
         /// Kill it and report failure after this long.
@@ -143,6 +145,8 @@ pub enum Effect {
     Probe {
         /// Answered by `Probed`.
         op: OpId,
+        /// The instance whose secrets are hidden in the output.
+        instance: InstanceId,
         /// The replica's address: loopback in host mode, and empty if it has none.
         address: String,
         check: ProbeCheck,

@@ -92,7 +92,8 @@ async fn exec(
         environment: BTreeMap::new(),
     };
     let container = id.to_owned();
-    match harness.run(|op| Effect::Exec { op, container, hook, timeout }).await {
+    let instance = "shop-web-0.g1".parse().unwrap();
+    match harness.run(|op| Effect::Exec { op, instance, container, hook, timeout }).await {
         Input::Executed { result, .. } => result,
         other => panic!("{other:?}"),
     }
@@ -191,6 +192,7 @@ async fn commands_run_in_it(harness: &mut Harness, id: &str) {
     let check = ProbeCheck::Exec { command: texts(&["/probe", "job", "0", "3"]) };
     let probe = |op| Effect::Probe {
         op,
+        instance: "shop-web-0.g1".parse().unwrap(),
         address: String::new(),
         check,
         timeout: Millis::secs(30),

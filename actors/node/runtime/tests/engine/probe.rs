@@ -47,6 +47,7 @@ impl Prober {
     async fn probe(&mut self, address: &str, check: ProbeCheck) -> Result<(), String> {
         self.driver.run(Effect::Probe {
             op: OpId(1),
+            instance: "shop-web-0.g1".parse().unwrap(),
             address: address.to_owned(),
             check,
             timeout: Millis(1_000),

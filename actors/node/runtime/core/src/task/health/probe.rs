@@ -88,6 +88,7 @@ impl ProbeState {
         self.next_at = now.plus(interval.std().max(INTERVAL_MIN));
         self.op = Some(ops.issue_for(target.instance, |op| Effect::Probe {
             op,
+            instance: target.instance.clone(),
             address: target.address.to_owned(),
             check: self.probe.check.clone(),
             timeout: self.probe.timeout,

@@ -128,6 +128,7 @@ impl Startup {
         };
         let op = cx.ops.issue_for(assignment.id(), |op| Effect::Exec {
             op,
+            instance: assignment.id().clone(),
             container: id.to_owned(),
             hook: hook.clone(),
             timeout: service.start_limit,

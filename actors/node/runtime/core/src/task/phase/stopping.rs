@@ -344,6 +344,7 @@ impl GracefulStop {
             Some(hook) if timeout.0 > 0 && !self.is_resumed => {
                 let op = cx.ops.issue_for(assignment.id(), |op| Effect::Exec {
                     op,
+                    instance: assignment.id().clone(),
                     container: container.to_owned(),
                     hook: hook.clone(),
                     timeout,
