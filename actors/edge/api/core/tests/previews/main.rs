@@ -3,8 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod data_changes;
-mod harmful_commits;
 mod former_homes;
+mod harmful_commits;
 mod histories;
 mod images;
 mod kept_data;
