@@ -285,6 +285,9 @@ pub const COMMIT_BACKUPS: u32 = 8;
 /// Enables [`crate::entity::RetiredService`] and [`crate::entity::FormerHome`].
 pub const RETIRED_SERVICES: u32 = 8;
 
+/// Enables [`crate::entity::Deployment::rolled_back_images`].
+pub const ROLLED_BACK_IMAGES: u32 = 8;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];

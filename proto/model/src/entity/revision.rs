@@ -36,6 +36,9 @@ pub struct Deployment {
     /// At most one for each replica and node, with the latest last.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_homes: BTreeMap<ReplicaId, Vec<FormerHome>>,
+    /// The digests that a person has rolled back and that have not run since, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rolled_back_images: Vec<String>,
 }
 
 /// A node on which a replica has left anonymous volumes, by its removal or by its placement.

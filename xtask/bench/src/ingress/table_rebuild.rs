@@ -112,6 +112,7 @@ fn insert_deployment(state: &mut State, number: usize, fresh: usize) {
         stopped: Default::default(),
         retired: BTreeMap::new(),
         former_homes: BTreeMap::new(),
+        rolled_back_images: Vec::new(),
         deleting: None,
         origin: Origin::default(),
         updated_at: WallMs(0),

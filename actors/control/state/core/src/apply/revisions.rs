@@ -72,6 +72,9 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
         updated_at: tx.now,
         retired,
         former_homes: deployment.as_ref().map(|old| old.former_homes.clone()).unwrap_or_default(),
+        rolled_back_images: deployment
+            .map(|old| old.rolled_back_images.clone())
+            .unwrap_or_default(),
     });
     if let Some(current) = &current {
         end_revision(tx, current, content.replaced);
@@ -85,10 +88,24 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     address::refresh(tx, &name);
     runs::sync_schedules(tx, &name);
     runs::follow_new_jobs(tx, &name);
+    record_rolled_back_images(tx.state, &name);
     prune_history(tx.state, &name);
     super::image_follow::follow_revision(tx, &name, current.as_deref());
     tx.mark_changed(&name);
     number
+}
+
+/// Keeps what the history tells of rollbacks, since the history is short.
+fn record_rolled_back_images(state: &mut State, name: &DeploymentName) {
+    if state.feature_level() < level::ROLLED_BACK_IMAGES {
+        return;
+    }
+    let deployment = &state.deployments[name];
+    let rolled_back_images = Vec::from_iter(state.undone_digests(name).into_iter().cloned());
+    if rolled_back_images != deployment.rolled_back_images {
+        let deployment = Deployment { rolled_back_images, ..Deployment::clone(deployment) };
+        state.put(deployment);
+    }
 }
 
 /// Returns the commit of the revision whose files `content` takes over. An apply brings its own.

@@ -5,10 +5,37 @@ use jaco_model::DeploymentName;
 use jaco_model::entity::{RevisionRecord, RevisionStatus};
 use std::collections::BTreeSet;
 
+/// A deployment forgets the oldest beyond this number.
+const UNDONE_MAX: usize = 100;
+
 impl State {
     /// Returns the digests that a followed tag skips. A deployment with data adds those that a person
     /// has rolled back, and that have not run since.
     pub fn rolled_back_digests(&self, name: &DeploymentName) -> BTreeSet<&str> {
+        let mut digests =
+            BTreeSet::from_iter(self.undone_digests(name).into_iter().map(String::as_str));
+        let tags = self.image_follows.get(name).into_iter().flat_map(|follow| follow.tags.values());
+        digests.extend(tags.flat_map(|tag| &tag.skipped).map(|skipped| skipped.digest.as_str()));
+        digests
+    }
+
+    /// Returns those of a person's rollbacks, oldest first.
+    pub(crate) fn undone_digests(&self, name: &DeploymentName) -> Vec<&String> {
+        let Some((deployment, current)) = self.deployments.get(name).zip(self.current(name)) else {
+            return Vec::new();
+        };
+        let mut digests = Vec::from_iter(&deployment.rolled_back_images);
+        for digest in self.undone_in_history(name) {
+            if !digests.contains(&digest) {
+                digests.push(digest);
+            }
+        }
+        let running = digests_of(current);
+        digests.retain(|digest| !running.contains(digest));
+        digests.split_off(digests.len().saturating_sub(UNDONE_MAX))
+    }
+
+    fn undone_in_history(&self, name: &DeploymentName) -> BTreeSet<&String> {
         let mut digests = BTreeSet::new();
         let mut records = Vec::from_iter(self.kept_records(name));
         records.sort_by_key(|record| record.number);
@@ -24,12 +51,10 @@ impl State {
             }
             digests = &digests - &digests_of(next);
         }
-        let tags = self.image_follows.get(name).into_iter().flat_map(|follow| follow.tags.values());
-        digests.extend(tags.flat_map(|tag| &tag.skipped).map(|skipped| skipped.digest.as_str()));
         digests
     }
 }
 
-fn digests_of(record: &RevisionRecord) -> BTreeSet<&str> {
-    record.images.values().map(|pin| pin.digest.as_str()).collect()
+fn digests_of(record: &RevisionRecord) -> BTreeSet<&String> {
+    record.images.values().map(|pin| &pin.digest).collect()
 }

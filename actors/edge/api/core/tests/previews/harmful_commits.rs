@@ -51,3 +51,18 @@ fn a_revert_to_a_rolled_back_image_is_listed() {
     world.apply(&world.compile(&db("app:3", "")));
     assert_listed(&world, &db("app:2", ""), "rolled_back_image: db");
 }
+
+#[test]
+fn a_rollback_counts_beyond_the_history_until_the_image_has_run_again() {
+    let mut world = World::running(&db("app:1", ""));
+    world.apply(&world.compile(&db("app:2", "")));
+    world.roll_back();
+    for number in 0..world.state.cluster.as_ref().unwrap().history_limit {
+        world.apply(&world.compile(&db(&format!("app:1.{number}"), "")));
+    }
+    assert_listed(&world, &db("app:2", ""), "rolled_back_image: db");
+
+    world.apply(&world.compile(&db("app:2", "")));
+    world.apply(&world.compile(&db("app:3", "")));
+    assert_eq!(world.data_changes(&db("app:2", "")), [""; 0]);
+}
