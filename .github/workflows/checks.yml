@@ -1,4 +1,4 @@
-# Runs all checks of each change. See CONTRIBUTING.md.
+# Runs all checks of each change. See docs/testing.md.
 name: checks
 
 on:

@@ -1,5 +1,5 @@
 # Runs all suites, tries new seeds of the simulator and of the property tests, and fuzzes.
-# See CONTRIBUTING.md.
+# See docs/testing.md.
 name: nightly
 
 on:

@@ -53,10 +53,11 @@ mod tests {
     #[test]
     fn a_link_needs_its_file_and_its_heading() {
         let page = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../CONTRIBUTING.md"));
-        let text = "[a](docs) [b](#labs) [c](docs/style.md#names-and-types) [d](https://example.com)\n\
+        let text = "[a](docs) [b](#contributing) [c](docs/style.md#names-and-types) \
+            [d](https://example.com)\n\
             ```\n[code](gone.md)\n```\n\
-            [e](gone.md) [f](docs/style.md#labs)\n";
-        let broken = ["gone.md", "docs/style.md#labs"];
+            [e](gone.md) [f](docs/style.md#contributing)\n";
+        let broken = ["gone.md", "docs/style.md#contributing"];
         assert_eq!(
             violations(page, text),
             broken.map(|target| format!(":5: the link to {target} is broken"))
