@@ -11,7 +11,12 @@ use crate::{scripts, test, tidy};
 
 /// Check the format, lints, layering and documentation, and run the default suite.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "ci")]
+#[argh(
+    subcommand,
+    name = "ci",
+    note = "Needs root, and installs system packages with apt.",
+    note = ".ci/run does the same on a machine that has only Rust."
+)]
 pub(crate) struct Ci {}
 
 impl Ci {

@@ -19,7 +19,12 @@ use crate::workspace::example;
 /// Deploy an example on a lab host, update it without downtime and remove it. With three hosts:
 /// form a cluster, serve an HTTPS route on every node, and pull the plug under a site's database.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "demo")]
+#[argh(
+    subcommand,
+    name = "demo",
+    note = "Needs root, and installs system packages with apt.",
+    note = "It starts its own Docker Engines, and does not touch your containers."
+)]
 pub(crate) struct Demo {
     /// number of hosts, 1 or 3 (default 1)
     #[argh(option, default = "1")]

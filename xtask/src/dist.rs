@@ -42,7 +42,7 @@ const PROGRAMS: [(&str, &str); 5] = [
 
 /// Build the static release binary into target/dist and check that it runs in an empty chroot.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "dist")]
+#[argh(subcommand, name = "dist", note = "docs/releasing.md has the steps of a release.")]
 pub(crate) struct Dist {
     /// make, sign and check tar.gz, deb, rpm and apk in target/dist/packages
     #[argh(switch)]

@@ -17,7 +17,11 @@ const RUSTFLAGS: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-
 
 /// Fuzz the parsers that face the network or a user's files.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "fuzz")]
+#[argh(
+    subcommand,
+    name = "fuzz",
+    note = "An input that fails is saved in target/fuzz/runs; make it a unit test."
+)]
 pub(crate) struct Fuzz {
     /// seconds for each target (default 600)
     #[argh(option, default = "600")]

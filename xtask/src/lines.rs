@@ -9,7 +9,7 @@ use jaco_lab::site::output;
 
 use crate::workspace::root;
 
-/// Count the product's lines of code, without tests, comments and blank lines.
+/// Count the product's lines of code in each crate, without tests, comments and blank lines.
 #[derive(Debug, FromArgs)]
 #[argh(subcommand, name = "lines")]
 pub(crate) struct Lines {

@@ -39,6 +39,11 @@ use argh::FromArgs;
 
 /// Developer tasks of JACO.
 #[derive(Debug, FromArgs)]
+#[argh(
+    note = "`cargo xtask TASK --help` describes a task.",
+    note = "Tasks that start labs need root, and install system packages with apt.",
+    note = "CONTRIBUTING.md has a first change without root. See also docs/testing.md."
+)]
 struct Args {
     #[argh(subcommand)]
     task: Task,

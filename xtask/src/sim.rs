@@ -11,7 +11,12 @@ use crate::workspace::{cargo, exit_code};
 
 /// Simulate clusters with faults in one process, and check all invariants after every event.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "sim")]
+#[argh(
+    subcommand,
+    name = "sim",
+    example = "cargo xtask sim --moves --seeds 100",
+    example = "cargo xtask sim --seed 7 --trace"
+)]
 pub(crate) struct Sim {
     /// number of seeds (default 1000)
     #[argh(option, default = "1000")]

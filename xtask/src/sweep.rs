@@ -31,7 +31,12 @@ const SCENARIOS: [&[&str]; 10] = [
 
 /// Simulate today's seeds in every scenario, then fuzz every parser.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "sweep")]
+#[argh(
+    subcommand,
+    name = "sweep",
+    note = "Keep a seed that fails in tests/sim/regressions.txt, with a script that",
+    note = "pins its fault."
+)]
 pub(crate) struct Sweep {
     /// seeds for each scenario (default 2000)
     #[argh(option, default = "2000")]

@@ -42,6 +42,7 @@ use xtask_report::{Figure, Goal};
 
 /// Run a benchmark suite and print one JSON line per figure.
 #[derive(Debug, FromArgs)]
+#[argh(note = "Use an idle machine. `cargo xtask bench SUITE --help` describes a suite.")]
 struct Bench {
     /// build with the profile dist, and record the figures in docs/internals/measurements.md;
     /// goes before the suite

@@ -14,7 +14,15 @@ use jaco_lab::{EngineRelease, Host, LabOptions, Laptop, ensure_ssh_tools, ensure
 
 /// Bring labs up and down: hosts as network namespaces, each with its own Docker Engine.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "lab")]
+#[argh(
+    subcommand,
+    name = "lab",
+    example = "cargo xtask lab up --hosts 3",
+    example = "cargo xtask lab exec node-1 -- docker ps",
+    example = "cargo xtask lab cut node-1 node-2",
+    example = "cargo xtask lab down",
+    note = "Needs root. docs/testing.md shows how to start a cluster in a lab."
+)]
 pub(crate) struct Lab {
     #[argh(subcommand)]
     action: Action,

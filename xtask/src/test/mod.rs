@@ -28,7 +28,17 @@ pub(crate) use rules::violations;
 
 /// Install missing tools, then build and run tests: the default suite, unless you name others.
 #[derive(Debug, Default, FromArgs)]
-#[argh(subcommand, name = "test")]
+#[argh(
+    subcommand,
+    name = "test",
+    example = "cargo xtask test -p jaco-state --lint",
+    example = "cargo xtask test the_guide_runs",
+    example = "cargo xtask test --moves",
+    example = "cargo xtask test --all --without kernel",
+    example = "UPDATE_GOLDEN=1 cargo xtask test -p jaco-state",
+    note = "Labs need root and install system packages; the tests of a core do not.",
+    note = "UPDATE_GOLDEN=1 rewrites golden files. docs/testing.md has more variables."
+)]
 pub(crate) struct Test {
     /// print the table of suites
     #[argh(switch)]

@@ -19,7 +19,12 @@ use testbed::{INTERVAL_SECONDS, Testbed};
 
 /// Measure a deployment that follows a git branch.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "follow")]
+#[argh(
+    subcommand,
+    name = "follow",
+    note = "Times a push until it serves, and follows a commit of 100 MB and two that",
+    note = "are beyond the limits."
+)]
 pub(crate) struct Follow {
     /// also write the figures to this file
     #[argh(option)]

@@ -70,7 +70,13 @@ const PARTS: [PartSpec<Part>; 5] = [
 
 /// Measure backups, restores, moves and standbys of a volume, and the pause of its service.
 #[derive(Debug, FromArgs)]
-#[argh(subcommand, name = "volumes")]
+#[argh(
+    subcommand,
+    name = "volumes",
+    note = "Backs up and restores 1 GB beside restic, measures the pause on ext4 and XFS,",
+    note = "moves a PostgreSQL beside rsync, and loses hosts with standbys beside a",
+    note = "streaming replica."
+)]
 pub(crate) struct Volumes {
     /// use 10 GB instead of 1 GB; needs 35 GB of disk, and leaves out the standbys
     #[argh(switch)]
