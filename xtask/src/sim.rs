@@ -15,7 +15,8 @@ use crate::workspace::{cargo, exit_code};
     subcommand,
     name = "sim",
     example = "cargo xtask sim --moves --seeds 100",
-    example = "cargo xtask sim --seed 7 --trace"
+    example = "cargo xtask sim --seed 7 --trace",
+    note = "Installs missing system packages with apt, which needs root."
 )]
 pub(crate) struct Sim {
     /// number of seeds (default 1000)
