@@ -43,30 +43,27 @@ impl fmt::Display for Activity {
     }
 }
 
-impl World {
-    pub(crate) fn activities(&self) -> Vec<Activity> {
-        let mut activities = Vec::new();
-        for host in &self.hosts {
-            let containers = host.engine.origins().filter(|(facts, _)| facts.running);
-            activities
-                .extend(containers.filter_map(|(facts, origin)| container(host, facts, origin)));
-            activities.extend(commands(host));
-            activities.extend(agents(host));
-            activities.extend(agents_of_moves(host));
-        }
-        activities
+pub(crate) fn activities(world: &World) -> Vec<Activity> {
+    let mut activities = Vec::new();
+    for host in &world.hosts {
+        let containers = host.engine.origins().filter(|(facts, _)| facts.running);
+        activities.extend(containers.filter_map(|(facts, origin)| container(host, facts, origin)));
+        activities.extend(commands(host));
+        activities.extend(agents(host));
+        activities.extend(agents_of_moves(host));
     }
+    activities
+}
 
-    /// Lets a process exit with 0. An agent ends by itself once its transfer may.
-    pub(crate) fn finish_activity(&mut self, activity: &Activity) {
-        match &activity.performer {
-            Performer::Container { id, instance, .. } => {
-                self.one_shot.ended.insert(instance.clone());
-                self.end_process(activity.host, id.clone(), 0);
-            }
-            Performer::Exec { id } => self.host_mut(activity.host).engine.execs.end(id, 0),
-            Performer::Agent { .. } | Performer::StandbyAgent { .. } => {}
+/// Lets a process exit with 0. An agent ends by itself once its transfer may.
+pub(crate) fn finish_activity(world: &mut World, activity: &Activity) {
+    match &activity.performer {
+        Performer::Container { id, instance, .. } => {
+            world.one_shot.ended.insert(instance.clone());
+            world.end_process(activity.host, id.clone(), 0);
         }
+        Performer::Exec { id } => world.host_mut(activity.host).engine.execs.end(id, 0),
+        Performer::Agent { .. } | Performer::StandbyAgent { .. } => {}
     }
 }
 

@@ -4,9 +4,9 @@ use crate::bug::Bug;
 use crate::disk::Disk;
 use crate::event::HostId;
 use crate::host::{Host, Membership};
-use crate::kernel_model;
-use crate::requests::{Owner, Request, RequestKind};
-use crate::world::World;
+use crate::requests::{Owner, Request, RequestKind, start_request};
+use crate::world::{World, lineages};
+use crate::{kernel_model, moves};
 use jaco_membership_core::messages::PeerRecord;
 use jaco_model::command::{Command, NodeAction, Reply};
 use jaco_model::entity::{Leaving, Lineage};
@@ -35,157 +35,156 @@ impl Admin {
     }
 }
 
-impl World {
-    /// Issues one token for all these hosts. At most one of them may succeed in joining.
-    pub(crate) fn begin_join(&mut self, hosts: Vec<HostId>) {
-        for host in &hosts {
-            self.host_mut(*host).membership = Membership::Joining;
-        }
-        let secret_hash = self.digest();
-        self.admin.last += 1;
-        let serial = self.admin.last;
-        self.admin.tokens.insert(serial, (secret_hash.clone(), hosts));
-        let time = self.ledger.newest.cluster_time().max(WallMs(self.true_time()));
-        let expires_at = WallMs(time.0 + TOKEN_LIFE);
-        let command = Command::IssueJoinToken { secret_hash, expires_at };
-        self.start_request(Owner::Token(serial), RequestKind::Command(command), None);
+/// Issues one token for all these hosts. At most one of them may succeed in joining.
+pub(crate) fn begin_join(world: &mut World, hosts: Vec<HostId>) {
+    for host in &hosts {
+        world.host_mut(*host).membership = Membership::Joining;
     }
+    let secret_hash = digest(world);
+    world.admin.last += 1;
+    let serial = world.admin.last;
+    world.admin.tokens.insert(serial, (secret_hash.clone(), hosts));
+    let time = world.ledger.newest.cluster_time().max(WallMs(world.true_time()));
+    let expires_at = WallMs(time.0 + TOKEN_LIFE);
+    let command = Command::IssueJoinToken { secret_hash, expires_at };
+    start_request(world, Owner::Token(serial), RequestKind::Command(command), None);
+}
 
-    pub(crate) fn token_ends(&mut self, serial: u64, answer: &Result<Reply, Fault>) {
-        let Some((secret_hash, hosts)) = self.admin.tokens.remove(&serial) else { return };
-        if let Err(fault) = answer {
-            return self.violate(format!("a join token is refused: {fault}"));
-        }
-        for host in hosts {
-            let (name, secret_hash) = (self.host(host).name.clone(), secret_hash.clone());
-            let key_digest = self.digest();
-            self.start_request(
-                Owner::Joiner(host),
-                RequestKind::Join { name, secret_hash, key_digest },
-                None,
-            );
-        }
+pub(crate) fn token_ends(world: &mut World, serial: u64, answer: &Result<Reply, Fault>) {
+    let Some((secret_hash, hosts)) = world.admin.tokens.remove(&serial) else { return };
+    if let Err(fault) = answer {
+        return world.violate(format!("a join token is refused: {fault}"));
     }
-
-    /// Handles the final response to a join or rejoin.
-    pub(crate) fn join_ends(
-        &mut self,
-        host: HostId,
-        request: &Request,
-        answer: Result<Reply, Fault>,
-    ) {
-        match (answer, &request.kind) {
-            (Ok(Reply::Joined { node, raft_id }), what) => {
-                if let RequestKind::Join { secret_hash, .. } = what {
-                    self.check_token(secret_hash, &node);
-                }
-                let following = self.host(host).following;
-                let lineage = following
-                    .and_then(|following| following.target)
-                    .unwrap_or(self.host(host).lineage);
-                let peers = self.peers_for(&node, lineage);
-                if peers.is_empty() {
-                    // No running daemon can list the members, so treat the response as lost.
-                    return self.start_request(Owner::Joiner(host), request.kind.clone(), None);
-                }
-                self.replace_log(host, lineage, Disk::new(raft_id));
-                let this = self.host_mut(host);
-                this.known_peers = peers;
-                this.node = Some(node);
-                this.following = None;
-                this.membership = Membership::Member;
-                self.boot_after(host, 0);
-            }
-            // The node is being removed. Retry until that has finished.
-            (Err(fault), RequestKind::Rejoin { .. }) if fault.code == ErrorCode::Conflict => {
-                self.start_request(Owner::Joiner(host), request.kind.clone(), None);
-            }
-            (Err(_), _) => {
-                let this = self.host_mut(host);
-                this.membership = Membership::Spare;
-                this.node = None;
-                this.engine.clear();
-            }
-            (Ok(other), _) => self.violate(format!("a join ends with {other:?}")),
-        }
-    }
-
-    /// Invariant 12: a token admits at most one member.
-    fn check_token(&mut self, secret_hash: &str, node: &NodeId) {
-        let made = self.admin.made.entry(secret_hash.to_owned()).or_default();
-        made.insert(node.clone());
-        if made.len() > 1 {
-            let what = format!("invariant 12: one join token made {made:?}");
-            self.violate(what);
-        }
-    }
-
-    /// Returns the members from the newest published state that includes `joiner`.
-    fn peers_for(&self, joiner: &NodeId, lineage: Lineage) -> Vec<PeerRecord> {
-        let running =
-            self.hosts.iter().filter(|host| host.lineage == lineage).filter_map(Host::running);
-        let views = running
-            .filter(|process| process.published.is_some())
-            .map(|process| process.member.view());
-        let knows = views.filter(|view| view.state.nodes.contains_key(joiner));
-        let newest = knows.max_by_key(|view| view.state.applied_index);
-        newest.map(|view| view.member_list("").peers).unwrap_or_default()
-    }
-
-    /// Wipes a data directory and starts a rejoin under a new raft ID.
-    pub(crate) fn wipe(&mut self, host: HostId) {
-        let Some(old) = self.lose_disk(host) else { return };
-        let Some(node) = self.host(host).node.clone() else { return };
-        if self.reuses_raft_ids() {
-            self.host_mut(host).disk = Some(Disk::new(old.raft_id));
-            return self.boot_later(host);
-        }
-        self.ledger.record_wiped_log(old.raft_id, old.durable);
-        self.host_mut(host).membership = Membership::Joining;
-        let what = RequestKind::Rejoin { node, old_raft_id: old.raft_id };
-        self.start_request(Owner::Joiner(host), what, None);
-    }
-
-    fn lose_disk(&mut self, host: HostId) -> Option<Disk> {
-        self.kill(host);
-        // The WireGuard key was on the disk.
-        kernel_model::delete_device(&mut self.host_mut(host).kernel.tunnel);
-        self.host_mut(host).disk.take()
-    }
-
-    fn reuses_raft_ids(&self) -> bool {
-        self.plan.bug == Some(Bug::RaftIdReused)
-    }
-
-    /// An operator removes a node.
-    pub(crate) fn begin_removal(&mut self, host: HostId, leaving: Leaving) {
-        if let Some(node) = self.host(host).node.clone() {
-            self.note_removal(&node, leaving);
-            let command = Command::RemoveNode { node, leaving };
-            self.start_request(Owner::Operator, RequestKind::Command(command), None);
-        }
-    }
-
-    /// Drains or uncordons a node.
-    pub(crate) fn manage(&mut self, node: NodeId, action: NodeAction) {
-        self.start_request(
-            Owner::Operator,
-            RequestKind::Command(Command::ManageNode { node, action }),
+    for host in hosts {
+        let (name, secret_hash) = (world.host(host).name.clone(), secret_hash.clone());
+        let key_digest = digest(world);
+        start_request(
+            world,
+            Owner::Joiner(host),
+            RequestKind::Join { name, secret_hash, key_digest },
             None,
         );
     }
+}
 
-    /// Uncordons all drained nodes. Call only when no drain request is in flight.
-    pub(crate) fn end_drains(&mut self) {
-        let drained = self.ledger.newest.nodes.values();
-        let drained = drained.filter(|node| node.drain.is_some() && node.leaving.is_none());
-        for node in drained.map(|node| node.id.clone()).collect::<Vec<_>>() {
-            self.manage(node, NodeAction::Uncordon);
+/// Handles the final response to a join or rejoin.
+pub(crate) fn join_ends(
+    world: &mut World,
+    host: HostId,
+    request: &Request,
+    answer: Result<Reply, Fault>,
+) {
+    match (answer, &request.kind) {
+        (Ok(Reply::Joined { node, raft_id }), what) => {
+            if let RequestKind::Join { secret_hash, .. } = what {
+                check_token(world, secret_hash, &node);
+            }
+            let following = world.host(host).following;
+            let lineage = following
+                .and_then(|following| following.target)
+                .unwrap_or(world.host(host).lineage);
+            let peers = peers_for(world, &node, lineage);
+            if peers.is_empty() {
+                // No running daemon can list the members, so treat the response as lost.
+                return start_request(world, Owner::Joiner(host), request.kind.clone(), None);
+            }
+            lineages::replace_log(world, host, lineage, Disk::new(raft_id));
+            let this = world.host_mut(host);
+            this.known_peers = peers;
+            this.node = Some(node);
+            this.following = None;
+            this.membership = Membership::Member;
+            world.boot_after(host, 0);
         }
+        // The node is being removed. Retry until that has finished.
+        (Err(fault), RequestKind::Rejoin { .. }) if fault.code == ErrorCode::Conflict => {
+            start_request(world, Owner::Joiner(host), request.kind.clone(), None);
+        }
+        (Err(_), _) => {
+            let this = world.host_mut(host);
+            this.membership = Membership::Spare;
+            this.node = None;
+            this.engine.clear();
+        }
+        (Ok(other), _) => world.violate(format!("a join ends with {other:?}")),
     }
+}
 
-    /// Returns a random stand-in for a hex SHA-256.
-    fn digest(&mut self) -> String {
-        format!("{:032x}{:032x}", self.random.id(), self.random.id())
+/// Invariant 12: a token admits at most one member.
+fn check_token(world: &mut World, secret_hash: &str, node: &NodeId) {
+    let made = world.admin.made.entry(secret_hash.to_owned()).or_default();
+    made.insert(node.clone());
+    if made.len() > 1 {
+        let what = format!("invariant 12: one join token made {made:?}");
+        world.violate(what);
     }
+}
+
+/// Returns the members from the newest published state that includes `joiner`.
+fn peers_for(world: &World, joiner: &NodeId, lineage: Lineage) -> Vec<PeerRecord> {
+    let running =
+        world.hosts.iter().filter(|host| host.lineage == lineage).filter_map(Host::running);
+    let views =
+        running.filter(|process| process.published.is_some()).map(|process| process.member.view());
+    let knows = views.filter(|view| view.state.nodes.contains_key(joiner));
+    let newest = knows.max_by_key(|view| view.state.applied_index);
+    newest.map(|view| view.member_list("").peers).unwrap_or_default()
+}
+
+/// Wipes a data directory and starts a rejoin under a new raft ID.
+pub(crate) fn wipe(world: &mut World, host: HostId) {
+    let Some(old) = lose_disk(world, host) else { return };
+    let Some(node) = world.host(host).node.clone() else { return };
+    if reuses_raft_ids(world) {
+        world.host_mut(host).disk = Some(Disk::new(old.raft_id));
+        return world.boot_later(host);
+    }
+    world.ledger.record_wiped_log(old.raft_id, old.durable);
+    world.host_mut(host).membership = Membership::Joining;
+    let what = RequestKind::Rejoin { node, old_raft_id: old.raft_id };
+    start_request(world, Owner::Joiner(host), what, None);
+}
+
+fn lose_disk(world: &mut World, host: HostId) -> Option<Disk> {
+    world.kill(host);
+    // The WireGuard key was on the disk.
+    kernel_model::delete_device(&mut world.host_mut(host).kernel.tunnel);
+    world.host_mut(host).disk.take()
+}
+
+fn reuses_raft_ids(world: &World) -> bool {
+    world.plan.bug == Some(Bug::RaftIdReused)
+}
+
+/// An operator removes a node.
+pub(crate) fn begin_removal(world: &mut World, host: HostId, leaving: Leaving) {
+    if let Some(node) = world.host(host).node.clone() {
+        moves::note_removal(world, &node, leaving);
+        let command = Command::RemoveNode { node, leaving };
+        start_request(world, Owner::Operator, RequestKind::Command(command), None);
+    }
+}
+
+/// Drains or uncordons a node.
+pub(crate) fn manage(world: &mut World, node: NodeId, action: NodeAction) {
+    start_request(
+        world,
+        Owner::Operator,
+        RequestKind::Command(Command::ManageNode { node, action }),
+        None,
+    );
+}
+
+/// Uncordons all drained nodes. Call only when no drain request is in flight.
+pub(crate) fn end_drains(world: &mut World) {
+    let drained = world.ledger.newest.nodes.values();
+    let drained = drained.filter(|node| node.drain.is_some() && node.leaving.is_none());
+    for node in drained.map(|node| node.id.clone()).collect::<Vec<_>>() {
+        manage(world, node, NodeAction::Uncordon);
+    }
+}
+
+/// Returns a random stand-in for a hex SHA-256.
+fn digest(world: &mut World) -> String {
+    format!("{:032x}{:032x}", world.random.id(), world.random.id())
 }

@@ -1,6 +1,6 @@
 //! Builds a cluster's initial members, state and snapshot, in the newest or the oldest format.
 
-use crate::backups::Backups;
+use crate::backups::{self, Backups};
 use crate::client::routes;
 use crate::clock::{Clock, START};
 use crate::disk::Disk;
@@ -10,6 +10,7 @@ use crate::host::{Host, Membership};
 use crate::moves::Moves;
 use crate::plan::Plan;
 use crate::random::Random;
+use crate::requests;
 use crate::schedules::Schedules;
 use crate::standbys::Standbys;
 use crate::work::Workload;
@@ -56,122 +57,120 @@ pub(crate) fn hosts(plan: &Plan, random: &mut Random) -> Vec<Host> {
     (0..plan.hosts).map(host).collect()
 }
 
-impl World {
-    /// Creates the initial members. Fails only if the state machine rejects a bootstrap command.
-    pub(crate) fn bootstrap(&mut self) -> Result<(), String> {
-        let founders = self.plan.founders;
-        let nodes: Vec<Node> = (0..founders)
-            .map(|at| {
-                let name = self.hosts[at].name.clone();
-                self.new_node(name)
-            })
-            .collect();
-        let mut state = State::default();
-        for command in self.bootstrap_commands(&nodes) {
-            self.apply_directly(&mut state, command)?;
-        }
-        let mut state = at_level(&state, self.plan.level)?;
-        // Jobs and backups need the level from the start.
-        let jobs = self.schedules.as_ref().map(Schedules::deployments);
-        let backups = self.backups.as_ref().map(Backups::commands);
-        let moves = self.moves.as_ref().map(Moves::commands);
-        let standbys = self.standbys.as_ref().map(Standbys::commands);
-        let work = self.work.as_ref().map(Workload::first_commands);
-        let entry = self.entry.as_ref().map(EntryScenario::first_command);
-        let setting = entry.or(self.backups.as_ref().map(Backups::cluster_schedule));
-        let pair = jobs.or(backups).or(moves).or(standbys);
-        for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
-            self.apply_directly(&mut state, command)?;
-        }
-        let trust = self.rekeys.as_mut().map(|scenario| scenario.first_commands(&nodes));
-        for command in trust.into_iter().flatten() {
-            self.apply_directly(&mut state, command)?;
-        }
-        let ids = nodes.iter().map(|node| node.raft_id);
-        let mut voters: Vec<u64> = ids.clone().take(crate::check::voter_count(founders)).collect();
-        let mut learners: Vec<u64> = ids.skip(voters.len()).collect();
-        voters.sort_unstable();
-        learners.sort_unstable();
-        let index = state.applied_index + 1;
-        jaco_state::apply_members(&mut state, index, &voters);
-        let members = Members { voters, learners };
-        let at = Position { index, term: 1 };
-        let file = self.first_file(&state, at, &members)?;
-        for (host, node) in self.hosts.iter_mut().zip(nodes) {
-            let log = first_log(at, &members);
-            host.disk = Some(Disk::with_snapshot(node.raft_id, log, file.clone()));
-            host.node = Some(node.id);
-            host.membership = Membership::Member;
-        }
-        self.ledger.bootstrap(&state, members);
-        Ok(())
+/// Creates the initial members. Fails only if the state machine rejects a bootstrap command.
+pub(crate) fn bootstrap(world: &mut World) -> Result<(), String> {
+    let founders = world.plan.founders;
+    let nodes: Vec<Node> = (0..founders)
+        .map(|at| {
+            let name = world.hosts[at].name.clone();
+            requests::new_node(world, name)
+        })
+        .collect();
+    let mut state = State::default();
+    for command in bootstrap_commands(world, &nodes) {
+        apply_directly(world, &mut state, command)?;
     }
+    let mut state = at_level(&state, world.plan.level)?;
+    // Jobs and backups need the level from the start.
+    let jobs = world.schedules.as_ref().map(Schedules::deployments);
+    let backups = world.backups.as_ref().map(Backups::commands);
+    let moves = world.moves.as_ref().map(Moves::commands);
+    let standbys = world.standbys.as_ref().map(Standbys::commands);
+    let work = world.work.as_ref().map(Workload::first_commands);
+    let entry = world.entry.as_ref().map(EntryScenario::first_command);
+    let setting = entry.or(world.backups.as_ref().map(Backups::cluster_schedule));
+    let pair = jobs.or(backups).or(moves).or(standbys);
+    for command in pair.into_iter().flatten().chain(work.into_iter().flatten()).chain(setting) {
+        apply_directly(world, &mut state, command)?;
+    }
+    let trust = world.rekeys.as_mut().map(|scenario| scenario.first_commands(&nodes));
+    for command in trust.into_iter().flatten() {
+        apply_directly(world, &mut state, command)?;
+    }
+    let ids = nodes.iter().map(|node| node.raft_id);
+    let mut voters: Vec<u64> = ids.clone().take(crate::check::voter_count(founders)).collect();
+    let mut learners: Vec<u64> = ids.skip(voters.len()).collect();
+    voters.sort_unstable();
+    learners.sort_unstable();
+    let index = state.applied_index + 1;
+    jaco_state::apply_members(&mut state, index, &voters);
+    let members = Members { voters, learners };
+    let at = Position { index, term: 1 };
+    let file = first_file(world, &state, at, &members)?;
+    for (host, node) in world.hosts.iter_mut().zip(nodes) {
+        let log = first_log(at, &members);
+        host.disk = Some(Disk::with_snapshot(node.raft_id, log, file.clone()));
+        host.node = Some(node.id);
+        host.membership = Membership::Member;
+    }
+    world.ledger.bootstrap(&state, members);
+    Ok(())
+}
 
-    fn apply_directly(&mut self, state: &mut State, command: Command) -> Result<(), String> {
-        let envelope = Envelope {
-            request_id: RequestId(self.random.id()),
-            at: WallMs(if self.plan.runs_ahead { START + YEAR } else { self.true_time() }),
-            identity: Identity::from("bootstrap"),
-            os_user: None,
-            token: None,
-            receipt: None,
-            trace: None,
-            command,
-        };
-        let applied = jaco_state::apply(state, state.applied_index + 1, &envelope);
-        applied.result.map(drop).map_err(|fault| fault.to_string())
-    }
+fn apply_directly(world: &mut World, state: &mut State, command: Command) -> Result<(), String> {
+    let envelope = Envelope {
+        request_id: RequestId(world.random.id()),
+        at: WallMs(if world.plan.runs_ahead { START + YEAR } else { world.true_time() }),
+        identity: Identity::from("bootstrap"),
+        os_user: None,
+        token: None,
+        receipt: None,
+        trace: None,
+        command,
+    };
+    let applied = jaco_state::apply(state, state.applied_index + 1, &envelope);
+    applied.result.map(drop).map_err(|fault| fault.to_string())
+}
 
-    fn bootstrap_commands(&mut self, nodes: &[Node]) -> Vec<Command> {
-        let mut commands = Vec::new();
-        for node in nodes {
-            if commands.is_empty() {
-                commands.push(Command::InitCluster(Box::new(InitCluster {
-                    cluster_id: self.cluster.clone(),
-                    name: "sim".to_owned(),
-                    hash_key: "5a".repeat(32),
-                    history_limit: 10,
-                    node: Node { voter: true, ..node.clone() },
-                    trust: None,
-                    ipam: (!self.plan.is_old_format).then(Ipam::default),
-                })));
-                continue;
-            }
-            let secret_hash = format!("{:064x}", self.random.id());
-            let expires_at = WallMs(START + 2 * YEAR);
-            let issued = Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at };
-            commands.push(issued);
-            let key_digest = secret_hash.clone();
-            let join = JoinNode { secret_hash, key_digest, node: node.clone() };
-            commands.push(Command::JoinNode(Box::new(join)));
+fn bootstrap_commands(world: &mut World, nodes: &[Node]) -> Vec<Command> {
+    let mut commands = Vec::new();
+    for node in nodes {
+        if commands.is_empty() {
+            commands.push(Command::InitCluster(Box::new(InitCluster {
+                cluster_id: world.cluster.clone(),
+                name: "sim".to_owned(),
+                hash_key: "5a".repeat(32),
+                history_limit: 10,
+                node: Node { voter: true, ..node.clone() },
+                trust: None,
+                ipam: (!world.plan.is_old_format).then(Ipam::default),
+            })));
+            continue;
         }
-        // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
-        // restores move data. The entry needs none.
-        let moves_data = self.switches_copies() || self.work.is_some();
-        if self.rescue.is_some() || self.schedules.is_some() || moves_data || self.entry.is_some() {
-            return commands;
-        }
-        // The oldest format has no routes.
-        commands.extend((!self.plan.is_old_format).then(routes));
-        commands.extend((self.plan.level > 1).then(crate::client::stateful));
-        commands.extend((self.plan.level > 1).then(crate::client::batch));
-        commands.extend(self.plan.has_hopeless.then(crate::hopeless::deployment));
-        commands
+        let secret_hash = format!("{:064x}", world.random.id());
+        let expires_at = WallMs(START + 2 * YEAR);
+        let issued = Command::IssueJoinToken { secret_hash: secret_hash.clone(), expires_at };
+        commands.push(issued);
+        let key_digest = secret_hash.clone();
+        let join = JoinNode { secret_hash, key_digest, node: node.clone() };
+        commands.push(Command::JoinNode(Box::new(join)));
     }
+    // The checks of these deployments do not hold with two lineages, when all clocks jump, or when
+    // restores move data. The entry needs none.
+    let moves_data = backups::switches_copies(world) || world.work.is_some();
+    if world.rescue.is_some() || world.schedules.is_some() || moves_data || world.entry.is_some() {
+        return commands;
+    }
+    // The oldest format has no routes.
+    commands.extend((!world.plan.is_old_format).then(routes));
+    commands.extend((world.plan.level > 1).then(crate::client::stateful));
+    commands.extend((world.plan.level > 1).then(crate::client::batch));
+    commands.extend(world.plan.has_hopeless.then(crate::hopeless::deployment));
+    commands
+}
 
-    fn first_file(
-        &self,
-        state: &State,
-        at: Position,
-        members: &Members,
-    ) -> Result<Arc<Vec<u8>>, String> {
-        let file = if self.plan.is_old_format {
-            encode_oldest(state, at, members)
-        } else {
-            encode_state(state, at, members)
-        };
-        file.map(Arc::new).map_err(|error| error.to_string())
-    }
+fn first_file(
+    world: &World,
+    state: &State,
+    at: Position,
+    members: &Members,
+) -> Result<Arc<Vec<u8>>, String> {
+    let file = if world.plan.is_old_format {
+        encode_oldest(state, at, members)
+    } else {
+        encode_state(state, at, members)
+    };
+    file.map(Arc::new).map_err(|error| error.to_string())
 }
 
 /// The same state at another feature level.

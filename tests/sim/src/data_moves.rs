@@ -3,7 +3,7 @@
 
 use crate::client::{apply, service};
 use crate::phase::Phase;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
 use jaco_model::command::{Command, Rollback};
 use jaco_model::entity::{Deployment, ImagePin};
@@ -42,53 +42,50 @@ pub(crate) fn data_mount(planned: &PlannedMount) -> Option<DataMount> {
     Some(DataMount { source, real, target: planned.mount.target.clone() })
 }
 
-impl World {
-    /// Now and then sends the next change. After the faults it deletes the deployment, once that
-    /// has come to rest.
-    pub(crate) fn move_data(&mut self) {
-        let is_busy = self.requests.open().any(|request| matches!(request.owner, Owner::DataMover));
-        if self.plan.level == 1 || self.rescue.is_some() || self.backups.is_some() || is_busy {
-            return;
-        }
-        let state = &self.ledger.newest;
-        let mut ours = DEPLOYMENTS
-            .iter()
-            .filter_map(|name| state.deployments.get(&DeploymentName::from(*name)));
-        let live = ours.find(|deployment| deployment.deleting.is_none());
-        let delete = |deployment: &Deployment| Command::Delete {
-            deployment: deployment.name.clone(),
-            volumes: false,
-        };
-        let random = &mut self.random;
-        let command = match (self.phase, live) {
-            (Phase::Heal { .. }, Some(live)) if is_at_rest(state, live) => delete(live),
-            (Phase::Chaos, None) => {
-                layout(random.pick(&DEPLOYMENTS).unwrap_or_default(), random.next())
-            }
-            (Phase::Chaos, Some(live)) if random.chance(60) => match random.weighted(&[6, 1, 2]) {
-                0 => layout(live.name.as_str(), random.next()),
-                1 => Command::Rollback(Rollback {
-                    deployment: live.name.clone(),
-                    to: None,
-                    cause: None,
-                    discard_writes: false,
-                    expected_revision: None,
-                }),
-                _ => delete(live),
-            },
-            _ => return,
-        };
-        self.start_request(Owner::DataMover, RequestKind::Command(command), None);
+/// Now and then sends the next change. After the faults it deletes the deployment, once that
+/// has come to rest.
+pub(crate) fn move_data(world: &mut World) {
+    let is_busy = world.requests.open().any(|request| matches!(request.owner, Owner::DataMover));
+    if world.plan.level == 1 || world.rescue.is_some() || world.backups.is_some() || is_busy {
+        return;
     }
-
-    /// Fails while a deployment of this operator exists, which after the faults means that services
-    /// wait for each other's data.
-    pub(crate) fn check_data_moved(&self) -> Result<(), String> {
-        let mut deployments = self.ledger.newest.deployments.keys();
-        match deployments.find(|name| DEPLOYMENTS.contains(&name.as_str())) {
-            Some(name) => Err(format!("{name} does not come to rest")),
-            None => Ok(()),
+    let state = &world.ledger.newest;
+    let mut ours =
+        DEPLOYMENTS.iter().filter_map(|name| state.deployments.get(&DeploymentName::from(*name)));
+    let live = ours.find(|deployment| deployment.deleting.is_none());
+    let delete = |deployment: &Deployment| Command::Delete {
+        deployment: deployment.name.clone(),
+        volumes: false,
+    };
+    let random = &mut world.random;
+    let command = match (world.phase, live) {
+        (Phase::Heal { .. }, Some(live)) if is_at_rest(state, live) => delete(live),
+        (Phase::Chaos, None) => {
+            layout(random.pick(&DEPLOYMENTS).unwrap_or_default(), random.next())
         }
+        (Phase::Chaos, Some(live)) if random.chance(60) => match random.weighted(&[6, 1, 2]) {
+            0 => layout(live.name.as_str(), random.next()),
+            1 => Command::Rollback(Rollback {
+                deployment: live.name.clone(),
+                to: None,
+                cause: None,
+                discard_writes: false,
+                expected_revision: None,
+            }),
+            _ => delete(live),
+        },
+        _ => return,
+    };
+    start_request(world, Owner::DataMover, RequestKind::Command(command), None);
+}
+
+/// Fails while a deployment of this operator exists, which after the faults means that services
+/// wait for each other's data.
+pub(crate) fn check_data_moved(world: &World) -> Result<(), String> {
+    let mut deployments = world.ledger.newest.deployments.keys();
+    match deployments.find(|name| DEPLOYMENTS.contains(&name.as_str())) {
+        Some(name) => Err(format!("{name} does not come to rest")),
+        None => Ok(()),
     }
 }
 

@@ -18,108 +18,104 @@ use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_state::State;
 use std::sync::Arc;
 
-impl World {
-    /// Returns the command that a daemon with this state and clock proposes for a client's `wish`.
-    pub(crate) fn decide(
-        &self,
-        state: Arc<State>,
-        now: WallMs,
-        wish: Command,
-    ) -> Result<Command, Fault> {
-        let cluster_time = state.cluster_time();
-        let facts = Facts { state, now, cluster_time, ..Facts::default() };
-        match wish {
-            Command::Apply(wish) => self.decide_apply(facts, *wish),
-            Command::Rollback(wish) => self.decide_rollback(facts, &wish),
-            other => Ok(other),
+/// Returns the command that a daemon with this state and clock proposes for a client's `wish`.
+pub(crate) fn decide_command(
+    world: &World,
+    state: Arc<State>,
+    now: WallMs,
+    wish: Command,
+) -> Result<Command, Fault> {
+    let cluster_time = state.cluster_time();
+    let facts = Facts { state, now, cluster_time, ..Facts::default() };
+    match wish {
+        Command::Apply(wish) => decide_apply(world, facts, *wish),
+        Command::Rollback(wish) => decide_rollback(world, facts, &wish),
+        other => Ok(other),
+    }
+}
+
+/// The spec of `wish` stands for compiled documents.
+fn decide_apply(world: &World, facts: Facts, wish: ApplyDeployment) -> Result<Command, Fault> {
+    let request = Request {
+        requester: Requester::local(),
+        compiled: Compiled::new(wish.spec, wish.documents),
+        project: Arc::default(),
+        options: Options { expected_revision: wish.expected_revision, ..Options::default() },
+    };
+    let decision = gather(world, facts, |facts| decide(&request, facts))?;
+    decision.objections.check()?;
+    Ok(Command::Apply(Box::new(decision.command)))
+}
+
+fn decide_rollback(world: &World, facts: Facts, wish: &Rollback) -> Result<Command, Fault> {
+    let request =
+        RollbackRequest { to: wish.to.map(|revision| revision.0), ..RollbackRequest::default() };
+    let decision = gather(world, facts, |facts| {
+        rollback::decide(&Requester::local(), &wish.deployment, &request, facts)
+    })?;
+    decision.objections.check()?;
+    Ok(Command::Rollback(decision.command))
+}
+
+fn gather<T>(
+    world: &World,
+    mut facts: Facts,
+    decide: impl Fn(&Facts) -> Result<T, Undecided>,
+) -> Result<T, Fault> {
+    loop {
+        match decide(&facts) {
+            Ok(decision) => return Ok(decision),
+            Err(Undecided::Refused(fault)) => return Err(fault),
+            Err(Undecided::Needs(need)) => answer_need(world, *need, &mut facts),
         }
     }
+}
 
-    /// The spec of `wish` stands for compiled documents.
-    fn decide_apply(&self, facts: Facts, wish: ApplyDeployment) -> Result<Command, Fault> {
-        let request = Request {
-            requester: Requester::local(),
-            compiled: Compiled::new(wish.spec, wish.documents),
-            project: Arc::default(),
-            options: Options { expected_revision: wish.expected_revision, ..Options::default() },
-        };
-        let decision = self.gather(facts, |facts| decide(&request, facts))?;
-        decision.objections.check()?;
-        Ok(Command::Apply(Box::new(decision.command)))
-    }
-
-    fn decide_rollback(&self, facts: Facts, wish: &Rollback) -> Result<Command, Fault> {
-        let request = RollbackRequest {
-            to: wish.to.map(|revision| revision.0),
-            ..RollbackRequest::default()
-        };
-        let decision = self.gather(facts, |facts| {
-            rollback::decide(&Requester::local(), &wish.deployment, &request, facts)
-        })?;
-        decision.objections.check()?;
-        Ok(Command::Rollback(decision.command))
-    }
-
-    fn gather<T>(
-        &self,
-        mut facts: Facts,
-        decide: impl Fn(&Facts) -> Result<T, Undecided>,
-    ) -> Result<T, Fault> {
-        loop {
-            match decide(&facts) {
-                Ok(decision) => return Ok(decision),
-                Err(Undecided::Refused(fault)) => return Err(fault),
-                Err(Undecided::Needs(need)) => self.answer_need(*need, &mut facts),
+fn answer_need(world: &World, need: Need, facts: &mut Facts) {
+    match need {
+        Need::Inventories(query) => {
+            let answer = |node: &NodeId| (node.clone(), inventory(world, node, &query.request));
+            let answers = query.nodes.iter().map(answer).collect();
+            facts.inventories.insert(*query, answers);
+        }
+        Need::Images(queries) => {
+            for query in queries {
+                let image = registry_image(&query).into();
+                facts.images.insert(query, Ok(image));
             }
         }
-    }
-
-    fn answer_need(&self, need: Need, facts: &mut Facts) {
-        match need {
-            Need::Inventories(query) => {
-                let answer = |node: &NodeId| (node.clone(), self.inventory(node, &query.request));
-                let answers = query.nodes.iter().map(answer).collect();
-                facts.inventories.insert(*query, answers);
-            }
-            Need::Images(queries) => {
-                for query in queries {
-                    let image = registry_image(&query).into();
-                    facts.images.insert(query, Ok(image));
-                }
-            }
-            Need::Layouts(queries) => {
-                for query in queries {
-                    facts.layouts.insert(query, Ok(ImageLayout::default()));
-                }
-            }
-            // Each scenario applies its groups once, before their first backup.
-            Need::Backups(queries) | Need::BackupsToRestore(queries) => {
-                for query in queries {
-                    let target = query.target.clone();
-                    let group = query.group.clone();
-                    let empty =
-                        Listing::new(&facts.state, facts.now, target, group, Catalog::default());
-                    facts.backups.insert(query, Ok(empty));
-                }
-            }
-            Need::SameFiles(_) | Need::ExposedPorts(_) => {
-                unreachable!("no simulated deployment has files, or routes from labels")
+        Need::Layouts(queries) => {
+            for query in queries {
+                facts.layouts.insert(query, Ok(ImageLayout::default()));
             }
         }
+        // Each scenario applies its groups once, before their first backup.
+        Need::Backups(queries) | Need::BackupsToRestore(queries) => {
+            for query in queries {
+                let target = query.target.clone();
+                let group = query.group.clone();
+                let empty =
+                    Listing::new(&facts.state, facts.now, target, group, Catalog::default());
+                facts.backups.insert(query, Ok(empty));
+            }
+        }
+        Need::SameFiles(_) | Need::ExposedPorts(_) => {
+            unreachable!("no simulated deployment has files, or routes from labels")
+        }
     }
+}
 
-    /// Hosts have no file system, so every path exists on each.
-    fn inventory(&self, node: &NodeId, request: &InventoryRequest) -> Result<Inventory, Fault> {
-        let host = self.host_of(node).map(|host| self.host(host));
-        let host = host.filter(|host| host.running().is_some() && host.engine.mode == Mode::Up);
-        let host = host.ok_or_else(|| Fault::new(ErrorCode::NodeUnreachable, "no answer"))?;
-        let volumes = request.volumes.iter().filter(|name| host.engine.has_volume(name));
-        Ok(Inventory {
-            volumes: volumes.map(|name| (name.clone(), false)).collect(),
-            paths: request.paths.iter().map(|path| (path.clone(), true)).collect(),
-            ..Inventory::default()
-        })
-    }
+/// Hosts have no file system, so every path exists on each.
+fn inventory(world: &World, node: &NodeId, request: &InventoryRequest) -> Result<Inventory, Fault> {
+    let host = world.host_of(node).map(|host| world.host(host));
+    let host = host.filter(|host| host.running().is_some() && host.engine.mode == Mode::Up);
+    let host = host.ok_or_else(|| Fault::new(ErrorCode::NodeUnreachable, "no answer"))?;
+    let volumes = request.volumes.iter().filter(|name| host.engine.has_volume(name));
+    Ok(Inventory {
+        volumes: volumes.map(|name| (name.clone(), false)).collect(),
+        paths: request.paths.iter().map(|path| (path.clone(), true)).collect(),
+        ..Inventory::default()
+    })
 }
 
 /// No tag of the simulated registry moves.

@@ -86,51 +86,49 @@ pub(crate) fn is_of(instance: &InstanceId, service: &str) -> bool {
     rest.and_then(|rest| rest.strip_prefix('-')).is_some_and(|rest| rest.starts_with(service))
 }
 
-impl World {
-    /// Returns the failure of an operation that can never succeed.
-    pub(crate) fn hopeless_reply(&self, host: HostId, effect: &Effect) -> Option<Input> {
-        match effect {
-            Effect::Pull { op, instance, .. } if is_of(instance, "imageless") => {
-                let (reason, message) = (PullReason::NotFound, "no such image".to_owned());
-                let fault = PullFault { reason, message, retry_after_ms: None };
-                Some(Input::Pulled { op: *op, result: Err(fault) })
-            }
-            Effect::Probe { op, container, .. } => {
-                let instance = self.host(host).engine.inspect(container)?.instance?;
-                let result = Err("connection refused".to_owned());
-                is_of(&instance, "sick").then_some(Input::Probed { op: *op, result })
-            }
-            _ => None,
+/// Returns the failure of an operation that can never succeed.
+pub(crate) fn hopeless_reply(world: &World, host: HostId, effect: &Effect) -> Option<Input> {
+    match effect {
+        Effect::Pull { op, instance, .. } if is_of(instance, "imageless") => {
+            let (reason, message) = (PullReason::NotFound, "no such image".to_owned());
+            let fault = PullFault { reason, message, retry_after_ms: None };
+            Some(Input::Pulled { op: *op, result: Err(fault) })
         }
+        Effect::Probe { op, container, .. } => {
+            let instance = world.host(host).engine.inspect(container)?.instance?;
+            let result = Err("connection refused".to_owned());
+            is_of(&instance, "sick").then_some(Input::Probed { op: *op, result })
+        }
+        _ => None,
     }
+}
 
-    /// Ends the processes that are due to exit.
-    pub(crate) fn end_hopeless_processes(&mut self) {
-        let now_ms = START + self.now / 1_000;
-        let mut due = Vec::new();
-        for host in &self.hosts {
-            for facts in host.engine.containers().filter(|facts| facts.running) {
-                let Some((id, started)) = facts.instance.as_ref().zip(facts.started_at_ms) else {
-                    continue;
-                };
-                if is_of(id, "crashing") {
-                    due.push((host.id, facts.id.clone(), 1));
-                } else if is_of(id, "quitting")
-                    && self.has_served(id)
-                    && now_ms > started + QUITS_AFTER_MS
-                {
-                    due.push((host.id, facts.id.clone(), 0));
-                }
+/// Ends the processes that are due to exit.
+pub(crate) fn end_hopeless_processes(world: &mut World) {
+    let now_ms = START + world.now / 1_000;
+    let mut due = Vec::new();
+    for host in &world.hosts {
+        for facts in host.engine.containers().filter(|facts| facts.running) {
+            let Some((id, started)) = facts.instance.as_ref().zip(facts.started_at_ms) else {
+                continue;
+            };
+            if is_of(id, "crashing") {
+                due.push((host.id, facts.id.clone(), 1));
+            } else if is_of(id, "quitting")
+                && has_served(world, id)
+                && now_ms > started + QUITS_AFTER_MS
+            {
+                due.push((host.id, facts.id.clone(), 0));
             }
         }
-        for (host, container, code) in due {
-            self.end_process(host, container, code);
-        }
     }
+    for (host, container, code) in due {
+        world.end_process(host, container, code);
+    }
+}
 
-    /// A process that exits before its node has seen its open port cannot be told from a job.
-    fn has_served(&self, id: &InstanceId) -> bool {
-        let instance = self.ledger.newest.instances.get(id);
-        instance.is_some_and(|instance| !instance.status.listening.is_empty())
-    }
+/// A process that exits before its node has seen its open port cannot be told from a job.
+fn has_served(world: &World, id: &InstanceId) -> bool {
+    let instance = world.ledger.newest.instances.get(id);
+    instance.is_some_and(|instance| !instance.status.listening.is_empty())
 }

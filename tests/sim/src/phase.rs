@@ -1,13 +1,28 @@
 //! The phases of a run: setup, fault injection, and healing until the cluster converges.
 
-use crate::client::touch;
+use crate::backups::advance_backups;
+use crate::check::{self, check_acknowledged_writes, check_truth, check_voters, check_words};
+use crate::client::{self, touch};
 use crate::disk::Disk;
+use crate::entry::advance_entry;
 use crate::event::{EngineTransition, Event, HostId};
+use crate::follows::advance_follows;
+use crate::hopeless::end_hopeless_processes;
 use crate::host::{Host, Membership, Process};
+use crate::moves::{self, advance_moves};
 use crate::plan::NetworkConditions;
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::requests::{Owner, RequestKind};
-use crate::world::World;
+use crate::rekeys::advance_rekeys;
+use crate::requests::{Owner, RequestKind, start_request};
+use crate::rescue::{advance_rescue, check_rescue};
+use crate::schedules::advance_schedules;
+use crate::standbys::{self, advance_standbys};
+use crate::unfit::advance_unfit;
+use crate::work::advance_work;
+use crate::world::alerts::check_alerts;
+use crate::world::health::watch_health;
+use crate::world::{World, proxy_driver};
+use crate::{admin, data_moves};
 use jaco_raft_core::Role;
 
 const TICK_INTERVAL: Micros = 250 * MILLI;
@@ -48,230 +63,226 @@ pub(crate) enum Phase {
     Over,
 }
 
-impl World {
-    /// Begins the run.
-    pub(crate) fn begin(&mut self) {
-        let hosts: Vec<HostId> = self.hosts.iter().map(|host| host.id).collect();
-        for host in &hosts {
-            let delay = self.random.between(0, 200 * MILLI);
-            self.boot_after(*host, delay);
-        }
-        for client in 0..self.plan.clients {
-            let delay = self.random.between(500 * MILLI, 2 * SECOND);
-            self.after(delay, Event::Client(client));
-        }
-        if self.plan.grows_first {
-            let spares = self.spares();
-            for host in spares {
-                self.begin_join(vec![host]);
-            }
-        } else {
-            self.begin_chaos();
-        }
-        self.after(TICK_INTERVAL, Event::Tick);
+/// Begins the run.
+pub(crate) fn begin(world: &mut World) {
+    let hosts: Vec<HostId> = world.hosts.iter().map(|host| host.id).collect();
+    for host in &hosts {
+        let delay = world.random.between(0, 200 * MILLI);
+        world.boot_after(*host, delay);
     }
-
-    /// Hosts in no cluster.
-    pub(crate) fn spares(&self) -> Vec<HostId> {
-        let spare = self.hosts.iter().filter(|host| host.membership == Membership::Spare);
-        spare.map(|host| host.id).collect()
+    for client in 0..world.plan.clients {
+        let delay = world.random.between(500 * MILLI, 2 * SECOND);
+        world.after(delay, Event::Client(client));
     }
-
-    fn begin_chaos(&mut self) {
-        self.phase = Phase::Chaos;
-        self.network = self.plan.network.clone();
-        let chaos = self.plan.chaos;
-        self.chaos_ends = self.now + chaos;
-        self.after(self.plan.first_fault, Event::Fault);
-    }
-
-    pub(crate) fn tick(&mut self) {
-        self.after(TICK_INTERVAL, Event::Tick);
-        self.run_watchdogs();
-        self.advance_proxies();
-        self.advance_rescue();
-        self.advance_schedules();
-        self.advance_backups();
-        self.watch_health();
-        self.advance_unfit();
-        self.advance_follows();
-        self.advance_one_shot();
-        self.advance_work();
-        self.advance_moves();
-        self.advance_rekeys();
-        self.advance_standbys();
-        self.advance_entry();
-        self.check_words();
-        let has_writers = self.moves.is_some() || self.standbys.is_some();
-        let has_own_work = self.schedules.is_some() || self.work.is_some() || self.entry.is_some();
-        if !has_own_work && !has_writers {
-            self.move_data();
-            self.end_hopeless_processes();
-            self.check_truth();
+    if world.plan.grows_first {
+        let spares = spares(world);
+        for host in spares {
+            admin::begin_join(world, vec![host]);
         }
-        match self.phase {
-            Phase::Setup => {
-                let all_in = self.hosts.iter().all(|host| host.membership == Membership::Member);
-                if (all_in && self.check_voters().is_ok()) || self.now > SETUP_MAX {
-                    self.begin_chaos();
-                }
-            }
-            Phase::Chaos if self.now >= self.chaos_ends => self.heal(),
-            Phase::Heal { since, clients, probed } => self.tick_healing(since, clients, probed),
-            Phase::Chaos | Phase::Over => {}
-        }
+    } else {
+        begin_chaos(world);
     }
+    world.after(TICK_INTERVAL, Event::Tick);
+}
 
-    /// Ends all faults.
-    fn heal(&mut self) {
-        self.trace.note(self.now, &[8], || "all faults end");
-        let history = self.check_history();
-        self.require(history);
-        self.phase = Phase::Heal { since: self.now, clients: true, probed: false };
-        self.network = NetworkConditions::healthy();
-        self.cuts.clear();
-        self.outage = None;
-        self.plan.engine_faults = 0;
-        self.set_clocks_right();
-        for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
-            let now = self.now;
-            let this = self.host_mut(host);
-            this.is_slow = false;
-            if let Some(Disk { is_full, fails_once, .. }) = &mut this.disk {
-                (*is_full, *fails_once) = (false, false);
-            }
-            if this.paused_until.is_some() {
-                this.paused_until = Some(now);
-                self.after(0, Event::Resume(host));
-            }
-            if self.dead_engine != Some(host) {
-                self.schedule_transition(host, 0, EngineTransition::Up);
+/// Hosts in no cluster.
+pub(crate) fn spares(world: &World) -> Vec<HostId> {
+    let spare = world.hosts.iter().filter(|host| host.membership == Membership::Spare);
+    spare.map(|host| host.id).collect()
+}
+
+fn begin_chaos(world: &mut World) {
+    world.phase = Phase::Chaos;
+    world.network = world.plan.network.clone();
+    let chaos = world.plan.chaos;
+    world.chaos_ends = world.now + chaos;
+    world.after(world.plan.first_fault, Event::Fault);
+}
+
+pub(crate) fn tick(world: &mut World) {
+    world.after(TICK_INTERVAL, Event::Tick);
+    world.run_watchdogs();
+    proxy_driver::advance_proxies(world);
+    advance_rescue(world);
+    advance_schedules(world);
+    advance_backups(world);
+    watch_health(world);
+    advance_unfit(world);
+    advance_follows(world);
+    check::advance_one_shot(world);
+    advance_work(world);
+    advance_moves(world);
+    advance_rekeys(world);
+    advance_standbys(world);
+    advance_entry(world);
+    check_words(world);
+    let has_writers = world.moves.is_some() || world.standbys.is_some();
+    let has_own_work = world.schedules.is_some() || world.work.is_some() || world.entry.is_some();
+    if !has_own_work && !has_writers {
+        data_moves::move_data(world);
+        end_hopeless_processes(world);
+        check_truth(world);
+    }
+    match world.phase {
+        Phase::Setup => {
+            let all_in = world.hosts.iter().all(|host| host.membership == Membership::Member);
+            if (all_in && check_voters(world).is_ok()) || world.now > SETUP_MAX {
+                begin_chaos(world);
             }
         }
+        Phase::Chaos if world.now >= world.chaos_ends => heal(world),
+        Phase::Heal { since, clients, probed } => tick_healing(world, since, clients, probed),
+        Phase::Chaos | Phase::Over => {}
     }
+}
 
-    fn tick_healing(&mut self, since: Micros, clients: bool, probed: bool) {
-        let time = self.now - since;
-        if time > STRANDED_AFTER && self.rescue.is_none() {
-            self.reset_removed();
-            self.rescue_stranded();
+/// Ends all faults.
+fn heal(world: &mut World) {
+    world.trace.note(world.now, &[8], || "all faults end");
+    let history = client::check_history(world);
+    world.require(history);
+    world.phase = Phase::Heal { since: world.now, clients: true, probed: false };
+    world.network = NetworkConditions::healthy();
+    world.cuts.clear();
+    world.outage = None;
+    world.plan.engine_faults = 0;
+    world.set_clocks_right();
+    for host in world.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
+        let now = world.now;
+        let this = world.host_mut(host);
+        this.is_slow = false;
+        if let Some(Disk { is_full, fails_once, .. }) = &mut this.disk {
+            (*is_full, *fails_once) = (false, false);
         }
-        if let Some(host) = self.dead_engine {
-            self.phase = Phase::Heal { since, clients: time <= CLIENTS_LINGER, probed };
-            return self.await_evacuation(host, time);
+        if this.paused_until.is_some() {
+            this.paused_until = Some(now);
+            world.after(0, Event::Resume(host));
         }
-        self.note_membership();
-        if self.now - self.stable_since.max(since) > VOTERS_MAX {
-            let check = self.check_voters();
-            self.require(check.map_err(|what| format!("invariant 8: after 60 s {what}")));
-        }
-        if clients && time > CLIENTS_LINGER {
-            self.phase = Phase::Heal { since, clients: false, probed };
-        }
-        let waits = self.requests.open().next().map(|request| format!("{:?} waits", request.owner));
-        let state = match waits {
-            Some(waits) => Err(waits),
-            None if clients => Err("clients go on".to_owned()),
-            None if !probed => {
-                self.phase = Phase::Heal { since, clients, probed: true };
-                self.end_drains();
-                self.probe();
-                Err("probing writes begin".to_owned())
-            }
-            None => self.settled().and_then(|()| self.check_alerts()),
-        };
-        match state {
-            Ok(()) => {
-                let rescue = self.rescue.as_ref().map(|rescue| self.check_rescue(rescue));
-                let writes = rescue.unwrap_or_else(|| self.check_acknowledged_writes());
-                self.require(writes);
-                self.check_copies_at_end();
-                self.check_writes_listed();
-                self.phase = Phase::Over;
-            }
-            Err(what) if time > self.heal_max() => {
-                let seconds = time / SECOND;
-                self.violate(format!("invariant 26: {seconds} s after the last fault, {what}"));
-            }
-            Err(_) => {}
+        if world.dead_engine != Some(host) {
+            world.schedule_transition(host, 0, EngineTransition::Up);
         }
     }
+}
 
-    fn heal_max(&self) -> Micros {
-        match (&self.schedules, &self.entry) {
-            (Some(_), _) => HEAL_MAX + NEXT_TIME_MAX,
-            (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
-            (None, None) if self.rekeys.is_some() => HEAL_MAX + ORDER_RETRY_MAX,
-            (None, None) => HEAL_MAX,
-        }
+fn tick_healing(world: &mut World, since: Micros, clients: bool, probed: bool) {
+    let time = world.now - since;
+    if time > STRANDED_AFTER && world.rescue.is_none() {
+        reset_removed(world);
+        rescue_stranded(world);
     }
-
-    /// Starts a dead engine once its replicas have left. The time for healing begins then.
-    fn await_evacuation(&mut self, host: HostId, time: Micros) {
-        match self.host(host).check_evacuated(&self.ledger.newest) {
-            Ok(()) => {
-                self.dead_engine = None;
-                self.schedule_transition(host, 0, EngineTransition::Up);
-                self.phase = Phase::Heal { since: self.now, clients: false, probed: false };
-            }
-            Err(what) if time > HEAL_MAX => self.violate(format!("invariant 132: {what}")),
-            Err(_) => {}
-        }
+    if let Some(host) = world.dead_engine {
+        world.phase = Phase::Heal { since, clients: time <= CLIENTS_LINGER, probed };
+        return await_evacuation(world, host, time);
     }
-
-    /// Lets the faults go on for at least a random number of seconds.
-    pub(crate) fn prolong_chaos(&mut self, least: u64, most: u64) {
-        self.chaos_ends = self.chaos_ends.max(self.now + self.random.between(least, most) * SECOND);
+    note_membership(world);
+    if world.now - world.stable_since.max(since) > VOTERS_MAX {
+        let check = check_voters(world);
+        world.require(check.map_err(|what| format!("invariant 8: after 60 s {what}")));
     }
-
-    /// Resets the removed nodes that cannot find out, because too few of their peers are left.
-    fn reset_removed(&mut self) {
-        for host in self.stale_members() {
-            self.stranded += 1;
-            self.removed(self.host(host).current_incarnation());
-        }
+    if clients && time > CLIENTS_LINGER {
+        world.phase = Phase::Heal { since, clients: false, probed };
     }
-
-    /// Rejoins stranded members. A member that was down while the others got new raft IDs does not
-    /// recognize the leader, so its transport rejects the leader's messages.
-    fn rescue_stranded(&mut self) {
-        let leads = |process: &&Process| process.cores.raft.core.status().role == Role::Leader;
-        let leader = self.hosts.iter().filter_map(Host::running).filter(leads);
-        let Some(leader) = leader.max_by_key(|process| process.cores.raft.core.status().term)
-        else {
-            return;
-        };
-        let (node, raft_id) = (leader.me.clone(), leader.raft_id);
-        let is_stranded = |host: &&Host| {
-            host.running().is_some_and(|process| {
-                process.me != node && process.peers.get(&node) != Some(&raft_id)
-            })
-        };
-        let stranded: Vec<HostId> = self.hosts.iter().filter(is_stranded).map(|h| h.id).collect();
-        for host in stranded {
-            let at = self.now;
-            self.trace.note(at, &[12, host.number()], || format!("{host} is stranded"));
-            self.stranded += 1;
-            self.wipe(host);
+    let waits = world.requests.open().next().map(|request| format!("{:?} waits", request.owner));
+    let state = match waits {
+        Some(waits) => Err(waits),
+        None if clients => Err("clients go on".to_owned()),
+        None if !probed => {
+            world.phase = Phase::Heal { since, clients, probed: true };
+            admin::end_drains(world);
+            probe(world);
+            Err("probing writes begin".to_owned())
         }
+        None => check::settled(world).and_then(|()| check_alerts(world)),
+    };
+    match state {
+        Ok(()) => {
+            let rescue = world.rescue.as_ref().map(|rescue| check_rescue(world, rescue));
+            let writes = rescue.unwrap_or_else(|| check_acknowledged_writes(world));
+            world.require(writes);
+            moves::check_copies_at_end(world);
+            standbys::check_writes_listed(world);
+            world.phase = Phase::Over;
+        }
+        Err(what) if time > heal_max(world) => {
+            let seconds = time / SECOND;
+            world.violate(format!("invariant 26: {seconds} s after the last fault, {what}"));
+        }
+        Err(_) => {}
     }
+}
 
-    /// A write from every node must succeed.
-    fn probe(&mut self) {
-        let members = self.hosts.iter().filter(|host| host.membership == Membership::Member);
-        let members: Vec<HostId> = members.map(|host| host.id).collect();
-        for host in members {
-            self.start_request(Owner::Probe(host), RequestKind::Command(touch()), Some(host));
-        }
+fn heal_max(world: &World) -> Micros {
+    match (&world.schedules, &world.entry) {
+        (Some(_), _) => HEAL_MAX + NEXT_TIME_MAX,
+        (_, Some(_)) => HEAL_MAX + NAMES_RETRY_MAX,
+        (None, None) if world.rekeys.is_some() => HEAL_MAX + ORDER_RETRY_MAX,
+        (None, None) => HEAL_MAX,
     }
+}
 
-    /// Records the last time that a member joined, left or changed its raft ID.
-    fn note_membership(&mut self) {
-        let nodes = self.ledger.newest.nodes.values();
-        let ids: Vec<u64> = nodes.map(|node| node.raft_id).collect();
-        if ids != self.last_members {
-            self.last_members = ids;
-            self.stable_since = self.now;
+/// Starts a dead engine once its replicas have left. The time for healing begins then.
+fn await_evacuation(world: &mut World, host: HostId, time: Micros) {
+    match world.host(host).check_evacuated(&world.ledger.newest) {
+        Ok(()) => {
+            world.dead_engine = None;
+            world.schedule_transition(host, 0, EngineTransition::Up);
+            world.phase = Phase::Heal { since: world.now, clients: false, probed: false };
         }
+        Err(what) if time > HEAL_MAX => world.violate(format!("invariant 132: {what}")),
+        Err(_) => {}
+    }
+}
+
+/// Lets the faults go on for at least a random number of seconds.
+pub(crate) fn prolong_chaos(world: &mut World, least: u64, most: u64) {
+    world.chaos_ends = world.chaos_ends.max(world.now + world.random.between(least, most) * SECOND);
+}
+
+/// Resets the removed nodes that cannot find out, because too few of their peers are left.
+fn reset_removed(world: &mut World) {
+    for host in check::stale_members(world) {
+        world.stranded += 1;
+        world.removed(world.host(host).current_incarnation());
+    }
+}
+
+/// Rejoins stranded members. A member that was down while the others got new raft IDs does not
+/// recognize the leader, so its transport rejects the leader's messages.
+fn rescue_stranded(world: &mut World) {
+    let leads = |process: &&Process| process.cores.raft.core.status().role == Role::Leader;
+    let leader = world.hosts.iter().filter_map(Host::running).filter(leads);
+    let Some(leader) = leader.max_by_key(|process| process.cores.raft.core.status().term) else {
+        return;
+    };
+    let (node, raft_id) = (leader.me.clone(), leader.raft_id);
+    let is_stranded = |host: &&Host| {
+        host.running()
+            .is_some_and(|process| process.me != node && process.peers.get(&node) != Some(&raft_id))
+    };
+    let stranded: Vec<HostId> = world.hosts.iter().filter(is_stranded).map(|h| h.id).collect();
+    for host in stranded {
+        let at = world.now;
+        world.trace.note(at, &[12, host.number()], || format!("{host} is stranded"));
+        world.stranded += 1;
+        admin::wipe(world, host);
+    }
+}
+
+/// A write from every node must succeed.
+fn probe(world: &mut World) {
+    let members = world.hosts.iter().filter(|host| host.membership == Membership::Member);
+    let members: Vec<HostId> = members.map(|host| host.id).collect();
+    for host in members {
+        start_request(world, Owner::Probe(host), RequestKind::Command(touch()), Some(host));
+    }
+}
+
+/// Records the last time that a member joined, left or changed its raft ID.
+fn note_membership(world: &mut World) {
+    let nodes = world.ledger.newest.nodes.values();
+    let ids: Vec<u64> = nodes.map(|node| node.raft_id).collect();
+    if ids != world.last_members {
+        world.last_members = ids;
+        world.stable_since = world.now;
     }
 }

@@ -11,6 +11,7 @@ use crate::plan::{FAULTS, Fault, Plan};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
 use crate::world::World;
+use crate::world::lineages::{self, begin_lineage};
 use jaco_membership_core::messages::LogReport;
 use jaco_membership_core::rescue::{Contact, Survey};
 use jaco_model::entity::Lineage;
@@ -85,7 +86,7 @@ impl Rescue {
         }
     }
 
-    /// Returns a rescue that waits for [`World::begin_rescue_by`], and leaves no second cluster behind.
+    /// Returns a rescue that waits for [`begin_rescue_by`], and leaves no second cluster behind.
     pub(crate) fn on_demand(random: &mut Random) -> Rescue {
         Rescue { next: None, ..Rescue::without_fork(random) }
     }
@@ -111,194 +112,194 @@ impl Plan {
     }
 }
 
-impl World {
-    /// Loses all voters but `survivor`. If that is the only one, it is lost instead.
-    pub(crate) fn begin_rescue_by(&mut self, survivor: HostId) {
-        let has_other_voters = self.ledger.members().voters.len() > 1;
-        if let Some(rescue) = &mut self.rescue {
-            rescue.next = Some((self.now, Step::Lose));
-            rescue.survivor = has_other_voters.then_some(survivor);
-        }
+/// Loses all voters but `survivor`. If that is the only one, it is lost instead.
+pub(crate) fn begin_rescue_by(world: &mut World, survivor: HostId) {
+    let has_other_voters = world.ledger.members().voters.len() > 1;
+    if let Some(rescue) = &mut world.rescue {
+        rescue.next = Some((world.now, Step::Lose));
+        rescue.survivor = has_other_voters.then_some(survivor);
     }
+}
 
-    /// Returns true if the survivor of the rescue may lack entries that were applied.
-    pub(crate) fn has_forgetful_rescue(&self) -> bool {
-        self.rescue.as_ref().is_some_and(|rescue| rescue.survivor.is_some())
-    }
+/// Returns true if the survivor of the rescue may lack entries that were applied.
+pub(crate) fn has_forgetful_rescue(world: &World) -> bool {
+    world.rescue.as_ref().is_some_and(|rescue| rescue.survivor.is_some())
+}
 
-    /// Takes the next step if it is due.
-    pub(crate) fn advance_rescue(&mut self) {
-        let Some(mut rescue) = self.rescue.take() else { return };
-        if let Some((_, step)) = rescue.next.filter(|(at, _)| *at <= self.now)
-            && !(rescue.avoids_fork && self.could_fork(step, &rescue))
-        {
-            self.trace.note(self.now, &[16, step as u64], || format!("--- {step:?}"));
-            let next = match step {
-                Step::Lose => Some(self.lose_majority(&mut rescue)),
-                Step::Rescue => Some(self.rescue_cluster(&rescue)),
-                Step::Return => Some(self.return_lost(&mut rescue)),
-                Step::Meet => None,
-            };
-            rescue.next =
-                next.map(|step| (self.now + self.random.between(SECOND, 12 * SECOND), step));
-            self.chaos_ends = if next.is_none() { self.now } else { self.chaos_ends };
-        }
-        self.rescue = Some(rescue);
-        self.follow_rescues();
-    }
-
-    fn could_fork(&self, step: Step, rescue: &Rescue) -> bool {
-        let newest = self.ledger.newest.applied_index;
-        let is_current = |host: &Host| {
-            let log = host.disk.as_ref().map(|disk| &disk.durable);
-            log.is_some_and(|log| log.last_index() == newest)
+/// Takes the next step if it is due.
+pub(crate) fn advance_rescue(world: &mut World) {
+    let Some(mut rescue) = world.rescue.take() else { return };
+    if let Some((_, step)) = rescue.next.filter(|(at, _)| *at <= world.now)
+        && !(rescue.avoids_fork && could_fork(world, step, &rescue))
+    {
+        world.trace.note(world.now, &[16, step as u64], || format!("--- {step:?}"));
+        let next = match step {
+            Step::Lose => Some(lose_majority(world, &mut rescue)),
+            Step::Rescue => Some(rescue_cluster(world, &rescue)),
+            Step::Return => Some(return_lost(world, &mut rescue)),
+            Step::Meet => None,
         };
-        match step {
-            Step::Lose => rescue.survivor.is_none() && !self.hosts.iter().all(is_current),
-            Step::Return => !self.is_rescue_heard(rescue),
-            Step::Rescue | Step::Meet => false,
+        rescue.next =
+            next.map(|step| (world.now + world.random.between(SECOND, 12 * SECOND), step));
+        world.chaos_ends = if next.is_none() { world.now } else { world.chaos_ends };
+    }
+    world.rescue = Some(rescue);
+    lineages::follow_rescues(world);
+}
+
+fn could_fork(world: &World, step: Step, rescue: &Rescue) -> bool {
+    let newest = world.ledger.newest.applied_index;
+    let is_current = |host: &Host| {
+        let log = host.disk.as_ref().map(|disk| &disk.durable);
+        log.is_some_and(|log| log.last_index() == newest)
+    };
+    match step {
+        Step::Lose => rescue.survivor.is_none() && !world.hosts.iter().all(is_current),
+        Step::Return => !is_rescue_heard(world, rescue),
+        Step::Rescue | Step::Meet => false,
+    }
+}
+
+fn lose_majority(world: &mut World, rescue: &mut Rescue) -> Step {
+    let voters = world.ledger.members().voters;
+    let votes = |disk: &Disk| voters.contains(&disk.raft_id);
+    let hosts = world.hosts.iter().filter(|host| host.disk.as_ref().is_some_and(votes));
+    rescue.lost = hosts.map(|host| host.id).collect();
+    rescue.lost.retain(|host| Some(*host) != rescue.survivor);
+    while rescue.lost.len() > voters.len() / 2 + 1 {
+        let survivor = world.random.pick(&rescue.lost);
+        rescue.lost.retain(|host| Some(*host) != survivor);
+    }
+    rescue.lost.iter().for_each(|host| turn_off(world, *host));
+    // From now on, daemons only crash.
+    world.plan.faults.fill(0);
+    world.plan.fault_every = 6 * SECOND;
+    world.cuts.clear();
+    Step::Rescue
+}
+
+/// Ends a daemon, and cancels a start that is on its way.
+pub(crate) fn turn_off(world: &mut World, host: HostId) {
+    world.kill(host);
+    world.host_mut(host).incarnation += 1;
+}
+
+fn survivors(world: &World, rescue: &Rescue) -> Vec<HostId> {
+    world.hosts.iter().map(|host| host.id).filter(|id| !rescue.lost.contains(id)).collect()
+}
+
+fn rescue_cluster(world: &mut World, rescue: &Rescue) -> Step {
+    let survivors = survivors(world, rescue);
+    let sides = match survivors.split_first() {
+        Some((one, others)) if rescue.has_two_rescuers && !others.is_empty() => {
+            separate(world, &[*one], others);
+            vec![std::slice::from_ref(one), others]
         }
+        _ => vec![&survivors[..]],
+    };
+    for side in sides {
+        let Some(host) = world.random.pick(side) else { continue };
+        let rescued = rescue_on(world, host, side);
+        world.require(rescued);
     }
+    Step::Return
+}
 
-    fn lose_majority(&mut self, rescue: &mut Rescue) -> Step {
-        let voters = self.ledger.members().voters;
-        let votes = |disk: &Disk| voters.contains(&disk.raft_id);
-        let hosts = self.hosts.iter().filter(|host| host.disk.as_ref().is_some_and(votes));
-        rescue.lost = hosts.map(|host| host.id).collect();
-        rescue.lost.retain(|host| Some(*host) != rescue.survivor);
-        while rescue.lost.len() > voters.len() / 2 + 1 {
-            let survivor = self.random.pick(&rescue.lost);
-            rescue.lost.retain(|host| Some(*host) != survivor);
+fn separate(world: &mut World, one: &[HostId], other: &[HostId]) {
+    for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
+        world.cuts.extend([(a, b), (b, a)]);
+    }
+}
+
+/// Runs `cluster recover --confirm --force`, and restarts the daemon.
+pub(crate) fn rescue_on(
+    world: &mut World,
+    host: HostId,
+    reachable: &[HostId],
+) -> Result<(), String> {
+    turn_off(world, host);
+    let describe = |host: HostId| {
+        let (log, this) = (replay(world, host)?, world.host(host));
+        let node = this.node.clone().ok_or("a survivor is no member")?;
+        let report = LogReport { log: log.describe(&node, this.lineage), ..LogReport::default() };
+        Ok::<_, String>((node, report, log))
+    };
+    let (node, own, log) = describe(host)?;
+    let others = reachable.iter().filter(|other| **other != host).map(|other| describe(*other));
+    let others = others.map(|described| {
+        let (node, report, _) = described?;
+        Ok::<_, String>((node, Contact::Survivor(report)))
+    });
+    let others = others.collect::<Result<_, _>>()?;
+    let survey = Survey { state: &log.state, own, uncommitted: log.uncommitted(), others };
+    let request = RecoverRequest { confirm: Some("sim".to_owned()), force: true };
+    let epoch = survey.confirm(&request, None).map_err(|fault| fault.to_string())?;
+    let (lineage, raft_id) =
+        (Lineage { epoch, id: world.random.next().max(1) }, world.random.next().max(1));
+    let now = WallMs(world.clock(host).wall.0);
+    let file = log.rescue((node, raft_id), lineage, survey.reachable(), now);
+    let file = file.map_err(|fault| fault.to_string())?;
+    let state = decode_state(file.meta.at.index, &file.data).map_err(|error| error.to_string())?;
+    begin_lineage(world, &state, file.meta.members.clone());
+    let log = first_log(file.meta.at, &file.meta.members);
+    lineages::replace_log(world, host, lineage, Disk::with_snapshot(raft_id, log, file.data));
+    world.boot_later(host);
+    Ok(())
+}
+
+/// Reads a host's log as `cluster recover` does.
+pub(crate) fn replay(world: &World, host: HostId) -> Result<Replayed, String> {
+    let disk = world.host(host).disk.as_ref().ok_or("a member has no disk")?;
+    let snapshot = disk.snapshot(disk.durable.snapshot.at).unwrap_or_default();
+    Replayed::new(&disk.durable, &snapshot).map_err(|error| error.to_string())
+}
+
+/// Returns true if a survivor would tell a returning host of the rescue.
+fn is_rescue_heard(world: &World, rescue: &Rescue) -> bool {
+    let answers = |host: &HostId| {
+        let host = world.host(*host);
+        let is_loaded =
+            host.running().is_some_and(|process| process.member.state().cluster.is_some());
+        host.lineage != Lineage::FIRST && is_loaded && host.paused_until.is_none()
+    };
+    survivors(world, rescue).iter().any(answers)
+}
+
+fn return_lost(world: &mut World, rescue: &mut Rescue) -> Step {
+    let survivors = survivors(world, rescue);
+    if !rescue.avoids_fork && world.random.chance(500) {
+        separate(world, &rescue.lost, &survivors);
+    } else if is_rescue_heard(world, rescue) {
+        // Nothing keeps the returning hosts from hearing of the rescue.
+        world.network = crate::plan::NetworkConditions::healthy();
+        world.plan.faults = FAULTS.map(|(fault, _)| u64::from(fault == Fault::SlowDisk)).into();
+        rescue.leaders_at_return = Some(lineages::ledger_of(world, Lineage::FIRST).leader_count());
+    }
+    for host in &rescue.lost {
+        let delay = world.random.between(0, 300 * MILLI);
+        world.boot_after(*host, delay);
+    }
+    Step::Meet
+}
+
+/// Invariants 200 and 201, once all hosts are in one lineage again.
+pub(crate) fn check_rescue(world: &World, rescue: &Rescue) -> Result<(), String> {
+    let leaders = lineages::ledger_of(world, Lineage::FIRST).leader_count();
+    if rescue.leaders_at_return.is_some_and(|before| leaders > before) {
+        return Err(
+            "invariant 200: hosts that could hear of the rescue have elected a leader".into()
+        );
+    }
+    let is_listed = |name: &DeploymentName| {
+        rescue.listed.iter().any(|line| line.contains(&format!(" deployment={name} ")))
+    };
+    let state = &world.ledger.newest;
+    let is_lost =
+        |name: &&DeploymentName| !state.deployments.contains_key(*name) && !is_listed(name);
+    match rescue.acknowledged.iter().find(is_lost) {
+        Some(name) => {
+            Err(format!("invariant 201: {name} was acknowledged, and is dropped unlisted"))
         }
-        rescue.lost.iter().for_each(|host| self.turn_off(*host));
-        // From now on, daemons only crash.
-        self.plan.faults.fill(0);
-        self.plan.fault_every = 6 * SECOND;
-        self.cuts.clear();
-        Step::Rescue
-    }
-
-    /// Ends a daemon, and cancels a start that is on its way.
-    pub(crate) fn turn_off(&mut self, host: HostId) {
-        self.kill(host);
-        self.host_mut(host).incarnation += 1;
-    }
-
-    fn survivors(&self, rescue: &Rescue) -> Vec<HostId> {
-        self.hosts.iter().map(|host| host.id).filter(|id| !rescue.lost.contains(id)).collect()
-    }
-
-    fn rescue_cluster(&mut self, rescue: &Rescue) -> Step {
-        let survivors = self.survivors(rescue);
-        let sides = match survivors.split_first() {
-            Some((one, others)) if rescue.has_two_rescuers && !others.is_empty() => {
-                self.separate(&[*one], others);
-                vec![std::slice::from_ref(one), others]
-            }
-            _ => vec![&survivors[..]],
-        };
-        for side in sides {
-            let Some(host) = self.random.pick(side) else { continue };
-            let rescued = self.rescue_on(host, side);
-            self.require(rescued);
-        }
-        Step::Return
-    }
-
-    fn separate(&mut self, one: &[HostId], other: &[HostId]) {
-        for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
-            self.cuts.extend([(a, b), (b, a)]);
-        }
-    }
-
-    /// Runs `cluster recover --confirm --force`, and restarts the daemon.
-    pub(crate) fn rescue_on(&mut self, host: HostId, reachable: &[HostId]) -> Result<(), String> {
-        self.turn_off(host);
-        let describe = |host: HostId| {
-            let (log, this) = (self.replay(host)?, self.host(host));
-            let node = this.node.clone().ok_or("a survivor is no member")?;
-            let report =
-                LogReport { log: log.describe(&node, this.lineage), ..LogReport::default() };
-            Ok::<_, String>((node, report, log))
-        };
-        let (node, own, log) = describe(host)?;
-        let others = reachable.iter().filter(|other| **other != host).map(|other| describe(*other));
-        let others = others.map(|described| {
-            let (node, report, _) = described?;
-            Ok::<_, String>((node, Contact::Survivor(report)))
-        });
-        let others = others.collect::<Result<_, _>>()?;
-        let survey = Survey { state: &log.state, own, uncommitted: log.uncommitted(), others };
-        let request = RecoverRequest { confirm: Some("sim".to_owned()), force: true };
-        let epoch = survey.confirm(&request, None).map_err(|fault| fault.to_string())?;
-        let (lineage, raft_id) =
-            (Lineage { epoch, id: self.random.next().max(1) }, self.random.next().max(1));
-        let now = WallMs(self.clock(host).wall.0);
-        let file = log.rescue((node, raft_id), lineage, survey.reachable(), now);
-        let file = file.map_err(|fault| fault.to_string())?;
-        let state =
-            decode_state(file.meta.at.index, &file.data).map_err(|error| error.to_string())?;
-        self.begin_lineage(&state, file.meta.members.clone());
-        let log = first_log(file.meta.at, &file.meta.members);
-        self.replace_log(host, lineage, Disk::with_snapshot(raft_id, log, file.data));
-        self.boot_later(host);
-        Ok(())
-    }
-
-    /// Reads a host's log as `cluster recover` does.
-    pub(crate) fn replay(&self, host: HostId) -> Result<Replayed, String> {
-        let disk = self.host(host).disk.as_ref().ok_or("a member has no disk")?;
-        let snapshot = disk.snapshot(disk.durable.snapshot.at).unwrap_or_default();
-        Replayed::new(&disk.durable, &snapshot).map_err(|error| error.to_string())
-    }
-
-    /// Returns true if a survivor would tell a returning host of the rescue.
-    fn is_rescue_heard(&self, rescue: &Rescue) -> bool {
-        let answers = |host: &HostId| {
-            let host = self.host(*host);
-            let is_loaded =
-                host.running().is_some_and(|process| process.member.state().cluster.is_some());
-            host.lineage != Lineage::FIRST && is_loaded && host.paused_until.is_none()
-        };
-        self.survivors(rescue).iter().any(answers)
-    }
-
-    fn return_lost(&mut self, rescue: &mut Rescue) -> Step {
-        let survivors = self.survivors(rescue);
-        if !rescue.avoids_fork && self.random.chance(500) {
-            self.separate(&rescue.lost, &survivors);
-        } else if self.is_rescue_heard(rescue) {
-            // Nothing keeps the returning hosts from hearing of the rescue.
-            self.network = crate::plan::NetworkConditions::healthy();
-            self.plan.faults = FAULTS.map(|(fault, _)| u64::from(fault == Fault::SlowDisk)).into();
-            rescue.leaders_at_return = Some(self.ledger_of(Lineage::FIRST).leader_count());
-        }
-        for host in &rescue.lost {
-            let delay = self.random.between(0, 300 * MILLI);
-            self.boot_after(*host, delay);
-        }
-        Step::Meet
-    }
-
-    /// Invariants 200 and 201, once all hosts are in one lineage again.
-    pub(crate) fn check_rescue(&self, rescue: &Rescue) -> Result<(), String> {
-        let leaders = self.ledger_of(Lineage::FIRST).leader_count();
-        if rescue.leaders_at_return.is_some_and(|before| leaders > before) {
-            return Err(
-                "invariant 200: hosts that could hear of the rescue have elected a leader".into()
-            );
-        }
-        let is_listed = |name: &DeploymentName| {
-            rescue.listed.iter().any(|line| line.contains(&format!(" deployment={name} ")))
-        };
-        let state = &self.ledger.newest;
-        let is_lost =
-            |name: &&DeploymentName| !state.deployments.contains_key(*name) && !is_listed(name);
-        match rescue.acknowledged.iter().find(is_lost) {
-            Some(name) => {
-                Err(format!("invariant 201: {name} was acknowledged, and is dropped unlisted"))
-            }
-            None => state.check().map_err(|violation| format!("{violation:?}")),
-        }
+        None => state.check().map_err(|violation| format!("{violation:?}")),
     }
 }

@@ -14,6 +14,7 @@ use crate::trace::Detail;
 use crate::unfit::{UNFIT_SEEDS, Unfit};
 use crate::work::{WORK_SEEDS, Workload};
 use crate::world::World;
+use crate::{bootstrap, phase};
 use jaco_model::work::{Disruption, WorkKind};
 use std::any::Any;
 use std::cell::RefCell;
@@ -217,8 +218,8 @@ fn world(seed: u64, bug: Option<Bug>, detail: Detail) -> Result<World, String> {
     if let Some(scenario) = &world.entry {
         world.trace.note(0, &[], || format!("{scenario:?}"));
     }
-    world.bootstrap()?;
-    world.begin();
+    bootstrap::bootstrap(&mut world)?;
+    phase::begin(&mut world);
     Ok(world)
 }
 

@@ -11,8 +11,8 @@ use crate::phase::Phase;
 use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
-use crate::requests::{Owner, RequestKind};
-use crate::world::World;
+use crate::requests::{Owner, RequestKind, start_request};
+use crate::world::{World, health};
 use jaco_liveness_core::health::{Check, Outcome};
 use jaco_model::command::Command;
 use jaco_model::entity::{Defect, Node};
@@ -122,151 +122,152 @@ impl Plan {
     }
 }
 
-impl World {
-    /// Returns the ailment that the host has now.
-    pub(crate) fn ailment(&self, host: HostId) -> Option<Ailment> {
-        let scenario = self.unfit.as_ref()?;
-        scenario.victim.is_some_and(|(victim, _)| victim == host).then_some(scenario.ailment)
-    }
+/// Returns the ailment that the host has now.
+pub(crate) fn ailment(world: &World, host: HostId) -> Option<Ailment> {
+    let scenario = world.unfit.as_ref()?;
+    scenario.victim.is_some_and(|(victim, _)| victim == host).then_some(scenario.ailment)
+}
 
-    /// Returns the outcome of a host's check of itself, or `None` if the check hangs.
-    pub(crate) fn outcome_of(&mut self, host: HostId, check: Check) -> Option<Outcome> {
-        let cause = match (self.ailment(host), check) {
-            (Some(Ailment::HangingDisk), Check::Disk) => {
-                self.unfit.as_mut()?.has_hanging_check = true;
-                return None;
-            }
-            (Some(Ailment::FullDisk), Check::Disk) => "the disk is full",
-            (Some(Ailment::NoStarts), Check::Start) => "runc is missing",
-            (Some(Ailment::NoForwarding), Check::Packets) => "they do not answer the other nodes",
-            _ => return Some(Outcome::Passed),
-        };
-        Some(Outcome::Failed(cause.to_owned()))
-    }
+/// Returns the outcome of a host's check of itself, or `None` if the check hangs.
+pub(crate) fn outcome_of(world: &mut World, host: HostId, check: Check) -> Option<Outcome> {
+    let cause = match (ailment(world, host), check) {
+        (Some(Ailment::HangingDisk), Check::Disk) => {
+            world.unfit.as_mut()?.has_hanging_check = true;
+            return None;
+        }
+        (Some(Ailment::FullDisk), Check::Disk) => "the disk is full",
+        (Some(Ailment::NoStarts), Check::Start) => "runc is missing",
+        (Some(Ailment::NoForwarding), Check::Packets) => "they do not answer the other nodes",
+        _ => return Some(Outcome::Passed),
+    };
+    Some(Outcome::Failed(cause.to_owned()))
+}
 
-    /// Begins or ends the ailment, lets the operator deploy, and checks the invariants.
-    pub(crate) fn advance_unfit(&mut self) {
-        let Some(scenario) = &self.unfit else { return };
-        let (victim, begins) = (scenario.victim, scenario.begins);
-        if self.phase != Phase::Chaos {
-            return;
-        }
-        let state = self.ledger.newest.clone();
-        self.deploy_next_revision(&state);
-        let blamed = self.check_no_false_alarm(&state);
-        self.require(blamed.map_err(|what| format!("invariant 282: {what}")));
-        match victim {
-            None if self.now >= begins => self.begin_ailment(),
-            None => {}
-            Some((host, onset)) => match self.watch_victim(&state, host, onset) {
-                Ok(true) => self.end_ailment(host),
-                Ok(false) => {}
-                Err(what) => self.violate(what),
-            },
-        }
+/// Begins or ends the ailment, lets the operator deploy, and checks the invariants.
+pub(crate) fn advance_unfit(world: &mut World) {
+    let Some(scenario) = &world.unfit else { return };
+    let (victim, begins) = (scenario.victim, scenario.begins);
+    if world.phase != Phase::Chaos {
+        return;
     }
+    let state = world.ledger.newest.clone();
+    deploy_next_revision(world, &state);
+    let blamed = check_no_false_alarm(world, &state);
+    world.require(blamed.map_err(|what| format!("invariant 282: {what}")));
+    match victim {
+        None if world.now >= begins => begin_ailment(world),
+        None => {}
+        Some((host, onset)) => match watch_victim(world, &state, host, onset) {
+            Ok(true) => end_ailment(world, host),
+            Ok(false) => {}
+            Err(what) => world.violate(what),
+        },
+    }
+}
 
-    fn deploy_next_revision(&mut self, state: &State) {
-        let name = DeploymentName::from(DEPLOYMENT);
-        let is_busy = self.requests.open().any(|request| request.owner == Owner::Operator);
-        let revision = revision_of(state);
-        let is_rolling = revision.0 > 0 && !jaco_state::is_converged(state, &name, revision);
-        if !is_busy && !is_rolling {
-            // More replicas than hosts, so that each host would get one.
-            let command = Command::Apply(Box::new(apply(&name, 0, revision.0, 6, None)));
-            self.start_request(Owner::Operator, RequestKind::Command(command), None);
-        }
+fn deploy_next_revision(world: &mut World, state: &State) {
+    let name = DeploymentName::from(DEPLOYMENT);
+    let is_busy = world.requests.open().any(|request| request.owner == Owner::Operator);
+    let revision = revision_of(state);
+    let is_rolling = revision.0 > 0 && !jaco_state::is_converged(state, &name, revision);
+    if !is_busy && !is_rolling {
+        // More replicas than hosts, so that each host would get one.
+        let command = Command::Apply(Box::new(apply(&name, 0, revision.0, 6, None)));
+        start_request(world, Owner::Operator, RequestKind::Command(command), None);
     }
+}
 
-    fn begin_ailment(&mut self) {
-        let Some(scenario) = &mut self.unfit else { return };
-        let is_chosen = |host: &&Host| {
-            host.running().is_some_and(|process| {
-                let leads = process.leader.as_ref() == Some(&process.me);
-                process.leader.is_some() && leads == scenario.hits_leader
-            })
-        };
-        let Some(host) = self.hosts.iter().find(is_chosen).map(|host| host.id) else { return };
-        scenario.victim = Some((host, self.now));
-        let ailment = scenario.ailment;
-        self.trace.note(self.now, &[16, host.number()], || format!("--- {ailment:?} {host}"));
-        match ailment {
-            Ailment::FullDisk => {
-                self.host_mut(host).disk.iter_mut().for_each(|disk| disk.is_full = true)
-            }
-            Ailment::SlowDisk => self.host_mut(host).is_slow = true,
-            Ailment::WrongClock => self.set_wall(host, 10 * YEAR_MS, true),
-            Ailment::HangingDisk | Ailment::NoForwarding | Ailment::NoStarts => {}
+fn begin_ailment(world: &mut World) {
+    let Some(scenario) = &mut world.unfit else { return };
+    let is_chosen = |host: &&Host| {
+        host.running().is_some_and(|process| {
+            let leads = process.leader.as_ref() == Some(&process.me);
+            process.leader.is_some() && leads == scenario.hits_leader
+        })
+    };
+    let Some(host) = world.hosts.iter().find(is_chosen).map(|host| host.id) else { return };
+    scenario.victim = Some((host, world.now));
+    let ailment = scenario.ailment;
+    world.trace.note(world.now, &[16, host.number()], || format!("--- {ailment:?} {host}"));
+    match ailment {
+        Ailment::FullDisk => {
+            world.host_mut(host).disk.iter_mut().for_each(|disk| disk.is_full = true)
         }
+        Ailment::SlowDisk => world.host_mut(host).is_slow = true,
+        Ailment::WrongClock => world.set_wall(host, 10 * YEAR_MS, true),
+        Ailment::HangingDisk | Ailment::NoForwarding | Ailment::NoStarts => {}
     }
+}
 
-    /// Ends the ailment and the chaos phase, which resets the disks and the clocks.
-    fn end_ailment(&mut self, host: HostId) {
-        let Some(scenario) = &mut self.unfit else { return };
-        scenario.victim = None;
-        let (ailment, has_hanging_check) = (scenario.ailment, scenario.has_hanging_check);
-        self.chaos_ends = self.now;
-        if has_hanging_check {
-            self.run_check(host, Check::Disk);
-            self.run_daemon(host);
-        }
-        if ailment == Ailment::FullDisk {
-            // The daemon exits once there is space.
-            self.kill(host);
-            self.boot_later(host);
-        }
+/// Ends the ailment and the chaos phase, which resets the disks and the clocks.
+fn end_ailment(world: &mut World, host: HostId) {
+    let Some(scenario) = &mut world.unfit else { return };
+    scenario.victim = None;
+    let (ailment, has_hanging_check) = (scenario.ailment, scenario.has_hanging_check);
+    world.chaos_ends = world.now;
+    if has_hanging_check {
+        health::run_check(world, host, Check::Disk);
+        world.run_daemon(host);
     }
+    if ailment == Ailment::FullDisk {
+        // The daemon exits once there is space.
+        world.kill(host);
+        world.boot_later(host);
+    }
+}
 
-    /// No node but the victim has a defect, and a slow one has none.
-    fn check_no_false_alarm(&self, state: &State) -> Result<(), String> {
-        for node in state.nodes.values().filter(|node| !node.defects.is_empty()) {
-            let ailment = self.host_of(&node.id).and_then(|host| self.ailment(host));
-            if ailment.and_then(Ailment::incident).is_none() {
-                return Err(format!("{} is blamed for {:?}", node.name, node.defects));
-            }
+/// No node but the victim has a defect, and a slow one has none.
+fn check_no_false_alarm(world: &World, state: &State) -> Result<(), String> {
+    for node in state.nodes.values().filter(|node| !node.defects.is_empty()) {
+        let ailment = world.host_of(&node.id).and_then(|host| ailment(world, host));
+        if ailment.and_then(Ailment::incident).is_none() {
+            return Err(format!("{} is blamed for {:?}", node.name, node.defects));
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Returns true once the cluster has done all that it must about the victim.
-    fn watch_victim(&mut self, state: &State, host: HostId, onset: Micros) -> Result<bool, String> {
-        let now = self.now;
-        let node = self.host(host).node.as_ref().and_then(|id| state.nodes.get(id));
-        let (Some(node), Some(scenario)) = (node, &mut self.unfit) else { return Ok(false) };
-        let Some((kind, cause)) = scenario.ailment.incident() else {
-            return Ok(now >= onset + SLOW_FOR);
-        };
-        scenario.check_no_work(now, state, node)?;
-        let has_incident = state.incidents.values().any(|incident| {
-            let problem = &incident.problem;
-            problem.kind == kind
-                && problem.subject == node.name.as_str()
-                && problem.summary.contains(cause)
-                && problem.hint.is_some()
-        });
-        if !has_incident {
-            let late = format!("invariant 280: {host} has no incident that names {cause:?}");
-            return if now > onset + LIMIT { Err(late) } else { Ok(false) };
-        }
-        let (since, revision_then) = *scenario.incident.get_or_insert((now, revision_of(state)));
-        // The operator deploys a revision only after the one before it has been rolled out.
-        if revision_of(state).0 < revision_then.0 + 2 {
-            let late = format!("invariant 283: rollouts stand while {host} is unfit");
-            return if now > since + LIMIT { Err(late) } else { Ok(false) };
-        }
-        self.check_gave_way(node).map(|()| true)
+/// Returns true once the cluster has done all that it must about the victim.
+fn watch_victim(
+    world: &mut World,
+    state: &State,
+    host: HostId,
+    onset: Micros,
+) -> Result<bool, String> {
+    let now = world.now;
+    let node = world.host(host).node.as_ref().and_then(|id| state.nodes.get(id));
+    let (Some(node), Some(scenario)) = (node, &mut world.unfit) else { return Ok(false) };
+    let Some((kind, cause)) = scenario.ailment.incident() else {
+        return Ok(now >= onset + SLOW_FOR);
+    };
+    scenario.check_no_work(now, state, node)?;
+    let has_incident = state.incidents.values().any(|incident| {
+        let problem = &incident.problem;
+        problem.kind == kind
+            && problem.subject == node.name.as_str()
+            && problem.summary.contains(cause)
+            && problem.hint.is_some()
+    });
+    if !has_incident {
+        let late = format!("invariant 280: {host} has no incident that names {cause:?}");
+        return if now > onset + LIMIT { Err(late) } else { Ok(false) };
     }
+    let (since, revision_then) = *scenario.incident.get_or_insert((now, revision_of(state)));
+    // The operator deploys a revision only after the one before it has been rolled out.
+    if revision_of(state).0 < revision_then.0 + 2 {
+        let late = format!("invariant 283: rollouts stand while {host} is unfit");
+        return if now > since + LIMIT { Err(late) } else { Ok(false) };
+    }
+    check_gave_way(world, node).map(|()| true)
+}
 
-    fn check_gave_way(&self, victim: &Node) -> Result<(), String> {
-        let others = self.hosts.iter().filter_map(Host::running);
-        let mut leaders = others.filter(|other| other.me != victim.id).map(|other| &other.leader);
-        if victim.has_defect(Defect::DiskFailing)
-            && leaders.any(|id| id.as_ref() == Some(&victim.id))
-        {
-            return Err(format!("invariant 283: {} leads with a failing disk", victim.name));
-        }
-        Ok(())
+fn check_gave_way(world: &World, victim: &Node) -> Result<(), String> {
+    let others = world.hosts.iter().filter_map(Host::running);
+    let mut leaders = others.filter(|other| other.me != victim.id).map(|other| &other.leader);
+    if victim.has_defect(Defect::DiskFailing) && leaders.any(|id| id.as_ref() == Some(&victim.id)) {
+        return Err(format!("invariant 283: {} leads with a failing disk", victim.name));
     }
+    Ok(())
 }
 
 impl Unfit {

@@ -3,125 +3,121 @@
 use super::{DEPLOYMENT, RING_REPLICAS};
 use crate::event::HostId;
 use crate::host::Host;
+use crate::rescue::has_forgetful_rescue;
 use crate::world::World;
 use jaco_model::DeploymentName;
 use jaco_model::entity::{DataPhase, GroupKey, Role, Slot};
 use jaco_runtime_core::{ContainerFacts, Effect, copy_at};
 use jaco_state::{DataGroup, State};
 
-impl World {
-    /// Returns true in the scenarios whose operator moves or replaces data.
-    pub(crate) fn switches_copies(&self) -> bool {
-        self.backups.is_some() || self.moves.is_some() || self.standbys.is_some()
-    }
+/// Returns true in the scenarios whose operator moves or replaces data.
+pub(crate) fn switches_copies(world: &World) -> bool {
+    world.backups.is_some() || world.moves.is_some() || world.standbys.is_some()
+}
 
-    /// Invariant 244, checked when a hold begins. The hold of a failed backup ends only once its node
-    /// has that state.
-    pub(super) fn check_one_hold(&mut self, id: u64, group: &GroupKey) {
-        let operations = &self.ledger.newest.data_operations;
-        let counts = |id: &u64| {
-            operations.get(id).is_some_and(|operation| operation.phase != DataPhase::Failed)
+/// Invariant 244, checked when a hold begins. The hold of a failed backup ends only once its node
+/// has that state.
+pub(super) fn check_one_hold(world: &mut World, id: u64, group: &GroupKey) {
+    let operations = &world.ledger.newest.data_operations;
+    let counts =
+        |id: &u64| operations.get(id).is_some_and(|operation| operation.phase != DataPhase::Failed);
+    let mut notes = world.hosts.iter().flat_map(|host| &host.hold_notes);
+    let other = notes.find(|(of, note)| counts(of) && note.group.service == group.service);
+    if let Some((_, other)) = other
+        && counts(&id)
+    {
+        world.violate(format!("invariant 244: {group} is held beside {}", other.group));
+    }
+}
+
+/// Invariants 245 and 246, checked before the engine could refuse the start.
+pub(crate) fn check_copies_before_start(world: &mut World, host: HostId, effect: &Effect) {
+    let this = world.host(host);
+    let Effect::Start { container, .. } = effect else { return };
+    let Some(facts) = this.engine.inspect(container) else { return };
+    let is_unfinished = |volume: &&String| {
+        let role = this.engine.markers.get(*volume).map(|marker| marker.role);
+        name_of(volume) != *volume && role.is_none_or(|role| role == Role::Filling)
+    };
+    let state = this.running().and_then(|process| process.volumes.state.as_ref());
+    if let Some(volume) = facts.volumes.iter().find(is_unfinished) {
+        world.violate(format!("invariant 245: {host} starts a container on {volume}"));
+    } else if let Some(volume) = state.and_then(|state| replaced_volume(this, &facts, state)) {
+        world.violate(format!("invariant 246: {host} starts a container on {volume}"));
+    }
+}
+
+/// Invariant 246: routes and DNS answers have only instances of the state.
+pub(crate) fn check_no_replaced_instance(world: &mut World) {
+    if !switches_copies(world) {
+        return;
+    }
+    let state = &world.ledger.newest;
+    let found = state.instances.values().find_map(|instance| {
+        let host = world.host(world.host_of(&instance.node)?);
+        let volume = replaced_volume(host, host.engine.by_instance(&instance.id)?, state)?;
+        Some(format!("invariant 246: the state has {}, which mounts {volume}", instance.id))
+    });
+    world.require(found.map_or(Ok(()), Err));
+}
+
+/// Invariant 247: nothing is in progress or left over, and each group runs on its newest data.
+pub(crate) fn check_backups_ended(world: &World) -> Result<(), String> {
+    if world.backups.is_none() {
+        return Ok(());
+    }
+    check_operations_ended(world)?;
+    check_groups_run(world, &DEPLOYMENT.into(), 1 + RING_REPLICAS as usize)
+}
+
+pub(crate) fn check_operations_ended(world: &World) -> Result<(), String> {
+    let state = &world.ledger.newest;
+    if let Some(open) = state.open_operations().next() {
+        return Err(format!("operation {} of {} is {:?}", open.id, open.group, open.phase));
+    }
+    if let Some(copy) = state.volume_copies.values().find(|copy| !copy.is_marked) {
+        return Err(format!("{} is not marked as {:?}", copy.location(), copy.role));
+    }
+    for (host, node) in world.hosts.iter().filter_map(|host| Some((host, host.node.as_ref()?))) {
+        // No node reports a copy that was being filled when a rescue forgot it.
+        let is_forgotten = |volume: &String| {
+            has_forgetful_rescue(world) && host.engine.marked_role(volume) == Some(Role::Filling)
         };
-        let mut notes = self.hosts.iter().flat_map(|host| &host.hold_notes);
-        let other = notes.find(|(of, note)| counts(of) && note.group.service == group.service);
-        if let Some((_, other)) = other
-            && counts(&id)
-        {
-            self.violate(format!("invariant 244: {group} is held beside {}", other.group));
+        let mut marked = host.engine.markers.keys().filter(|volume| !is_forgotten(volume));
+        if let Some(volume) = marked.find(|volume| copy_at(state, volume, node).is_none()) {
+            return Err(format!("{} has {volume}, and the state does not", host.id));
         }
     }
+    Ok(())
+}
 
-    /// Invariants 245 and 246, checked before the engine could refuse the start.
-    pub(crate) fn check_copies_before_start(&mut self, host: HostId, effect: &Effect) {
-        let this = self.host(host);
-        let Effect::Start { container, .. } = effect else { return };
-        let Some(facts) = this.engine.inspect(container) else { return };
-        let is_unfinished = |volume: &&String| {
-            let role = this.engine.markers.get(*volume).map(|marker| marker.role);
-            name_of(volume) != *volume && role.is_none_or(|role| role == Role::Filling)
-        };
-        let state = this.running().and_then(|process| process.volumes.state.as_ref());
-        if let Some(volume) = facts.volumes.iter().find(is_unfinished) {
-            self.violate(format!("invariant 245: {host} starts a container on {volume}"));
-        } else if let Some(volume) = state.and_then(|state| replaced_volume(this, &facts, state)) {
-            self.violate(format!("invariant 246: {host} starts a container on {volume}"));
-        }
+pub(crate) fn check_groups_run(
+    world: &World,
+    deployment: &DeploymentName,
+    n_groups: usize,
+) -> Result<(), String> {
+    let groups = world.ledger.newest.groups_of(deployment);
+    let (running, off): (Vec<_>, Vec<_>) = groups.iter().partition(|group| runs(world, group));
+    if running.len() != n_groups {
+        let keys = Vec::from_iter(off.iter().map(|group| &group.key));
+        return Err(format!("{keys:?} are off"));
     }
+    Ok(())
+}
 
-    /// Invariant 246: routes and DNS answers have only instances of the state.
-    pub(crate) fn check_no_replaced_instance(&mut self) {
-        if !self.switches_copies() {
-            return;
-        }
-        let state = &self.ledger.newest;
-        let found = state.instances.values().find_map(|instance| {
-            let host = self.host(self.host_of(&instance.node)?);
-            let volume = replaced_volume(host, host.engine.by_instance(&instance.id)?, state)?;
-            Some(format!("invariant 246: the state has {}, which mounts {volume}", instance.id))
-        });
-        self.require(found.map_or(Ok(()), Err));
-    }
-
-    /// Invariant 247: nothing is in progress or left over, and each group runs on its newest data.
-    pub(crate) fn check_backups_ended(&self) -> Result<(), String> {
-        if self.backups.is_none() {
-            return Ok(());
-        }
-        self.check_operations_ended()?;
-        self.check_groups_run(&DEPLOYMENT.into(), 1 + RING_REPLICAS as usize)
-    }
-
-    pub(crate) fn check_operations_ended(&self) -> Result<(), String> {
-        let state = &self.ledger.newest;
-        if let Some(open) = state.open_operations().next() {
-            return Err(format!("operation {} of {} is {:?}", open.id, open.group, open.phase));
-        }
-        if let Some(copy) = state.volume_copies.values().find(|copy| !copy.is_marked) {
-            return Err(format!("{} is not marked as {:?}", copy.location(), copy.role));
-        }
-        for (host, node) in self.hosts.iter().filter_map(|host| Some((host, host.node.as_ref()?))) {
-            // No node reports a copy that was being filled when a rescue forgot it.
-            let is_forgotten = |volume: &String| {
-                self.has_forgetful_rescue()
-                    && host.engine.marked_role(volume) == Some(Role::Filling)
-            };
-            let mut marked = host.engine.markers.keys().filter(|volume| !is_forgotten(volume));
-            if let Some(volume) = marked.find(|volume| copy_at(state, volume, node).is_none()) {
-                return Err(format!("{} has {volume}, and the state does not", host.id));
-            }
-        }
-        Ok(())
-    }
-
-    pub(crate) fn check_groups_run(
-        &self,
-        deployment: &DeploymentName,
-        n_groups: usize,
-    ) -> Result<(), String> {
-        let groups = self.ledger.newest.groups_of(deployment);
-        let (running, off): (Vec<_>, Vec<_>) = groups.iter().partition(|group| self.runs(group));
-        if running.len() != n_groups {
-            let keys = Vec::from_iter(off.iter().map(|group| &group.key));
-            return Err(format!("{keys:?} are off"));
-        }
-        Ok(())
-    }
-
-    fn runs(&self, group: &DataGroup) -> bool {
-        let Some(host) = group.node.as_ref().and_then(|node| self.host_of(node)) else {
-            return false;
-        };
-        let (host, state) = (self.host(host), &self.ledger.newest);
-        let has_data = |facts: &ContainerFacts| {
-            let mut names = group.parts.iter().map(|(part, source)| source.copy_name(part));
-            names.all(|name| facts.volumes.iter().any(|volume| name_of(volume) == name))
-        };
-        let mut running =
-            host.engine.containers().filter(|container| container.running && !container.paused);
-        running.any(|container| {
-            has_data(container) && replaced_volume(host, container, state).is_none()
-        })
-    }
+fn runs(world: &World, group: &DataGroup) -> bool {
+    let Some(host) = group.node.as_ref().and_then(|node| world.host_of(node)) else {
+        return false;
+    };
+    let (host, state) = (world.host(host), &world.ledger.newest);
+    let has_data = |facts: &ContainerFacts| {
+        let mut names = group.parts.iter().map(|(part, source)| source.copy_name(part));
+        names.all(|name| facts.volumes.iter().any(|volume| name_of(volume) == name))
+    };
+    let mut running =
+        host.engine.containers().filter(|container| container.running && !container.paused);
+    running
+        .any(|container| has_data(container) && replaced_volume(host, container, state).is_none())
 }
 
 /// Returns a volume of the container whose epoch is older than one that the state has.

@@ -8,7 +8,7 @@ use super::records::TARGET;
 use crate::clock::START;
 use crate::event::HostId;
 use crate::queue::SECOND;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
 use jaco_model::WallMs;
 use jaco_model::command::Command;
@@ -32,58 +32,55 @@ impl Backups {
     }
 }
 
-impl World {
-    pub(super) fn drive_cluster_backups(&mut self) {
-        for host in Vec::from_iter(self.hosts.iter().map(|host| host.id)) {
-            let owner = Owner::ClusterBackup(host);
-            let is_reporting = self.requests.open().any(|request| request.owner == owner);
-            if !is_reporting && self.host(host).paused_until.is_none() {
-                self.begin_cluster_backup(host);
-                self.finish_cluster_backup(host);
-            }
+pub(super) fn drive_cluster_backups(world: &mut World) {
+    for host in Vec::from_iter(world.hosts.iter().map(|host| host.id)) {
+        let owner = Owner::ClusterBackup(host);
+        let is_reporting = world.requests.open().any(|request| request.owner == owner);
+        if !is_reporting && world.host(host).paused_until.is_none() {
+            begin_cluster_backup(world, host);
+            finish_cluster_backup(world, host);
         }
     }
+}
 
-    fn begin_cluster_backup(&mut self, host: HostId) {
-        let clock = self.clock(host);
-        let Some(process) = self.host(host).running() else { return };
-        let Some(state) = &process.published else { return };
-        if process.leader.as_ref() != Some(&process.me) || process.volumes.cluster_backup.is_some()
-        {
-            return;
-        }
-        let now = WallMs(process.cluster_now(clock).wall.0);
-        let Some(due) = state.due_cluster_backup(now) else { return };
-        let end = self.now + self.random.between(1, 15) * SECOND;
-        if let Some(process) = self.process_mut(host) {
-            process.volumes.cluster_backup = Some((due, end));
-        }
+fn begin_cluster_backup(world: &mut World, host: HostId) {
+    let clock = world.clock(host);
+    let Some(process) = world.host(host).running() else { return };
+    let Some(state) = &process.published else { return };
+    if process.leader.as_ref() != Some(&process.me) || process.volumes.cluster_backup.is_some() {
+        return;
     }
-
-    fn finish_cluster_backup(&mut self, host: HostId) {
-        let now = self.now;
-        let Some(process) = self.process_mut(host) else { return };
-        let ended = process.volumes.cluster_backup.take_if(|(_, end)| *end <= now);
-        let Some((due, _)) = ended else { return };
-        let report = Command::ReportClusterBackup { node: process.me.clone(), due, failure: None };
-        if let Some(scenario) = &mut self.backups {
-            scenario.of_cluster.insert(due);
-        }
-        self.start_request(Owner::ClusterBackup(host), RequestKind::Command(report), Some(host));
+    let now = WallMs(process.cluster_now(clock).wall.0);
+    let Some(due) = state.due_cluster_backup(now) else { return };
+    let end = world.now + world.random.between(1, 15) * SECOND;
+    if let Some(process) = world.process_mut(host) {
+        process.volumes.cluster_backup = Some((due, end));
     }
+}
 
-    /// Invariant 305: the target has the backup, and the state asks for no further one.
-    pub(crate) fn check_cluster_backed_up(&self) -> Result<(), String> {
-        let Some(scenario) = &self.backups else { return Ok(()) };
-        let due = WallMs(START + scenario.cluster_second() * 1_000);
-        // A clock that has jumped ahead gives the backup a later time.
-        if scenario.of_cluster.range(due..).next().is_none() {
-            return Err(format!("the cluster's backup of {due} was not taken"));
-        }
-        let state = &self.ledger.newest;
-        match state.due_cluster_backup(state.cluster_time()) {
-            Some(due) => Err(format!("the cluster's backup of {due} is still due")),
-            None => Ok(()),
-        }
+fn finish_cluster_backup(world: &mut World, host: HostId) {
+    let now = world.now;
+    let Some(process) = world.process_mut(host) else { return };
+    let ended = process.volumes.cluster_backup.take_if(|(_, end)| *end <= now);
+    let Some((due, _)) = ended else { return };
+    let report = Command::ReportClusterBackup { node: process.me.clone(), due, failure: None };
+    if let Some(scenario) = &mut world.backups {
+        scenario.of_cluster.insert(due);
+    }
+    start_request(world, Owner::ClusterBackup(host), RequestKind::Command(report), Some(host));
+}
+
+/// Invariant 305: the target has the backup, and the state asks for no further one.
+pub(crate) fn check_cluster_backed_up(world: &World) -> Result<(), String> {
+    let Some(scenario) = &world.backups else { return Ok(()) };
+    let due = WallMs(START + scenario.cluster_second() * 1_000);
+    // A clock that has jumped ahead gives the backup a later time.
+    if scenario.of_cluster.range(due..).next().is_none() {
+        return Err(format!("the cluster's backup of {due} was not taken"));
+    }
+    let state = &world.ledger.newest;
+    match state.due_cluster_backup(state.cluster_time()) {
+        Some(due) => Err(format!("the cluster's backup of {due} is still due")),
+        None => Ok(()),
     }
 }

@@ -10,15 +10,17 @@
 //! | a standby | `Begin` for as long as it is maintained, `Done` |
 //! | any other | `Begin` until the engine is up, `Done` |
 
+use super::holds::{begin_hold, release_hold, request_hold, reserve_hold, take_hold_notice};
 use super::records::backup_of;
 use crate::engine::Mode;
 use crate::event::HostId;
-use crate::moves::Transfer;
+use crate::moves::{self, Transfer};
 use crate::phase::Phase;
 use crate::queue::{Micros, SECOND};
-use crate::requests::{Owner, RequestKind};
-use crate::standbys;
+use crate::requests::{Owner, RequestKind, start_request};
+use crate::standbys::{drive_standby_duties, maintain_standby};
 use crate::world::World;
+use crate::{standbys, work};
 use jaco_model::command::{Command, DataReport, Maintenance};
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role};
 use jaco_model::work::WorkKind;
@@ -107,255 +109,252 @@ impl Driver {
     }
 }
 
-impl World {
-    /// Takes the steps that are due, and starts the work that the daemon's state has.
-    pub(super) fn drive_volumes(&mut self, host: HostId) {
-        if self.host(host).paused_until.is_some() {
-            return;
+/// Takes the steps that are due, and starts the work that the daemon's state has.
+pub(super) fn drive_volumes(world: &mut World, host: HostId) {
+    if world.host(host).paused_until.is_some() {
+        return;
+    }
+    let Some(process) = world.host(host).running() else { return };
+    let Some(state) = process.published.clone() else { return };
+    let (me, mut jobs) = (process.me.clone(), process.volumes.jobs.clone());
+    drive_standby_duties(world, host, &state, &me);
+    jobs.retain(|work, job| {
+        let owner = Owner::Volumes(host, job.number);
+        if world.requests.open().any(|request| request.owner == owner) {
+            return true;
         }
-        let Some(process) = self.host(host).running() else { return };
-        let Some(state) = process.published.clone() else { return };
-        let (me, mut jobs) = (process.me.clone(), process.volumes.jobs.clone());
-        self.drive_standby_duties(host, &state, &me);
-        jobs.retain(|work, job| {
-            let owner = Owner::Volumes(host, job.number);
-            if self.requests.open().any(|request| request.owner == owner) {
-                return true;
-            }
-            let goes_on = job.step != Step::Done;
-            if goes_on && job.due <= self.now {
-                self.take_step(host, (&state, &me), work, job);
-            }
-            goes_on
+        let goes_on = job.step != Step::Done;
+        if goes_on && job.due <= world.now {
+            take_step(world, host, (&state, &me), work, job);
+        }
+        goes_on
+    });
+    let Some(driver) = world.process_mut(host).map(|process| &mut process.volumes) else {
+        return;
+    };
+    for work in next_work(&state, &me, &jobs.keys().cloned().collect()) {
+        driver.last_job += 1;
+        jobs.insert(work, Job { number: driver.last_job, step: Step::Begin, due: 0 });
+    }
+    (driver.jobs, driver.state) = (jobs, Some(state));
+}
+
+fn take_step(world: &mut World, host: HostId, view: (&State, &NodeId), work: &Work, job: &mut Job) {
+    let (state, me) = view;
+    let failed = |operation: u64, cause: &str| {
+        let fault = Fault::new(ErrorCode::BackupFailed, cause);
+        (Step::Done, Some(DataReport::Failed { operation, fault }))
+    };
+    let (step, report) = match work {
+        Work::Operate(id, _) => {
+            operate(world, host, state, *id, job.step).unwrap_or_else(|cause| {
+                release_hold(world, host, *id);
+                failed(*id, cause)
+            })
+        }
+        Work::Move(id, group) => {
+            let (report, has_ended) = moves::drive_transfer(world, host, state, *id, group);
+            (if has_ended { Step::Done } else { Step::Begin }, report)
+        }
+        Work::Maintain(id) => {
+            let has_ended = maintain_standby(world, host, state, me, *id);
+            (if has_ended { Step::Done } else { Step::Begin }, None)
+        }
+        Work::FailInterrupted(id) => failed(*id, "the daemon was restarted"),
+        _ if world.host(host).engine.mode != Mode::Up => (Step::Begin, None),
+        Work::Recover => (Step::Done, None),
+        Work::Mark(name) => (Step::Done, mark_copy(world, host, state, name, me)),
+        Work::Remove(key) => (Step::Done, remove_copy(world, host, state, key)),
+    };
+    if step != job.step || report.is_some() {
+        world.trace.note(world.now, &[16, host.number(), step as u64], || {
+            format!("{host}   volumes: {work:?} goes to {step:?}")
         });
-        let Some(driver) = self.process_mut(host).map(|process| &mut process.volumes) else {
-            return;
-        };
-        for work in next_work(&state, &me, &jobs.keys().cloned().collect()) {
-            driver.last_job += 1;
-            jobs.insert(work, Job { number: driver.last_job, step: Step::Begin, due: 0 });
-        }
-        (driver.jobs, driver.state) = (jobs, Some(state));
     }
-
-    fn take_step(&mut self, host: HostId, view: (&State, &NodeId), work: &Work, job: &mut Job) {
-        let (state, me) = view;
-        let failed = |operation: u64, cause: &str| {
-            let fault = Fault::new(ErrorCode::BackupFailed, cause);
-            (Step::Done, Some(DataReport::Failed { operation, fault }))
-        };
-        let (step, report) = match work {
-            Work::Operate(id, _) => {
-                self.operate(host, state, *id, job.step).unwrap_or_else(|cause| {
-                    self.release_hold(host, *id);
-                    failed(*id, cause)
-                })
-            }
-            Work::Move(id, group) => {
-                let (report, has_ended) = self.drive_transfer(host, state, *id, group);
-                (if has_ended { Step::Done } else { Step::Begin }, report)
-            }
-            Work::Maintain(id) => {
-                let has_ended = self.maintain_standby(host, state, me, *id);
-                (if has_ended { Step::Done } else { Step::Begin }, None)
-            }
-            Work::FailInterrupted(id) => failed(*id, "the daemon was restarted"),
-            _ if self.host(host).engine.mode != Mode::Up => (Step::Begin, None),
-            Work::Recover => (Step::Done, None),
-            Work::Mark(name) => (Step::Done, self.mark_copy(host, state, name, me)),
-            Work::Remove(key) => (Step::Done, self.remove_copy(host, state, key)),
-        };
-        if step != job.step || report.is_some() {
-            self.trace.note(self.now, &[16, host.number(), step as u64], || {
-                format!("{host}   volumes: {work:?} goes to {step:?}")
-            });
-        }
-        if matches!(step, Step::Prepare | Step::Hold | Step::Transfer) {
-            job.due = self.now + self.random.below(3 * SECOND);
-        }
-        job.step = step;
-        if let Some(report) = report {
-            let command = Command::ReportData { node: me.clone(), report: Box::new(report) };
-            let owner = Owner::Volumes(host, job.number);
-            self.start_request(owner, RequestKind::Command(command), Some(host));
-        }
+    if matches!(step, Step::Prepare | Step::Hold | Step::Transfer) {
+        job.due = world.now + world.random.below(3 * SECOND);
     }
-
-    fn operate(
-        &mut self,
-        host: HostId,
-        state: &State,
-        id: u64,
-        step: Step,
-    ) -> Result<Next, &'static str> {
-        let operation = state.data_operations.get(&id);
-        let operation = operation.filter(|operation| {
-            operation.phase == DataPhase::Waiting || is_performed(operation.phase)
-        });
-        let operation = operation.ok_or("the cluster has ended the operation")?;
-        if self.host(host).engine.mode != Mode::Up {
-            return Err("the engine does not answer");
-        }
-        if step == Step::Transfer && self.is_transfer_slow() {
-            return Ok((Step::Transfer, None));
-        }
-        let may_fail = self.backups.is_some() && self.phase == Phase::Chaos;
-        if step == Step::Transfer && may_fail && self.random.chance(100) {
-            return Err("the target does not answer");
-        }
-        if is_backup(operation) {
-            self.back_up(host, state, operation, step)
-        } else {
-            self.fill(host, state, operation, step)
-        }
+    job.step = step;
+    if let Some(report) = report {
+        let command = Command::ReportData { node: me.clone(), report: Box::new(report) };
+        let owner = Owner::Volumes(host, job.number);
+        start_request(world, owner, RequestKind::Command(command), Some(host));
     }
+}
 
-    fn back_up(
-        &mut self,
-        host: HostId,
-        state: &State,
-        operation: &DataOperation,
-        step: Step,
-    ) -> Result<Next, &'static str> {
-        let (id, group) = (operation.id, state.group(&operation.group).ok_or("no such group")?);
-        let phase = |phase| Some(DataReport::Phase { operation: id, phase });
-        let notice = self.take_hold_notice(host, id);
-        Ok(match (step, notice) {
-            (Step::Begin, _) => (Step::Prepare, phase(DataPhase::Capturing)),
-            (Step::Prepare, _) => {
-                self.reserve_hold(host, state, id, &group);
-                (Step::Reserve, None)
-            }
-            (Step::Reserve, Some(HoldNotice::Reserved(members))) => {
-                match self.begin_hold(host, id, &group, &members) {
-                    HoldKind::Pause => (Step::Hold, None),
-                    HoldKind::Stop => {
-                        self.request_hold(host, id, HoldRequest::Stop);
-                        (Step::Stop, None)
-                    }
+fn operate(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    id: u64,
+    step: Step,
+) -> Result<Next, &'static str> {
+    let operation = state.data_operations.get(&id);
+    let operation = operation
+        .filter(|operation| operation.phase == DataPhase::Waiting || is_performed(operation.phase));
+    let operation = operation.ok_or("the cluster has ended the operation")?;
+    if world.host(host).engine.mode != Mode::Up {
+        return Err("the engine does not answer");
+    }
+    if step == Step::Transfer && work::is_transfer_slow(world) {
+        return Ok((Step::Transfer, None));
+    }
+    let may_fail = world.backups.is_some() && world.phase == Phase::Chaos;
+    if step == Step::Transfer && may_fail && world.random.chance(100) {
+        return Err("the target does not answer");
+    }
+    if is_backup(operation) {
+        back_up(world, host, state, operation, step)
+    } else {
+        fill(world, host, state, operation, step)
+    }
+}
+
+fn back_up(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    operation: &DataOperation,
+    step: Step,
+) -> Result<Next, &'static str> {
+    let (id, group) = (operation.id, state.group(&operation.group).ok_or("no such group")?);
+    let phase = |phase| Some(DataReport::Phase { operation: id, phase });
+    let notice = take_hold_notice(world, host, id);
+    Ok(match (step, notice) {
+        (Step::Begin, _) => (Step::Prepare, phase(DataPhase::Capturing)),
+        (Step::Prepare, _) => {
+            reserve_hold(world, host, state, id, &group);
+            (Step::Reserve, None)
+        }
+        (Step::Reserve, Some(HoldNotice::Reserved(members))) => {
+            match begin_hold(world, host, id, &group, &members) {
+                HoldKind::Pause => (Step::Hold, None),
+                HoldKind::Stop => {
+                    request_hold(world, host, id, HoldRequest::Stop);
+                    (Step::Stop, None)
                 }
             }
-            (Step::Stop, Some(HoldNotice::Stopped)) => (Step::Hold, None),
-            (Step::Hold, None) => {
-                self.release_hold(host, id);
-                (Step::Resume, None)
-            }
-            (Step::Resume, Some(HoldNotice::Ended)) => {
-                (Step::Transfer, phase(DataPhase::Uploading))
-            }
-            (Step::Transfer, _) => {
-                let (backup, maintenance) = (backup_of(state, &group), Maintenance::default());
-                (Step::Done, Some(DataReport::BackedUp { operation: id, backup, maintenance }))
-            }
-            (_, Some(_)) => return Err("the hold was broken"),
-            (_, None) => (step, None),
-        })
-    }
-
-    fn fill(
-        &mut self,
-        host: HostId,
-        state: &State,
-        operation: &DataOperation,
-        step: Step,
-    ) -> Result<Next, &'static str> {
-        let id = operation.id;
-        Ok(match (step, &operation.work) {
-            (_, DataWork::Promote(promotion)) => {
-                let engine = &self.host(host).engine;
-                let mut copies = promotion.copies.iter().map(|key| state.volume_copies.get(key));
-                if !copies.all(|copy| copy.is_some_and(|copy| engine.has_volume(&copy.location())))
-                {
-                    return Err("the copy is gone");
-                }
-                let report = self.confirm_promotion(host, state, operation);
-                let failed = |fault| DataReport::Failed { operation: id, fault };
-                (Step::Done, Some(report.unwrap_or_else(failed)))
-            }
-            (Step::Begin, _) => (
-                Step::Prepare,
-                Some(DataReport::Phase { operation: id, phase: DataPhase::Filling }),
-            ),
-            (Step::Prepare, DataWork::Restore(restore)) => {
-                let engine = &mut self.host_mut(host).engine;
-                for (_, key) in &restore.copies {
-                    let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
-                    let plan = plan.filter(|plan| !engine.has_volume(&plan.name));
-                    let plan = plan.ok_or("the copy cannot be created")?;
-                    engine.create_copy(plan);
-                }
-                (Step::Transfer, None)
-            }
-            _ => (Step::Done, Some(DataReport::Filled { operation: id, anonymous: Vec::new() })),
-        })
-    }
-
-    /// Makes copies that are or were a standby one whole point.
-    fn confirm_promotion(
-        &mut self,
-        host: HostId,
-        state: &State,
-        operation: &DataOperation,
-    ) -> Result<DataReport, Fault> {
-        let anonymous = Vec::new();
-        if operation.takes_standby() {
-            let data_as_of = self.settle_for_promotion(host, state, operation)?;
-            return Ok(DataReport::Settled {
-                operation: operation.id,
-                data_as_of,
-                log_as_of: None,
-                anonymous,
-            });
         }
-        for copy in operation.incoming().into_iter().filter_map(|key| state.volume_copies.get(key))
-        {
-            self.host_mut(host).engine.close_work(copy)?;
+        (Step::Stop, Some(HoldNotice::Stopped)) => (Step::Hold, None),
+        (Step::Hold, None) => {
+            release_hold(world, host, id);
+            (Step::Resume, None)
         }
-        Ok(DataReport::Filled { operation: operation.id, anonymous })
-    }
+        (Step::Resume, Some(HoldNotice::Ended)) => (Step::Transfer, phase(DataPhase::Uploading)),
+        (Step::Transfer, _) => {
+            let (backup, maintenance) = (backup_of(state, &group), Maintenance::default());
+            (Step::Done, Some(DataReport::BackedUp { operation: id, backup, maintenance }))
+        }
+        (_, Some(_)) => return Err("the hold was broken"),
+        (_, None) => (step, None),
+    })
+}
 
-    /// Marks one copy, the primary last. The work is chosen again for the others.
-    fn mark_copy(
-        &mut self,
-        host: HostId,
-        state: &State,
-        name: &str,
-        me: &NodeId,
-    ) -> Option<DataReport> {
-        let unmarked = state.copies_named(name).filter(|copy| {
-            copy.key.node == *me
-                && !copy.is_marked
-                && !matches!(copy.role, Role::Filling | Role::Removing)
+fn fill(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    operation: &DataOperation,
+    step: Step,
+) -> Result<Next, &'static str> {
+    let id = operation.id;
+    Ok(match (step, &operation.work) {
+        (_, DataWork::Promote(promotion)) => {
+            let engine = &world.host(host).engine;
+            let mut copies = promotion.copies.iter().map(|key| state.volume_copies.get(key));
+            if !copies.all(|copy| copy.is_some_and(|copy| engine.has_volume(&copy.location()))) {
+                return Err("the copy is gone");
+            }
+            let report = confirm_promotion(world, host, state, operation);
+            let failed = |fault| DataReport::Failed { operation: id, fault };
+            (Step::Done, Some(report.unwrap_or_else(failed)))
+        }
+        (Step::Begin, _) => {
+            (Step::Prepare, Some(DataReport::Phase { operation: id, phase: DataPhase::Filling }))
+        }
+        (Step::Prepare, DataWork::Restore(restore)) => {
+            let engine = &mut world.host_mut(host).engine;
+            for (_, key) in &restore.copies {
+                let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
+                let plan = plan.filter(|plan| !engine.has_volume(&plan.name));
+                let plan = plan.ok_or("the copy cannot be created")?;
+                engine.create_copy(plan);
+            }
+            (Step::Transfer, None)
+        }
+        _ => (Step::Done, Some(DataReport::Filled { operation: id, anonymous: Vec::new() })),
+    })
+}
+
+/// Makes copies that are or were a standby one whole point.
+fn confirm_promotion(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    operation: &DataOperation,
+) -> Result<DataReport, Fault> {
+    let anonymous = Vec::new();
+    if operation.takes_standby() {
+        let data_as_of = standbys::settle_for_promotion(world, host, state, operation)?;
+        return Ok(DataReport::Settled {
+            operation: operation.id,
+            data_as_of,
+            log_as_of: None,
+            anonymous,
         });
-        let copy = unmarked.min_by_key(|copy| copy.role == Role::Primary)?;
-        let engine = &mut self.host_mut(host).engine;
-        if engine.notes.contradict(state, copy) {
-            return None;
-        }
-        let mut role = copy.role;
-        if engine.has_volume(&copy.location()) {
-            engine.mark(state, copy);
-        } else if role.is_set_aside() {
-            role = Role::Removing;
-        }
-        Some(DataReport::Marked { copy: copy.key.clone(), role })
     }
+    for copy in operation.incoming().into_iter().filter_map(|key| state.volume_copies.get(key)) {
+        world.host_mut(host).engine.close_work(copy)?;
+    }
+    Ok(DataReport::Filled { operation: operation.id, anonymous })
+}
 
-    /// Removes a copy, unless a container has it. The work is then chosen again.
-    fn remove_copy(&mut self, host: HostId, state: &State, key: &CopyKey) -> Option<DataReport> {
-        let copy = state.volume_copies.get(key).filter(|copy| copy.role == Role::Removing)?;
-        let name = copy.location();
-        let engine = &mut self.host_mut(host).engine;
-        if engine.notes.contradict(state, copy) {
-            return None;
-        }
-        // The record of a copy that was never the primary does not prove that its name was free.
-        let needs_note = copy.epoch == 0 && key.number > 0;
-        if !needs_note || engine.notes.own.contains(&name) {
-            engine.remove_unused_volume(&name).ok()?;
-            engine.notes.forget(&name);
-            self.note_copy_removal(key);
-        }
-        Some(DataReport::Marked { copy: key.clone(), role: Role::Removing })
+/// Marks one copy, the primary last. The work is chosen again for the others.
+fn mark_copy(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    name: &str,
+    me: &NodeId,
+) -> Option<DataReport> {
+    let unmarked = state.copies_named(name).filter(|copy| {
+        copy.key.node == *me
+            && !copy.is_marked
+            && !matches!(copy.role, Role::Filling | Role::Removing)
+    });
+    let copy = unmarked.min_by_key(|copy| copy.role == Role::Primary)?;
+    let engine = &mut world.host_mut(host).engine;
+    if engine.notes.contradict(state, copy) {
+        return None;
     }
+    let mut role = copy.role;
+    if engine.has_volume(&copy.location()) {
+        engine.mark(state, copy);
+    } else if role.is_set_aside() {
+        role = Role::Removing;
+    }
+    Some(DataReport::Marked { copy: copy.key.clone(), role })
+}
+
+/// Removes a copy, unless a container has it. The work is then chosen again.
+fn remove_copy(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    key: &CopyKey,
+) -> Option<DataReport> {
+    let copy = state.volume_copies.get(key).filter(|copy| copy.role == Role::Removing)?;
+    let name = copy.location();
+    let engine = &mut world.host_mut(host).engine;
+    if engine.notes.contradict(state, copy) {
+        return None;
+    }
+    // The record of a copy that was never the primary does not prove that its name was free.
+    let needs_note = copy.epoch == 0 && key.number > 0;
+    if !needs_note || engine.notes.own.contains(&name) {
+        engine.remove_unused_volume(&name).ok()?;
+        engine.notes.forget(&name);
+        standbys::note_copy_removal(world, key);
+    }
+    Some(DataReport::Marked { copy: key.clone(), role: Role::Removing })
 }

@@ -1,6 +1,7 @@
 //! The runtime driver's side of holds, as in `actors/node/runtime/src/hold`. The hold of a backup
 //! has the id of that operation.
 
+use super::checks::check_one_hold;
 use crate::engine::Mode;
 use crate::event::HostId;
 use crate::world::World;
@@ -17,94 +18,97 @@ pub(crate) struct Note {
     runs: HeldRuns,
 }
 
-impl World {
-    pub(crate) fn reserve_hold(&mut self, host: HostId, state: &State, id: u64, group: &DataGroup) {
-        let Some(node) = &self.host(host).node else { return };
-        let instances =
-            state.group_instances(group).into_iter().filter(|instance| instance.node == *node);
-        let names = group.parts.iter().map(|(part, source)| source.copy_name(part));
-        let request = HoldRequest::Reserve {
-            kind: kind_of(group),
-            replicas: instances.map(|instance| instance.id.replica.clone()).collect(),
-            sources: names.filter_map(|name| volume_location(state, &name, node)).collect(),
-        };
-        self.request_hold(host, id, request);
-    }
+pub(crate) fn reserve_hold(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    id: u64,
+    group: &DataGroup,
+) {
+    let Some(node) = &world.host(host).node else { return };
+    let instances =
+        state.group_instances(group).into_iter().filter(|instance| instance.node == *node);
+    let names = group.parts.iter().map(|(part, source)| source.copy_name(part));
+    let request = HoldRequest::Reserve {
+        kind: kind_of(group),
+        replicas: instances.map(|instance| instance.id.replica.clone()).collect(),
+        sources: names.filter_map(|name| volume_location(state, &name, node)).collect(),
+    };
+    request_hold(world, host, id, request);
+}
 
-    /// Writes the note of a reserved hold, and pauses the containers if it is a pause.
-    pub(crate) fn begin_hold(
-        &mut self,
-        host: HostId,
-        id: u64,
-        group: &DataGroup,
-        members: &[String],
-    ) -> HoldKind {
-        self.check_one_hold(id, &group.key);
-        let (kind, engine) = (kind_of(group), &self.host(host).engine);
-        let found = members.iter().filter_map(|member| engine.inspect(member));
-        let running = found
-            .filter(|container| container.running && (kind == HoldKind::Stop || !container.paused));
-        let runs: HeldRuns =
-            running.map(|container| (container.id, container.started_at_ms)).collect();
-        if kind == HoldKind::Pause {
-            for container in runs.keys() {
-                self.set_paused(host, container.clone(), true);
-            }
-        }
-        self.host_mut(host).hold_notes.insert(id, Note { group: group.key.clone(), kind, runs });
-        kind
-    }
-
-    pub(crate) fn release_hold(&mut self, host: HostId, id: u64) {
-        self.end_pause(host, id);
-        self.request_hold(host, id, HoldRequest::Release);
-    }
-
-    /// Ends the pauses that a daemon has left behind, as the watchdog or the next daemon does.
-    pub(super) fn end_abandoned_pauses(&mut self, host: HostId) {
-        let this = self.host(host);
-        let is_held = |id: u64| this.running().is_some_and(|process| process.volumes.holds(id));
-        for id in Vec::from_iter(this.hold_notes.keys().copied().filter(|id| !is_held(*id))) {
-            self.end_pause(host, id);
+/// Writes the note of a reserved hold, and pauses the containers if it is a pause.
+pub(crate) fn begin_hold(
+    world: &mut World,
+    host: HostId,
+    id: u64,
+    group: &DataGroup,
+    members: &[String],
+) -> HoldKind {
+    check_one_hold(world, id, &group.key);
+    let (kind, engine) = (kind_of(group), &world.host(host).engine);
+    let found = members.iter().filter_map(|member| engine.inspect(member));
+    let running = found
+        .filter(|container| container.running && (kind == HoldKind::Stop || !container.paused));
+    let runs: HeldRuns = running.map(|container| (container.id, container.started_at_ms)).collect();
+    if kind == HoldKind::Pause {
+        for container in runs.keys() {
+            world.set_paused(host, container.clone(), true);
         }
     }
+    world.host_mut(host).hold_notes.insert(id, Note { group: group.key.clone(), kind, runs });
+    kind
+}
 
-    fn end_pause(&mut self, host: HostId, id: u64) {
-        let this = self.host_mut(host);
-        let is_pause = this.hold_notes.get(&id).is_some_and(|note| note.kind == HoldKind::Pause);
-        if is_pause && this.engine.mode == Mode::Up {
-            let runs =
-                this.hold_notes.remove(&id).into_iter().flat_map(|note| note.runs.into_keys());
-            runs.for_each(|container| self.set_paused(host, container, false));
+pub(crate) fn release_hold(world: &mut World, host: HostId, id: u64) {
+    end_pause(world, host, id);
+    request_hold(world, host, id, HoldRequest::Release);
+}
+
+/// Ends the pauses that a daemon has left behind, as the watchdog or the next daemon does.
+pub(super) fn end_abandoned_pauses(world: &mut World, host: HostId) {
+    let this = world.host(host);
+    let is_held = |id: u64| this.running().is_some_and(|process| process.volumes.holds(id));
+    for id in Vec::from_iter(this.hold_notes.keys().copied().filter(|id| !is_held(*id))) {
+        end_pause(world, host, id);
+    }
+}
+
+fn end_pause(world: &mut World, host: HostId, id: u64) {
+    let this = world.host_mut(host);
+    let is_pause = this.hold_notes.get(&id).is_some_and(|note| note.kind == HoldKind::Pause);
+    if is_pause && this.engine.mode == Mode::Up {
+        let runs = this.hold_notes.remove(&id).into_iter().flat_map(|note| note.runs.into_keys());
+        runs.for_each(|container| world.set_paused(host, container, false));
+    }
+}
+
+pub(super) fn request_hold(world: &mut World, host: HostId, hold: u64, request: HoldRequest) {
+    world.tell_runtime(host, 0, Input::Hold { hold, request });
+}
+
+/// Tells the core about held stops. It may be a new one that would take them for crashes.
+pub(crate) fn remind_of_holds(world: &mut World, host: HostId) {
+    for (id, note) in world.host(host).hold_notes.clone() {
+        if note.kind == HoldKind::Stop {
+            request_hold(world, host, id, HoldRequest::Recover(note.runs));
         }
     }
+}
 
-    pub(super) fn request_hold(&mut self, host: HostId, hold: u64, request: HoldRequest) {
-        self.tell_runtime(host, 0, Input::Hold { hold, request });
+pub(crate) fn take_hold_notice(world: &mut World, host: HostId, id: u64) -> Option<HoldNotice> {
+    world.process_mut(host)?.volumes.notices.remove(&id)
+}
+
+pub(crate) fn notify_holder(world: &mut World, host: HostId, id: u64, notice: HoldNotice) {
+    if notice == HoldNotice::Ended {
+        world
+            .host_mut(host)
+            .hold_notes
+            .retain(|of, note| *of != id || note.kind == HoldKind::Pause);
     }
-
-    /// Tells the core about held stops. It may be a new one that would take them for crashes.
-    pub(crate) fn remind_of_holds(&mut self, host: HostId) {
-        for (id, note) in self.host(host).hold_notes.clone() {
-            if note.kind == HoldKind::Stop {
-                self.request_hold(host, id, HoldRequest::Recover(note.runs));
-            }
-        }
-    }
-
-    pub(crate) fn take_hold_notice(&mut self, host: HostId, id: u64) -> Option<HoldNotice> {
-        self.process_mut(host)?.volumes.notices.remove(&id)
-    }
-
-    pub(crate) fn notify_holder(&mut self, host: HostId, id: u64, notice: HoldNotice) {
-        if notice == HoldNotice::Ended {
-            self.host_mut(host)
-                .hold_notes
-                .retain(|of, note| *of != id || note.kind == HoldKind::Pause);
-        }
-        if let Some(process) = self.process_mut(host) {
-            process.volumes.notices.insert(id, notice);
-        }
+    if let Some(process) = world.process_mut(host) {
+        process.volumes.notices.insert(id, notice);
     }
 }
 

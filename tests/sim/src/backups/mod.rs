@@ -9,15 +9,21 @@ mod driver;
 mod holds;
 pub(crate) mod records;
 
-pub(crate) use checks::name_of;
+pub(crate) use checks::{
+    check_backups_ended, check_copies_before_start, check_groups_run, check_no_replaced_instance,
+    check_operations_ended, name_of, switches_copies,
+};
+pub(crate) use cluster_backup::check_cluster_backed_up;
 pub(crate) use driver::Driver;
-pub(crate) use holds::Note;
+pub(crate) use holds::{
+    Note, begin_hold, notify_holder, release_hold, remind_of_holds, reserve_hold, take_hold_notice,
+};
 
 use crate::phase::Phase;
 use crate::plan::Plan;
 use crate::queue::SECOND;
 use crate::random::Random;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
 use jaco_model::command::{Command, DataChange, NewPromotion, RestartTarget};
 use jaco_model::entity::{DataPhase, DataWork, NodeStatus, Role};
@@ -87,114 +93,117 @@ impl Plan {
     }
 }
 
-impl World {
-    /// Lets the nodes and the operator take their next steps.
-    pub(crate) fn advance_backups(&mut self) {
-        let Some(scenario) = &mut self.backups else { return };
-        let state = self.ledger.newest.clone();
-        for done in state
-            .data_operations
-            .values()
-            .filter(|operation| operation.phase == DataPhase::Succeeded)
-        {
-            match done.work {
-                DataWork::Restore(_) => scenario.restores.insert(done.id),
-                DataWork::Promote(_) => scenario.promotions.insert(done.id),
-                _ => scenario.backups.insert(done.id),
-            };
-        }
-        self.drive_all_volumes();
-        self.drive_cluster_backups();
-        if self.requests.open().any(|request| request.owner == Owner::DataMover) {
-            return;
-        }
-        let command = match self.phase {
-            Phase::Chaos if self.random.chance(120) => self.change_data(&state),
-            Phase::Heal { .. } => self.restore_lost_data(&state, &DEPLOYMENT.into()),
-            _ => None,
+/// Lets the nodes and the operator take their next steps.
+pub(crate) fn advance_backups(world: &mut World) {
+    let Some(scenario) = &mut world.backups else { return };
+    let state = world.ledger.newest.clone();
+    for done in
+        state.data_operations.values().filter(|operation| operation.phase == DataPhase::Succeeded)
+    {
+        match done.work {
+            DataWork::Restore(_) => scenario.restores.insert(done.id),
+            DataWork::Promote(_) => scenario.promotions.insert(done.id),
+            _ => scenario.backups.insert(done.id),
         };
-        if let Some(command) = command {
-            self.start_request(Owner::DataMover, RequestKind::Command(command), None);
-        }
     }
+    drive_all_volumes(world);
+    cluster_backup::drive_cluster_backups(world);
+    if world.requests.open().any(|request| request.owner == Owner::DataMover) {
+        return;
+    }
+    let command = match world.phase {
+        Phase::Chaos if world.random.chance(120) => change_data(world, &state),
+        Phase::Heal { .. } => restore_lost_data(world, &state, &DEPLOYMENT.into()),
+        _ => None,
+    };
+    if let Some(command) = command {
+        start_request(world, Owner::DataMover, RequestKind::Command(command), None);
+    }
+}
 
-    /// Lets each node take the next steps of its backups, restores and moves.
-    pub(crate) fn drive_all_volumes(&mut self) {
-        for host in self.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
-            self.end_abandoned_pauses(host);
-            self.drive_volumes(host);
-        }
+/// Lets each node take the next steps of its backups, restores and moves.
+pub(crate) fn drive_all_volumes(world: &mut World) {
+    for host in world.hosts.iter().map(|host| host.id).collect::<Vec<_>>() {
+        holds::end_abandoned_pauses(world, host);
+        driver::drive_volumes(world, host);
     }
+}
 
-    /// Returns a random command. Many are refused, which must change nothing.
-    fn change_data(&mut self, state: &State) -> Option<Command> {
-        let groups = state.groups_of(&DEPLOYMENT.into());
-        let mut lost = groups.clone();
-        lost.retain(|group| group.node.as_ref().is_some_and(|node| !is_usable(state, node)));
-        if let Some(group) = self.random.pick(&lost)
-            && self.random.chance(500)
-        {
-            return self.restore_anywhere(state, &group);
+/// Returns a random command. Many are refused, which must change nothing.
+fn change_data(world: &mut World, state: &State) -> Option<Command> {
+    let groups = state.groups_of(&DEPLOYMENT.into());
+    let mut lost = groups.clone();
+    lost.retain(|group| group.node.as_ref().is_some_and(|node| !is_usable(state, node)));
+    if let Some(group) = world.random.pick(&lost)
+        && world.random.chance(500)
+    {
+        return restore_anywhere(world, state, &group);
+    }
+    let group = world.random.pick(&groups)?;
+    if world.random.chance(300)
+        && let Some(promotion) = promote_any(world, state, &groups)
+    {
+        return Some(promotion);
+    }
+    let change = match world.random.weighted(&[8, 2, 2, 2, 2, 1]) {
+        0 => DataChange::BackUp { group: group.key },
+        1 => return Some(restore(state, &group, group.node.clone()?)),
+        2 => return restore_anywhere(world, state, &group),
+        3 => {
+            let open = Vec::from_iter(state.open_operations());
+            DataChange::Cancel { group: world.random.pick(&open)?.group.clone() }
         }
-        let group = self.random.pick(&groups)?;
-        if self.random.chance(300)
-            && let Some(promotion) = self.promote_any(state, &groups)
-        {
-            return Some(promotion);
+        4 => {
+            let retired = state.volume_copies.values().filter(|copy| copy.role == Role::Retired);
+            DataChange::RemoveCopy(world.random.pick(&Vec::from_iter(retired))?.key.clone())
         }
-        let change = match self.random.weighted(&[8, 2, 2, 2, 2, 1]) {
-            0 => DataChange::BackUp { group: group.key },
-            1 => return Some(restore(state, &group, group.node.clone()?)),
-            2 => return self.restore_anywhere(state, &group),
-            3 => {
-                let open = Vec::from_iter(state.open_operations());
-                DataChange::Cancel { group: self.random.pick(&open)?.group.clone() }
-            }
-            4 => {
-                let retired =
-                    state.volume_copies.values().filter(|copy| copy.role == Role::Retired);
-                DataChange::RemoveCopy(self.random.pick(&Vec::from_iter(retired))?.key.clone())
-            }
-            _ => {
-                let replica = self.random.pick(&Vec::from_iter(state.replicas.keys()))?.clone();
-                let target = RestartTarget::Replica { replica };
-                return Some(Command::Restart { target, in_place: self.random.chance(500) });
-            }
-        };
-        Some(records::change(change))
-    }
-
-    /// Promotes any retired copy, on whichever node.
-    pub(crate) fn promote_any(&mut self, state: &State, groups: &[DataGroup]) -> Option<Command> {
-        let mut promotions = Vec::new();
-        for group in groups {
-            promotions.extend(state.retired_sets(group).iter().map(|set| NewPromotion {
-                group: group.key.clone(),
-                number: set.number(),
-                node: Some(set.node.clone()),
-                skips_jobs: false,
-            }));
+        _ => {
+            let replica = world.random.pick(&Vec::from_iter(state.replicas.keys()))?.clone();
+            let target = RestartTarget::Replica { replica };
+            return Some(Command::Restart { target, in_place: world.random.chance(500) });
         }
-        Some(records::change(DataChange::Promote(self.random.pick(&promotions)?)))
-    }
+    };
+    Some(records::change(change))
+}
 
-    /// Restores a group whose node was removed, or is being removed.
-    pub(crate) fn restore_lost_data(
-        &mut self,
-        state: &State,
-        deployment: &DeploymentName,
-    ) -> Option<Command> {
-        let leaves = |node| state.nodes.get(node).is_none_or(|node| node.leaving.is_some());
-        let groups = state.groups_of(deployment);
-        let mut idle = groups.iter().filter(|group| state.open_operation(&group.key).is_none());
-        let group = idle.find(|group| group.node.as_ref().is_some_and(leaves))?;
-        self.restore_anywhere(state, group)
+/// Promotes any retired copy, on whichever node.
+pub(crate) fn promote_any(
+    world: &mut World,
+    state: &State,
+    groups: &[DataGroup],
+) -> Option<Command> {
+    let mut promotions = Vec::new();
+    for group in groups {
+        promotions.extend(state.retired_sets(group).iter().map(|set| NewPromotion {
+            group: group.key.clone(),
+            number: set.number(),
+            node: Some(set.node.clone()),
+            skips_jobs: false,
+        }));
     }
+    Some(records::change(DataChange::Promote(world.random.pick(&promotions)?)))
+}
 
-    pub(crate) fn restore_anywhere(&mut self, state: &State, group: &DataGroup) -> Option<Command> {
-        let nodes = Vec::from_iter(state.nodes.keys().filter(|node| is_usable(state, node)));
-        Some(restore(state, group, self.random.pick(&nodes)?.clone()))
-    }
+/// Restores a group whose node was removed, or is being removed.
+pub(crate) fn restore_lost_data(
+    world: &mut World,
+    state: &State,
+    deployment: &DeploymentName,
+) -> Option<Command> {
+    let leaves = |node| state.nodes.get(node).is_none_or(|node| node.leaving.is_some());
+    let groups = state.groups_of(deployment);
+    let mut idle = groups.iter().filter(|group| state.open_operation(&group.key).is_none());
+    let group = idle.find(|group| group.node.as_ref().is_some_and(leaves))?;
+    restore_anywhere(world, state, group)
+}
+
+pub(crate) fn restore_anywhere(
+    world: &mut World,
+    state: &State,
+    group: &DataGroup,
+) -> Option<Command> {
+    let nodes = Vec::from_iter(state.nodes.keys().filter(|node| is_usable(state, node)));
+    Some(restore(state, group, world.random.pick(&nodes)?.clone()))
 }
 
 pub(crate) fn is_usable(state: &State, node: &NodeId) -> bool {

@@ -1,12 +1,20 @@
 //! Checks after all faults have ended: members agree, acknowledged writes exist, and no work is
 //! pending.
 
-use super::cluster_network;
+use super::{cluster_network, truth};
+use crate::backups::{self, check_backups_ended};
+use crate::data_moves::check_data_moved;
+use crate::entry::check_entry_settled;
 use crate::event::HostId;
+use crate::follows::check_follows_settled;
 use crate::hopeless::HOPELESS;
 use crate::host::{Host, Membership, Process};
-use crate::schedules::RELEASE;
-use crate::world::World;
+use crate::moves::check_moves_ended;
+use crate::rekeys::check_rekeys_finished;
+use crate::schedules::{RELEASE, check_schedules_recovered};
+use crate::standbys::check_standbys_current;
+use crate::work::check_work_deleted;
+use crate::world::{World, check_certificates};
 use jaco_model::entity::{AuditEvent, AuditType, Node, NodeStatus, Replica};
 use jaco_model::{DeploymentName, ErrorCode};
 use jaco_raft_core::Role;
@@ -24,90 +32,88 @@ pub(crate) fn voter_count(members: usize) -> usize {
     }
 }
 
-impl World {
-    /// Checks that the cluster has converged. The error describes the first unmet condition.
-    pub(crate) fn settled(&self) -> Result<(), String> {
-        self.check_schedules_recovered()?;
-        let members: Vec<&Host> =
-            self.hosts.iter().filter(|host| host.membership == Membership::Member).collect();
-        let running: Vec<(&Host, &Process)> =
-            members.iter().filter_map(|host| Some((*host, host.running()?))).collect();
-        if running.len() < members.len() {
-            return Err("a daemon does not run".to_owned());
-        }
-        let state = &self.ledger.newest;
-        check_agreement(&running, state)?;
-        check_leader(&running)?;
-        self.check_voters()?;
-        let known: BTreeSet<_> = state.nodes.keys().collect();
-        let there: BTreeSet<_> = members.iter().filter_map(|host| host.node.as_ref()).collect();
-        if known != there {
-            return Err(format!("the state has nodes {known:?}, the hosts are {there:?}"));
-        }
-        if let Some(node) = state.nodes.values().find(|node| !is_at_rest(state, node)) {
-            let (name, status, leaving) = (&node.name, node.status, node.leaving);
-            let left: Vec<_> =
-                state.unfinished_on(&node.id).map(|instance| instance.id.to_string()).collect();
-            return Err(format!("{name} is {status:?}, leaving {leaving:?}, with {left:?}"));
-        }
-        if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
-            return Err(format!("invariant 283: {} still has {:?}", node.name, node.defects));
-        }
-        if !self.ledger.is_time_right && state.feature_level() >= 2 {
-            return Err(format!("cluster time is {}", state.cluster_time()));
-        }
-        self.check_backups_ended().map_err(|what| format!("invariant 247: {what}"))?;
-        self.check_cluster_backed_up().map_err(|what| format!("invariant 305: {what}"))?;
-        self.check_moves_ended().map_err(|what| format!("invariant 258: {what}"))?;
-        self.check_standbys_current().map_err(|what| format!("invariant 258: {what}"))?;
-        self.check_entry_settled()?;
-        check_deployments(state)?;
-        self.check_data_moved()?;
-        self.check_follows_settled()?;
-        self.check_work_deleted()?;
-        self.check_explanations()?;
-        self.check_certificates(state)?;
-        self.check_rekeys_finished()?;
-        members.iter().try_for_each(|host| check_containers(host, state))?;
-        running.iter().try_for_each(|(host, process)| cluster_network::check(host, process, state))
+/// Checks that the cluster has converged. The error describes the first unmet condition.
+pub(crate) fn settled(world: &World) -> Result<(), String> {
+    check_schedules_recovered(world)?;
+    let members: Vec<&Host> =
+        world.hosts.iter().filter(|host| host.membership == Membership::Member).collect();
+    let running: Vec<(&Host, &Process)> =
+        members.iter().filter_map(|host| Some((*host, host.running()?))).collect();
+    if running.len() < members.len() {
+        return Err("a daemon does not run".to_owned());
     }
+    let state = &world.ledger.newest;
+    check_agreement(&running, state)?;
+    check_leader(&running)?;
+    check_voters(world)?;
+    let known: BTreeSet<_> = state.nodes.keys().collect();
+    let there: BTreeSet<_> = members.iter().filter_map(|host| host.node.as_ref()).collect();
+    if known != there {
+        return Err(format!("the state has nodes {known:?}, the hosts are {there:?}"));
+    }
+    if let Some(node) = state.nodes.values().find(|node| !is_at_rest(state, node)) {
+        let (name, status, leaving) = (&node.name, node.status, node.leaving);
+        let left: Vec<_> =
+            state.unfinished_on(&node.id).map(|instance| instance.id.to_string()).collect();
+        return Err(format!("{name} is {status:?}, leaving {leaving:?}, with {left:?}"));
+    }
+    if let Some(node) = state.nodes.values().find(|node| !node.defects.is_empty()) {
+        return Err(format!("invariant 283: {} still has {:?}", node.name, node.defects));
+    }
+    if !world.ledger.is_time_right && state.feature_level() >= 2 {
+        return Err(format!("cluster time is {}", state.cluster_time()));
+    }
+    check_backups_ended(world).map_err(|what| format!("invariant 247: {what}"))?;
+    backups::check_cluster_backed_up(world).map_err(|what| format!("invariant 305: {what}"))?;
+    check_moves_ended(world).map_err(|what| format!("invariant 258: {what}"))?;
+    check_standbys_current(world).map_err(|what| format!("invariant 258: {what}"))?;
+    check_entry_settled(world)?;
+    check_deployments(state)?;
+    check_data_moved(world)?;
+    check_follows_settled(world)?;
+    check_work_deleted(world)?;
+    truth::check_explanations(world)?;
+    check_certificates(state)?;
+    check_rekeys_finished(world)?;
+    members.iter().try_for_each(|host| check_containers(host, state))?;
+    running.iter().try_for_each(|(host, process)| cluster_network::check(host, process, state))
+}
 
-    /// Invariant 8: the number of voters matches the cluster's size.
-    pub(crate) fn check_voters(&self) -> Result<(), String> {
-        let voters = self.ledger.members().voters.len();
-        let members = self.ledger.newest.nodes.len();
-        if voters == voter_count(members) {
-            return Ok(());
-        }
-        Err(format!("{voters} of {members} members vote"))
+/// Invariant 8: the number of voters matches the cluster's size.
+pub(crate) fn check_voters(world: &World) -> Result<(), String> {
+    let voters = world.ledger.members().voters.len();
+    let members = world.ledger.newest.nodes.len();
+    if voters == voter_count(members) {
+        return Ok(());
     }
+    Err(format!("{voters} of {members} members vote"))
+}
 
-    /// Checks that every acknowledged write took effect exactly once.
-    pub(crate) fn check_acknowledged_writes(&self) -> Result<(), String> {
-        self.clients.history.check()?;
-        let state = &self.ledger.newest;
-        state.check().map_err(|violation| format!("{violation:?}"))?;
-        for (name, revision, value) in self.clients.history.written() {
-            let number = revision.to_string();
-            let tells = |event: &&AuditEvent| {
-                let says = |key, what: &str| event.payload.get(key).is_some_and(|v| v == what);
-                event.kind == AuditType::Apply
-                    && says("deployment", name.as_str())
-                    && says("revision", &number)
-            };
-            let lines = state.audit().filter(tells).count();
-            if lines != 1 {
-                return Err(format!(
-                    "invariants 3, 11, 23: {name} {revision} was acknowledged, with {lines} audit lines"
-                ));
-            }
-            let kept = state.revision(name, jaco_model::Revision(revision));
-            if kept.is_some_and(|kept| crate::client::value_of(&kept.documents) != value) {
-                return Err(format!("invariant 3: {name} {revision} is not what was acknowledged"));
-            }
+/// Checks that every acknowledged write took effect exactly once.
+pub(crate) fn check_acknowledged_writes(world: &World) -> Result<(), String> {
+    world.clients.history.check()?;
+    let state = &world.ledger.newest;
+    state.check().map_err(|violation| format!("{violation:?}"))?;
+    for (name, revision, value) in world.clients.history.written() {
+        let number = revision.to_string();
+        let tells = |event: &&AuditEvent| {
+            let says = |key, what: &str| event.payload.get(key).is_some_and(|v| v == what);
+            event.kind == AuditType::Apply
+                && says("deployment", name.as_str())
+                && says("revision", &number)
+        };
+        let lines = state.audit().filter(tells).count();
+        if lines != 1 {
+            return Err(format!(
+                "invariants 3, 11, 23: {name} {revision} was acknowledged, with {lines} audit lines"
+            ));
         }
-        Ok(())
+        let kept = state.revision(name, jaco_model::Revision(revision));
+        if kept.is_some_and(|kept| crate::client::value_of(&kept.documents) != value) {
+            return Err(format!("invariant 3: {name} {revision} is not what was acknowledged"));
+        }
     }
+    Ok(())
 }
 
 fn check_agreement(running: &[(&Host, &Process)], newest: &State) -> Result<(), String> {
@@ -205,15 +211,14 @@ fn check_containers(host: &Host, state: &State) -> Result<(), String> {
     }
 }
 
-impl World {
-    /// Returns the hosts that act as members although they were removed from the state.
-    pub(crate) fn stale_members(&self) -> Vec<HostId> {
-        let known = &self.ledger.newest.nodes;
-        self.hosts
-            .iter()
-            .filter(|host| host.membership == Membership::Member)
-            .filter(|host| host.node.as_ref().is_some_and(|node| !known.contains_key(node)))
-            .map(|host| host.id)
-            .collect()
-    }
+/// Returns the hosts that act as members although they were removed from the state.
+pub(crate) fn stale_members(world: &World) -> Vec<HostId> {
+    let known = &world.ledger.newest.nodes;
+    world
+        .hosts
+        .iter()
+        .filter(|host| host.membership == Membership::Member)
+        .filter(|host| host.node.as_ref().is_some_and(|node| !known.contains_key(node)))
+        .map(|host| host.id)
+        .collect()
 }

@@ -26,39 +26,34 @@ pub(crate) struct OneShot {
     is_settled: bool,
 }
 
-impl World {
-    /// Ends the one-shot's processes that have run long enough, and checks the completions.
-    pub(crate) fn advance_one_shot(&mut self) {
-        let started_by = (START + self.now / 1_000).saturating_sub(self.plan.one_shot_ms);
-        let is_due = |facts: &&ContainerFacts| {
-            is_one_shot(facts) && facts.running && facts.started_at_ms <= Some(started_by)
-        };
-        let mut due = Vec::new();
-        for host in &self.hosts {
-            due.extend(
-                host.engine
-                    .containers()
-                    .filter(is_due)
-                    .map(|container| (host.id, container.clone())),
-            );
-        }
-        for (host, facts) in due {
-            self.one_shot.ended.extend(facts.instance);
-            self.end_process(host, facts.id, 0);
-        }
-        let check = self.one_shot.record(&self.ledger.newest);
-        self.require(check);
+/// Ends the one-shot's processes that have run long enough, and checks the completions.
+pub(crate) fn advance_one_shot(world: &mut World) {
+    let started_by = (START + world.now / 1_000).saturating_sub(world.plan.one_shot_ms);
+    let is_due = |facts: &&ContainerFacts| {
+        is_one_shot(facts) && facts.running && facts.started_at_ms <= Some(started_by)
+    };
+    let mut due = Vec::new();
+    for host in &world.hosts {
+        due.extend(
+            host.engine.containers().filter(is_due).map(|container| (host.id, container.clone())),
+        );
     }
+    for (host, facts) in due {
+        world.one_shot.ended.extend(facts.instance);
+        world.end_process(host, facts.id, 0);
+    }
+    let check = world.one_shot.record(&world.ledger.newest);
+    world.require(check);
+}
 
-    pub(crate) fn check_one_shot_start(&mut self, host: HostId, container: &str) {
-        let facts = self.host(host).engine.inspect(container).filter(is_one_shot);
-        // A host that lags behind may start an instance that has ended long ago.
-        let is_listed = |id: &InstanceId| self.ledger.newest.instances.contains_key(id);
-        if let Some(id) = facts.and_then(|facts| facts.instance).filter(is_listed)
-            && self.one_shot.is_settled
-        {
-            self.violate(format!("invariant 131: {id} starts after the one-shot has completed"));
-        }
+pub(crate) fn check_one_shot_start(world: &mut World, host: HostId, container: &str) {
+    let facts = world.host(host).engine.inspect(container).filter(is_one_shot);
+    // A host that lags behind may start an instance that has ended long ago.
+    let is_listed = |id: &InstanceId| world.ledger.newest.instances.contains_key(id);
+    if let Some(id) = facts.and_then(|facts| facts.instance).filter(is_listed)
+        && world.one_shot.is_settled
+    {
+        world.violate(format!("invariant 131: {id} starts after the one-shot has completed"));
     }
 }
 

@@ -9,27 +9,25 @@ use jaco_model::entity::{Desired, Instance};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
-impl World {
-    /// Compares the table of a daemon's ingress core with the state that the core has received.
-    pub(crate) fn check_reserves(&mut self, host: HostId) {
-        let Some(process) = self.host(host).running() else { return };
-        let core = &process.cores.ingress.core;
-        let state = core.state();
-        let check = core.table().services.iter().try_for_each(|(key, service)| {
-            let mut endpoints: Vec<&Endpoint> = service.endpoints.iter().collect();
-            if self.plan.bug == Some(Bug::EarlyHandover) {
-                endpoints.retain(|endpoint| is_newest(state, endpoint));
-            }
-            let mut instances = state.instances_of_service(key);
-            if endpoints.is_empty()
-                && let Some(ready) = instances.find(|one| is_usable(state, one, &process.me))
-            {
-                return Err(format!("{} is ready, and its service has no endpoint", ready.id));
-            }
-            check_slots(&endpoints)
-        });
-        self.require(check.map_err(|what| format!("invariant 127: {host}: {what}")));
-    }
+/// Compares the table of a daemon's ingress core with the state that the core has received.
+pub(crate) fn check_reserves(world: &mut World, host: HostId) {
+    let Some(process) = world.host(host).running() else { return };
+    let core = &process.cores.ingress.core;
+    let state = core.state();
+    let check = core.table().services.iter().try_for_each(|(key, service)| {
+        let mut endpoints: Vec<&Endpoint> = service.endpoints.iter().collect();
+        if world.plan.bug == Some(Bug::EarlyHandover) {
+            endpoints.retain(|endpoint| is_newest(state, endpoint));
+        }
+        let mut instances = state.instances_of_service(key);
+        if endpoints.is_empty()
+            && let Some(ready) = instances.find(|one| is_usable(state, one, &process.me))
+        {
+            return Err(format!("{} is ready, and its service has no endpoint", ready.id));
+        }
+        check_slots(&endpoints)
+    });
+    world.require(check.map_err(|what| format!("invariant 127: {host}: {what}")));
 }
 
 /// Checks that exactly one endpoint of each slot is no reserve.

@@ -6,8 +6,8 @@
 //! agent learns of the end of its operation from the state, and "active" follows the engines, so
 //! those get a delay.
 
-use super::truth::{DELAY_MAX, Doubts};
-use crate::activity::{Activity, Performer};
+use super::truth::{self, DELAY_MAX, Doubts};
+use crate::activity::{self, Activity, Performer};
 use crate::engine::Mode;
 use crate::event::HostId;
 use crate::host::{Host, Membership};
@@ -35,112 +35,105 @@ pub(crate) struct Words {
     active: Doubts,
 }
 
-impl World {
-    pub(crate) fn check_words(&mut self) {
-        // Two lineages have different words for the same containers.
-        if self.rescue.is_some() {
-            return;
-        }
-        self.excuse_hosts();
-        self.note_deletions();
-        let activities = self.activities();
-        let mut about_agents = Vec::new();
-        let mut violation = self.hosts.iter().find_map(|host| self.left_by_deletion(host));
-        for activity in activities.iter().filter(|activity| !self.is_excused(activity.host)) {
-            let contradiction = self.contradiction(activity);
-            if matches!(
-                activity.performer,
-                Performer::Agent { .. } | Performer::StandbyAgent { .. }
-            ) {
-                about_agents.extend(contradiction);
-            } else {
-                violation = violation.or(contradiction);
-            }
-        }
-        self.require(violation.map_or(Ok(()), Err));
-        if self.words.active.is_due(self.now) {
-            self.check_delayed(about_agents, &activities);
-        }
+pub(crate) fn check_words(world: &mut World) {
+    // Two lineages have different words for the same containers.
+    if world.rescue.is_some() {
+        return;
     }
-
-    fn check_delayed(&mut self, mut about_agents: Vec<String>, activities: &[Activity]) {
-        let mut about_active = Vec::new();
-        if self.can_report() {
-            let state = &self.ledger.newest;
-            let deployments = state.deployments.values();
-            about_active
-                .extend(deployments.filter_map(|one| missing_replica(state, one, activities)));
+    excuse_hosts(world);
+    note_deletions(world);
+    let activities = activity::activities(world);
+    let mut about_agents = Vec::new();
+    let mut violation = world.hosts.iter().find_map(|host| left_by_deletion(world, host));
+    for activity in activities.iter().filter(|activity| !is_excused(world, activity.host)) {
+        let contradiction = contradiction(world, activity);
+        if matches!(activity.performer, Performer::Agent { .. } | Performer::StandbyAgent { .. }) {
+            about_agents.extend(contradiction);
         } else {
-            about_agents.clear();
-        }
-        let agents = self.words.agents.update(self.now, about_agents, AGENT_DELAY_MAX);
-        let active = self.words.active.update(self.now, about_active, DELAY_MAX);
-        self.require(agents.and(active));
-    }
-
-    fn excuse_hosts(&mut self) {
-        let can_report = self.can_report();
-        let needs_excuse = |host: &&Host| {
-            let node = host.node.as_ref().and_then(|node| self.ledger.newest.nodes.get(node));
-            node.is_none_or(|node| node.status == NodeStatus::Down || node.lacks_engine())
-                || host.membership != Membership::Member
-                || host.engine.mode != Mode::Up
-                || (self.is_excused(host.id) && !can_report)
-        };
-        let hosts: Vec<HostId> =
-            self.hosts.iter().filter(needs_excuse).map(|host| host.id).collect();
-        let until = self.now + DELAY_MAX;
-        self.words.excused_until.extend(hosts.into_iter().map(|host| (host, until)));
-    }
-
-    fn is_excused(&self, host: HostId) -> bool {
-        self.words.excused_until.get(&host).is_some_and(|until| *until > self.now)
-    }
-
-    fn note_deletions(&mut self) {
-        for deployment in self.ledger.newest.deployments.values() {
-            if deployment.deleting == Some(true) {
-                self.words.without_volumes.insert(deployment.name.clone());
-            } else {
-                self.words.without_volumes.remove(&deployment.name);
-            }
+            violation = violation.or(contradiction);
         }
     }
+    world.require(violation.map_or(Ok(()), Err));
+    if world.words.active.is_due(world.now) {
+        check_delayed(world, about_agents, &activities);
+    }
+}
 
-    /// Returns the statement of the product that an activity contradicts.
-    fn contradiction(&self, activity: &Activity) -> Option<String> {
-        let state = &*self.ledger.newest;
-        let node = state.nodes.get(self.host(activity.host).node.as_ref()?)?;
-        let statement = if state.is_drained(node) && activity.kind != WorkKind::Standby {
-            Some("invariant 290: its node is drained")
-        } else if let Some(deployment) = state.deployments.get(&activity.deployment) {
-            let is_ended_by_stop = activity.kind.outcome(Disruption::Stop).interrupts();
-            if is_ended_by_stop { said_stopped(state, deployment, &activity.service) } else { None }
+fn check_delayed(world: &mut World, mut about_agents: Vec<String>, activities: &[Activity]) {
+    let mut about_active = Vec::new();
+    if truth::can_report(world) {
+        let state = &world.ledger.newest;
+        let deployments = state.deployments.values();
+        about_active.extend(deployments.filter_map(|one| missing_replica(state, one, activities)));
+    } else {
+        about_agents.clear();
+    }
+    let agents = world.words.agents.update(world.now, about_agents, AGENT_DELAY_MAX);
+    let active = world.words.active.update(world.now, about_active, DELAY_MAX);
+    world.require(agents.and(active));
+}
+
+fn excuse_hosts(world: &mut World) {
+    let can_report = truth::can_report(world);
+    let needs_excuse = |host: &&Host| {
+        let node = host.node.as_ref().and_then(|node| world.ledger.newest.nodes.get(node));
+        node.is_none_or(|node| node.status == NodeStatus::Down || node.lacks_engine())
+            || host.membership != Membership::Member
+            || host.engine.mode != Mode::Up
+            || (is_excused(world, host.id) && !can_report)
+    };
+    let hosts: Vec<HostId> = world.hosts.iter().filter(needs_excuse).map(|host| host.id).collect();
+    let until = world.now + DELAY_MAX;
+    world.words.excused_until.extend(hosts.into_iter().map(|host| (host, until)));
+}
+
+fn is_excused(world: &World, host: HostId) -> bool {
+    world.words.excused_until.get(&host).is_some_and(|until| *until > world.now)
+}
+
+fn note_deletions(world: &mut World) {
+    for deployment in world.ledger.newest.deployments.values() {
+        if deployment.deleting == Some(true) {
+            world.words.without_volumes.insert(deployment.name.clone());
         } else {
-            said_deleted(state, &activity.deployment)
-        };
-        statement.map(|statement| format!("{statement}, but {activity} goes on"))
-    }
-
-    /// Returns the violation if a host has a container or a volume that a deletion has removed. A
-    /// container that never ran may be the late result of a daemon that has ended.
-    fn left_by_deletion(&self, host: &Host) -> Option<String> {
-        if self.is_excused(host.id) {
-            return None;
+            world.words.without_volumes.remove(&deployment.name);
         }
-        let state = &*self.ledger.newest;
-        let containers = host.engine.origins().filter(|(facts, _)| !facts.never_started);
-        let containers = containers.map(|(facts, origin)| (&origin.spec.name, &facts.id));
-        let volumes = self.words.without_volumes.iter().flat_map(|name| {
-            let prefix = format!("jaco_{name}_");
-            let own = host.engine.volume_names().filter(move |volume| volume.starts_with(&prefix));
-            own.map(move |volume| (name, volume))
-        });
-        containers.chain(volumes).find_map(|(name, left)| {
-            let statement = said_deleted(state, name)?;
-            Some(format!("{statement}, but {} has {left} of {name}", host.id))
-        })
     }
+}
+
+/// Returns the statement of the product that an activity contradicts.
+fn contradiction(world: &World, activity: &Activity) -> Option<String> {
+    let state = &*world.ledger.newest;
+    let node = state.nodes.get(world.host(activity.host).node.as_ref()?)?;
+    let statement = if state.is_drained(node) && activity.kind != WorkKind::Standby {
+        Some("invariant 290: its node is drained")
+    } else if let Some(deployment) = state.deployments.get(&activity.deployment) {
+        let is_ended_by_stop = activity.kind.outcome(Disruption::Stop).interrupts();
+        if is_ended_by_stop { said_stopped(state, deployment, &activity.service) } else { None }
+    } else {
+        said_deleted(state, &activity.deployment)
+    };
+    statement.map(|statement| format!("{statement}, but {activity} goes on"))
+}
+
+/// Returns the violation if a host has a container or a volume that a deletion has removed. A
+/// container that never ran may be the late result of a daemon that has ended.
+fn left_by_deletion(world: &World, host: &Host) -> Option<String> {
+    if is_excused(world, host.id) {
+        return None;
+    }
+    let state = &*world.ledger.newest;
+    let containers = host.engine.origins().filter(|(facts, _)| !facts.never_started);
+    let containers = containers.map(|(facts, origin)| (&origin.spec.name, &facts.id));
+    let volumes = world.words.without_volumes.iter().flat_map(|name| {
+        let prefix = format!("jaco_{name}_");
+        let own = host.engine.volume_names().filter(move |volume| volume.starts_with(&prefix));
+        own.map(move |volume| (name, volume))
+    });
+    containers.chain(volumes).find_map(|(name, left)| {
+        let statement = said_deleted(state, name)?;
+        Some(format!("{statement}, but {} has {left} of {name}", host.id))
+    })
 }
 
 fn said_stopped(

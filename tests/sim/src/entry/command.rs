@@ -2,6 +2,7 @@
 //!
 //! A command takes effect at its end, even if its daemon or host has ended meanwhile.
 
+use super::{entry_holder, link, promises, reply_to_entry, tally_entry};
 use crate::event::{Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::world::World;
@@ -34,55 +35,53 @@ pub(crate) struct CommandRun {
     is_slow: bool,
 }
 
-impl World {
-    pub(super) fn run_entry_command(
-        &mut self,
-        incarnation: Incarnation,
-        op: OpId,
-        line: &[String],
-    ) {
-        let host = incarnation.host;
-        let address = match line {
-            [program, address, name]
-                if program == PROGRAM && name == self.host(host).name.as_str() =>
-            {
-                address.parse().ok()
-            }
-            _ => None,
-        };
-        let Some(address) = address else { return self.violate(format!("{host} runs {line:?}")) };
-        self.check_has_leader(host, "runs its command");
-        self.check_is_named(host);
-        self.tally_entry(|tally| tally.n_commands += 1);
-        let is_slow = self.now < self.commands.slow_until;
-        let time = self.random.between(50 * MILLI, if is_slow { 30 * SECOND } else { SECOND });
-        self.after(time, Event::EntryCommand(CommandRun { incarnation, op, address, is_slow }));
-    }
-
-    pub(crate) fn entry_command_ends(&mut self, run: &CommandRun) {
-        let CommandRun { incarnation, op, address, is_slow } = *run;
-        let host = incarnation.host;
-        let result = if self.commands.refused.contains(&host) {
-            // The refusal becomes a fault when a command first meets it.
-            if self.commands.failed.insert(host) {
-                self.end_calm();
-            }
-            Err("entry.command exited with 1: unauthorized".to_owned())
-        } else {
-            self.commands.failed.remove(&host);
-            self.link.next_hops.insert(address, host);
-            if self.entry_holder() != Some(host) {
-                self.commands.late_at = Some(self.now);
-            }
-            Ok(())
-        };
-        if is_slow {
-            self.end_calm();
+pub(super) fn run_entry_command(
+    world: &mut World,
+    incarnation: Incarnation,
+    op: OpId,
+    line: &[String],
+) {
+    let host = incarnation.host;
+    let address = match line {
+        [program, address, name]
+            if program == PROGRAM && name == world.host(host).name.as_str() =>
+        {
+            address.parse().ok()
         }
-        self.trace.note(self.now, &[51, host.number()], || {
-            format!("{host}   the command for {address} ends: {result:?}")
-        });
-        self.note_silence();
-        self.reply_to_entry(incarnation, Input::Finished { op, result });
+        _ => None,
+    };
+    let Some(address) = address else { return world.violate(format!("{host} runs {line:?}")) };
+    promises::check_has_leader(world, host, "runs its command");
+    promises::check_is_named(world, host);
+    tally_entry(world, |tally| tally.n_commands += 1);
+    let is_slow = world.now < world.commands.slow_until;
+    let time = world.random.between(50 * MILLI, if is_slow { 30 * SECOND } else { SECOND });
+    world.after(time, Event::EntryCommand(CommandRun { incarnation, op, address, is_slow }));
+}
+
+pub(crate) fn entry_command_ends(world: &mut World, run: &CommandRun) {
+    let CommandRun { incarnation, op, address, is_slow } = *run;
+    let host = incarnation.host;
+    let result = if world.commands.refused.contains(&host) {
+        // The refusal becomes a fault when a command first meets it.
+        if world.commands.failed.insert(host) {
+            promises::end_calm(world);
+        }
+        Err("entry.command exited with 1: unauthorized".to_owned())
+    } else {
+        world.commands.failed.remove(&host);
+        world.link.next_hops.insert(address, host);
+        if entry_holder(world) != Some(host) {
+            world.commands.late_at = Some(world.now);
+        }
+        Ok(())
+    };
+    if is_slow {
+        promises::end_calm(world);
     }
+    world.trace.note(world.now, &[51, host.number()], || {
+        format!("{host}   the command for {address} ends: {result:?}")
+    });
+    link::note_silence(world);
+    reply_to_entry(world, incarnation, Input::Finished { op, result });
 }

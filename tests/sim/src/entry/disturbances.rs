@@ -2,9 +2,9 @@
 //!
 //! Most last until [`Disturbance::Recovery`]. After some, nothing happens until invariant 297 is due.
 
-use super::promises::ANSWERS_WITHIN;
-use super::zone::NAME_LISTS;
-use super::{ADDRESSES, set};
+use super::promises::{self, ANSWERS_WITHIN};
+use super::zone::{self, NAME_LISTS};
+use super::{ADDRESSES, entry_addresses, entry_holder, is_entry_routed, link, set, tell_entry};
 use crate::bug::Bug;
 use crate::engine::Mode;
 use crate::event::{EngineTransition, HostId};
@@ -12,8 +12,9 @@ use crate::phase::Phase;
 use crate::plan::{Fault, NetworkConditions};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
+use crate::{faults, rescue};
 use jaco_entry_core::{Input, has_handed_over};
 use jaco_model::WallMs;
 use jaco_model::spec::EntrySettings;
@@ -152,199 +153,194 @@ pub(crate) enum Stopping {
     Announced,
 }
 
-impl World {
-    pub(super) fn advance_disturber(&mut self) {
-        let World { entry: Some(scenario), phase: Phase::Chaos, random, .. } = self else { return };
-        let Some(disturber) = &mut scenario.disturber else { return };
-        let is_watched = self.now >= scenario.calm.since + ANSWERS_WITHIN + WATCH_TIME;
-        if self.now < disturber.next_at && !is_watched {
-            return;
-        }
-        if disturber.n_left == 0 {
-            return self.end_disturbances();
-        }
-        let (disturbance, is_calm) = disturber.draw(self.now, random);
-        self.network =
-            if is_calm { NetworkConditions::healthy() } else { self.plan.network.clone() };
-        let victim = self.entry_victim();
-        self.disturb(disturbance, victim);
+pub(super) fn advance_disturber(world: &mut World) {
+    let World { entry: Some(scenario), phase: Phase::Chaos, random, .. } = world else { return };
+    let Some(disturber) = &mut scenario.disturber else { return };
+    let is_watched = world.now >= scenario.calm.since + ANSWERS_WITHIN + WATCH_TIME;
+    if world.now < disturber.next_at && !is_watched {
+        return;
     }
-
-    /// Waits for frozen machines, whose clocks would go back if they woke early.
-    fn end_disturbances(&mut self) {
-        let is_awaited = |host| self.is_frozen(host) || self.host(host).stopping.is_some();
-        if !self.all().into_iter().any(is_awaited) {
-            self.disturb(Disturbance::Recovery, HostId(0));
-            self.chaos_ends = self.now;
-        }
+    if disturber.n_left == 0 {
+        return end_disturbances(world);
     }
+    let (disturbance, is_calm) = disturber.draw(world.now, random);
+    world.network = if is_calm { NetworkConditions::healthy() } else { world.plan.network.clone() };
+    let victim = entry_victim(world);
+    disturb(world, disturbance, victim);
+}
 
-    fn entry_victim(&mut self) -> HostId {
-        let any = self.random.pick(&self.all());
-        let chosen = [self.entry_holder(), self.leader(), any][self.random.weighted(&[5, 2, 3])];
-        chosen.or(any).unwrap_or(HostId(0))
+/// Waits for frozen machines, whose clocks would go back if they woke early.
+fn end_disturbances(world: &mut World) {
+    let is_awaited = |host| link::is_frozen(world, host) || world.host(host).stopping.is_some();
+    if !world.host_ids().into_iter().any(is_awaited) {
+        disturb(world, Disturbance::Recovery, HostId(0));
+        world.chaos_ends = world.now;
     }
+}
 
-    pub(super) fn disturb(&mut self, disturbance: Disturbance, host: HostId) {
-        if self.is_frozen(host) {
-            return;
-        }
-        self.trace.note(self.now, &[53, host.number()], || format!("--- {disturbance:?} {host}"));
-        match disturbance {
-            Disturbance::Usual(fault) => self.inject(fault, host),
-            Disturbance::Stop => self.begin_stop(host),
-            Disturbance::Kill => self.turn_off(host),
-            Disturbance::PowerCut => self.power_off(host),
-            Disturbance::MajorityLoss => self.lose_majority_beside(host),
-            Disturbance::Hang => {
-                let time = self.random.between(10 * SECOND, 45 * SECOND);
-                self.pause(host, time);
-            }
-            Disturbance::Freeze => self.freeze(host),
-            Disturbance::CutOff => self.cut_off(host),
-            Disturbance::Split => self.split_link(host),
-            Disturbance::LinkRepair => self.repair_link(),
-            Disturbance::CarrierLoss => self.unplug(host),
-            Disturbance::Flush => self.remove_addresses(host, |_| true),
-            Disturbance::Stranger => self.toggle_stranger(),
-            Disturbance::RefusedCommand => {
-                self.commands.refused =
-                    self.is_entry_routed().then_some(host).into_iter().collect();
-            }
-            Disturbance::SlowCommands => self.commands.slow_until = self.now + 10 * SECOND,
-            Disturbance::ProviderErrors => self.zone.fails_until = self.now + 20 * SECOND,
-            Disturbance::ForeignRecord => self.toggle_foreign_record(),
-            Disturbance::NewAddress => self.set_one_of(EntrySettings::ADDRESS, &ADDRESSES),
-            Disturbance::NewNames => self.set_one_of(EntrySettings::NAMES, &NAME_LISTS),
-            Disturbance::NewNodes => {
-                let mut listed =
-                    Vec::from_iter(self.hosts.iter().map(|host| host.name.to_string()));
-                listed.retain(|_| self.random.chance(500));
-                self.set_entry(EntrySettings::NODES, &listed.join(","));
-            }
-            Disturbance::Recovery => self.recover_entry_hosts(),
-        }
-        self.end_calm();
-        self.note_silence();
+fn entry_victim(world: &mut World) -> HostId {
+    let any = world.random.pick(&world.host_ids());
+    let chosen = [entry_holder(world), world.leader(), any][world.random.weighted(&[5, 2, 3])];
+    chosen.or(any).unwrap_or(HostId(0))
+}
+
+pub(super) fn disturb(world: &mut World, disturbance: Disturbance, host: HostId) {
+    if link::is_frozen(world, host) {
+        return;
     }
-
-    fn begin_stop(&mut self, host: HostId) {
-        if self.host(host).process.is_some() {
-            self.tell_entry(host, Input::Stopping);
-            self.host_mut(host).stopping = Some(Stopping::HandingOver { since: self.now });
+    world.trace.note(world.now, &[53, host.number()], || format!("--- {disturbance:?} {host}"));
+    match disturbance {
+        Disturbance::Usual(fault) => faults::inject(world, fault, host),
+        Disturbance::Stop => begin_stop(world, host),
+        Disturbance::Kill => rescue::turn_off(world, host),
+        Disturbance::PowerCut => world.power_off(host),
+        Disturbance::MajorityLoss => lose_majority_beside(world, host),
+        Disturbance::Hang => {
+            let time = world.random.between(10 * SECOND, 45 * SECOND);
+            world.pause(host, time);
         }
+        Disturbance::Freeze => freeze(world, host),
+        Disturbance::CutOff => cut_off(world, host),
+        Disturbance::Split => split_link(world, host),
+        Disturbance::LinkRepair => repair_link(world),
+        Disturbance::CarrierLoss => unplug(world, host),
+        Disturbance::Flush => link::remove_addresses(world, host, |_| true),
+        Disturbance::Stranger => toggle_stranger(world),
+        Disturbance::RefusedCommand => {
+            world.commands.refused = is_entry_routed(world).then_some(host).into_iter().collect();
+        }
+        Disturbance::SlowCommands => world.commands.slow_until = world.now + 10 * SECOND,
+        Disturbance::ProviderErrors => world.zone.fails_until = world.now + 20 * SECOND,
+        Disturbance::ForeignRecord => zone::toggle_foreign_record(world),
+        Disturbance::NewAddress => set_one_of(world, EntrySettings::ADDRESS, &ADDRESSES),
+        Disturbance::NewNames => set_one_of(world, EntrySettings::NAMES, &NAME_LISTS),
+        Disturbance::NewNodes => {
+            let mut listed = Vec::from_iter(world.hosts.iter().map(|host| host.name.to_string()));
+            listed.retain(|_| world.random.chance(500));
+            set_entry(world, EntrySettings::NODES, &listed.join(","));
+        }
+        Disturbance::Recovery => recover_entry_hosts(world),
     }
+    promises::end_calm(world);
+    link::note_silence(world);
+}
 
-    /// Takes the next step of a stop, as `src/daemon/serve/shutdown.rs` does.
-    pub(super) fn advance_stop(&mut self, host: HostId) {
-        let this = self.host(host);
-        let (Some(process), None) = (this.running(), this.paused_until) else { return };
-        match this.stopping {
-            None => {}
-            Some(Stopping::HandingOver { since }) => {
-                let now = WallMs(self.true_time());
-                let state = process.published.as_ref();
-                let is_done = state.is_some_and(|state| has_handed_over(state, &process.me, now));
-                if is_done || self.now >= since + HAND_OVER_WITHIN {
-                    self.announce_stop(host);
-                    self.host_mut(host).stopping = Some(Stopping::Announced);
-                }
-            }
-            Some(Stopping::Announced) => {
-                self.turn_off(host);
-                self.host_mut(host).proxies.running.clear();
-                self.remove_addresses(host, |_| true);
+fn begin_stop(world: &mut World, host: HostId) {
+    if world.host(host).process.is_some() {
+        tell_entry(world, host, Input::Stopping);
+        world.host_mut(host).stopping = Some(Stopping::HandingOver { since: world.now });
+    }
+}
+
+/// Takes the next step of a stop, as `src/daemon/serve/shutdown.rs` does.
+pub(super) fn advance_stop(world: &mut World, host: HostId) {
+    let this = world.host(host);
+    let (Some(process), None) = (this.running(), this.paused_until) else { return };
+    match this.stopping {
+        None => {}
+        Some(Stopping::HandingOver { since }) => {
+            let now = WallMs(world.true_time());
+            let state = process.published.as_ref();
+            let is_done = state.is_some_and(|state| has_handed_over(state, &process.me, now));
+            if is_done || world.now >= since + HAND_OVER_WITHIN {
+                faults::announce_stop(world, host);
+                world.host_mut(host).stopping = Some(Stopping::Announced);
             }
         }
-    }
-
-    fn lose_majority_beside(&mut self, survivor: HostId) {
-        let voters = self.ledger.members().voters;
-        let mut lost = self.all();
-        lost.retain(|&host| {
-            let votes = self.host(host).disk.iter().any(|disk| voters.contains(&disk.raft_id));
-            votes && host != survivor && !self.is_frozen(host)
-        });
-        for host in lost.into_iter().take(voters.len().div_ceil(2)) {
-            self.power_off(host);
+        Some(Stopping::Announced) => {
+            rescue::turn_off(world, host);
+            world.host_mut(host).proxies.running.clear();
+            link::remove_addresses(world, host, |_| true);
         }
     }
+}
 
-    fn freeze(&mut self, host: HostId) {
-        let time = self.random.between(500 * MILLI, 25 * SECOND);
-        let this = &mut self.hosts[host.0];
-        if this.process.is_none() || this.paused_until.is_some() {
-            return;
+fn lose_majority_beside(world: &mut World, survivor: HostId) {
+    let voters = world.ledger.members().voters;
+    let mut lost = world.host_ids();
+    lost.retain(|&host| {
+        let votes = world.host(host).disk.iter().any(|disk| voters.contains(&disk.raft_id));
+        votes && host != survivor && !link::is_frozen(world, host)
+    });
+    for host in lost.into_iter().take(voters.len().div_ceil(2)) {
+        world.power_off(host);
+    }
+}
+
+fn freeze(world: &mut World, host: HostId) {
+    let time = world.random.between(500 * MILLI, 25 * SECOND);
+    let this = &mut world.hosts[host.0];
+    if this.process.is_none() || this.paused_until.is_some() {
+        return;
+    }
+    this.clock.sleep(time);
+    this.port.frozen_until = world.now + time;
+    this.port.changed_at = world.now + time;
+    world.pause(host, time);
+}
+
+fn cut_off(world: &mut World, host: HostId) {
+    let others = world.host_ids().into_iter().filter(|other| *other != host);
+    world.cuts = others.flat_map(|other| [(host, other), (other, host)]).collect();
+}
+
+/// A provider's network has no link that could split.
+fn split_link(world: &mut World, host: HostId) {
+    if is_entry_routed(world) {
+        return;
+    }
+    for other in world.host_ids() {
+        let is_split_off = other == host || world.random.chance(200);
+        link::set_split_off(world, other, is_split_off);
+    }
+    if world.random.chance(600) {
+        cut_off(world, host);
+    }
+}
+
+/// Nobody notices the broken uplink of a node that is up and has a command.
+fn unplug(world: &mut World, host: HostId) {
+    if world.entry.as_ref().is_some_and(|scenario| scenario.shares_link || !scenario.is_routed) {
+        link::set_unplugged(world, host, true);
+    }
+}
+
+fn repair_link(world: &mut World) {
+    for host in world.host_ids() {
+        link::set_split_off(world, host, false);
+        link::set_unplugged(world, host, false);
+    }
+}
+
+fn toggle_stranger(world: &mut World) {
+    if world.link.stranger.take().is_none()
+        && !is_entry_routed(world)
+        && let Some(&address) = entry_addresses(world).first()
+    {
+        link::add_stranger(world, address);
+    }
+}
+
+fn set_one_of(world: &mut World, key: &str, values: &[&str]) {
+    let value = if world.random.chance(150) { None } else { world.random.pick(values) };
+    set_entry(world, key, value.unwrap_or_default());
+}
+
+pub(super) fn set_entry(world: &mut World, key: &str, value: &str) {
+    start_request(world, Owner::Operator, RequestKind::Command(set([(key, value)])), None);
+}
+
+fn recover_entry_hosts(world: &mut World) {
+    world.cuts.clear();
+    repair_link(world);
+    world.link.stranger = None;
+    world.commands.refused.clear();
+    for host in world.host_ids() {
+        if world.host(host).engine.mode != Mode::Up {
+            world.schedule_transition(host, 0, EngineTransition::Up);
         }
-        this.clock.sleep(time);
-        this.port.frozen_until = self.now + time;
-        this.port.changed_at = self.now + time;
-        self.pause(host, time);
-    }
-
-    fn cut_off(&mut self, host: HostId) {
-        let others = self.all().into_iter().filter(|other| *other != host);
-        self.cuts = others.flat_map(|other| [(host, other), (other, host)]).collect();
-    }
-
-    /// A provider's network has no link that could split.
-    fn split_link(&mut self, host: HostId) {
-        if self.is_entry_routed() {
-            return;
-        }
-        for other in self.all() {
-            let is_split_off = other == host || self.random.chance(200);
-            self.set_split_off(other, is_split_off);
-        }
-        if self.random.chance(600) {
-            self.cut_off(host);
-        }
-    }
-
-    /// Nobody notices the broken uplink of a node that is up and has a command.
-    fn unplug(&mut self, host: HostId) {
-        if self.entry.as_ref().is_some_and(|scenario| scenario.shares_link || !scenario.is_routed) {
-            self.set_unplugged(host, true);
-        }
-    }
-
-    fn repair_link(&mut self) {
-        for host in self.all() {
-            self.set_split_off(host, false);
-            self.set_unplugged(host, false);
-        }
-    }
-
-    fn toggle_stranger(&mut self) {
-        if self.link.stranger.take().is_none()
-            && !self.is_entry_routed()
-            && let Some(&address) = self.entry_addresses().first()
-        {
-            self.add_stranger(address);
-        }
-    }
-
-    fn set_one_of(&mut self, key: &str, values: &[&str]) {
-        let value = if self.random.chance(150) { None } else { self.random.pick(values) };
-        self.set_entry(key, value.unwrap_or_default());
-    }
-
-    pub(super) fn set_entry(&mut self, key: &str, value: &str) {
-        self.start_request(Owner::Operator, RequestKind::Command(set([(key, value)])), None);
-    }
-
-    fn recover_entry_hosts(&mut self) {
-        self.cuts.clear();
-        self.repair_link();
-        self.link.stranger = None;
-        self.commands.refused.clear();
-        for host in self.all() {
-            if self.host(host).engine.mode != Mode::Up {
-                self.schedule_transition(host, 0, EngineTransition::Up);
-            }
-            if self.host(host).process.is_none() {
-                self.boot_later(host);
-            }
+        if world.host(host).process.is_none() {
+            world.boot_later(host);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! The link can split into two sides. The visitor and a stranger are on the first. The visitor never
 //! asks the link, so it follows the address only through announcements.
 
+use super::{entry_addresses, is_entry_routed, tally_entry, tell_entry};
 use crate::bug::Bug;
 use crate::event::HostId;
 use crate::queue::{MILLI, Micros};
@@ -49,198 +50,196 @@ pub(crate) struct Assigned {
     expires: Mono,
 }
 
-impl World {
-    /// Returns true if the link keeps two nodes from reaching each other.
-    pub(crate) fn is_parted_by_link(&self, from: HostId, to: HostId) -> bool {
-        let shares_link = self.entry.as_ref().is_some_and(|scenario| scenario.shares_link);
-        shares_link && from != to && !self.are_linked(from, to)
-    }
+/// Returns true if the link keeps two nodes from reaching each other.
+pub(crate) fn is_parted_by_link(world: &World, from: HostId, to: HostId) -> bool {
+    let shares_link = world.entry.as_ref().is_some_and(|scenario| scenario.shares_link);
+    shares_link && from != to && !are_linked(world, from, to)
+}
 
-    fn are_linked(&self, one: HostId, other: HostId) -> bool {
-        let (one, other) = (&self.host(one).port, &self.host(other).port);
-        !one.is_unplugged && !other.is_unplugged && one.is_split_off == other.is_split_off
-    }
+fn are_linked(world: &World, one: HostId, other: HostId) -> bool {
+    let (one, other) = (&world.host(one).port, &world.host(other).port);
+    !one.is_unplugged && !other.is_unplugged && one.is_split_off == other.is_split_off
+}
 
-    /// Returns the other hosts whose kernels get the frames of `host`.
-    pub(super) fn neighbours(&self, host: HostId) -> Vec<HostId> {
-        let mut others = self.all();
-        others.retain(|other| {
-            *other != host && self.are_linked(host, *other) && !self.is_frozen(*other)
+/// Returns the other hosts whose kernels get the frames of `host`.
+pub(super) fn neighbours(world: &World, host: HostId) -> Vec<HostId> {
+    let mut others = world.host_ids();
+    others.retain(|other| {
+        *other != host && are_linked(world, host, *other) && !is_frozen(world, *other)
+    });
+    others
+}
+
+pub(super) fn is_beside_visitor(world: &World, host: HostId) -> bool {
+    let port = &world.host(host).port;
+    !port.is_unplugged && !port.is_split_off && !is_frozen(world, host)
+}
+
+pub(super) fn is_frozen(world: &World, host: HostId) -> bool {
+    world.host(host).port.frozen_until > world.now
+}
+
+pub(super) fn has_address(world: &World, host: HostId, address: IpAddr) -> bool {
+    world.host(host).port.addresses.contains_key(&address)
+}
+
+/// Sends the host's network to its core.
+pub(super) fn report_host(world: &mut World, host: HostId) {
+    let port = &world.host(host).port;
+    let number = host.address().octets()[3];
+    let ipv6 = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, number.into());
+    let interface = Interface {
+        index: 2,
+        name: "eth0".to_owned(),
+        mac: Some(mac_of(host)),
+        has_carrier: !port.is_unplugged,
+        has_default_route: true,
+        addresses: vec![
+            IpNet::new_assert(host.address().into(), 24),
+            IpNet::new_assert(ipv6.into(), 64),
+        ],
+        assigned: port.addresses.keys().copied().collect(),
+    };
+    let network = HostNetwork { interfaces: vec![interface], sources: Vec::new() };
+    tell_entry(world, host, Input::HostChanged(network));
+}
+
+/// Sends a request. Kernels answer it, with or without a daemon.
+pub(super) fn ask_link(world: &mut World, host: HostId, address: IpAddr, sender: Option<Ipv4Addr>) {
+    if world.plan.bug == Some(Bug::UnaskedAddress) {
+        return;
+    }
+    if address.is_ipv4() && sender.is_none() {
+        let probe = Packet { kind: PacketKind::Probe, address, from: mac_of(host) };
+        broadcast(world, neighbours(world, host), probe);
+    }
+    for (from, _) in answers_to(world, host, address) {
+        broadcast(world, [host], Packet { kind: PacketKind::Answer, address, from });
+    }
+}
+
+/// Returns the hosts that answer `host` for an address, each with the time since which it would.
+fn answers_to(world: &World, host: HostId, address: IpAddr) -> Vec<(Mac, Micros)> {
+    let mut answers = Vec::new();
+    for other in neighbours(world, host) {
+        let port = &world.host(other).port;
+        if let Some(assigned) = port.addresses.get(&address) {
+            answers.push((mac_of(other), assigned.since.max(port.changed_at)));
+        }
+    }
+    if let Some((taken, since)) = world.link.stranger
+        && taken == address
+        && is_beside_visitor(world, host)
+    {
+        answers.push((STRANGER_MAC, since));
+    }
+    answers
+}
+
+fn broadcast(world: &mut World, receivers: impl IntoIterator<Item = HostId>, packet: Packet) {
+    for host in receivers {
+        let listened = &world.host(host).port.listened;
+        let is_deaf = world.plan.bug == Some(Bug::DeafHolder)
+            && packet.kind == PacketKind::Answer
+            && has_address(world, host, packet.address);
+        if listened.iter().any(|binding| binding.address == packet.address) && !is_deaf {
+            tell_entry(world, host, Input::Received(packet));
+        }
+    }
+}
+
+pub(super) fn assign_address(world: &mut World, host: HostId, address: IpAddr, announces: bool) {
+    let is_new = !has_address(world, host, address);
+    if is_new && !is_entry_routed(world) {
+        check_unanswered(world, host, address);
+    }
+    let expires = world.clock(host).mono.plus(LIFETIME);
+    let new = Assigned { since: world.now, expires };
+    world.host_mut(host).port.addresses.entry(address).or_insert(new).expires = expires;
+    if is_new {
+        report_host(world, host);
+    }
+    if announces {
+        let announcement = Packet { kind: PacketKind::Answer, address, from: mac_of(host) };
+        broadcast(world, neighbours(world, host), announcement);
+        if is_beside_visitor(world, host) {
+            world.link.next_hops.insert(address, host);
+        }
+    }
+    note_silence(world);
+}
+
+/// Invariant 296, for an address that is being added.
+fn check_unanswered(world: &mut World, host: HostId, address: IpAddr) {
+    let changed_at = world.host(host).port.changed_at;
+    for (other, since) in answers_to(world, host, address) {
+        if world.now > since.max(changed_at) + PROBING_TIME {
+            world.violate(format!("invariant 296: {host} adds {address} while {other} answers"));
+        }
+    }
+}
+
+pub(super) fn expire_addresses(world: &mut World, host: HostId) {
+    if world.plan.bug == Some(Bug::EndlessAddress) {
+        return;
+    }
+    let now = world.clock(host).mono;
+    let addresses = world.host(host).port.addresses.clone();
+    remove_addresses(world, host, |address| addresses[&address].expires <= now);
+}
+
+pub(super) fn remove_addresses(world: &mut World, host: HostId, is_meant: impl Fn(IpAddr) -> bool) {
+    let addresses = &mut world.host_mut(host).port.addresses;
+    if addresses.extract_if(.., |address, _| is_meant(*address)).count() > 0 {
+        report_host(world, host);
+        note_silence(world);
+    }
+}
+
+pub(super) fn set_unplugged(world: &mut World, host: HostId, is_unplugged: bool) {
+    let port = &mut world.hosts[host.0].port;
+    if port.is_unplugged != is_unplugged {
+        port.is_unplugged = is_unplugged;
+        port.changed_at = port.changed_at.max(world.now);
+        report_host(world, host);
+    }
+}
+
+pub(super) fn set_split_off(world: &mut World, host: HostId, is_split_off: bool) {
+    let port = &mut world.hosts[host.0].port;
+    if port.is_split_off != is_split_off {
+        port.is_split_off = is_split_off;
+        port.changed_at = port.changed_at.max(world.now);
+    }
+}
+
+/// Lets a stranger take and announce an address without asking.
+pub(super) fn add_stranger(world: &mut World, address: IpAddr) {
+    world.link.stranger = Some((address, world.now));
+    world.link.next_hops.remove(&address);
+    let mut receivers = world.host_ids();
+    receivers.retain(|host| is_beside_visitor(world, *host));
+    broadcast(world, receivers, Packet { kind: PacketKind::Answer, address, from: STRANGER_MAC });
+}
+
+/// Measures the visitor's wait. Call it after each change that may begin or end one.
+pub(super) fn note_silence(world: &mut World) {
+    if let Some(since) = world.link.silent_since {
+        let silence_ms = (world.now - since).div_ceil(MILLI);
+        tally_entry(world, |tally| {
+            tally.longest_silence_ms = tally.longest_silence_ms.max(silence_ms);
         });
-        others
     }
-
-    pub(super) fn is_beside_visitor(&self, host: HostId) -> bool {
-        let port = &self.host(host).port;
-        !port.is_unplugged && !port.is_split_off && !self.is_frozen(host)
-    }
-
-    pub(super) fn is_frozen(&self, host: HostId) -> bool {
-        self.host(host).port.frozen_until > self.now
-    }
-
-    pub(super) fn has_address(&self, host: HostId, address: IpAddr) -> bool {
-        self.host(host).port.addresses.contains_key(&address)
-    }
-
-    /// Sends the host's network to its core.
-    pub(super) fn report_host(&mut self, host: HostId) {
-        let port = &self.host(host).port;
-        let number = host.address().octets()[3];
-        let ipv6 = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, number.into());
-        let interface = Interface {
-            index: 2,
-            name: "eth0".to_owned(),
-            mac: Some(mac_of(host)),
-            has_carrier: !port.is_unplugged,
-            has_default_route: true,
-            addresses: vec![
-                IpNet::new_assert(host.address().into(), 24),
-                IpNet::new_assert(ipv6.into(), 64),
-            ],
-            assigned: port.addresses.keys().copied().collect(),
-        };
-        let network = HostNetwork { interfaces: vec![interface], sources: Vec::new() };
-        self.tell_entry(host, Input::HostChanged(network));
-    }
-
-    /// Sends a request. Kernels answer it, with or without a daemon.
-    pub(super) fn ask_link(&mut self, host: HostId, address: IpAddr, sender: Option<Ipv4Addr>) {
-        if self.plan.bug == Some(Bug::UnaskedAddress) {
-            return;
-        }
-        if address.is_ipv4() && sender.is_none() {
-            let probe = Packet { kind: PacketKind::Probe, address, from: mac_of(host) };
-            self.broadcast(self.neighbours(host), probe);
-        }
-        for (from, _) in self.answers_to(host, address) {
-            self.broadcast([host], Packet { kind: PacketKind::Answer, address, from });
-        }
-    }
-
-    /// Returns the hosts that answer `host` for an address, each with the time since which it would.
-    fn answers_to(&self, host: HostId, address: IpAddr) -> Vec<(Mac, Micros)> {
-        let mut answers = Vec::new();
-        for other in self.neighbours(host) {
-            let port = &self.host(other).port;
-            if let Some(assigned) = port.addresses.get(&address) {
-                answers.push((mac_of(other), assigned.since.max(port.changed_at)));
-            }
-        }
-        if let Some((taken, since)) = self.link.stranger
-            && taken == address
-            && self.is_beside_visitor(host)
-        {
-            answers.push((STRANGER_MAC, since));
-        }
-        answers
-    }
-
-    fn broadcast(&mut self, receivers: impl IntoIterator<Item = HostId>, packet: Packet) {
-        for host in receivers {
-            let listened = &self.host(host).port.listened;
-            let is_deaf = self.plan.bug == Some(Bug::DeafHolder)
-                && packet.kind == PacketKind::Answer
-                && self.has_address(host, packet.address);
-            if listened.iter().any(|binding| binding.address == packet.address) && !is_deaf {
-                self.tell_entry(host, Input::Received(packet));
-            }
-        }
-    }
-
-    pub(super) fn assign_address(&mut self, host: HostId, address: IpAddr, announces: bool) {
-        let is_new = !self.has_address(host, address);
-        if is_new && !self.is_entry_routed() {
-            self.check_unanswered(host, address);
-        }
-        let expires = self.clock(host).mono.plus(LIFETIME);
-        let new = Assigned { since: self.now, expires };
-        self.host_mut(host).port.addresses.entry(address).or_insert(new).expires = expires;
-        if is_new {
-            self.report_host(host);
-        }
-        if announces {
-            let announcement = Packet { kind: PacketKind::Answer, address, from: mac_of(host) };
-            self.broadcast(self.neighbours(host), announcement);
-            if self.is_beside_visitor(host) {
-                self.link.next_hops.insert(address, host);
-            }
-        }
-        self.note_silence();
-    }
-
-    /// Invariant 296, for an address that is being added.
-    fn check_unanswered(&mut self, host: HostId, address: IpAddr) {
-        let changed_at = self.host(host).port.changed_at;
-        for (other, since) in self.answers_to(host, address) {
-            if self.now > since.max(changed_at) + PROBING_TIME {
-                self.violate(format!("invariant 296: {host} adds {address} while {other} answers"));
-            }
-        }
-    }
-
-    pub(super) fn expire_addresses(&mut self, host: HostId) {
-        if self.plan.bug == Some(Bug::EndlessAddress) {
-            return;
-        }
-        let now = self.clock(host).mono;
-        let addresses = self.host(host).port.addresses.clone();
-        self.remove_addresses(host, |address| addresses[&address].expires <= now);
-    }
-
-    pub(super) fn remove_addresses(&mut self, host: HostId, is_meant: impl Fn(IpAddr) -> bool) {
-        let addresses = &mut self.host_mut(host).port.addresses;
-        if addresses.extract_if(.., |address, _| is_meant(*address)).count() > 0 {
-            self.report_host(host);
-            self.note_silence();
-        }
-    }
-
-    pub(super) fn set_unplugged(&mut self, host: HostId, is_unplugged: bool) {
-        let port = &mut self.hosts[host.0].port;
-        if port.is_unplugged != is_unplugged {
-            port.is_unplugged = is_unplugged;
-            port.changed_at = port.changed_at.max(self.now);
-            self.report_host(host);
-        }
-    }
-
-    pub(super) fn set_split_off(&mut self, host: HostId, is_split_off: bool) {
-        let port = &mut self.hosts[host.0].port;
-        if port.is_split_off != is_split_off {
-            port.is_split_off = is_split_off;
-            port.changed_at = port.changed_at.max(self.now);
-        }
-    }
-
-    /// Lets a stranger take and announce an address without asking.
-    pub(super) fn add_stranger(&mut self, address: IpAddr) {
-        self.link.stranger = Some((address, self.now));
-        self.link.next_hops.remove(&address);
-        let mut receivers = self.all();
-        receivers.retain(|host| self.is_beside_visitor(*host));
-        self.broadcast(receivers, Packet { kind: PacketKind::Answer, address, from: STRANGER_MAC });
-    }
-
-    /// Measures the visitor's wait. Call it after each change that may begin or end one.
-    pub(super) fn note_silence(&mut self) {
-        if let Some(since) = self.link.silent_since {
-            let silence_ms = (self.now - since).div_ceil(MILLI);
-            self.tally_entry(|tally| {
-                tally.longest_silence_ms = tally.longest_silence_ms.max(silence_ms);
-            });
-        }
-        let answers = |address: IpAddr| {
-            let next_hop = self.link.next_hops.get(&address);
-            next_hop.is_some_and(|&host| {
-                self.has_address(host, address) && self.is_beside_visitor(host)
-            })
-        };
-        if self.entry_addresses().into_iter().all(answers) {
-            self.link.silent_since = None;
-        } else {
-            self.link.silent_since.get_or_insert(self.now);
-        }
+    let answers = |address: IpAddr| {
+        let next_hop = world.link.next_hops.get(&address);
+        next_hop.is_some_and(|&host| {
+            has_address(world, host, address) && is_beside_visitor(world, host)
+        })
+    };
+    if entry_addresses(world).into_iter().all(answers) {
+        world.link.silent_since = None;
+    } else {
+        world.link.silent_since.get_or_insert(world.now);
     }
 }
 

@@ -11,12 +11,13 @@ mod promises;
 mod stories;
 mod zone;
 
-pub(crate) use command::{CommandRun, Commands};
+pub(crate) use command::{CommandRun, Commands, entry_command_ends};
 pub(crate) use disturbances::Stopping;
-pub(crate) use link::{Link, Port};
-pub(crate) use promises::Standing;
+pub(crate) use link::{Link, Port, is_parted_by_link};
+pub(crate) use promises::{Standing, check_entry_settled};
+pub(crate) use stories::settle_entry;
 pub use stories::{EntryStory, play_entry_story};
-pub(crate) use zone::Zone;
+pub(crate) use zone::{Zone, provider_call_arrives};
 
 use crate::bug::Bug;
 use crate::event::{Event, HostId, Incarnation};
@@ -138,102 +139,102 @@ pub(crate) struct EntrySetup {
     pub(crate) admit: fn(Input) -> Option<Input>,
 }
 
-impl World {
-    pub(crate) fn entry_setup(&self, host: Option<HostId>) -> EntrySetup {
-        let (Some(scenario), Some(host)) = (&self.entry, host) else {
-            return EntrySetup { settings: Settings::default(), admit: |_| None };
-        };
-        let settings = Settings {
-            command: Vec::from_iter(scenario.is_routed.then(|| command::PROGRAM.to_owned())),
-            public: vec![public_address(host)],
-            dns_providers: [(zone::PROVIDER.to_owned(), true)].into(),
-            offers_http: true,
-        };
-        if self.plan.bug == Some(Bug::LeaderlessCommand) {
-            return EntrySetup { settings, admit: feign_leader };
+pub(crate) fn entry_setup(world: &World, host: Option<HostId>) -> EntrySetup {
+    let (Some(scenario), Some(host)) = (&world.entry, host) else {
+        return EntrySetup { settings: Settings::default(), admit: |_| None };
+    };
+    let settings = Settings {
+        command: Vec::from_iter(scenario.is_routed.then(|| command::PROGRAM.to_owned())),
+        public: vec![public_address(host)],
+        dns_providers: [(zone::PROVIDER.to_owned(), true)].into(),
+        offers_http: true,
+    };
+    if world.plan.bug == Some(Bug::LeaderlessCommand) {
+        return EntrySetup { settings, admit: feign_leader };
+    }
+    EntrySetup { settings, admit: Some }
+}
+
+pub(crate) fn start_entry_driver(world: &mut World, host: HostId) {
+    if world.entry.is_some() {
+        world.host_mut(host).port.listened.clear();
+        link::report_host(world, host);
+    }
+}
+
+pub(crate) fn entry_effect(world: &mut World, incarnation: Incarnation, effect: Effect) {
+    let host = incarnation.host;
+    world.trace.note(world.now, &[50, host.number()], || format!("{host}   entry: {effect:?}"));
+    link::expire_addresses(world, host);
+    match effect {
+        Effect::Listen(bindings) => world.host_mut(host).port.listened = bindings,
+        Effect::Ask { op, binding, sender } => {
+            tell_entry(world, host, Input::Finished { op, result: Ok(()) });
+            link::ask_link(world, host, binding.address, sender);
         }
-        EntrySetup { settings, admit: Some }
-    }
-
-    pub(crate) fn start_entry_driver(&mut self, host: HostId) {
-        if self.entry.is_some() {
-            self.host_mut(host).port.listened.clear();
-            self.report_host(host);
+        Effect::Assign { op, binding, is_renewal: true, .. }
+            if !link::has_address(world, host, binding.address) =>
+        {
+            let result = Err("the address is gone".to_owned());
+            link::report_host(world, host);
+            tell_entry(world, host, Input::Finished { op, result });
+        }
+        Effect::Assign { op, binding, announces, .. } => {
+            tell_entry(world, host, Input::Finished { op, result: Ok(()) });
+            link::assign_address(world, host, binding.address, announces);
+        }
+        Effect::Unassign(binding) => {
+            link::remove_addresses(world, host, |address| address == binding.address);
+        }
+        Effect::RunCommand { op, command } => {
+            command::run_entry_command(world, incarnation, op, &command)
+        }
+        Effect::CallProvider { op, call } => zone::call_provider(world, incarnation, op, call),
+        Effect::Propose { .. } | Effect::ConfirmState { .. } => {
+            world.violate(format!("the wiring passes {effect:?} to the driver"));
         }
     }
+}
 
-    pub(crate) fn entry_effect(&mut self, incarnation: Incarnation, effect: Effect) {
-        let host = incarnation.host;
-        self.trace.note(self.now, &[50, host.number()], || format!("{host}   entry: {effect:?}"));
-        self.expire_addresses(host);
-        match effect {
-            Effect::Listen(bindings) => self.host_mut(host).port.listened = bindings,
-            Effect::Ask { op, binding, sender } => {
-                self.tell_entry(host, Input::Finished { op, result: Ok(()) });
-                self.ask_link(host, binding.address, sender);
-            }
-            Effect::Assign { op, binding, is_renewal: true, .. }
-                if !self.has_address(host, binding.address) =>
-            {
-                let result = Err("the address is gone".to_owned());
-                self.report_host(host);
-                self.tell_entry(host, Input::Finished { op, result });
-            }
-            Effect::Assign { op, binding, announces, .. } => {
-                self.tell_entry(host, Input::Finished { op, result: Ok(()) });
-                self.assign_address(host, binding.address, announces);
-            }
-            Effect::Unassign(binding) => {
-                self.remove_addresses(host, |address| address == binding.address);
-            }
-            Effect::RunCommand { op, command } => self.run_entry_command(incarnation, op, &command),
-            Effect::CallProvider { op, call } => self.call_provider(incarnation, op, call),
-            Effect::Propose { .. } | Effect::ConfirmState { .. } => {
-                self.violate(format!("the wiring passes {effect:?} to the driver"));
-            }
-        }
+/// Lets the kernels expire addresses, causes the fault that is due, and checks the promises.
+pub(crate) fn advance_entry(world: &mut World) {
+    if world.entry.is_none() {
+        return;
     }
-
-    /// Lets the kernels expire addresses, causes the fault that is due, and checks the promises.
-    pub(crate) fn advance_entry(&mut self) {
-        if self.entry.is_none() {
-            return;
-        }
-        for host in self.all() {
-            self.expire_addresses(host);
-            self.advance_stop(host);
-        }
-        self.note_silence();
-        self.advance_disturber();
-        self.watch_entry();
+    for host in world.host_ids() {
+        link::expire_addresses(world, host);
+        disturbances::advance_stop(world, host);
     }
+    link::note_silence(world);
+    disturbances::advance_disturber(world);
+    promises::watch_entry(world);
+}
 
-    pub(crate) fn entry_holder(&self) -> Option<HostId> {
-        self.host_of(&self.ledger.newest.entry_holder()?.id)
-    }
+pub(crate) fn entry_holder(world: &World) -> Option<HostId> {
+    world.host_of(&world.ledger.newest.entry_holder()?.id)
+}
 
-    /// Returns the addresses of `entry.address` in the committed state.
-    fn entry_addresses(&self) -> Vec<IpAddr> {
-        let address = self.ledger.newest.entry_settings().and_then(|settings| settings.address);
-        address.into_iter().flat_map(|address| address.all()).collect()
-    }
+/// Returns the addresses of `entry.address` in the committed state.
+fn entry_addresses(world: &World) -> Vec<IpAddr> {
+    let address = world.ledger.newest.entry_settings().and_then(|settings| settings.address);
+    address.into_iter().flat_map(|address| address.all()).collect()
+}
 
-    fn is_entry_routed(&self) -> bool {
-        self.entry.as_ref().is_some_and(|scenario| scenario.is_routed)
-    }
+fn is_entry_routed(world: &World) -> bool {
+    world.entry.as_ref().is_some_and(|scenario| scenario.is_routed)
+}
 
-    fn tell_entry(&mut self, host: HostId, input: Input) {
-        self.reply_to_entry(self.host(host).current_incarnation(), input);
-    }
+fn tell_entry(world: &mut World, host: HostId, input: Input) {
+    reply_to_entry(world, world.host(host).current_incarnation(), input);
+}
 
-    fn reply_to_entry(&mut self, incarnation: Incarnation, input: Input) {
-        self.after(DRIVER_DELAY, Event::Deliver(incarnation, Box::new(Delivery::Entry(input))));
-    }
+fn reply_to_entry(world: &mut World, incarnation: Incarnation, input: Input) {
+    world.after(DRIVER_DELAY, Event::Deliver(incarnation, Box::new(Delivery::Entry(input))));
+}
 
-    fn tally_entry(&mut self, count: impl FnOnce(&mut EntryTally)) {
-        if let Some(scenario) = &mut self.entry {
-            count(&mut scenario.tally);
-        }
+fn tally_entry(world: &mut World, count: impl FnOnce(&mut EntryTally)) {
+    if let Some(scenario) = &mut world.entry {
+        count(&mut scenario.tally);
     }
 }
 

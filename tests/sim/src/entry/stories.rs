@@ -1,13 +1,14 @@
 //! Fixed scripts: one event in a cluster without other faults, as a visitor of the entry sees it.
 
-use super::disturbances::Disturbance;
-use super::{EntryScenario, EntryTally};
+use super::disturbances::{self, Disturbance};
+use super::{EntryScenario, EntryTally, entry_holder, promises, tally_entry};
 use crate::event::HostId;
 use crate::plan::{Fault, NetworkConditions, Plan};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
 use crate::trace::Detail;
 use crate::world::World;
+use crate::{bootstrap, check, phase, work};
 use jaco_model::spec::EntrySettings;
 
 /// Longer than an address lasts without a renewal, and than a new daemon waits for a leader.
@@ -51,92 +52,90 @@ pub fn play_entry_story(
     let mut world = World::new(plan, random, Detail::Hash);
     let is_routed = story == EntryStory::CommandsRefused;
     world.entry = Some(EntryScenario { is_routed, ..EntryScenario::with_address() });
-    world.bootstrap()?;
-    world.begin();
-    let holder = world.settle_entry()?;
-    world.tell(story, holder)?;
+    bootstrap::bootstrap(&mut world)?;
+    phase::begin(&mut world);
+    let holder = settle_entry(&mut world)?;
+    tell(&mut world, story, holder)?;
     Ok(world.entry.map(|scenario| scenario.tally).unwrap_or_default())
 }
 
-impl World {
-    /// Returns the holder once the entry is at rest, and begins a new tally.
-    pub(crate) fn settle_entry(&mut self) -> Result<HostId, String> {
-        self.pass_time(5 * SECOND, |_| false)?;
-        self.pass_time(LONG_ENOUGH, |world| world.check_entry_settled().is_ok())?;
-        self.check_entry_settled()?;
-        let pause = SECOND + self.random.below(3 * SECOND);
-        self.pass_time(pause, |_| false)?;
-        self.tally_entry(|tally| *tally = EntryTally::default());
-        self.entry_holder().ok_or_else(|| "the entry has no holder".to_owned())
-    }
+/// Returns the holder once the entry is at rest, and begins a new tally.
+pub(crate) fn settle_entry(world: &mut World) -> Result<HostId, String> {
+    work::pass_time(world, 5 * SECOND, |_| false)?;
+    work::pass_time(world, LONG_ENOUGH, |world| promises::check_entry_settled(world).is_ok())?;
+    promises::check_entry_settled(world)?;
+    let pause = SECOND + world.random.below(3 * SECOND);
+    work::pass_time(world, pause, |_| false)?;
+    tally_entry(world, |tally| *tally = EntryTally::default());
+    entry_holder(world).ok_or_else(|| "the entry has no holder".to_owned())
+}
 
-    fn wait_for_rest(&mut self) -> Result<(), String> {
-        self.pass_time(LONG_ENOUGH, |world| world.settled().is_ok())?;
-        self.settled()
-    }
+fn wait_for_rest(world: &mut World) -> Result<(), String> {
+    work::pass_time(world, LONG_ENOUGH, |world| check::settled(world).is_ok())?;
+    check::settled(world)
+}
 
-    fn tell(&mut self, story: EntryStory, holder: HostId) -> Result<(), String> {
-        match story {
-            EntryStory::MajorityLost => {
-                self.endure(Disturbance::MajorityLoss, holder, LONG_ENOUGH)?;
-                if self.leader().is_some() {
-                    return Err("there still is a leader".to_owned());
-                }
-                self.endure(Disturbance::Usual(Fault::Crash), holder, LONG_ENOUGH)?;
+fn tell(world: &mut World, story: EntryStory, holder: HostId) -> Result<(), String> {
+    match story {
+        EntryStory::MajorityLost => {
+            endure(world, Disturbance::MajorityLoss, holder, LONG_ENOUGH)?;
+            if world.leader().is_some() {
+                return Err("there still is a leader".to_owned());
             }
-            EntryStory::RestartsInTurn => {
-                for host in self.all() {
-                    self.endure(Disturbance::Usual(Fault::Stop), host, 3 * SECOND)?;
-                    self.wait_for_rest()?;
-                }
-            }
-            EntryStory::OtherHostLost => {
-                let other = HostId((holder.0 + 1) % self.hosts.len());
-                self.endure(Disturbance::PowerCut, other, 10 * SECOND)?;
-            }
-            EntryStory::HolderLost | EntryStory::HolderLostLongAgo => {
-                self.pass_leadership_from(holder)?;
-                self.endure(Disturbance::PowerCut, holder, 12 * SECOND)?;
-            }
-            EntryStory::LeadingHolderLost => {
-                let leader = self.move_entry_to_leader()?;
-                self.endure(Disturbance::PowerCut, leader, 12 * SECOND)?;
-            }
-            EntryStory::HolderDrained => {
-                self.endure(Disturbance::Usual(Fault::Drain), holder, 5 * SECOND)?;
-            }
-            EntryStory::HolderStopped => self.endure(Disturbance::Stop, holder, 5 * SECOND)?,
-            EntryStory::CommandsRefused => {
-                self.commands.refused = self.all().into_iter().collect();
-                self.pass_time(160 * SECOND, |_| false)?;
+            endure(world, Disturbance::Usual(Fault::Crash), holder, LONG_ENOUGH)?;
+        }
+        EntryStory::RestartsInTurn => {
+            for host in world.host_ids() {
+                endure(world, Disturbance::Usual(Fault::Stop), host, 3 * SECOND)?;
+                wait_for_rest(world)?;
             }
         }
-        self.disturb(Disturbance::Recovery, holder);
-        self.wait_for_rest()?;
-        let is_long = story == EntryStory::HolderLostLongAgo;
-        self.pass_time(if is_long { 360 * SECOND } else { 5 * SECOND }, |_| false)?;
-        self.check_entry_settled()
-    }
-
-    fn endure(
-        &mut self,
-        disturbance: Disturbance,
-        host: HostId,
-        time: Micros,
-    ) -> Result<(), String> {
-        self.disturb(disturbance, host);
-        self.pass_time(time, |_| false).map(drop)
-    }
-
-    fn move_entry_to_leader(&mut self) -> Result<HostId, String> {
-        let leader = self.leader().ok_or("there is no leader")?;
-        self.set_entry(EntrySettings::NODES, &leader.to_string());
-        self.pass_time(2 * SECOND, |_| false)?;
-        self.set_entry(EntrySettings::NODES, "");
-        let holder = self.settle_entry()?;
-        if self.leader() != Some(holder) {
-            return Err(format!("the holder {holder} does not lead"));
+        EntryStory::OtherHostLost => {
+            let other = HostId((holder.0 + 1) % world.hosts.len());
+            endure(world, Disturbance::PowerCut, other, 10 * SECOND)?;
         }
-        Ok(holder)
+        EntryStory::HolderLost | EntryStory::HolderLostLongAgo => {
+            work::pass_leadership_from(world, holder)?;
+            endure(world, Disturbance::PowerCut, holder, 12 * SECOND)?;
+        }
+        EntryStory::LeadingHolderLost => {
+            let leader = move_entry_to_leader(world)?;
+            endure(world, Disturbance::PowerCut, leader, 12 * SECOND)?;
+        }
+        EntryStory::HolderDrained => {
+            endure(world, Disturbance::Usual(Fault::Drain), holder, 5 * SECOND)?;
+        }
+        EntryStory::HolderStopped => endure(world, Disturbance::Stop, holder, 5 * SECOND)?,
+        EntryStory::CommandsRefused => {
+            world.commands.refused = world.host_ids().into_iter().collect();
+            work::pass_time(world, 160 * SECOND, |_| false)?;
+        }
     }
+    disturbances::disturb(world, Disturbance::Recovery, holder);
+    wait_for_rest(world)?;
+    let is_long = story == EntryStory::HolderLostLongAgo;
+    work::pass_time(world, if is_long { 360 * SECOND } else { 5 * SECOND }, |_| false)?;
+    promises::check_entry_settled(world)
+}
+
+fn endure(
+    world: &mut World,
+    disturbance: Disturbance,
+    host: HostId,
+    time: Micros,
+) -> Result<(), String> {
+    disturbances::disturb(world, disturbance, host);
+    work::pass_time(world, time, |_| false).map(drop)
+}
+
+fn move_entry_to_leader(world: &mut World) -> Result<HostId, String> {
+    let leader = world.leader().ok_or("there is no leader")?;
+    disturbances::set_entry(world, EntrySettings::NODES, &leader.to_string());
+    work::pass_time(world, 2 * SECOND, |_| false)?;
+    disturbances::set_entry(world, EntrySettings::NODES, "");
+    let holder = settle_entry(world)?;
+    if world.leader() != Some(holder) {
+        return Err(format!("the holder {holder} does not lead"));
+    }
+    Ok(holder)
 }

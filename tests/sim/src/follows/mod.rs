@@ -8,6 +8,7 @@ pub(crate) use stories::settings;
 pub use stories::{FollowStory, play_follow_story};
 
 use crate::client::apply;
+use crate::decisions;
 use crate::event::{Attempt, Event, HostId, Incarnation, RequestKey};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
@@ -46,93 +47,96 @@ impl Git {
     }
 }
 
-impl World {
-    pub(crate) fn follow_effect(&mut self, daemon: Incarnation, effect: Effect) {
-        match effect {
-            Effect::Poll { op, .. } => self.send_head(daemon, op),
-            Effect::Fetch { op, .. } => {
-                self.git.fetches += 1;
-                self.send_head(daemon, op);
-            }
-            Effect::Check { op, check, .. } => {
-                let ends = self.now + self.random.between(SECOND, 6 * SECOND);
-                self.git.agents.push(Agent { daemon, op, check, ends });
-            }
-            // A released agent goes on, so that only the state machine keeps its apply out.
-            Effect::Release(_) | Effect::ReleaseAll | Effect::Publish(_) | Effect::Report(_) => {}
+pub(crate) fn follow_effect(world: &mut World, daemon: Incarnation, effect: Effect) {
+    match effect {
+        Effect::Poll { op, .. } => send_head(world, daemon, op),
+        Effect::Fetch { op, .. } => {
+            world.git.fetches += 1;
+            send_head(world, daemon, op);
+        }
+        Effect::Check { op, check, .. } => {
+            let ends = world.now + world.random.between(SECOND, 6 * SECOND);
+            world.git.agents.push(Agent { daemon, op, check, ends });
+        }
+        // A released agent goes on, so that only the state machine keeps its apply out.
+        Effect::Release(_) | Effect::ReleaseAll | Effect::Publish(_) | Effect::Report(_) => {}
+    }
+}
+
+fn send_head(world: &mut World, daemon: Incarnation, op: OpId) {
+    let answer = Delivery::Follow(Input::Answered { op, head: Ok(world.git.head.to_string()) });
+    let delay = world.random.between(10 * MILLI, SECOND);
+    world.after(delay, Event::Deliver(daemon, Box::new(answer)));
+}
+
+pub(crate) fn send_digest(world: &mut World, daemon: Incarnation, op: OpId) {
+    // No simulated service with data follows its image.
+    let found = FoundTag { digest: world.git.digest(), ..FoundTag::default() };
+    let answer = jaco_image_follow_core::Input::LookedUp { op, result: Ok(found) };
+    let delay = world.random.between(10 * MILLI, SECOND);
+    world.after(delay, Event::Deliver(daemon, Box::new(Delivery::ImageFollow(answer))));
+}
+
+/// Lets the agents end whose time has come.
+pub(crate) fn advance_follows(world: &mut World) {
+    for agent in std::mem::take(&mut world.git.agents) {
+        let host = agent.daemon.host;
+        if agent.ends > world.now || world.host(host).paused_until.is_some() {
+            world.git.agents.push(agent);
+        } else if world.alive_mut(agent.daemon).is_some() {
+            let finding = check_commit(world, host, agent.check);
+            world.deliver(host, Delivery::Follow(Input::Checked { op: agent.op, finding }));
         }
     }
+}
 
-    fn send_head(&mut self, daemon: Incarnation, op: OpId) {
-        let answer = Delivery::Follow(Input::Answered { op, head: Ok(self.git.head.to_string()) });
-        let delay = self.random.between(10 * MILLI, SECOND);
-        self.after(delay, Event::Deliver(daemon, Box::new(answer)));
+fn check_commit(world: &mut World, host: HostId, check: FollowCheck) -> Option<FollowFinding> {
+    let FollowCheck { follow, basis, commit } = check;
+    let name = &follow.deployment;
+    let now = world.clock(host);
+    let at = WallMs(now.wall.0);
+    let state = world.host(host).running()?.published.clone()?;
+    let mut request = match decisions::decide_command(
+        world,
+        state.clone(),
+        at,
+        files(name, commit.parse().ok()?),
+    ) {
+        Ok(Command::Apply(request)) => request,
+        Ok(_) => unreachable!("an apply stays an apply"),
+        Err(fault) => return Some(FollowFinding::of_error(&fault, None)),
+    };
+    if follow.hold.is_some() {
+        if changes_nothing(state.current(name)?, &request) {
+            return Some(FollowFinding::Matches { result: commit, unfollowed: Vec::new() });
+        }
+        return Some(FollowFinding::Differs(Fault::new(ErrorCode::RevisionConflict, "image")));
     }
+    request.followed =
+        Some(FollowedCommit { basis, result: commit.clone(), commit, unfollowed: Vec::new() });
+    let envelope = Envelope {
+        request_id: RequestId(world.random.id()),
+        identity: Follow::identity_of(name),
+        ..Envelope::offline(at, Command::Apply(request))
+    };
+    world.git.proposals += 1;
+    let process = world.process_mut(host)?;
+    // No request has this key, so the response is dropped.
+    let call = process.call_id(Caller::Client(Attempt { request: RequestKey(0), number: 0 }));
+    let steps = process.member.submit(now, call, &envelope);
+    world.run_steps(host, now, steps);
+    None
+}
 
-    pub(crate) fn send_digest(&mut self, daemon: Incarnation, op: OpId) {
-        // No simulated service with data follows its image.
-        let found = FoundTag { digest: self.git.digest(), ..FoundTag::default() };
-        let answer = jaco_image_follow_core::Input::LookedUp { op, result: Ok(found) };
-        let delay = self.random.between(10 * MILLI, SECOND);
-        self.after(delay, Event::Deliver(daemon, Box::new(Delivery::ImageFollow(answer))));
-    }
-
-    /// Lets the agents end whose time has come.
-    pub(crate) fn advance_follows(&mut self) {
-        for agent in std::mem::take(&mut self.git.agents) {
-            let host = agent.daemon.host;
-            if agent.ends > self.now || self.host(host).paused_until.is_some() {
-                self.git.agents.push(agent);
-            } else if self.alive_mut(agent.daemon).is_some() {
-                let finding = self.check_commit(host, agent.check);
-                self.deliver(host, Delivery::Follow(Input::Checked { op: agent.op, finding }));
-            }
+/// Fails unless each follow that may act has an outcome for the head.
+pub(crate) fn check_follows_settled(world: &World) -> Result<(), String> {
+    let head = Some(world.git.head.to_string());
+    for (name, follow) in &world.ledger.newest.follows {
+        if follow.pause.is_none() && (follow.due.is_some() || follow.head != head) {
+            return Err(format!("the follow of {name} is at {:?}, not {head:?}", follow.head));
         }
     }
-
-    fn check_commit(&mut self, host: HostId, check: FollowCheck) -> Option<FollowFinding> {
-        let FollowCheck { follow, basis, commit } = check;
-        let name = &follow.deployment;
-        let now = self.clock(host);
-        let at = WallMs(now.wall.0);
-        let state = self.host(host).running()?.published.clone()?;
-        let mut request = match self.decide(state.clone(), at, files(name, commit.parse().ok()?)) {
-            Ok(Command::Apply(request)) => request,
-            Ok(_) => unreachable!("an apply stays an apply"),
-            Err(fault) => return Some(FollowFinding::of_error(&fault, None)),
-        };
-        if follow.hold.is_some() {
-            if changes_nothing(state.current(name)?, &request) {
-                return Some(FollowFinding::Matches { result: commit, unfollowed: Vec::new() });
-            }
-            return Some(FollowFinding::Differs(Fault::new(ErrorCode::RevisionConflict, "image")));
-        }
-        request.followed =
-            Some(FollowedCommit { basis, result: commit.clone(), commit, unfollowed: Vec::new() });
-        let envelope = Envelope {
-            request_id: RequestId(self.random.id()),
-            identity: Follow::identity_of(name),
-            ..Envelope::offline(at, Command::Apply(request))
-        };
-        self.git.proposals += 1;
-        let process = self.process_mut(host)?;
-        // No request has this key, so the response is dropped.
-        let call = process.call_id(Caller::Client(Attempt { request: RequestKey(0), number: 0 }));
-        let steps = process.member.submit(now, call, &envelope);
-        self.run_steps(host, now, steps);
-        None
-    }
-
-    /// Fails unless each follow that may act has an outcome for the head.
-    pub(crate) fn check_follows_settled(&self) -> Result<(), String> {
-        let head = Some(self.git.head.to_string());
-        for (name, follow) in &self.ledger.newest.follows {
-            if follow.pause.is_none() && (follow.due.is_some() || follow.head != head) {
-                return Err(format!("the follow of {name} is at {:?}, not {head:?}", follow.head));
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 fn files(name: &DeploymentName, image: u64) -> Command {

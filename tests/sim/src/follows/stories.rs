@@ -1,11 +1,12 @@
 //! A follow that loses its leader at each step of a commit, or meets people and random faults.
 
-use super::files;
-use crate::phase::Phase;
+use super::{check_follows_settled, files};
+use crate::bootstrap;
+use crate::phase::{self, Phase};
 use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::shell::AnyShell;
 use crate::trace::Detail;
 use crate::world::{FOREVER, World};
@@ -47,99 +48,101 @@ pub fn play_follow_story(story: FollowStory, seed: u64) -> Result<Vec<u64>, Stri
         ..Plan::draw(&mut random, None).with_plain_cluster(3)
     };
     let mut world = World::new(plan, random, Detail::Hash);
-    world.bootstrap()?;
-    world.begin();
-    world.command_site(files(&DEPLOYMENT.into(), 0))?;
-    world.command_site(change(FollowChange::Add(Box::new(settings()))))?;
-    world.step_until("the first check", |world| world.check_follows_settled().is_ok())?;
-    world.tell_of_follow(story)?;
-    world.step_until("the last check", |world| world.check_follows_settled().is_ok())?;
+    bootstrap::bootstrap(&mut world)?;
+    phase::begin(&mut world);
+    command_site(&mut world, files(&DEPLOYMENT.into(), 0))?;
+    command_site(&mut world, change(FollowChange::Add(Box::new(settings()))))?;
+    step_until(&mut world, "the first check", |world| check_follows_settled(world).is_ok())?;
+    tell_of_follow(&mut world, story)?;
+    step_until(&mut world, "the last check", |world| check_follows_settled(world).is_ok())?;
     world.chaos_ends = world.now;
-    world.step_until("convergence", |world| world.phase == Phase::Over)?;
-    if world.running_commit() != Some(world.git.head) {
-        return Err(format!("{:?} runs, not the head {}", world.running_commit(), world.git.head));
+    step_until(&mut world, "convergence", |world| world.phase == Phase::Over)?;
+    if running_commit(&world) != Some(world.git.head) {
+        return Err(format!("{:?} runs, not the head {}", running_commit(&world), world.git.head));
     }
     applied_commits(&world.ledger.newest)
 }
 
-impl World {
-    fn tell_of_follow(&mut self, story: FollowStory) -> Result<(), String> {
-        let fetches = self.git.fetches;
-        self.git.head += 1;
-        self.step_until("the moment of the story", |world| match story {
-            FollowStory::KilledInFetch | FollowStory::Chaos => world.git.fetches > fetches,
-            FollowStory::KilledBeforeEntry | FollowStory::Frozen => !world.git.agents.is_empty(),
-            FollowStory::KilledAtEntry => world.git.proposals > 0,
-            FollowStory::KilledAfterEntry => world.running_commit() == Some(1),
-        })?;
-        let leader = self.leader().ok_or("there is no leader")?;
-        match story {
-            FollowStory::Chaos => self.disturb_follow(),
-            FollowStory::Frozen => {
-                self.pause(leader, 60 * SECOND);
-                self.git.head += 1;
-                self.step_until("both applies", |world| world.git.proposals >= 2)
+fn tell_of_follow(world: &mut World, story: FollowStory) -> Result<(), String> {
+    let fetches = world.git.fetches;
+    world.git.head += 1;
+    step_until(world, "the moment of the story", |world| match story {
+        FollowStory::KilledInFetch | FollowStory::Chaos => world.git.fetches > fetches,
+        FollowStory::KilledBeforeEntry | FollowStory::Frozen => !world.git.agents.is_empty(),
+        FollowStory::KilledAtEntry => world.git.proposals > 0,
+        FollowStory::KilledAfterEntry => running_commit(world) == Some(1),
+    })?;
+    let leader = world.leader().ok_or("there is no leader")?;
+    match story {
+        FollowStory::Chaos => disturb_follow(world),
+        FollowStory::Frozen => {
+            world.pause(leader, 60 * SECOND);
+            world.git.head += 1;
+            step_until(world, "both applies", |world| world.git.proposals >= 2)
+        }
+        _ => {
+            if story == FollowStory::KilledAtEntry {
+                let delay = world.random.below(3) * MILLI;
+                world.run_until(world.now + delay);
             }
-            _ => {
-                if story == FollowStory::KilledAtEntry {
-                    let delay = self.random.below(3) * MILLI;
-                    self.run_until(self.now + delay);
-                }
-                self.kill(leader);
-                self.boot_after(leader, 10 * SECOND);
-                Ok(())
-            }
+            world.kill(leader);
+            world.boot_after(leader, 10 * SECOND);
+            Ok(())
         }
     }
+}
 
-    fn disturb_follow(&mut self) -> Result<(), String> {
-        for round in 0..30 {
-            let delay = self.random.below(6 * SECOND);
-            self.run_until(self.now + delay);
-            self.git.head += self.random.below(2);
-            let Some(leader) = self.leader() else { continue };
-            match self.random.below(12) {
-                0 => self.command_site(files(&DEPLOYMENT.into(), FIRST_FIX + round))?,
-                1 => self.command_site(change(FollowChange::Pause))?,
-                2..=4 => self.command_site(change(FollowChange::Resume))?,
-                5 => self.pause(leader, 5 * SECOND),
-                6 => {
-                    self.kill(leader);
-                    self.boot_later(leader);
-                }
-                7 => {
-                    let process = self.process_mut(leader).ok_or("the leader is gone")?;
-                    process.cores.follow.panic_at_next_step();
-                }
-                _ => {}
+fn disturb_follow(world: &mut World) -> Result<(), String> {
+    for round in 0..30 {
+        let delay = world.random.below(6 * SECOND);
+        world.run_until(world.now + delay);
+        world.git.head += world.random.below(2);
+        let Some(leader) = world.leader() else { continue };
+        match world.random.below(12) {
+            0 => command_site(world, files(&DEPLOYMENT.into(), FIRST_FIX + round))?,
+            1 => command_site(world, change(FollowChange::Pause))?,
+            2..=4 => command_site(world, change(FollowChange::Resume))?,
+            5 => world.pause(leader, 5 * SECOND),
+            6 => {
+                world.kill(leader);
+                world.boot_later(leader);
             }
-        }
-        self.command_site(change(FollowChange::Resume))
-    }
-
-    /// Sends a person's command, and waits for its response.
-    fn command_site(&mut self, command: Command) -> Result<(), String> {
-        self.start_request(Owner::Operator, RequestKind::Command(command), None);
-        self.step_until("a response", |world| {
-            world.requests.open().all(|request| request.owner != Owner::Operator)
-        })
-    }
-
-    /// Stops at the very event that makes `is_done` true.
-    fn step_until(&mut self, what: &str, is_done: impl Fn(&World) -> bool) -> Result<(), String> {
-        let end = self.now + STEP_MAX;
-        while self.violation.is_none() && !is_done(self) {
-            if self.now > end {
-                return Err(format!("{what} has not come: {:?}", self.ledger.newest.follows));
+            7 => {
+                let process = world.process_mut(leader).ok_or("the leader is gone")?;
+                process.cores.follow.panic_at_next_step();
             }
-            self.run_until(self.now + 1);
+            _ => {}
         }
-        self.violation.clone().map_or(Ok(()), Err)
     }
+    command_site(world, change(FollowChange::Resume))
+}
 
-    fn running_commit(&self) -> Option<u64> {
-        self.ledger.newest.current(&DEPLOYMENT.into())?.commit.as_ref()?.parse().ok()
+/// Sends a person's command, and waits for its response.
+fn command_site(world: &mut World, command: Command) -> Result<(), String> {
+    start_request(world, Owner::Operator, RequestKind::Command(command), None);
+    step_until(world, "a response", |world| {
+        world.requests.open().all(|request| request.owner != Owner::Operator)
+    })
+}
+
+/// Stops at the very event that makes `is_done` true.
+fn step_until(
+    world: &mut World,
+    what: &str,
+    is_done: impl Fn(&World) -> bool,
+) -> Result<(), String> {
+    let end = world.now + STEP_MAX;
+    while world.violation.is_none() && !is_done(world) {
+        if world.now > end {
+            return Err(format!("{what} has not come: {:?}", world.ledger.newest.follows));
+        }
+        world.run_until(world.now + 1);
     }
+    world.violation.clone().map_or(Ok(()), Err)
+}
+
+fn running_commit(world: &World) -> Option<u64> {
+    world.ledger.newest.current(&DEPLOYMENT.into())?.commit.as_ref()?.parse().ok()
 }
 
 /// Reads the follow's revisions from the audit log, and checks their order.

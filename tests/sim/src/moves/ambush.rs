@@ -1,7 +1,9 @@
 //! Faults that are aimed at a phase of a move. Most phases are so short that random faults rarely
 //! hit them.
 
+use super::transfer;
 use crate::event::HostId;
+use crate::faults;
 use crate::phase::Phase;
 use crate::plan::Fault;
 use crate::world::World;
@@ -41,88 +43,86 @@ enum Blow {
     Host(Fault),
 }
 
-impl World {
-    /// Decides once for each phase of each move whether a fault hits it.
-    pub(super) fn ambush_moves(&mut self) {
-        self.end_torn_writes();
-        // The scenario of a rescue has its own order of faults.
-        if self.phase != Phase::Chaos || self.rescue.is_some() {
-            return;
+/// Decides once for each phase of each move whether a fault hits it.
+pub(super) fn ambush_moves(world: &mut World) {
+    end_torn_writes(world);
+    // The scenario of a rescue has its own order of faults.
+    if world.phase != Phase::Chaos || world.rescue.is_some() {
+        return;
+    }
+    end_some_partitions(world);
+    let state = world.ledger.newest.clone();
+    for operation in state.open_operations().filter(|open| open.as_move().is_some()) {
+        let Some(scenario) = &mut world.moves else { return };
+        let phase = (operation.id, operation.phase);
+        // The work of these phases takes several ticks, and a fault may hit any of them.
+        let is_long = matches!(operation.phase, DataPhase::Filling | DataPhase::Finishing);
+        if is_long && world.random.chance(550) {
+            continue;
         }
-        self.end_some_partitions();
-        let state = self.ledger.newest.clone();
-        for operation in state.open_operations().filter(|open| open.as_move().is_some()) {
-            let Some(scenario) = &mut self.moves else { return };
-            let phase = (operation.id, operation.phase);
-            // The work of these phases takes several ticks, and a fault may hit any of them.
-            let is_long = matches!(operation.phase, DataPhase::Filling | DataPhase::Finishing);
-            if is_long && self.random.chance(550) {
-                continue;
-            }
-            // Fewer moves reach the phases in which the services are down.
-            let is_early = operation.phase < DataPhase::Stopping;
-            let rate = if is_early { scenario.ambush_rate / 4 } else { scenario.ambush_rate };
-            if scenario.passed_phases.insert(phase) && self.random.chance(rate) {
-                self.strike(operation);
-            }
+        // Fewer moves reach the phases in which the services are down.
+        let is_early = operation.phase < DataPhase::Stopping;
+        let rate = if is_early { scenario.ambush_rate / 4 } else { scenario.ambush_rate };
+        if scenario.passed_phases.insert(phase) && world.random.chance(rate) {
+            strike(world, operation);
         }
     }
+}
 
-    /// A partition that lasts until the next one would leave little time for the work on data.
-    pub(crate) fn end_some_partitions(&mut self) {
-        if self.random.chance(HEALING_RATE) {
-            self.cuts.clear();
-            self.cut_off_outage();
-        }
+/// A partition that lasts until the next one would leave little time for the work on data.
+pub(crate) fn end_some_partitions(world: &mut World) {
+    if world.random.chance(HEALING_RATE) {
+        world.cuts.clear();
+        faults::cut_off_outage(world);
     }
+}
 
-    fn strike(&mut self, operation: &DataOperation) {
-        let Some((old, new)) = self.hosts_of_move(operation) else { return };
-        let (blow, _) = BLOWS[self.random.weighted(&BLOWS.map(|(_, weight)| weight))];
-        let victims = [old, new, self.leader().unwrap_or(old)];
-        let victim = victims[self.random.weighted(&[2, 2, 1])];
-        self.trace.note(self.now, &[17, operation.id, victim.number()], || {
-            format!("--- {blow:?} {victim}, while move {} is {:?}", operation.id, operation.phase)
-        });
-        match blow {
-            Blow::AgentKill => self.kill_agents(new, operation.id),
-            Blow::TornWrite => {
-                let volumes = operation.incoming().into_iter().map(CopyKey::numbered).collect();
-                self.tear_writes(new, volumes);
-            }
-            Blow::CutLink => self.cuts.extend([(old, new), (new, old)]),
-            Blow::Host(fault) => self.inject(fault, victim),
+fn strike(world: &mut World, operation: &DataOperation) {
+    let Some((old, new)) = hosts_of_move(world, operation) else { return };
+    let (blow, _) = BLOWS[world.random.weighted(&BLOWS.map(|(_, weight)| weight))];
+    let victims = [old, new, world.leader().unwrap_or(old)];
+    let victim = victims[world.random.weighted(&[2, 2, 1])];
+    world.trace.note(world.now, &[17, operation.id, victim.number()], || {
+        format!("--- {blow:?} {victim}, while move {} is {:?}", operation.id, operation.phase)
+    });
+    match blow {
+        Blow::AgentKill => transfer::kill_agents(world, new, operation.id),
+        Blow::TornWrite => {
+            let volumes = operation.incoming().into_iter().map(CopyKey::numbered).collect();
+            tear_writes(world, new, volumes);
         }
-        self.cut_off_outage();
-        if let Some(scenario) = &mut self.moves {
-            scenario.tally.faulted_phases.insert(operation.phase);
-        }
+        Blow::CutLink => world.cuts.extend([(old, new), (new, old)]),
+        Blow::Host(fault) => faults::inject(world, fault, victim),
     }
+    faults::cut_off_outage(world);
+    if let Some(scenario) = &mut world.moves {
+        scenario.tally.faulted_phases.insert(operation.phase);
+    }
+}
 
-    /// Lets the disks of these volumes stop among the next writes of their agents.
-    pub(crate) fn tear_writes(&mut self, host: HostId, volumes: Vec<String>) {
-        for volume in volumes {
-            if let Some(disk) = self.hosts[host.0].engine.files.get_mut(&volume) {
-                disk.steps_left = Some(self.random.between(1, TORN_AFTER_MAX));
-            }
+/// Lets the disks of these volumes stop among the next writes of their agents.
+pub(crate) fn tear_writes(world: &mut World, host: HostId, volumes: Vec<String>) {
+    for volume in volumes {
+        if let Some(disk) = world.hosts[host.0].engine.files.get_mut(&volume) {
+            disk.steps_left = Some(world.random.between(1, TORN_AFTER_MAX));
         }
     }
+}
 
-    /// Lets the disks that have stopped go on, half of the time after a power cut.
-    pub(crate) fn end_torn_writes(&mut self) {
-        for host in (0..self.hosts.len()).map(HostId) {
-            let mut has_stopped = false;
-            for disk in self.host_mut(host).engine.files.values_mut() {
-                has_stopped |= disk.steps_left.take_if(|left| *left == 0).is_some();
-            }
-            if has_stopped && self.phase == Phase::Chaos && self.random.chance(500) {
-                self.reboot(host);
-            }
+/// Lets the disks that have stopped go on, half of the time after a power cut.
+pub(crate) fn end_torn_writes(world: &mut World) {
+    for host in (0..world.hosts.len()).map(HostId) {
+        let mut has_stopped = false;
+        for disk in world.host_mut(host).engine.files.values_mut() {
+            has_stopped |= disk.steps_left.take_if(|left| *left == 0).is_some();
+        }
+        if has_stopped && world.phase == Phase::Chaos && world.random.chance(500) {
+            world.reboot(host);
         }
     }
+}
 
-    fn hosts_of_move(&self, operation: &DataOperation) -> Option<(HostId, HostId)> {
-        let old = self.host_of(&operation.as_move()?.source)?;
-        Some((old, self.host_of(&operation.node)?))
-    }
+fn hosts_of_move(world: &World, operation: &DataOperation) -> Option<(HostId, HostId)> {
+    let old = world.host_of(&operation.as_move()?.source)?;
+    Some((old, world.host_of(&operation.node)?))
 }

@@ -19,10 +19,16 @@ mod transfer;
 mod writers;
 
 pub(crate) use agents::{gone, is_granted, killed, write_to_copy};
-pub(crate) use transfer::{Peer, Transfer};
-pub(crate) use writers::{path, write_randomly};
+pub(crate) use ambush::{end_some_partitions, end_torn_writes, tear_writes};
+pub(crate) use promises::{
+    check_copies_at_end, check_data_at_start, follow_switches, note_removal,
+};
+pub(crate) use transfer::{Peer, Transfer, drive_transfer, limit_room, reach};
+pub(crate) use writers::{
+    age_files, let_containers_write, lose_unsynced_files, path, write_at_shutdown, write_randomly,
+};
 
-use crate::backups::records;
+use crate::backups::{self, records};
 use crate::phase::Phase;
 use crate::plan::Plan;
 use crate::queue::SECOND;
@@ -104,50 +110,48 @@ impl Plan {
     }
 }
 
-impl World {
-    /// Lets the containers, the nodes and the operator take their next steps.
-    pub(crate) fn advance_moves(&mut self) {
-        if self.moves.is_none() {
-            return;
-        }
-        self.let_containers_write();
-        self.end_some_runs();
-        self.drive_all_volumes();
-        self.check_copies_kept();
-        self.count_moves();
-        self.ambush_moves();
-        self.advance_move_operator();
+/// Lets the containers, the nodes and the operator take their next steps.
+pub(crate) fn advance_moves(world: &mut World) {
+    if world.moves.is_none() {
+        return;
     }
+    let_containers_write(world);
+    writers::end_some_runs(world);
+    backups::drive_all_volumes(world);
+    promises::check_copies_kept(world);
+    count_moves(world);
+    ambush::ambush_moves(world);
+    operator::advance_move_operator(world);
+}
 
-    fn count_moves(&mut self) {
-        let Some(scenario) = &mut self.moves else { return };
-        let operations = self.ledger.newest.data_operations.values();
-        for operation in operations.filter(|operation| operation.as_move().is_some()) {
-            let ended = match operation.phase {
-                DataPhase::Succeeded => &mut scenario.tally.succeeded,
-                DataPhase::Failed => &mut scenario.tally.failed,
-                _ => continue,
-            };
-            if ended.insert(operation.id) {
-                let DataOperation { id, group, phase, fault, .. } = &**operation;
-                self.trace.note(self.now, &[21, *id], || {
-                    format!("move {id} of {group} has {}: {fault:?}", phase.as_str())
-                });
-            }
-        }
-        if self.phase == Phase::Chaos {
-            scenario.n_succeeded_in_chaos = scenario.tally.succeeded.len();
+fn count_moves(world: &mut World) {
+    let Some(scenario) = &mut world.moves else { return };
+    let operations = world.ledger.newest.data_operations.values();
+    for operation in operations.filter(|operation| operation.as_move().is_some()) {
+        let ended = match operation.phase {
+            DataPhase::Succeeded => &mut scenario.tally.succeeded,
+            DataPhase::Failed => &mut scenario.tally.failed,
+            _ => continue,
+        };
+        if ended.insert(operation.id) {
+            let DataOperation { id, group, phase, fault, .. } = &**operation;
+            world.trace.note(world.now, &[21, *id], || {
+                format!("move {id} of {group} has {}: {fault:?}", phase.as_str())
+            });
         }
     }
+    if world.phase == Phase::Chaos {
+        scenario.n_succeeded_in_chaos = scenario.tally.succeeded.len();
+    }
+}
 
-    /// Invariant 258: each operation has ended, each group runs, and a move works again.
-    pub(crate) fn check_moves_ended(&self) -> Result<(), String> {
-        let Some(scenario) = &self.moves else { return Ok(()) };
-        self.check_operations_ended()?;
-        self.check_groups_run(&shop::name(), shop::N_GROUPS)?;
-        if !scenario.has_moved_since_chaos() {
-            return Err("no further move has succeeded".to_owned());
-        }
-        Ok(())
+/// Invariant 258: each operation has ended, each group runs, and a move works again.
+pub(crate) fn check_moves_ended(world: &World) -> Result<(), String> {
+    let Some(scenario) = &world.moves else { return Ok(()) };
+    backups::check_operations_ended(world)?;
+    backups::check_groups_run(world, &shop::name(), shop::N_GROUPS)?;
+    if !scenario.has_moved_since_chaos() {
+        return Err("no further move has succeeded".to_owned());
     }
+    Ok(())
 }

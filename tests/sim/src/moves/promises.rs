@@ -169,133 +169,130 @@ impl Promises {
     }
 }
 
-impl World {
-    /// Follows the switches and the removals that the newest state shows.
-    pub(crate) fn follow_switches(&mut self) {
-        let Some(scenario) = &mut self.moves else { return };
-        let promises = &mut scenario.promises;
-        let state = &self.ledger.newest;
-        let mut moved = Vec::new();
-        for operation in state.data_operations.values() {
-            let has_switched =
-                matches!(operation.phase, DataPhase::Switched | DataPhase::Succeeded);
-            if has_switched && promises.switched.insert(operation.id) {
-                for key in operation.incoming() {
-                    promises.switch(operation, key);
-                    if operation.as_move().is_some() {
-                        moved.push(Place::of(key));
-                    }
+/// Follows the switches and the removals that the newest state shows.
+pub(crate) fn follow_switches(world: &mut World) {
+    let Some(scenario) = &mut world.moves else { return };
+    let promises = &mut scenario.promises;
+    let state = &world.ledger.newest;
+    let mut moved = Vec::new();
+    for operation in state.data_operations.values() {
+        let has_switched = matches!(operation.phase, DataPhase::Switched | DataPhase::Succeeded);
+        if has_switched && promises.switched.insert(operation.id) {
+            for key in operation.incoming() {
+                promises.switch(operation, key);
+                if operation.as_move().is_some() {
+                    moved.push(Place::of(key));
                 }
             }
         }
-        promises.follow_removals(state);
-        let check = moved.iter().try_for_each(|place| self.check_durable(place));
-        self.require(check.map_err(|what| format!("invariant 250: at the switch, {what}")));
     }
+    promises.follow_removals(state);
+    let check = moved.iter().try_for_each(|place| check_durable(world, place));
+    world.require(check.map_err(|what| format!("invariant 250: at the switch, {what}")));
+}
 
-    /// Checks that a copy would keep its promise after a power cut.
-    fn check_durable(&self, place: &Place) -> Result<(), String> {
-        let Some(scenario) = &self.moves else { return Ok(()) };
-        let Some(promise) = scenario.promises.copies.get(place) else { return Ok(()) };
-        let mut disk = self.disk_at(place).cloned();
-        if let Some(disk) = &mut disk {
-            disk.crash(self.now);
+/// Checks that a copy would keep its promise after a power cut.
+fn check_durable(world: &World, place: &Place) -> Result<(), String> {
+    let Some(scenario) = &world.moves else { return Ok(()) };
+    let Some(promise) = scenario.promises.copies.get(place) else { return Ok(()) };
+    let mut disk = disk_at(world, place).cloned();
+    if let Some(disk) = &mut disk {
+        disk.crash(world.now);
+    }
+    promise.check(place, disk.as_ref())
+}
+
+fn disk_at<'a>(world: &'a World, place: &Place) -> Option<&'a Disk> {
+    world.host(world.host_of(&place.node)?).engine.files.get(&place.volume)
+}
+
+fn place_of(world: &World, host: HostId, volume: &str) -> Option<Place> {
+    Some(Place { node: world.host(host).node.clone()?, volume: volume.to_owned() })
+}
+
+pub(crate) fn check_data_at_start(world: &mut World, host: HostId, container: &str) {
+    if world.moves.is_none() {
+        return;
+    }
+    let Some(facts) = world.host(host).engine.inspect(container) else { return };
+    for volume in facts.volumes.iter() {
+        check_use(world, host, &facts, volume);
+    }
+}
+
+/// Invariant 250, checked at each start of a container and before each of its writes.
+pub(super) fn check_use(world: &mut World, host: HostId, container: &ContainerFacts, volume: &str) {
+    let Some(place) = place_of(world, host, volume) else { return };
+    let World { hosts, ledger, moves: Some(scenario), .. } = world else { return };
+    let Some(id) = &container.instance else { return };
+    let instance = ledger.newest.instances.get(id);
+    let is_current = instance.is_some_and(|instance| instance.node == place.node)
+        && !is_deleted_with_volumes(&ledger.newest);
+    let disk = hosts[host.0].engine.files.get(volume);
+    let check = match scenario.promises.admit(&place, is_current) {
+        Ok(promise) if promise.standing == Standing::Discarded => Ok(()),
+        Ok(promise) => promise.check(&place, disk),
+        Err(what) => Err(format!("{id} {what}")),
+    };
+    world.require(check.map_err(|what| format!("invariant 250: {what}")));
+}
+
+/// Makes the present contents of a volume its promise.
+pub(super) fn acknowledge(world: &mut World, host: HostId, volume: &str) {
+    let Some(place) = place_of(world, host, volume) else { return };
+    let Some(contents) = disk_at(world, &place).map(Disk::contents) else { return };
+    let Some(scenario) = &mut world.moves else { return };
+    if let Some(promise) = scenario.promises.copies.get_mut(&place) {
+        promise.contents = contents;
+    }
+}
+
+pub(crate) fn note_removal(world: &mut World, node: &NodeId, leaving: Leaving) {
+    if let Some(scenario) = &mut world.moves
+        && leaving == Leaving::Force
+    {
+        scenario.promises.given_up.insert(node.clone());
+    }
+}
+
+/// Invariant 254: no copy is gone unless the operator has asked for that.
+pub(super) fn check_copies_kept(world: &mut World) {
+    let Some(mut scenario) = world.moves.take() else { return };
+    let promises = &mut scenario.promises;
+    let lost = promises.kept().find(|(place, promise)| {
+        let is_excused =
+            world.host_of(&place.node).is_none() && promises.may_leave_with_node(place, promise);
+        disk_at(world, place).is_none() && !is_excused
+    });
+    let lost = lost.map(|(place, promise)| (place.clone(), promise.standing));
+    // A later volume of the same name is another one.
+    promises.copies.retain(|place, promise| {
+        promise.standing == Standing::Primary || disk_at(world, place).is_some()
+    });
+    world.moves = Some(scenario);
+    if let Some((place, standing)) = lost {
+        world.violate(format!("invariant 254: {place} is gone, and was {standing:?}"));
+    }
+}
+
+/// Invariant 254: each copy has its files, and the state lists those that a user could promote.
+pub(crate) fn check_copies_at_end(world: &mut World) {
+    let Some(scenario) = &world.moves else { return };
+    let check = scenario.promises.kept().try_for_each(|(place, promise)| {
+        // A host that has not learned of its removal still has the copies that left with it.
+        let is_member = world.ledger.newest.nodes.contains_key(&place.node);
+        if !is_member && promise.standing != Standing::Primary {
+            return Ok(());
         }
-        promise.check(place, disk.as_ref())
-    }
-
-    fn disk_at(&self, place: &Place) -> Option<&Disk> {
-        self.host(self.host_of(&place.node)?).engine.files.get(&place.volume)
-    }
-
-    fn place_of(&self, host: HostId, volume: &str) -> Option<Place> {
-        Some(Place { node: self.host(host).node.clone()?, volume: volume.to_owned() })
-    }
-
-    pub(crate) fn check_data_at_start(&mut self, host: HostId, container: &str) {
-        if self.moves.is_none() {
-            return;
+        let record = copy_at(&world.ledger.newest, &place.volume, &place.node);
+        let is_retired = record.is_some_and(|copy| copy.role == Role::Retired);
+        if is_retired == (promise.standing == Standing::Primary) {
+            let role = record.map(|copy| copy.role);
+            return Err(format!("{place} is {:?}, but listed as {role:?}", promise.standing));
         }
-        let Some(facts) = self.host(host).engine.inspect(container) else { return };
-        for volume in facts.volumes.iter() {
-            self.check_use(host, &facts, volume);
-        }
-    }
-
-    /// Invariant 250, checked at each start of a container and before each of its writes.
-    pub(super) fn check_use(&mut self, host: HostId, container: &ContainerFacts, volume: &str) {
-        let Some(place) = self.place_of(host, volume) else { return };
-        let World { hosts, ledger, moves: Some(scenario), .. } = self else { return };
-        let Some(id) = &container.instance else { return };
-        let instance = ledger.newest.instances.get(id);
-        let is_current = instance.is_some_and(|instance| instance.node == place.node)
-            && !is_deleted_with_volumes(&ledger.newest);
-        let disk = hosts[host.0].engine.files.get(volume);
-        let check = match scenario.promises.admit(&place, is_current) {
-            Ok(promise) if promise.standing == Standing::Discarded => Ok(()),
-            Ok(promise) => promise.check(&place, disk),
-            Err(what) => Err(format!("{id} {what}")),
-        };
-        self.require(check.map_err(|what| format!("invariant 250: {what}")));
-    }
-
-    /// Makes the present contents of a volume its promise.
-    pub(super) fn acknowledge(&mut self, host: HostId, volume: &str) {
-        let Some(place) = self.place_of(host, volume) else { return };
-        let Some(contents) = self.disk_at(&place).map(Disk::contents) else { return };
-        let Some(scenario) = &mut self.moves else { return };
-        if let Some(promise) = scenario.promises.copies.get_mut(&place) {
-            promise.contents = contents;
-        }
-    }
-
-    pub(crate) fn note_removal(&mut self, node: &NodeId, leaving: Leaving) {
-        if let Some(scenario) = &mut self.moves
-            && leaving == Leaving::Force
-        {
-            scenario.promises.given_up.insert(node.clone());
-        }
-    }
-
-    /// Invariant 254: no copy is gone unless the operator has asked for that.
-    pub(super) fn check_copies_kept(&mut self) {
-        let Some(mut scenario) = self.moves.take() else { return };
-        let promises = &mut scenario.promises;
-        let lost = promises.kept().find(|(place, promise)| {
-            let is_excused =
-                self.host_of(&place.node).is_none() && promises.may_leave_with_node(place, promise);
-            self.disk_at(place).is_none() && !is_excused
-        });
-        let lost = lost.map(|(place, promise)| (place.clone(), promise.standing));
-        // A later volume of the same name is another one.
-        promises.copies.retain(|place, promise| {
-            promise.standing == Standing::Primary || self.disk_at(place).is_some()
-        });
-        self.moves = Some(scenario);
-        if let Some((place, standing)) = lost {
-            self.violate(format!("invariant 254: {place} is gone, and was {standing:?}"));
-        }
-    }
-
-    /// Invariant 254: each copy has its files, and the state lists those that a user could promote.
-    pub(crate) fn check_copies_at_end(&mut self) {
-        let Some(scenario) = &self.moves else { return };
-        let check = scenario.promises.kept().try_for_each(|(place, promise)| {
-            // A host that has not learned of its removal still has the copies that left with it.
-            let is_member = self.ledger.newest.nodes.contains_key(&place.node);
-            if !is_member && promise.standing != Standing::Primary {
-                return Ok(());
-            }
-            let record = copy_at(&self.ledger.newest, &place.volume, &place.node);
-            let is_retired = record.is_some_and(|copy| copy.role == Role::Retired);
-            if is_retired == (promise.standing == Standing::Primary) {
-                let role = record.map(|copy| copy.role);
-                return Err(format!("{place} is {:?}, but listed as {role:?}", promise.standing));
-            }
-            promise.check(place, self.disk_at(place))
-        });
-        self.require(check.map_err(|what| format!("invariant 254: {what}")));
-    }
+        promise.check(place, disk_at(world, place))
+    });
+    world.require(check.map_err(|what| format!("invariant 254: {what}")));
 }
 
 fn is_deleted_with_volumes(state: &State) -> bool {

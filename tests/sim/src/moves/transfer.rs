@@ -8,7 +8,8 @@ use crate::bug::Bug;
 use crate::engine::Mode;
 use crate::event::{HostId, Incarnation};
 use crate::queue::{Micros, SECOND};
-use crate::standbys::Site;
+use crate::standbys::{self, Site};
+use crate::work;
 use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::command::{DataReport, MoveReport};
@@ -85,296 +86,298 @@ impl Attempt {
     }
 }
 
-impl World {
-    /// Takes the next step of a move to `host`. Returns its report, and true if the work has ended.
-    pub(crate) fn drive_transfer(
-        &mut self,
-        host: HostId,
-        state: &State,
-        id: u64,
-        group: &GroupKey,
-    ) -> (Option<DataReport>, bool) {
-        let now = self.clock(host).mono;
-        let known = self.process_mut(host).and_then(|own| own.volumes.transfers.remove(&id));
-        let mut transfer = known.unwrap_or_else(|| Transfer::new(id, group.clone()));
-        let Some(operation) = state.data_operations.get(&id) else { return (None, true) };
-        if transfer.mover.next(state, now) == MoveStep::End {
-            return (None, true);
-        }
-        let mut report = None;
-        match self.advance_transfer(host, state, operation, &mut transfer) {
-            Ok(step) => report = step.map(|step| DataReport::Move { operation: id, step }),
-            Err(fault) => {
-                if let Err(fault) = self.end_attempt(host, state, &mut transfer, fault) {
-                    return (Some(DataReport::Failed { operation: id, fault }), true);
-                }
+/// Takes the next step of a move to `host`. Returns its report, and true if the work has ended.
+pub(crate) fn drive_transfer(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    id: u64,
+    group: &GroupKey,
+) -> (Option<DataReport>, bool) {
+    let now = world.clock(host).mono;
+    let known = world.process_mut(host).and_then(|own| own.volumes.transfers.remove(&id));
+    let mut transfer = known.unwrap_or_else(|| Transfer::new(id, group.clone()));
+    let Some(operation) = state.data_operations.get(&id) else { return (None, true) };
+    if transfer.mover.next(state, now) == MoveStep::End {
+        return (None, true);
+    }
+    let mut report = None;
+    match advance_transfer(world, host, state, operation, &mut transfer) {
+        Ok(step) => report = step.map(|step| DataReport::Move { operation: id, step }),
+        Err(fault) => {
+            if let Err(fault) = end_attempt(world, host, state, &mut transfer, fault) {
+                return (Some(DataReport::Failed { operation: id, fault }), true);
             }
         }
-        if let Some(process) = self.process_mut(host) {
-            process.volumes.transfers.insert(id, transfer);
-        }
-        (report, false)
     }
+    if let Some(process) = world.process_mut(host) {
+        process.volumes.transfers.insert(id, transfer);
+    }
+    (report, false)
+}
 
-    /// Plans the next attempt, or fails with the error that ends the move.
-    fn end_attempt(
-        &mut self,
-        host: HostId,
-        state: &State,
-        transfer: &mut Transfer,
-        fault: Fault,
-    ) -> Result<(), Fault> {
-        self.trace.note(self.now, &[19, host.number()], || {
-            format!("{host}   volumes: the move of {} is interrupted: {fault}", transfer.group)
+/// Plans the next attempt, or fails with the error that ends the move.
+fn end_attempt(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    transfer: &mut Transfer,
+    fault: Fault,
+) -> Result<(), Fault> {
+    world.trace.note(world.now, &[19, host.number()], || {
+        format!("{host}   volumes: the move of {} is interrupted: {fault}", transfer.group)
+    });
+    transfer.attempt = None;
+    if fault.code == ErrorCode::RunCanceled {
+        // The old node has seen the end first.
+        transfer.retry_at = Micros::MAX;
+        return Ok(());
+    }
+    let delay = transfer.mover.failed(state, fault, world.clock(host).mono)?;
+    transfer.retry_at = world.now + delay.as_micros() as u64;
+    Ok(())
+}
+
+fn advance_transfer(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    operation: &DataOperation,
+    transfer: &mut Transfer,
+) -> Result<Option<MoveReport>, Fault> {
+    if world.now < transfer.retry_at {
+        return Ok(None);
+    }
+    let Some(attempt) = &mut transfer.attempt else {
+        return begin_attempt(world, host, state, operation, transfer);
+    };
+    let peer = reach_source(world, host, operation);
+    check_attempt(world, host, attempt, peer.is_some())?;
+    let now = world.clock(host).mono;
+    if let Some(peer) = &peer
+        && is_granted(may_send(&peer.state, &peer.node, &operation.node, operation.id))?
+    {
+        exchange_messages(world, host, peer, operation.id, attempt)?;
+    }
+    if let Some(pass) = attempt.end_pass(now) {
+        world.trace.note(world.now, &[20, host.number(), pass.changed], || {
+            format!("{host}   volumes: move {} has {pass:?}", operation.id)
         });
-        transfer.attempt = None;
-        if fault.code == ErrorCode::RunCanceled {
-            // The old node has seen the end first.
-            transfer.retry_at = Micros::MAX;
-            return Ok(());
-        }
-        let delay = transfer.mover.failed(state, fault, self.clock(host).mono)?;
-        transfer.retry_at = self.now + delay.as_micros() as u64;
-        Ok(())
+        transfer.mover.passed(pass, now);
     }
-
-    fn advance_transfer(
-        &mut self,
-        host: HostId,
-        state: &State,
-        operation: &DataOperation,
-        transfer: &mut Transfer,
-    ) -> Result<Option<MoveReport>, Fault> {
-        if self.now < transfer.retry_at {
-            return Ok(None);
-        }
-        let Some(attempt) = &mut transfer.attempt else {
-            return self.begin_attempt(host, state, operation, transfer);
-        };
-        let peer = self.reach_source(host, operation);
-        self.check_attempt(host, attempt, peer.is_some())?;
-        let now = self.clock(host).mono;
-        if let Some(peer) = &peer
-            && is_granted(may_send(&peer.state, &peer.node, &operation.node, operation.id))?
-        {
-            self.exchange_messages(host, peer, operation.id, attempt)?;
-        }
-        if let Some(pass) = attempt.end_pass(now) {
-            self.trace.note(self.now, &[20, host.number(), pass.changed], || {
-                format!("{host}   volumes: move {} has {pass:?}", operation.id)
-            });
-            transfer.mover.passed(pass, now);
-        }
-        if attempt.pass.is_some() {
-            return Ok(None);
-        }
-        self.take_move_step(host, attempt, transfer.mover.next(state, now))
+    if attempt.pass.is_some() {
+        return Ok(None);
     }
+    take_move_step(world, host, attempt, transfer.mover.next(state, now))
+}
 
-    fn take_move_step(
-        &mut self,
-        host: HostId,
-        attempt: &mut Attempt,
-        step: MoveStep,
-    ) -> Result<Option<MoveReport>, Fault> {
-        match step {
-            MoveStep::Pass(PassKind::Point) if self.plan.bug == Some(Bug::NoLastPass) => {
-                Ok(Some(MoveReport::Finished))
-            }
-            MoveStep::Pass(kind) => {
-                for refresh in &mut attempt.refreshes {
-                    refresh.begin(kind, &mut self.host_mut(host).engine)?;
-                }
-                attempt.pass = Some((kind, self.clock(host).mono));
-                Ok(None)
-            }
-            MoveStep::ReportClose(estimate) => {
-                Ok(Some(MoveReport::Close { estimate, anonymous: Vec::new() }))
-            }
-            MoveStep::ReportFinished => Ok(Some(MoveReport::Finished)),
-            MoveStep::List | MoveStep::Wait(_) | MoveStep::End => Ok(None),
+fn take_move_step(
+    world: &mut World,
+    host: HostId,
+    attempt: &mut Attempt,
+    step: MoveStep,
+) -> Result<Option<MoveReport>, Fault> {
+    match step {
+        MoveStep::Pass(PassKind::Point) if world.plan.bug == Some(Bug::NoLastPass) => {
+            Ok(Some(MoveReport::Finished))
         }
+        MoveStep::Pass(kind) => {
+            for refresh in &mut attempt.refreshes {
+                refresh.begin(kind, &mut world.host_mut(host).engine)?;
+            }
+            attempt.pass = Some((kind, world.clock(host).mono));
+            Ok(None)
+        }
+        MoveStep::ReportClose(estimate) => {
+            Ok(Some(MoveReport::Close { estimate, anonymous: Vec::new() }))
+        }
+        MoveStep::ReportFinished => Ok(Some(MoveReport::Finished)),
+        MoveStep::List | MoveStep::Wait(_) | MoveStep::End => Ok(None),
     }
+}
 
-    /// Lists the parts, or else creates the copies and starts the agents. Both wait for the engines.
-    fn begin_attempt(
-        &mut self,
-        host: HostId,
-        state: &State,
-        operation: &DataOperation,
-        transfer: &mut Transfer,
-    ) -> Result<Option<MoveReport>, Fault> {
-        let peer = self.reach_source(host, operation).ok_or_else(unreachable_source)?;
-        if [peer.host, host].iter().any(|host| self.host(*host).engine.mode != Mode::Up) {
-            return Ok(None);
-        }
-        if !is_granted(may_list(&peer.state, &peer.node, &operation.node, operation.id))? {
-            return Ok(None);
-        }
-        transfer.mover.connected(Millis(0));
-        if transfer.mover.next(state, self.clock(host).mono) == MoveStep::List {
-            let parts = state.group(&operation.group).into_iter().flat_map(|group| group.parts);
-            return Ok(Some(MoveReport::Listed { parts: parts.map(|(part, _)| part).collect() }));
-        }
-        if !is_granted(may_send(&peer.state, &peer.node, &operation.node, operation.id))? {
-            return Ok(None);
-        }
-        let purpose = if operation.takes_standby() {
-            Purpose::ToStandby
-        } else if state.standbys.contains_key(&operation.group) {
-            Purpose::BesideStandby
+/// Lists the parts, or else creates the copies and starts the agents. Both wait for the engines.
+fn begin_attempt(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    operation: &DataOperation,
+    transfer: &mut Transfer,
+) -> Result<Option<MoveReport>, Fault> {
+    let peer = reach_source(world, host, operation).ok_or_else(unreachable_source)?;
+    if [peer.host, host].iter().any(|host| world.host(*host).engine.mode != Mode::Up) {
+        return Ok(None);
+    }
+    if !is_granted(may_list(&peer.state, &peer.node, &operation.node, operation.id))? {
+        return Ok(None);
+    }
+    transfer.mover.connected(Millis(0));
+    if transfer.mover.next(state, world.clock(host).mono) == MoveStep::List {
+        let parts = state.group(&operation.group).into_iter().flat_map(|group| group.parts);
+        return Ok(Some(MoveReport::Listed { parts: parts.map(|(part, _)| part).collect() }));
+    }
+    if !is_granted(may_send(&peer.state, &peer.node, &operation.node, operation.id))? {
+        return Ok(None);
+    }
+    let purpose = if operation.takes_standby() {
+        Purpose::ToStandby
+    } else if state.standbys.contains_key(&operation.group) {
+        Purpose::BesideStandby
+    } else {
+        Purpose::Plain
+    };
+    let mut refreshes = Vec::new();
+    for key in operation.incoming() {
+        let source = volume_location(&peer.state, &key.name, &peer.node);
+        let source = source.ok_or_else(|| agents::gone(&key.name))?;
+        let copy = if purpose == Purpose::ToStandby {
+            take_standby(world, host, state, key)?
         } else {
-            Purpose::Plain
+            create_copy(world, host, state, key)?
         };
-        let mut refreshes = Vec::new();
-        for key in operation.incoming() {
-            let source = volume_location(&peer.state, &key.name, &peer.node);
-            let source = source.ok_or_else(|| agents::gone(&key.name))?;
-            let copy = if purpose == Purpose::ToStandby {
-                self.take_standby(host, state, key)?
-            } else {
-                self.create_copy(host, state, key)?
-            };
-            let engine = &mut self.hosts[host.0].engine;
-            refreshes.push(Refresh::open(source, copy, purpose, engine, &mut self.random)?);
-        }
-        transfer.attempt = Some(Attempt {
-            source: self.host(peer.host).current_incarnation(),
-            engine_starts: [peer.host, host].map(|host| self.host(host).engine.started_at_ms),
-            heard_at: self.now,
-            is_killed: false,
-            refreshes,
-            pass: None,
-        });
-        Ok(None)
+        let engine = &mut world.hosts[host.0].engine;
+        refreshes.push(Refresh::open(source, copy, purpose, engine, &mut world.random)?);
     }
+    transfer.attempt = Some(Attempt {
+        source: world.host(peer.host).current_incarnation(),
+        engine_starts: [peer.host, host].map(|host| world.host(host).engine.started_at_ms),
+        heard_at: world.now,
+        is_killed: false,
+        refreshes,
+        pass: None,
+    });
+    Ok(None)
+}
 
-    /// Creates a copy, unless an earlier attempt has left it. Returns the name of its volume.
-    fn create_copy(&mut self, host: HostId, state: &State, key: &CopyKey) -> Result<String, Fault> {
-        let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
-        let plan = plan.ok_or_else(|| agents::gone(&key.name))?;
-        let engine = &mut self.host_mut(host).engine;
-        let marker = Marker { role: Role::Filling, epoch: 0 };
-        if engine.has_volume(&plan.name) && engine.markers.get(&plan.name) != Some(&marker) {
-            let message = format!("{host} has another volume {}", plan.name);
-            return Err(Fault::new(ErrorCode::MoveFailed, message));
-        }
-        let volume = plan.name.clone();
-        engine.create_copy(plan);
-        Ok(volume)
+/// Creates a copy, unless an earlier attempt has left it. Returns the name of its volume.
+fn create_copy(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    key: &CopyKey,
+) -> Result<String, Fault> {
+    let plan = state.volume_copies.get(key).and_then(|copy| copy_plan(state, copy));
+    let plan = plan.ok_or_else(|| agents::gone(&key.name))?;
+    let engine = &mut world.host_mut(host).engine;
+    let marker = Marker { role: Role::Filling, epoch: 0 };
+    if engine.has_volume(&plan.name) && engine.markers.get(&plan.name) != Some(&marker) {
+        let message = format!("{host} has another volume {}", plan.name);
+        return Err(Fault::new(ErrorCode::MoveFailed, message));
     }
+    let volume = plan.name.clone();
+    engine.create_copy(plan);
+    Ok(volume)
+}
 
-    /// Opens the work files of the standby that a move takes. Returns the name of its volume.
-    fn take_standby(
-        &mut self,
-        host: HostId,
-        state: &State,
-        key: &CopyKey,
-    ) -> Result<String, Fault> {
-        let copy = state.volume_copies.get(key).ok_or_else(|| agents::gone(&key.name))?;
-        let place = state.whole_standby(&copy.group).ok_or_else(|| agents::gone(&key.name))?;
-        if !copy.is_marked {
-            return Err(Fault::new(ErrorCode::Conflict, "the standby is still being marked"));
-        }
-        self.host_mut(host).engine.open_work_for_move(copy, place.id)?;
-        Ok(copy.location())
+/// Opens the work files of the standby that a move takes. Returns the name of its volume.
+fn take_standby(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    key: &CopyKey,
+) -> Result<String, Fault> {
+    let copy = state.volume_copies.get(key).ok_or_else(|| agents::gone(&key.name))?;
+    let place = state.whole_standby(&copy.group).ok_or_else(|| agents::gone(&key.name))?;
+    if !copy.is_marked {
+        return Err(Fault::new(ErrorCode::Conflict, "the standby is still being marked"));
     }
+    world.host_mut(host).engine.open_work_for_move(copy, place.id)?;
+    Ok(copy.location())
+}
 
-    fn reach_source(&self, host: HostId, operation: &DataOperation) -> Option<Peer> {
-        self.reach(host, &operation.as_move()?.source)
+fn reach_source(world: &World, host: HostId, operation: &DataOperation) -> Option<Peer> {
+    reach(world, host, &operation.as_move()?.source)
+}
+
+/// Returns `None` unless the daemon of `node` answers that of `host`.
+pub(crate) fn reach(world: &World, host: HostId, node: &NodeId) -> Option<Peer> {
+    let source = world.host(world.host_of(node)?);
+    let is_cut = [(host, source.id), (source.id, host)].iter().any(|way| world.cuts.contains(way));
+    if is_cut || source.paused_until.is_some() || source.lineage != world.host(host).lineage {
+        return None;
     }
+    let state = source.running()?.published.clone()?;
+    Some(Peer { host: source.id, node: node.clone(), state })
+}
 
-    /// Returns `None` unless the daemon of `node` answers that of `host`.
-    pub(crate) fn reach(&self, host: HostId, node: &NodeId) -> Option<Peer> {
-        let source = self.host(self.host_of(node)?);
-        let is_cut =
-            [(host, source.id), (source.id, host)].iter().any(|way| self.cuts.contains(way));
-        if is_cut || source.paused_until.is_some() || source.lineage != self.host(host).lineage {
-            return None;
-        }
-        let state = source.running()?.published.clone()?;
-        Some(Peer { host: source.id, node: node.clone(), state })
+/// Fails if an agent or the connection has ended.
+fn check_attempt(
+    world: &World,
+    host: HostId,
+    attempt: &mut Attempt,
+    is_reachable: bool,
+) -> Result<(), Fault> {
+    let source = world.host(attempt.source.host);
+    if is_reachable {
+        attempt.heard_at = world.now;
     }
-
-    /// Fails if an agent or the connection has ended.
-    fn check_attempt(
-        &self,
-        host: HostId,
-        attempt: &mut Attempt,
-        is_reachable: bool,
-    ) -> Result<(), Fault> {
-        let source = self.host(attempt.source.host);
-        if is_reachable {
-            attempt.heard_at = self.now;
-        }
-        let is_silent = self.now > attempt.heard_at + SILENCE_MAX;
-        if is_silent || source.current_incarnation() != attempt.source {
-            return Err(unreachable_source());
-        }
-        let engines = [&source.engine, &self.host(host).engine];
-        let has_restarted = engines.map(|engine| engine.started_at_ms) != attempt.engine_starts;
-        let is_down = engines.iter().any(|engine| engine.mode == Mode::Down);
-        if attempt.is_killed || has_restarted || is_down {
-            return Err(agents::killed());
-        }
-        Ok(())
+    let is_silent = world.now > attempt.heard_at + SILENCE_MAX;
+    if is_silent || source.current_incarnation() != attempt.source {
+        return Err(unreachable_source());
     }
-
-    fn exchange_messages(
-        &mut self,
-        host: HostId,
-        peer: &Peer,
-        id: u64,
-        attempt: &mut Attempt,
-    ) -> Result<(), Fault> {
-        if attempt.pass.is_none() || self.is_transfer_slow() {
-            return Ok(());
-        }
-        self.limit_room(host);
-        for refresh in &mut attempt.refreshes {
-            let mut source = Source {
-                pause: may_pause(&peer.state, &peer.node, id),
-                now_ms: self.true_time(),
-                engine: &mut self.hosts[peer.host.0].engine,
-            };
-            for _ in 0..self.random.between(0, MESSAGES_MAX) {
-                refresh.step_sender(&mut source)?;
-            }
-            for _ in 0..self.random.between(0, MESSAGES_MAX) {
-                self.step_receiver(host, peer, refresh)?;
-            }
-        }
-        Ok(())
+    let engines = [&source.engine, &world.host(host).engine];
+    let has_restarted = engines.map(|engine| engine.started_at_ms) != attempt.engine_starts;
+    let is_down = engines.iter().any(|engine| engine.mode == Mode::Down);
+    if attempt.is_killed || has_restarted || is_down {
+        return Err(agents::killed());
     }
+    Ok(())
+}
 
-    fn step_receiver(
-        &mut self,
-        host: HostId,
-        peer: &Peer,
-        refresh: &mut Refresh,
-    ) -> Result<(), Fault> {
-        if refresh.purpose != Purpose::ToStandby {
-            return refresh.step_receiver(&mut self.host_mut(host).engine);
-        }
-        let source = Site { host: peer.host, volume: refresh.source.clone() };
-        let copy = Site { host, volume: refresh.copy.clone() };
-        self.checking_refresh(&source, &copy, |world| {
-            refresh.step_receiver(&mut world.host_mut(host).engine)
-        })
+fn exchange_messages(
+    world: &mut World,
+    host: HostId,
+    peer: &Peer,
+    id: u64,
+    attempt: &mut Attempt,
+) -> Result<(), Fault> {
+    if attempt.pass.is_none() || work::is_transfer_slow(world) {
+        return Ok(());
     }
-
-    /// Leaves the agents of a host no room while its disk is full.
-    pub(crate) fn limit_room(&mut self, host: HostId) {
-        let room = if self.host(host).is_disk_full() { 0 } else { u64::MAX };
-        self.host_mut(host).engine.files.values_mut().for_each(|disk| disk.room = room);
-    }
-
-    /// Kills an agent of a move to `host` between two messages, which ends the other one too.
-    pub(super) fn kill_agents(&mut self, host: HostId, id: u64) {
-        let transfer = self.process_mut(host).and_then(|own| own.volumes.transfers.get_mut(&id));
-        if let Some(attempt) = transfer.and_then(|transfer| transfer.attempt.as_mut()) {
-            attempt.is_killed = true;
+    limit_room(world, host);
+    for refresh in &mut attempt.refreshes {
+        let mut source = Source {
+            pause: may_pause(&peer.state, &peer.node, id),
+            now_ms: world.true_time(),
+            engine: &mut world.hosts[peer.host.0].engine,
+        };
+        for _ in 0..world.random.between(0, MESSAGES_MAX) {
+            refresh.step_sender(&mut source)?;
         }
+        for _ in 0..world.random.between(0, MESSAGES_MAX) {
+            step_receiver(world, host, peer, refresh)?;
+        }
+    }
+    Ok(())
+}
+
+fn step_receiver(
+    world: &mut World,
+    host: HostId,
+    peer: &Peer,
+    refresh: &mut Refresh,
+) -> Result<(), Fault> {
+    if refresh.purpose != Purpose::ToStandby {
+        return refresh.step_receiver(&mut world.host_mut(host).engine);
+    }
+    let source = Site { host: peer.host, volume: refresh.source.clone() };
+    let copy = Site { host, volume: refresh.copy.clone() };
+    standbys::checking_refresh(world, &source, &copy, |world| {
+        refresh.step_receiver(&mut world.host_mut(host).engine)
+    })
+}
+
+/// Leaves the agents of a host no room while its disk is full.
+pub(crate) fn limit_room(world: &mut World, host: HostId) {
+    let room = if world.host(host).is_disk_full() { 0 } else { u64::MAX };
+    world.host_mut(host).engine.files.values_mut().for_each(|disk| disk.room = room);
+}
+
+/// Kills an agent of a move to `host` between two messages, which ends the other one too.
+pub(super) fn kill_agents(world: &mut World, host: HostId, id: u64) {
+    let transfer = world.process_mut(host).and_then(|own| own.volumes.transfers.get_mut(&id));
+    if let Some(attempt) = transfer.and_then(|transfer| transfer.attempt.as_mut()) {
+        attempt.is_killed = true;
     }
 }
 

@@ -1,8 +1,11 @@
 //! The programs in the containers. Each syncs a change to its files, and then acknowledges it.
 
+use super::promises;
+use crate::activity::{self, finish_activity};
 use crate::event::HostId;
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
+use crate::standbys;
 use crate::world::World;
 use jaco_model::Fault;
 use jaco_model::work::WorkKind;
@@ -41,86 +44,84 @@ pub(crate) enum Write {
     Truncate,
 }
 
-impl World {
-    /// Returns `None` in the scenarios whose containers write nothing.
-    fn write_rate(&self) -> Option<u64> {
-        let of_moves = self.moves.as_ref().map(|scenario| scenario.write_rate);
-        of_moves.or(self.standbys.as_ref().map(|scenario| scenario.write_rate))
-    }
+/// Returns `None` in the scenarios whose containers write nothing.
+fn write_rate(world: &World) -> Option<u64> {
+    let of_moves = world.moves.as_ref().map(|scenario| scenario.write_rate);
+    of_moves.or(world.standbys.as_ref().map(|scenario| scenario.write_rate))
+}
 
-    pub(crate) fn let_containers_write(&mut self) {
-        let Some(write_rate) = self.write_rate() else { return };
-        self.age_files();
-        for host in (0..self.hosts.len()).map(HostId) {
-            for container in self.host(host).engine.running() {
-                self.write_as(host, &container, write_rate);
-            }
+pub(crate) fn let_containers_write(world: &mut World) {
+    let Some(write_rate) = write_rate(world) else { return };
+    age_files(world);
+    for host in (0..world.hosts.len()).map(HostId) {
+        for container in world.host(host).engine.running() {
+            write_as(world, host, &container, write_rate);
         }
     }
+}
 
-    /// Advances the clocks of the disks, so that files which rest get trusted stamps.
-    pub(crate) fn age_files(&mut self) {
-        if self.now.is_multiple_of(STAMP_RESOLUTION) {
-            let disks = self.hosts.iter_mut().flat_map(|host| host.engine.files.values_mut());
-            disks.for_each(Disk::tick);
+/// Advances the clocks of the disks, so that files which rest get trusted stamps.
+pub(crate) fn age_files(world: &mut World) {
+    if world.now.is_multiple_of(STAMP_RESOLUTION) {
+        let disks = world.hosts.iter_mut().flat_map(|host| host.engine.files.values_mut());
+        disks.for_each(Disk::tick);
+    }
+}
+
+/// Lets each run of the job exit after a few seconds.
+pub(super) fn end_some_runs(world: &mut World) {
+    for activity in activity::activities(world) {
+        if activity.kind == WorkKind::ScheduledRun && world.random.chance(RUN_END_RATE) {
+            finish_activity(world, &activity);
         }
     }
+}
 
-    /// Lets each run of the job exit after a few seconds.
-    pub(super) fn end_some_runs(&mut self) {
-        for activity in self.activities() {
-            if activity.kind == WorkKind::ScheduledRun && self.random.chance(RUN_END_RATE) {
-                self.finish_activity(&activity);
-            }
+/// Lets a program flush its buffers before it exits.
+pub(crate) fn write_at_shutdown(world: &mut World, host: HostId, container: &str) {
+    if write_rate(world).is_some() {
+        write_as(world, host, container, 500);
+    }
+}
+
+/// Writes to each volume of a container with this chance, in per mille.
+fn write_as(world: &mut World, host: HostId, container: &str, rate: u64) {
+    let this = world.host(host);
+    let can_write = |facts: &ContainerFacts| facts.running && !facts.paused;
+    let Some(facts) = this.engine.inspect(container).filter(can_write) else { return };
+    if this.is_disk_full() {
+        return;
+    }
+    for volume in facts.volumes.iter() {
+        if world.random.chance(rate) {
+            promises::check_use(world, host, &facts, volume);
+            write_to(world, host, volume);
+            standbys::write_version(world, host, volume);
         }
     }
+}
 
-    /// Lets a program flush its buffers before it exits.
-    pub(crate) fn write_at_shutdown(&mut self, host: HostId, container: &str) {
-        if self.write_rate().is_some() {
-            self.write_as(host, container, 500);
-        }
+fn write_to(world: &mut World, host: HostId, volume: &str) {
+    let World { hosts, moves: Some(scenario), random, .. } = world else { return };
+    let Some(disk) = hosts[host.0].engine.files.get_mut(volume) else { return };
+    scenario.tally.n_writes += 1;
+    let number = scenario.tally.n_writes;
+    let (write, written) = write_randomly(disk, number, random);
+    world.trace.note(world.now, &[18, host.number(), number], || {
+        format!("{host}   acknowledges write {number} to {volume}: {write:?}")
+    });
+    world.require(written.map_err(|fault| format!("{host} cannot write to {volume}: {fault}")));
+    promises::acknowledge(world, host, volume);
+}
+
+/// Cuts the power of a host.
+pub(crate) fn lose_unsynced_files(world: &mut World, host: HostId) {
+    if write_rate(world).is_none() {
+        return;
     }
-
-    /// Writes to each volume of a container with this chance, in per mille.
-    fn write_as(&mut self, host: HostId, container: &str, rate: u64) {
-        let this = self.host(host);
-        let can_write = |facts: &ContainerFacts| facts.running && !facts.paused;
-        let Some(facts) = this.engine.inspect(container).filter(can_write) else { return };
-        if this.is_disk_full() {
-            return;
-        }
-        for volume in facts.volumes.iter() {
-            if self.random.chance(rate) {
-                self.check_use(host, &facts, volume);
-                self.write_to(host, volume);
-                self.write_version(host, volume);
-            }
-        }
-    }
-
-    fn write_to(&mut self, host: HostId, volume: &str) {
-        let World { hosts, moves: Some(scenario), random, .. } = self else { return };
-        let Some(disk) = hosts[host.0].engine.files.get_mut(volume) else { return };
-        scenario.tally.n_writes += 1;
-        let number = scenario.tally.n_writes;
-        let (write, written) = write_randomly(disk, number, random);
-        self.trace.note(self.now, &[18, host.number(), number], || {
-            format!("{host}   acknowledges write {number} to {volume}: {write:?}")
-        });
-        self.require(written.map_err(|fault| format!("{host} cannot write to {volume}: {fault}")));
-        self.acknowledge(host, volume);
-    }
-
-    /// Cuts the power of a host.
-    pub(crate) fn lose_unsynced_files(&mut self, host: HostId) {
-        if self.write_rate().is_none() {
-            return;
-        }
-        let World { hosts, random, .. } = self;
-        for disk in hosts[host.0].engine.files.values_mut() {
-            disk.crash(random.next());
-        }
+    let World { hosts, random, .. } = world;
+    for disk in hosts[host.0].engine.files.values_mut() {
+        disk.crash(random.next());
     }
 }
 

@@ -5,6 +5,11 @@
 
 mod checks;
 
+pub(crate) use checks::{
+    check_certificates_kept, check_issuers, check_rekeys_finished, check_revocation,
+    check_sent_entry, check_sent_keys, note_roster, token_holder_answered,
+};
+
 use crate::bug::Bug;
 use crate::event::{HostId, Incarnation};
 use crate::host::{Host, Membership};
@@ -12,8 +17,9 @@ use crate::phase::Phase;
 use crate::plan::{FAULTS, Fault, Plan};
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
+use crate::{admin, faults};
 use jaco_api_core::rekey::Rekeying;
 use jaco_endpoints::view::RekeyRequest;
 use jaco_membership_core::{Certificate, Input};
@@ -105,116 +111,108 @@ impl Plan {
     }
 }
 
-impl World {
-    pub(crate) fn advance_rekeys(&mut self) {
-        let Some(mut scenario) = self.rekeys.take() else { return };
-        if self.phase == Phase::Chaos && self.random.chance(150) {
-            let holder = Owner::TokenHolder(self.random.between(1, scenario.n_tokens));
-            let secret_hash = format!("{:064x}", self.random.id());
-            let command = Command::IssueJoinToken { secret_hash, expires_at: WallMs(u64::MAX) };
-            self.start_request(holder, RequestKind::Command(command), None);
-        }
-        if self.now >= scenario.next_at {
-            // The operator gives up on a node that has not answered.
-            self.requests.cancel(|owner| owner == Owner::Rekey);
-            if self.phase == Phase::Chaos {
-                self.operate_rekey(&mut scenario);
-            }
-        }
-        self.rekeys = Some(scenario);
+pub(crate) fn advance_rekeys(world: &mut World) {
+    let Some(mut scenario) = world.rekeys.take() else { return };
+    if world.phase == Phase::Chaos && world.random.chance(150) {
+        let holder = Owner::TokenHolder(world.random.between(1, scenario.n_tokens));
+        let secret_hash = format!("{:064x}", world.random.id());
+        let command = Command::IssueJoinToken { secret_hash, expires_at: WallMs(u64::MAX) };
+        start_request(world, holder, RequestKind::Command(command), None);
     }
+    if world.now >= scenario.next_at {
+        // The operator gives up on a node that has not answered.
+        world.requests.cancel(|owner| owner == Owner::Rekey);
+        if world.phase == Phase::Chaos {
+            operate_rekey(world, &mut scenario);
+        }
+    }
+    world.rekeys = Some(scenario);
+}
 
-    /// Begins a removal, or sends a rekey to a member that accepts it.
-    fn operate_rekey(&mut self, scenario: &mut Rekeys) -> Option<()> {
-        // A join that loses its token would stay in the state for a quarter of an hour.
-        if self
-            .hosts
-            .iter()
-            .any(|host| host.membership == Membership::Joining && host.node.is_none())
-        {
-            return None;
-        }
-        let answer =
-            |host: &Host| Some((host.id, host.node.clone()?, host.running()?.published.clone()?));
-        let answering = Vec::from_iter(self.hosts.iter().filter_map(answer));
-        let (host, me, state) = self.random.pick(&answering)?;
-        if scenario.stolen.is_none() && self.may_remove() && self.random.chance(500) {
-            scenario.stolen = self.ledger.newest.nodes.get(&me).cloned();
-            if self.plan.bug != Some(Bug::EarlyRekey) {
-                self.begin_removal(host, Leaving::Force);
-            }
-            return None;
-        }
-        let name = format!("ca-{}", scenario.barred.len());
-        let command = self.decide_rekey(scenario, &me, &state, ca(&name))?;
-        let removed =
-            state.tombstones.values().filter(|gone| !gone.rejoined).map(|gone| gone.node.clone());
-        let stolen = scenario.stolen.take().map(|node| node.id.clone());
-        scenario.barred.insert(name, removed.chain(stolen).collect());
-        scenario.next_at = self.now + self.random.between(SECOND, 20 * SECOND);
-        self.acme_ca.n_rekeys += 1;
-        self.start_request(Owner::Rekey, RequestKind::Command(command), Some(host));
-        self.start_request(Owner::Operator, RequestKind::Command(scenario.issue_token()), None);
-        Some(())
+/// Begins a removal, or sends a rekey to a member that accepts it.
+fn operate_rekey(world: &mut World, scenario: &mut Rekeys) -> Option<()> {
+    // A join that loses its token would stay in the state for a quarter of an hour.
+    if world.hosts.iter().any(|host| host.membership == Membership::Joining && host.node.is_none())
+    {
+        return None;
     }
+    let answer =
+        |host: &Host| Some((host.id, host.node.clone()?, host.running()?.published.clone()?));
+    let answering = Vec::from_iter(world.hosts.iter().filter_map(answer));
+    let (host, me, state) = world.random.pick(&answering)?;
+    if scenario.stolen.is_none() && faults::may_remove(world) && world.random.chance(500) {
+        scenario.stolen = world.ledger.newest.nodes.get(&me).cloned();
+        if world.plan.bug != Some(Bug::EarlyRekey) {
+            admin::begin_removal(world, host, Leaving::Force);
+        }
+        return None;
+    }
+    let name = format!("ca-{}", scenario.barred.len());
+    let command = decide_rekey(world, scenario, &me, &state, ca(&name))?;
+    let removed =
+        state.tombstones.values().filter(|gone| !gone.rejoined).map(|gone| gone.node.clone());
+    let stolen = scenario.stolen.take().map(|node| node.id.clone());
+    scenario.barred.insert(name, removed.chain(stolen).collect());
+    scenario.next_at = world.now + world.random.between(SECOND, 20 * SECOND);
+    world.acme_ca.n_rekeys += 1;
+    start_request(world, Owner::Rekey, RequestKind::Command(command), Some(host));
+    start_request(world, Owner::Operator, RequestKind::Command(scenario.issue_token()), None);
+    Some(())
+}
 
-    fn decide_rekey(
-        &self,
-        scenario: &Rekeys,
-        me: &NodeId,
-        state: &State,
-        trust: ClusterCaPem,
-    ) -> Option<Command> {
-        let mut request = RekeyRequest::default();
-        if let Some(stolen) = &scenario.stolen
-            && self.plan.bug != Some(Bug::EarlyRekey)
-        {
-            // Hosts join again under their names, and a daemon would begin with a consistent read.
-            state.tombstones.values().find(|gone| gone.node == stolen.id && !gone.rejoined)?;
-            request.remove.push(stolen.name.to_string());
-        }
-        let away = state.nodes.values().filter(|node| node.status != NodeStatus::Ready);
-        request.keep = away.map(|node| node.name.to_string()).collect();
-        let now = state.cluster_time();
-        Rekeying { request: &request, state, me, suspects: &BTreeSet::new(), now }
-            .command(trust)
-            .ok()
+fn decide_rekey(
+    world: &World,
+    scenario: &Rekeys,
+    me: &NodeId,
+    state: &State,
+    trust: ClusterCaPem,
+) -> Option<Command> {
+    let mut request = RekeyRequest::default();
+    if let Some(stolen) = &scenario.stolen
+        && world.plan.bug != Some(Bug::EarlyRekey)
+    {
+        // Hosts join again under their names, and a daemon would begin with a consistent read.
+        state.tombstones.values().find(|gone| gone.node == stolen.id && !gone.rejoined)?;
+        request.remove.push(stolen.name.to_string());
     }
+    let away = state.nodes.values().filter(|node| node.status != NodeStatus::Ready);
+    request.keep = away.map(|node| node.name.to_string()).collect();
+    let now = state.cluster_time();
+    Rekeying { request: &request, state, me, suspects: &BTreeSet::new(), now }.command(trust).ok()
+}
 
-    /// Returns the certificate on a host's disk, which never expires.
-    pub(crate) fn certificate_of(&self, host: HostId) -> Certificate {
-        let issuer = self.issuer_of(host).cloned();
-        Certificate { issuer, ..Certificate::unnamed(WallMs(0)..=WallMs(u64::MAX)) }
-    }
+/// Returns the certificate on a host's disk, which never expires.
+pub(crate) fn certificate_of(world: &World, host: HostId) -> Certificate {
+    let issuer = issuer_of(world, host).cloned();
+    Certificate { issuer, ..Certificate::unnamed(WallMs(0)..=WallMs(u64::MAX)) }
+}
 
-    fn issuer_of(&self, host: HostId) -> Option<&String> {
-        self.rekeys.as_ref()?.issuers.get(self.host(host).node.as_ref()?)
-    }
+fn issuer_of(world: &World, host: HostId) -> Option<&String> {
+    world.rekeys.as_ref()?.issuers.get(world.host(host).node.as_ref()?)
+}
 
-    /// Has the leader sign with the CA in its state. Returns `None` if the renewal fails.
-    pub(crate) fn renew(
-        &mut self,
-        caller: Incarnation,
-        leader: &NodeId,
-        new_ca: Option<String>,
-    ) -> Option<Input> {
-        let host = caller.host;
-        let node = self.host(host).node.clone()?;
-        let signer = self.host_of(leader)?;
-        let view = self.host(signer).running()?.member.view();
-        let issuer = view.state.cluster_ca()?.certificate.clone();
-        let is_answered =
-            signer == host || (self.passes(host, signer) && self.passes(signer, host));
-        if !is_answered || !view.is_leader() || new_ca.is_some_and(|wanted| wanted != issuer) {
-            return None;
-        }
-        // A simulated join lists no key.
-        if view.state.nodes.get(&node)?.key.is_none() {
-            self.start_request(Owner::Operator, RequestKind::Command(list_key(&node)), None);
-        }
-        self.rekeys.as_mut()?.issuers.insert(node, issuer);
-        Some(Input::CertificateChanged(self.certificate_of(host)))
+/// Has the leader sign with the CA in its state. Returns `None` if the renewal fails.
+pub(crate) fn renew(
+    world: &mut World,
+    caller: Incarnation,
+    leader: &NodeId,
+    new_ca: Option<String>,
+) -> Option<Input> {
+    let host = caller.host;
+    let node = world.host(host).node.clone()?;
+    let signer = world.host_of(leader)?;
+    let view = world.host(signer).running()?.member.view();
+    let issuer = view.state.cluster_ca()?.certificate.clone();
+    let is_answered = signer == host || (world.passes(host, signer) && world.passes(signer, host));
+    if !is_answered || !view.is_leader() || new_ca.is_some_and(|wanted| wanted != issuer) {
+        return None;
     }
+    // A simulated join lists no key.
+    if view.state.nodes.get(&node)?.key.is_none() {
+        start_request(world, Owner::Operator, RequestKind::Command(list_key(&node)), None);
+    }
+    world.rekeys.as_mut()?.issuers.insert(node, issuer);
+    Some(Input::CertificateChanged(certificate_of(world, host)))
 }
 
 /// Adds the token of a request's owner, if that has one.

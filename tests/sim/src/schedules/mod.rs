@@ -13,7 +13,7 @@ use crate::phase::Phase;
 use crate::plan::{FAULTS, Fault, Plan};
 use crate::queue::{MILLI, Micros, SECOND};
 use crate::random::Random;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
 use calendar::{AUTUMN, DAY, HOUR, MINUTE, SPRING, Times, ZONE};
 use jaco_model::command::{Command, RunChange};
@@ -158,94 +158,92 @@ impl Plan {
     }
 }
 
-impl World {
-    /// Ends the processes that are due, and now and then pauses a schedule or sets the clocks.
-    pub(crate) fn advance_schedules(&mut self) {
-        let Some(mut scenario) = self.schedules.take() else { return };
-        let (now, is_chaos) = (self.now, self.phase == Phase::Chaos);
-        // Long runs would only delay the end.
-        let due = scenario.processes.extract_if(.., |(ends, ..)| *ends <= now || !is_chaos);
-        for (_, host, container) in due {
-            let facts = self.host(host).engine.inspect(&container).filter(|facts| facts.running);
-            self.one_shot.ended.extend(facts.and_then(|facts| facts.instance));
-            self.end_process(host, container, 0);
-        }
-        if is_chaos && scenario.has_jumps && self.random.chance(20) {
-            scenario.offset = self.jump_all_clocks(scenario.offset);
-        }
-        let pauses = is_chaos && scenario.has_pauses && self.random.chance(10);
-        let resumes = !is_chaos || self.random.chance(10);
-        self.schedules = Some(scenario);
-        if pauses || resumes {
-            self.pause_schedules(pauses);
-        }
+/// Ends the processes that are due, and now and then pauses a schedule or sets the clocks.
+pub(crate) fn advance_schedules(world: &mut World) {
+    let Some(mut scenario) = world.schedules.take() else { return };
+    let (now, is_chaos) = (world.now, world.phase == Phase::Chaos);
+    // Long runs would only delay the end.
+    let due = scenario.processes.extract_if(.., |(ends, ..)| *ends <= now || !is_chaos);
+    for (_, host, container) in due {
+        let facts = world.host(host).engine.inspect(&container).filter(|facts| facts.running);
+        world.one_shot.ended.extend(facts.and_then(|facts| facts.instance));
+        world.end_process(host, container, 0);
     }
+    if is_chaos && scenario.has_jumps && world.random.chance(20) {
+        scenario.offset = jump_all_clocks(world, scenario.offset);
+    }
+    let pauses = is_chaos && scenario.has_pauses && world.random.chance(10);
+    let resumes = !is_chaos || world.random.chance(10);
+    world.schedules = Some(scenario);
+    if pauses || resumes {
+        pause_schedules(world, pauses);
+    }
+}
 
-    /// Sets all wall clocks right, or so far off that cluster time steps. Returns their offset.
-    fn jump_all_clocks(&mut self, offset: i64) -> i64 {
-        let distance = self.random.pick(&[15 * MINUTE, HOUR, 7 * DAY]).unwrap_or(0).cast_signed();
-        let direction = if self.random.chance(600) { 1 } else { -1 };
-        let offset = if offset == 0 { direction * distance } else { 0 };
-        for host in (0..self.hosts.len()).map(HostId) {
-            self.set_wall(host, offset, true);
-        }
-        offset
+/// Sets all wall clocks right, or so far off that cluster time steps. Returns their offset.
+fn jump_all_clocks(world: &mut World, offset: i64) -> i64 {
+    let distance = world.random.pick(&[15 * MINUTE, HOUR, 7 * DAY]).unwrap_or(0).cast_signed();
+    let direction = if world.random.chance(600) { 1 } else { -1 };
+    let offset = if offset == 0 { direction * distance } else { 0 };
+    for host in (0..world.hosts.len()).map(HostId) {
+        world.set_wall(host, offset, true);
     }
+    offset
+}
 
-    /// Pauses or resumes one of the schedules that are in the other state.
-    fn pause_schedules(&mut self, paused: bool) {
-        let others =
-            self.ledger.newest.schedules.values().filter(|schedule| schedule.paused != paused);
-        let others = Vec::from_iter(others.map(|schedule| schedule.key.clone()));
-        let is_busy = self.requests.open().any(|request| request.owner == Owner::Operator);
-        if let Some(key) = self.random.pick(&others)
-            && !is_busy
-        {
-            let change = Box::new(RunChange::Pause { schedules: vec![key], paused });
-            let command = RequestKind::Command(Command::ChangeRuns { change });
-            self.start_request(Owner::Operator, command, None);
-        }
+/// Pauses or resumes one of the schedules that are in the other state.
+fn pause_schedules(world: &mut World, paused: bool) {
+    let others =
+        world.ledger.newest.schedules.values().filter(|schedule| schedule.paused != paused);
+    let others = Vec::from_iter(others.map(|schedule| schedule.key.clone()));
+    let is_busy = world.requests.open().any(|request| request.owner == Owner::Operator);
+    if let Some(key) = world.random.pick(&others)
+        && !is_busy
+    {
+        let change = Box::new(RunChange::Pause { schedules: vec![key], paused });
+        let command = RequestKind::Command(Command::ChangeRuns { change });
+        start_request(world, Owner::Operator, command, None);
     }
+}
 
-    /// Checks the start of a process, and plans its end. Some outlast the next time.
-    pub(crate) fn run_started(&mut self, host: HostId, container: &str) {
-        if self.schedules.is_none() {
-            return;
-        }
-        let instance = self.host(host).engine.inspect(container).and_then(|facts| facts.instance);
-        let Some(instance) = instance else { return };
-        let is_long = instance.replica.as_str() == JOB || self.random.chance(300);
-        let seconds = if is_long { self.random.between(30, 90) } else { self.random.below(10) };
-        let running = self.running_on_members();
-        let Some(scenario) = &mut self.schedules else { return };
-        scenario.processes.push((self.now + seconds * SECOND, host, container.to_owned()));
-        let check = scenario.ledger.record_start(&instance, &running);
-        self.require(check);
+/// Checks the start of a process, and plans its end. Some outlast the next time.
+pub(crate) fn run_started(world: &mut World, host: HostId, container: &str) {
+    if world.schedules.is_none() {
+        return;
     }
+    let instance = world.host(host).engine.inspect(container).and_then(|facts| facts.instance);
+    let Some(instance) = instance else { return };
+    let is_long = instance.replica.as_str() == JOB || world.random.chance(300);
+    let seconds = if is_long { world.random.between(30, 90) } else { world.random.below(10) };
+    let running = running_on_members(world);
+    let Some(scenario) = &mut world.schedules else { return };
+    scenario.processes.push((world.now + seconds * SECOND, host, container.to_owned()));
+    let check = scenario.ledger.record_start(&instance, &running);
+    world.require(check);
+}
 
-    /// Ignores removed hosts, because a forced removal asserts that the host is powered off.
-    fn running_on_members(&self) -> Vec<InstanceId> {
-        let members =
-            self.ledger.newest.nodes.values().filter(|node| node.leaving != Some(Leaving::Force));
-        let hosts = members.filter_map(|node| self.host_of(&node.id));
-        let containers = hosts.flat_map(|host| self.host(host).engine.containers());
-        containers
-            .filter(|container| container.running)
-            .filter_map(|container| container.instance.clone())
-            .collect()
-    }
+/// Ignores removed hosts, because a forced removal asserts that the host is powered off.
+fn running_on_members(world: &World) -> Vec<InstanceId> {
+    let members =
+        world.ledger.newest.nodes.values().filter(|node| node.leaving != Some(Leaving::Force));
+    let hosts = members.filter_map(|node| world.host_of(&node.id));
+    let containers = hosts.flat_map(|host| world.host(host).engine.containers());
+    containers
+        .filter(|container| container.running)
+        .filter_map(|container| container.instance.clone())
+        .collect()
+}
 
-    /// Checks the records of the newest state.
-    pub(crate) fn check_records(&mut self) {
-        let healed_at = matches!(self.phase, Phase::Heal { .. }).then(|| self.true_time());
-        let Some(scenario) = &mut self.schedules else { return };
-        let check = scenario.ledger.record_state(&self.ledger.newest, healed_at);
-        self.require(check);
-    }
+/// Checks the records of the newest state.
+pub(crate) fn check_records(world: &mut World) {
+    let healed_at = matches!(world.phase, Phase::Heal { .. }).then(|| world.true_time());
+    let Some(scenario) = &mut world.schedules else { return };
+    let check = scenario.ledger.record_state(&world.ledger.newest, healed_at);
+    world.require(check);
+}
 
-    /// Checks that the schedules work again and the job has ended.
-    pub(crate) fn check_schedules_recovered(&self) -> Result<(), String> {
-        let Some(scenario) = &self.schedules else { return Ok(()) };
-        scenario.ledger.check_recovered(&self.ledger.newest)
-    }
+/// Checks that the schedules work again and the job has ended.
+pub(crate) fn check_schedules_recovered(world: &World) -> Result<(), String> {
+    let Some(scenario) = &world.schedules else { return Ok(()) };
+    scenario.ledger.check_recovered(&world.ledger.newest)
 }

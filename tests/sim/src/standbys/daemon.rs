@@ -12,14 +12,15 @@ mod maintenance;
 mod notes;
 mod source_agent;
 
-pub(crate) use feed::location_of;
-pub(crate) use notes::Notes;
+pub(crate) use feed::{location_of, request_point};
+pub(crate) use maintenance::{maintain_standby, settle_for_promotion};
+pub(crate) use notes::{Notes, report_found_copies};
 
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
 use crate::moves::killed;
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
 use feed::Feed;
 use jaco_kit_core::Mono;
@@ -75,40 +76,38 @@ impl Memory {
     }
 }
 
-impl World {
-    /// Takes the steps that run beside the work which the state gives a node.
-    pub(crate) fn drive_standby_duties(&mut self, host: HostId, state: &State, me: &NodeId) {
-        self.drive_feeds(host, state, me);
-        self.report_halts(host, state, me);
-        self.close_ended_work(host, state, me);
-        if let Some(memory) = self.memory_mut(host) {
-            memory.held.retain(|id, held| {
-                held.streamed_group().is_some() || standby_at(state, *id).is_some()
-            });
-        }
+/// Takes the steps that run beside the work which the state gives a node.
+pub(crate) fn drive_standby_duties(world: &mut World, host: HostId, state: &State, me: &NodeId) {
+    feed::drive_feeds(world, host, state, me);
+    feed::report_halts(world, host, state, me);
+    notes::close_ended_work(world, host, state, me);
+    if let Some(memory) = memory_mut(world, host) {
+        memory
+            .held
+            .retain(|id, held| held.streamed_group().is_some() || standby_at(state, *id).is_some());
     }
+}
 
-    fn memory_mut(&mut self, host: HostId) -> Option<&mut Memory> {
-        Some(&mut self.process_mut(host)?.volumes.standbys)
-    }
+fn memory_mut(world: &mut World, host: HostId) -> Option<&mut Memory> {
+    Some(&mut world.process_mut(host)?.volumes.standbys)
+}
 
-    /// Returns the monotonic time of standbys, which goes on while a host is suspended.
-    fn since_boot(&self) -> Mono {
-        Mono(self.now / MILLI)
-    }
+/// Returns the monotonic time of standbys, which goes on while a host is suspended.
+fn since_boot(world: &World) -> Mono {
+    Mono(world.now / MILLI)
+}
 
-    fn is_reporting(&self, host: HostId, duty: Duty) -> bool {
-        self.requests.open().any(|request| request.owner == Owner::Standbys(host, duty))
-    }
+fn is_reporting(world: &World, host: HostId, duty: Duty) -> bool {
+    world.requests.open().any(|request| request.owner == Owner::Standbys(host, duty))
+}
 
-    fn report_for(&mut self, host: HostId, duty: Duty, report: DataReport) {
-        let Some(node) = self.host(host).node.clone() else { return };
-        self.trace.note(self.now, &[22, host.number()], || {
-            format!("{host}   standbys: reports {report:?}")
-        });
-        let command = Command::ReportData { node, report: Box::new(report) };
-        self.start_request(Owner::Standbys(host, duty), RequestKind::Command(command), Some(host));
-    }
+fn report_for(world: &mut World, host: HostId, duty: Duty, report: DataReport) {
+    let Some(node) = world.host(host).node.clone() else { return };
+    world
+        .trace
+        .note(world.now, &[22, host.number()], || format!("{host}   standbys: reports {report:?}"));
+    let command = Command::ReportData { node, report: Box::new(report) };
+    start_request(world, Owner::Standbys(host, duty), RequestKind::Command(command), Some(host));
 }
 
 /// Fails if the engine that had this start has ended, and with it an agent.

@@ -20,9 +20,15 @@ mod story;
 mod switches;
 mod versions;
 
-pub(crate) use daemon::{Duty, Memory, Notes};
+pub(crate) use daemon::{
+    Duty, Memory, Notes, drive_standby_duties, maintain_standby, settle_for_promotion,
+};
+pub(crate) use data::{
+    check_writes_listed, checking_refresh, forgive_loss, note_copy_removal, write_version,
+};
+pub(crate) use switches::{check_left_copies, follow_primaries};
 
-use crate::backups::records;
+use crate::backups::{self, records};
 use crate::bug::Bug;
 use crate::event::HostId;
 use crate::phase::Phase;
@@ -30,6 +36,7 @@ use crate::plan::{FAULTS, Fault, NetworkConditions, Plan};
 use crate::queue::{MILLI, SECOND};
 use crate::random::Random;
 use crate::world::{FOREVER, World};
+use crate::{faults, moves};
 use bank::Bank;
 use data::Writes;
 use jaco_model::WallMs;
@@ -242,114 +249,108 @@ impl Plan {
     }
 }
 
-impl World {
-    /// Lets the containers, the nodes, the story and the operator take their next steps.
-    pub(crate) fn advance_standbys(&mut self) {
-        if self.standbys.is_none() {
-            return;
-        }
-        self.let_containers_write();
-        self.drive_all_volumes();
-        for host in (0..self.hosts.len()).map(HostId) {
-            self.report_found_copies(host);
-        }
-        self.end_torn_writes();
-        self.note_service();
-        let check = self.check_writes_kept().and_then(|()| self.check_no_needless_lease());
-        self.require(check);
-        if self.phase == Phase::Chaos {
-            self.aim_faults();
-            self.advance_play();
-        }
-        self.advance_standby_operator();
+/// Lets the containers, the nodes, the story and the operator take their next steps.
+pub(crate) fn advance_standbys(world: &mut World) {
+    if world.standbys.is_none() {
+        return;
     }
+    moves::let_containers_write(world);
+    backups::drive_all_volumes(world);
+    for host in (0..world.hosts.len()).map(HostId) {
+        daemon::report_found_copies(world, host);
+    }
+    moves::end_torn_writes(world);
+    switches::note_service(world);
+    let check = data::check_writes_kept(world).and_then(|()| check_no_needless_lease(world));
+    world.require(check);
+    if world.phase == Phase::Chaos {
+        aim_faults(world);
+        play::advance_play(world);
+    }
+    operator::advance_standby_operator(world);
+}
 
-    pub(crate) fn count(&mut self, milestone: Milestone) {
-        if let Some(scenario) = &mut self.standbys {
-            *scenario.milestones.entry(milestone).or_default() += 1;
-        }
+pub(crate) fn count(world: &mut World, milestone: Milestone) {
+    if let Some(scenario) = &mut world.standbys {
+        *scenario.milestones.entry(milestone).or_default() += 1;
     }
+}
 
-    pub(crate) fn disk_of(&self, site: &Site) -> Option<&Disk> {
-        self.host(site.host).engine.files.get(&site.volume)
-    }
+pub(crate) fn disk_of<'a>(world: &'a World, site: &Site) -> Option<&'a Disk> {
+    world.host(site.host).engine.files.get(&site.volume)
+}
 
-    /// Returns the time of a group's standby, as the daemon of its node has it.
-    fn standby_time(&self, group: &GroupKey) -> Option<WallMs> {
-        let place = self.ledger.newest.whole_standby(group)?;
-        let process = self.host(self.host_of(&place.node)?).running()?;
-        process.volumes.standbys.time_of(place.id)
-    }
+/// Returns the time of a group's standby, as the daemon of its node has it.
+fn standby_time(world: &World, group: &GroupKey) -> Option<WallMs> {
+    let place = world.ledger.newest.whole_standby(group)?;
+    let process = world.host(world.host_of(&place.node)?).running()?;
+    process.volumes.standbys.time_of(place.id)
+}
 
-    /// Aims faults at refreshes and at the phases of operations, which random ones rarely hit.
-    fn aim_faults(&mut self) {
-        let Some(scenario) = &self.standbys else { return };
-        // A rescue has its own order of faults.
-        if scenario.is_quiet || scenario.has_rescue() {
-            return;
-        }
-        self.end_some_partitions();
-        let host = HostId(self.random.below(self.hosts.len() as u64) as usize);
-        if self.random.chance(TEAR_RATE * self.hosts.len() as u64) {
-            let volumes = self.host(host).engine.notes.standby_volumes().cloned().collect();
-            self.tear_writes(host, volumes);
-        }
-        let state = self.ledger.newest.clone();
-        for operation in state.open_operations() {
-            let Some(scenario) = &mut self.standbys else { return };
-            if scenario.passed_phases.insert((operation.id, operation.phase))
-                && self.random.chance(AMBUSH_RATE)
-                && let victims = [self.host_of(&operation.node), self.leader()]
-                && let Some(victim) = self.random.pick(&victims).flatten()
-                && let Some(fault) = self.random.pick(&AIMED_FAULTS)
-            {
-                self.trace.note(self.now, &[17, operation.id, victim.number()], || {
-                    format!(
-                        "--- {fault:?} {victim}, while {} is {:?}",
-                        operation.id, operation.phase
-                    )
-                });
-                self.inject(fault, victim);
-                self.cut_off_outage();
-            }
+/// Aims faults at refreshes and at the phases of operations, which random ones rarely hit.
+fn aim_faults(world: &mut World) {
+    let Some(scenario) = &world.standbys else { return };
+    // A rescue has its own order of faults.
+    if scenario.is_quiet || scenario.has_rescue() {
+        return;
+    }
+    moves::end_some_partitions(world);
+    let host = HostId(world.random.below(world.hosts.len() as u64) as usize);
+    if world.random.chance(TEAR_RATE * world.hosts.len() as u64) {
+        let volumes = world.host(host).engine.notes.standby_volumes().cloned().collect();
+        moves::tear_writes(world, host, volumes);
+    }
+    let state = world.ledger.newest.clone();
+    for operation in state.open_operations() {
+        let Some(scenario) = &mut world.standbys else { return };
+        if scenario.passed_phases.insert((operation.id, operation.phase))
+            && world.random.chance(AMBUSH_RATE)
+            && let victims = [world.host_of(&operation.node), world.leader()]
+            && let Some(victim) = world.random.pick(&victims).flatten()
+            && let Some(fault) = world.random.pick(&AIMED_FAULTS)
+        {
+            world.trace.note(world.now, &[17, operation.id, victim.number()], || {
+                format!("--- {fault:?} {victim}, while {} is {:?}", operation.id, operation.phase)
+            });
+            faults::inject(world, fault, victim);
+            faults::cut_off_outage(world);
         }
     }
+}
 
-    /// Invariant 256: only the database has a lease, and only with `auto` and three voters.
-    fn check_no_needless_lease(&self) -> Result<(), String> {
-        let Some(scenario) = &self.standbys else { return Ok(()) };
-        let may_lease = scenario.bank.failover == Failover::Auto && scenario.n_nodes >= 3;
-        let database = bank::database().service;
-        for instance in self.ledger.newest.instances.values() {
-            if instance.status.data_lease.is_some() && !(may_lease && instance.service == database)
-            {
-                return Err(format!("invariant 256: {} has a lease", instance.id));
-            }
+/// Invariant 256: only the database has a lease, and only with `auto` and three voters.
+fn check_no_needless_lease(world: &World) -> Result<(), String> {
+    let Some(scenario) = &world.standbys else { return Ok(()) };
+    let may_lease = scenario.bank.failover == Failover::Auto && scenario.n_nodes >= 3;
+    let database = bank::database().service;
+    for instance in world.ledger.newest.instances.values() {
+        if instance.status.data_lease.is_some() && !(may_lease && instance.service == database) {
+            return Err(format!("invariant 256: {} has a lease", instance.id));
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    /// Invariant 258: each operation has ended, and each group runs and has a standby that was refreshed
-    /// after the last fault, if a node fits.
-    pub(crate) fn check_standbys_current(&self) -> Result<(), String> {
-        let Some(scenario) = &self.standbys else { return Ok(()) };
-        let Phase::Heal { since, .. } = self.phase else { return Ok(()) };
-        let healed_at = self.true_time() - (self.now - since) / MILLI;
-        self.check_operations_ended()?;
-        self.check_groups_run(&bank::name(), scenario.bank.n_groups())?;
-        let state = &self.ledger.newest;
-        if state.nodes.values().filter(|node| node.leaving.is_none()).count() < 2 {
-            return Ok(());
-        }
-        for group in state.groups_of(&bank::name()) {
-            let standby = state.standbys.get(&group.key);
-            let place = standby.and_then(|standby| standby.place.as_ref());
-            let is_current = place.is_some_and(|place| place.phase == StandbyPhase::Current);
-            let time = self.standby_time(&group.key);
-            if !is_current || time.is_none_or(|time| time.0 < healed_at) {
-                return Err(format!("{} has no current standby: {standby:?}", group.key));
-            }
-        }
-        Ok(())
+/// Invariant 258: each operation has ended, and each group runs and has a standby that was refreshed
+/// after the last fault, if a node fits.
+pub(crate) fn check_standbys_current(world: &World) -> Result<(), String> {
+    let Some(scenario) = &world.standbys else { return Ok(()) };
+    let Phase::Heal { since, .. } = world.phase else { return Ok(()) };
+    let healed_at = world.true_time() - (world.now - since) / MILLI;
+    backups::check_operations_ended(world)?;
+    backups::check_groups_run(world, &bank::name(), scenario.bank.n_groups())?;
+    let state = &world.ledger.newest;
+    if state.nodes.values().filter(|node| node.leaving.is_none()).count() < 2 {
+        return Ok(());
     }
+    for group in state.groups_of(&bank::name()) {
+        let standby = state.standbys.get(&group.key);
+        let place = standby.and_then(|standby| standby.place.as_ref());
+        let is_current = place.is_some_and(|place| place.phase == StandbyPhase::Current);
+        let time = standby_time(world, &group.key);
+        if !is_current || time.is_none_or(|time| time.0 < healed_at) {
+            return Err(format!("{} has no current standby: {standby:?}", group.key));
+        }
+    }
+    Ok(())
 }

@@ -3,11 +3,11 @@
 //! Many commands are refused, which must change nothing. After the faults the operator brings back each
 //! group that waits for a user.
 
-use super::{Milestone, bank};
-use crate::backups::records;
+use super::{Milestone, bank, count};
+use crate::backups::{self, records};
 use crate::phase::Phase;
 use crate::queue::{Micros, SECOND};
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
 use jaco_model::NodeId;
 use jaco_model::command::{Command, DataChange, NewMove, RestartTarget};
@@ -54,116 +54,113 @@ pub(super) struct Habits {
     pub(super) promotion_rate: u64,
 }
 
-impl World {
-    pub(super) fn advance_standby_operator(&mut self) {
-        if self.requests.open().any(|request| request.owner == Owner::DataMover) {
-            return;
-        }
-        let state = self.ledger.newest.clone();
-        let command = match self.phase {
-            Phase::Chaos => self.meddle(&state),
-            Phase::Heal { since, .. } => self.repair(&state, self.now - since),
-            Phase::Setup | Phase::Over => None,
-        };
-        if let Some(command) = command {
-            self.trace.note(self.now, &[29], || match &command {
-                Command::ChangeData { change } => format!("--- the operator asks for {change:?}"),
-                other => format!("--- the operator asks for `{}`", other.describe().name),
-            });
-            self.start_request(Owner::DataMover, RequestKind::Command(command), None);
-        }
+pub(super) fn advance_standby_operator(world: &mut World) {
+    if world.requests.open().any(|request| request.owner == Owner::DataMover) {
+        return;
     }
+    let state = world.ledger.newest.clone();
+    let command = match world.phase {
+        Phase::Chaos => meddle(world, &state),
+        Phase::Heal { since, .. } => repair(world, &state, world.now - since),
+        Phase::Setup | Phase::Over => None,
+    };
+    if let Some(command) = command {
+        world.trace.note(world.now, &[29], || match &command {
+            Command::ChangeData { change } => format!("--- the operator asks for {change:?}"),
+            other => format!("--- the operator asks for `{}`", other.describe().name),
+        });
+        start_request(world, Owner::DataMover, RequestKind::Command(command), None);
+    }
+}
 
-    fn meddle(&mut self, state: &State) -> Option<Command> {
-        let scenario = self.standbys.as_ref()?;
-        let Habits { action_rate, promotion_rate } = scenario.habits;
-        let may_promote =
-            !scenario.is_quiet || scenario.has_rescue() || scenario.play.awaits_switch();
-        if may_promote && self.random.chance(promotion_rate) {
-            let groups = state.groups_of(&bank::name());
-            return groups.iter().find_map(|group| promotion_of(state, group));
-        }
-        if !self.random.chance(action_rate) {
-            return None;
-        }
-        let (action, _) = ACTIONS[self.random.weighted(&ACTIONS.map(|(_, weight)| weight))];
-        let group = self.random.pick(&state.groups_of(&bank::name()))?;
-        self.standby_command(action, state, group)
+fn meddle(world: &mut World, state: &State) -> Option<Command> {
+    let scenario = world.standbys.as_ref()?;
+    let Habits { action_rate, promotion_rate } = scenario.habits;
+    let may_promote = !scenario.is_quiet || scenario.has_rescue() || scenario.play.awaits_switch();
+    if may_promote && world.random.chance(promotion_rate) {
+        let groups = state.groups_of(&bank::name());
+        return groups.iter().find_map(|group| promotion_of(state, group));
     }
+    if !world.random.chance(action_rate) {
+        return None;
+    }
+    let (action, _) = ACTIONS[world.random.weighted(&ACTIONS.map(|(_, weight)| weight))];
+    let group = world.random.pick(&state.groups_of(&bank::name()))?;
+    standby_command(world, action, state, group)
+}
 
-    fn standby_command(
-        &mut self,
-        action: Action,
-        state: &State,
-        group: DataGroup,
-    ) -> Option<Command> {
-        Some(match action {
-            Action::MoveToStandby => {
-                let node = state.whole_standby(&group.key)?.node.clone();
-                move_to(group.key, node)
-            }
-            Action::MoveAnywhere => {
-                move_to(group.key, self.random.pick(&Vec::from_iter(state.nodes.keys()))?.clone())
-            }
-            Action::PromoteCopy => self.promote_any(state, &[group])?,
-            Action::Restore => self.restore_anywhere(state, &group)?,
-            Action::ToggleKey => self.toggle_key(state)?,
-            Action::RemoveCopy => {
-                let kept = state.volume_copies.values().filter(|copy| copy.role.is_set_aside());
-                let key = self.random.pick(&Vec::from_iter(kept))?.key.clone();
-                self.standbys.as_mut()?.writes.removable.insert(key.clone());
-                records::change(DataChange::RemoveCopy(key))
-            }
-            Action::Cancel => records::change(DataChange::Cancel { group: group.key }),
-            Action::Apply => {
-                let bank = &mut self.standbys.as_mut()?.bank;
-                bank.version += 1;
-                bank.apply()
-            }
-            Action::Restart => {
-                let replica = self.random.pick(&Vec::from_iter(state.replicas.keys()))?.clone();
-                let target = RestartTarget::Replica { replica };
-                Command::Restart { target, in_place: self.random.chance(500) }
-            }
-        })
-    }
+fn standby_command(
+    world: &mut World,
+    action: Action,
+    state: &State,
+    group: DataGroup,
+) -> Option<Command> {
+    Some(match action {
+        Action::MoveToStandby => {
+            let node = state.whole_standby(&group.key)?.node.clone();
+            move_to(group.key, node)
+        }
+        Action::MoveAnywhere => {
+            move_to(group.key, world.random.pick(&Vec::from_iter(state.nodes.keys()))?.clone())
+        }
+        Action::PromoteCopy => backups::promote_any(world, state, &[group])?,
+        Action::Restore => backups::restore_anywhere(world, state, &group)?,
+        Action::ToggleKey => toggle_key(world, state)?,
+        Action::RemoveCopy => {
+            let kept = state.volume_copies.values().filter(|copy| copy.role.is_set_aside());
+            let key = world.random.pick(&Vec::from_iter(kept))?.key.clone();
+            world.standbys.as_mut()?.writes.removable.insert(key.clone());
+            records::change(DataChange::RemoveCopy(key))
+        }
+        Action::Cancel => records::change(DataChange::Cancel { group: group.key }),
+        Action::Apply => {
+            let bank = &mut world.standbys.as_mut()?.bank;
+            bank.version += 1;
+            bank.apply()
+        }
+        Action::Restart => {
+            let replica = world.random.pick(&Vec::from_iter(state.replicas.keys()))?.clone();
+            let target = RestartTarget::Replica { replica };
+            Command::Restart { target, in_place: world.random.chance(500) }
+        }
+    })
+}
 
-    fn toggle_key(&mut self, state: &State) -> Option<Command> {
-        let has_standbys = !state.standbys.is_empty();
-        if has_standbys {
-            self.count(Milestone::KeyRemoval);
-        }
-        let scenario = self.standbys.as_mut()?;
-        let copies = state.placed_standbys().flat_map(|(_, place)| place.copies.clone());
-        scenario.writes.removable.extend(copies);
-        scenario.bank.has_key = !has_standbys;
-        Some(scenario.bank.apply())
+fn toggle_key(world: &mut World, state: &State) -> Option<Command> {
+    let has_standbys = !state.standbys.is_empty();
+    if has_standbys {
+        count(world, Milestone::KeyRemoval);
     }
+    let scenario = world.standbys.as_mut()?;
+    let copies = state.placed_standbys().flat_map(|(_, place)| place.copies.clone());
+    scenario.writes.removable.extend(copies);
+    scenario.bank.has_key = !has_standbys;
+    Some(scenario.bank.apply())
+}
 
-    /// Returns the next command that a group needs to run and to have a standby, if any.
-    fn repair(&mut self, state: &State, healed_for: Micros) -> Option<Command> {
-        if !self.random.chance(REPAIR_RATE) {
-            return None;
-        }
-        if state.standbys.is_empty() {
-            return self.toggle_key(state);
-        }
-        if healed_for < RETURN_TIME {
-            return None;
-        }
-        let mut groups = state.groups_of(&bank::name());
-        groups.retain(|group| state.open_operation(&group.key).is_none());
-        for group in groups {
-            if state.lost_primary(&group).is_some() {
-                return promotion_of(state, &group)
-                    .or_else(|| self.restore_anywhere(state, &group));
-            }
-            if has_no_primary(state, &group) {
-                return self.promote_any(state, &[group]);
-            }
-        }
-        self.restore_lost_data(state, &bank::name())
+/// Returns the next command that a group needs to run and to have a standby, if any.
+fn repair(world: &mut World, state: &State, healed_for: Micros) -> Option<Command> {
+    if !world.random.chance(REPAIR_RATE) {
+        return None;
     }
+    if state.standbys.is_empty() {
+        return toggle_key(world, state);
+    }
+    if healed_for < RETURN_TIME {
+        return None;
+    }
+    let mut groups = state.groups_of(&bank::name());
+    groups.retain(|group| state.open_operation(&group.key).is_none());
+    for group in groups {
+        if state.lost_primary(&group).is_some() {
+            return promotion_of(state, &group)
+                .or_else(|| backups::restore_anywhere(world, state, &group));
+        }
+        if has_no_primary(state, &group) {
+            return backups::promote_any(world, state, &[group]);
+        }
+    }
+    backups::restore_lost_data(world, state, &bank::name())
 }
 
 pub(super) fn move_to(group: GroupKey, node: NodeId) -> Command {

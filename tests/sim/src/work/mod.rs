@@ -8,13 +8,16 @@ mod office;
 mod operator;
 
 pub use cell::observe_cell;
+pub(crate) use cell::{pass_leadership_from, pass_time};
 
-use crate::backups::records;
+use crate::backups::{self, records};
+use crate::commands::drive_commands;
 use crate::event::HostId;
+use crate::moves;
 use crate::plan::{FAULTS, Fault as PlannedFault, Plan};
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
-use crate::requests::{Owner, RequestKind};
+use crate::requests::{Owner, RequestKind, start_request};
 use crate::world::World;
 use jaco_model::Fault;
 use jaco_model::command::Command;
@@ -86,50 +89,48 @@ impl Plan {
     }
 }
 
-impl World {
-    /// Lets the nodes and the operator take their next steps.
-    pub(crate) fn advance_work(&mut self) {
-        if self.work.is_none() {
-            return;
-        }
-        self.age_files();
-        self.drive_all_volumes();
-        for host in (0..self.hosts.len()).map(HostId) {
-            self.drive_commands(host);
-        }
-        self.advance_operator();
+/// Lets the nodes and the operator take their next steps.
+pub(crate) fn advance_work(world: &mut World) {
+    if world.work.is_none() {
+        return;
     }
+    moves::age_files(world);
+    backups::drive_all_volumes(world);
+    for host in (0..world.hosts.len()).map(HostId) {
+        drive_commands(world, host);
+    }
+    operator::advance_operator(world);
+}
 
-    pub(crate) fn is_transfer_slow(&self) -> bool {
-        self.work.as_ref().is_some_and(|workload| self.now < workload.transfers_end_at)
-    }
+pub(crate) fn is_transfer_slow(world: &World) -> bool {
+    world.work.as_ref().is_some_and(|workload| world.now < workload.transfers_end_at)
+}
 
-    fn end_transfers_at(&mut self, time: Micros) {
-        if let Some(workload) = &mut self.work {
-            workload.transfers_end_at = time;
-        }
+fn end_transfers_at(world: &mut World, time: Micros) {
+    if let Some(workload) = &mut world.work {
+        workload.transfers_end_at = time;
     }
+}
 
-    fn send_as_operator(&mut self, command: Command) {
-        self.start_request(Owner::Workload, RequestKind::Command(command), None);
-    }
+fn send_as_operator(world: &mut World, command: Command) {
+    start_request(world, Owner::Workload, RequestKind::Command(command), None);
+}
 
-    fn is_operator_waiting(&self) -> bool {
-        self.requests.open().any(|request| request.owner == Owner::Workload)
-    }
+fn is_operator_waiting(world: &World) -> bool {
+    world.requests.open().any(|request| request.owner == Owner::Workload)
+}
 
-    pub(crate) fn operator_answered(&mut self, refusal: Option<Fault>) {
-        if let Some(workload) = &mut self.work {
-            workload.refusal = refusal;
-        }
+pub(crate) fn operator_answered(world: &mut World, refusal: Option<Fault>) {
+    if let Some(workload) = &mut world.work {
+        workload.refusal = refusal;
     }
+}
 
-    /// Fails until the deletion with which the operator ends a run is complete.
-    pub(crate) fn check_work_deleted(&self) -> Result<(), String> {
-        let name = office::name();
-        if self.work.is_none() || self.ledger.newest.is_deleted(&name) {
-            return Ok(());
-        }
-        Err(format!("{name} is not deleted: {:?}", self.ledger.newest.deletion_obstacle(&name)))
+/// Fails until the deletion with which the operator ends a run is complete.
+pub(crate) fn check_work_deleted(world: &World) -> Result<(), String> {
+    let name = office::name();
+    if world.work.is_none() || world.ledger.newest.is_deleted(&name) {
+        return Ok(());
     }
+    Err(format!("{name} is not deleted: {:?}", world.ledger.newest.deletion_obstacle(&name)))
 }

@@ -1,8 +1,8 @@
 //! An operator who starts work of every kind, and drains, stops and deletes while it goes on.
 
 use super::office::{self, Service};
-use super::{FIRST_VERSION, Workload};
-use crate::activity::Activity;
+use super::{FIRST_VERSION, Workload, end_transfers_at, is_operator_waiting, send_as_operator};
+use crate::activity::{self, Activity, finish_activity};
 use crate::phase::Phase;
 use crate::queue::{Micros, SECOND};
 use crate::random::Random;
@@ -74,110 +74,108 @@ impl Operator {
     }
 }
 
-impl World {
-    pub(super) fn advance_operator(&mut self) {
-        let operator = self.work.as_mut().and_then(|workload| workload.operator.take());
-        let Some(mut operator) = operator else { return };
-        let activities = self.activities();
-        self.end_due_processes(&mut operator, &activities);
-        if !self.is_operator_waiting()
-            && let Some(command) = self.next_command(&mut operator, &activities)
-        {
-            self.send_as_operator(command);
-        }
-        if let Some(workload) = &mut self.work {
-            workload.operator = Some(operator);
-        }
+pub(super) fn advance_operator(world: &mut World) {
+    let operator = world.work.as_mut().and_then(|workload| workload.operator.take());
+    let Some(mut operator) = operator else { return };
+    let activities = activity::activities(world);
+    end_due_processes(world, &mut operator, &activities);
+    if !is_operator_waiting(world)
+        && let Some(command) = next_command(world, &mut operator, &activities)
+    {
+        send_as_operator(world, command);
     }
+    if let Some(workload) = &mut world.work {
+        workload.operator = Some(operator);
+    }
+}
 
-    fn end_due_processes(&mut self, operator: &mut Operator, activities: &[Activity]) {
-        for process in activities.iter().filter(|activity| is_finite_process(activity.kind)) {
-            match operator.end_of(process, self.now) {
-                Ok(time) if time <= self.now => self.finish_activity(process),
-                Ok(_) => {}
-                Err(what) => self.violate(what),
-            }
+fn end_due_processes(world: &mut World, operator: &mut Operator, activities: &[Activity]) {
+    for process in activities.iter().filter(|activity| is_finite_process(activity.kind)) {
+        match operator.end_of(process, world.now) {
+            Ok(time) if time <= world.now => finish_activity(world, process),
+            Ok(_) => {}
+            Err(what) => world.violate(what),
         }
     }
+}
 
-    /// Returns a random command, and after the faults the deletion. Many are refused.
-    fn next_command(
-        &mut self,
-        operator: &mut Operator,
-        activities: &[Activity],
-    ) -> Option<Command> {
-        let state = self.ledger.newest.clone();
-        let deployment = state.deployments.get(&office::name());
-        if self.phase != Phase::Chaos {
-            let is_live = deployment.is_some_and(|deployment| deployment.deleting.is_none());
-            return is_live.then(office::delete);
-        }
-        if !operator.random.chance(ACTION_RATE) {
-            return None;
-        }
-        let (drawn, _) = ACTIONS[operator.random.weighted(&ACTIONS.map(|(_, weight)| weight))];
-        let action = if deployment.is_some() { drawn } else { Action::Apply };
-        let command = match action {
-            Action::Start(kind) => return self.start_work(kind, &state, &mut operator.random),
-            Action::Drain(drain) => return self.drain(drain, activities, &mut operator.random),
-            Action::Resume => return Some(resume(&state)),
-            Action::Apply => {
-                operator.version += 1;
-                return Some(self.work.as_ref()?.office.apply(operator.version));
-            }
-            Action::StopAll => office::stop([]),
-            Action::StopReplicas => office::stop(
-                Service::ALL.into_iter().filter(|service| *service != Service::Scheduled),
-            ),
-            Action::Delete => office::delete(),
-        };
-        let disruption =
-            if matches!(action, Action::Delete) { Disruption::Delete } else { Disruption::Stop };
-        self.work.as_mut()?.note_meeting(disruption, activities);
-        Some(command)
+/// Returns a random command, and after the faults the deletion. Many are refused.
+fn next_command(
+    world: &mut World,
+    operator: &mut Operator,
+    activities: &[Activity],
+) -> Option<Command> {
+    let state = world.ledger.newest.clone();
+    let deployment = state.deployments.get(&office::name());
+    if world.phase != Phase::Chaos {
+        let is_live = deployment.is_some_and(|deployment| deployment.deleting.is_none());
+        return is_live.then(office::delete);
     }
+    if !operator.random.chance(ACTION_RATE) {
+        return None;
+    }
+    let (drawn, _) = ACTIONS[operator.random.weighted(&ACTIONS.map(|(_, weight)| weight))];
+    let action = if deployment.is_some() { drawn } else { Action::Apply };
+    let command = match action {
+        Action::Start(kind) => return start_work(world, kind, &state, &mut operator.random),
+        Action::Drain(drain) => return start_drain(world, drain, activities, &mut operator.random),
+        Action::Resume => return Some(resume(&state)),
+        Action::Apply => {
+            operator.version += 1;
+            return Some(world.work.as_ref()?.office.apply(operator.version));
+        }
+        Action::StopAll => office::stop([]),
+        Action::StopReplicas => {
+            office::stop(Service::ALL.into_iter().filter(|service| *service != Service::Scheduled))
+        }
+        Action::Delete => office::delete(),
+    };
+    let disruption =
+        if matches!(action, Action::Delete) { Disruption::Delete } else { Disruption::Stop };
+    world.work.as_mut()?.note_meeting(disruption, activities);
+    Some(command)
+}
 
-    fn start_work(
-        &mut self,
-        kind: WorkKind,
-        state: &State,
-        random: &mut Random,
-    ) -> Option<Command> {
-        // Such a run would be the user's own, like a one-off run, and no work that the stop has left.
-        if kind == WorkKind::ScheduledRun
-            && state.is_stopped(&office::name(), &Service::Scheduled.name())
-        {
-            return None;
-        }
-        if matches!(kind, WorkKind::Backup | WorkKind::Restore) {
-            self.end_transfers_at(self.now + random.between(5, 25) * SECOND);
-        }
-        office::start(kind, state, random.pick(&state.groups_of(&office::name())).as_ref())
+fn start_work(
+    world: &mut World,
+    kind: WorkKind,
+    state: &State,
+    random: &mut Random,
+) -> Option<Command> {
+    // Such a run would be the user's own, like a one-off run, and no work that the stop has left.
+    if kind == WorkKind::ScheduledRun
+        && state.is_stopped(&office::name(), &Service::Scheduled.name())
+    {
+        return None;
     }
+    if matches!(kind, WorkKind::Backup | WorkKind::Restore) {
+        end_transfers_at(world, world.now + random.between(5, 25) * SECOND);
+    }
+    office::start(kind, state, random.pick(&state.groups_of(&office::name())).as_ref())
+}
 
-    /// Drains a node on which something other than replicas goes on, unless one is drained.
-    fn drain(
-        &mut self,
-        drain: Drain,
-        activities: &[Activity],
-        random: &mut Random,
-    ) -> Option<Command> {
-        if self.ledger.newest.nodes.values().any(|node| node.drain.is_some()) {
-            return None;
-        }
-        let finite = activities
-            .iter()
-            .filter(|activity| !matches!(activity.kind, WorkKind::Replica | WorkKind::Singleton));
-        let host = random.pick(&Vec::from_iter(finite))?.host;
-        let on_host = activities.iter().filter(|activity| activity.host == host);
-        let disruption = match drain {
-            Drain::Move => Disruption::Drain,
-            Drain::Stop => Disruption::ForcedDrain,
-        };
-        self.work.as_mut()?.note_meeting(disruption, on_host);
-        let node = self.host(host).node.clone()?;
-        Some(Command::ManageNode { node, action: NodeAction::Drain { drain } })
+/// Drains a node on which something other than replicas goes on, unless one is drained.
+fn start_drain(
+    world: &mut World,
+    drain: Drain,
+    activities: &[Activity],
+    random: &mut Random,
+) -> Option<Command> {
+    if world.ledger.newest.nodes.values().any(|node| node.drain.is_some()) {
+        return None;
     }
+    let finite = activities
+        .iter()
+        .filter(|activity| !matches!(activity.kind, WorkKind::Replica | WorkKind::Singleton));
+    let host = random.pick(&Vec::from_iter(finite))?.host;
+    let on_host = activities.iter().filter(|activity| activity.host == host);
+    let disruption = match drain {
+        Drain::Move => Disruption::Drain,
+        Drain::Stop => Disruption::ForcedDrain,
+    };
+    world.work.as_mut()?.note_meeting(disruption, on_host);
+    let node = world.host(host).node.clone()?;
+    Some(Command::ManageNode { node, action: NodeAction::Drain { drain } })
 }
 
 impl Workload {

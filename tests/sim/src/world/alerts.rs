@@ -37,76 +37,78 @@ impl Alerts {
     }
 }
 
-impl World {
-    pub(crate) fn send_alert(&mut self, from: Incarnation, op: OpId, channel: &str, alert: &Alert) {
-        let fails = channel == CHANNELS[1] && self.phase == Phase::Chaos && self.random.chance(500);
-        if !fails {
-            let check = self.accept_alert(from, channel, alert);
-            let id = &alert.id;
-            self.require(check.map_err(|what| format!("invariant 220: {id} on {channel}: {what}")));
-        }
-        let result = if fails { Err("rejected".to_owned()) } else { Ok(()) };
-        let delay = self.random.between(MILLI, 2_000 * MILLI);
-        let sent = Delivery::Notify(Input::Sent { op, result });
-        self.after(delay, Event::Deliver(from, Box::new(sent)));
+pub(crate) fn send_alert(
+    world: &mut World,
+    from: Incarnation,
+    op: OpId,
+    channel: &str,
+    alert: &Alert,
+) {
+    let fails = channel == CHANNELS[1] && world.phase == Phase::Chaos && world.random.chance(500);
+    if !fails {
+        let check = accept_alert(world, from, channel, alert);
+        let id = &alert.id;
+        world.require(check.map_err(|what| format!("invariant 220: {id} on {channel}: {what}")));
     }
+    let result = if fails { Err("rejected".to_owned()) } else { Ok(()) };
+    let delay = world.random.between(MILLI, 2_000 * MILLI);
+    let sent = Delivery::Notify(Input::Sent { op, result });
+    world.after(delay, Event::Deliver(from, Box::new(sent)));
+}
 
-    fn accept_alert(
-        &mut self,
-        from: Incarnation,
-        channel: &str,
-        alert: &Alert,
-    ) -> Result<(), &'static str> {
-        let Some(process) = self.host(from.host).running() else { return Ok(()) };
-        let sender = (from.host, from.number, process.cores.notify.epoch);
-        let mut disks = self.hosts.iter().filter_map(|host| host.disk.as_ref());
-        // The core's own term counts, because raft's step down may still be in its inbox.
-        let is_deposed = match process.cores.notify.core.leader() {
-            Leader::Me(term) => disks.any(|disk| disk.durable.hard_state.term > term),
-            Leader::Other | Leader::Unknown => false,
-        };
-        let phase = alert.ended.map_or(IncidentPhase::Beginning, |_| IncidentPhase::End);
-        let is_replicated = alert.kind != ProblemKind::NoLeader;
-        let incidents = &self.ledger.newest.incidents;
-        let due = incidents.get(&alert.id).and_then(|incident| incident.due_on(channel));
-        if is_replicated && !is_deposed && self.rescue.is_none() && due != Some(phase) {
-            return Err("the committed state does not ask for this alert");
-        }
-        let received = self.alerts.0.entry((channel.to_owned(), alert.id.clone())).or_default();
-        received.is_replicated = is_replicated;
-        let senders = match phase {
-            IncidentPhase::Beginning => &mut received.beginnings,
-            IncidentPhase::End if is_replicated && received.beginnings.is_empty() => {
-                return Err("no beginning");
-            }
-            IncidentPhase::End => &mut received.ends,
-        };
-        if senders.contains(&sender) {
-            return Err("one core has sent it twice");
-        }
-        senders.push(sender);
-        Ok(())
+fn accept_alert(
+    world: &mut World,
+    from: Incarnation,
+    channel: &str,
+    alert: &Alert,
+) -> Result<(), &'static str> {
+    let Some(process) = world.host(from.host).running() else { return Ok(()) };
+    let sender = (from.host, from.number, process.cores.notify.epoch);
+    let mut disks = world.hosts.iter().filter_map(|host| host.disk.as_ref());
+    // The core's own term counts, because raft's step down may still be in its inbox.
+    let is_deposed = match process.cores.notify.core.leader() {
+        Leader::Me(term) => disks.any(|disk| disk.durable.hard_state.term > term),
+        Leader::Other | Leader::Unknown => false,
+    };
+    let phase = alert.ended.map_or(IncidentPhase::Beginning, |_| IncidentPhase::End);
+    let is_replicated = alert.kind != ProblemKind::NoLeader;
+    let incidents = &world.ledger.newest.incidents;
+    let due = incidents.get(&alert.id).and_then(|incident| incident.due_on(channel));
+    if is_replicated && !is_deposed && world.rescue.is_none() && due != Some(phase) {
+        return Err("the committed state does not ask for this alert");
     }
+    let received = world.alerts.0.entry((channel.to_owned(), alert.id.clone())).or_default();
+    received.is_replicated = is_replicated;
+    let senders = match phase {
+        IncidentPhase::Beginning => &mut received.beginnings,
+        IncidentPhase::End if is_replicated && received.beginnings.is_empty() => {
+            return Err("no beginning");
+        }
+        IncidentPhase::End => &mut received.ends,
+    };
+    if senders.contains(&sender) {
+        return Err("one core has sent it twice");
+    }
+    senders.push(sender);
+    Ok(())
+}
 
-    /// Checks that no alert is outstanding, and that no incident has vanished without its end.
-    pub(crate) fn check_alerts(&self) -> Result<(), String> {
-        let incidents = &self.ledger.newest.incidents;
-        for (id, incident) in incidents {
-            if let Some(channel) =
-                CHANNELS.iter().find(|channel| incident.due_on(channel).is_some())
-            {
-                return Err(format!("invariant 220: an alert of {id} is due on {channel}"));
-            }
+/// Checks that no alert is outstanding, and that no incident has vanished without its end.
+pub(crate) fn check_alerts(world: &World) -> Result<(), String> {
+    let incidents = &world.ledger.newest.incidents;
+    for (id, incident) in incidents {
+        if let Some(channel) = CHANNELS.iter().find(|channel| incident.due_on(channel).is_some()) {
+            return Err(format!("invariant 220: an alert of {id} is due on {channel}"));
         }
-        if self.rescue.is_some() {
-            return Ok(());
-        }
-        for ((channel, id), received) in &self.alerts.0 {
-            let is_gone = received.is_replicated && !incidents.contains_key(id);
-            if is_gone && channel == CHANNELS[0] && received.ends.is_empty() {
-                return Err(format!("invariant 220: {id} was removed without its end"));
-            }
-        }
-        Ok(())
     }
+    if world.rescue.is_some() {
+        return Ok(());
+    }
+    for ((channel, id), received) in &world.alerts.0 {
+        let is_gone = received.is_replicated && !incidents.contains_key(id);
+        if is_gone && channel == CHANNELS[0] && received.ends.is_empty() {
+            return Err(format!("invariant 220: {id} was removed without its end"));
+        }
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! RPCs between daemons: forwarded commands, read index requests, member lists and probes.
 
 use super::World;
+use super::lineages::shares_lineage;
 use crate::event::{Call, Event, HostId, Incarnation, OpenCall, Return};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
@@ -41,10 +42,10 @@ impl World {
             .process_mut(to)
             .map(|process| sender.as_ref().is_some_and(|node| process.peers.contains_key(node)));
         let (Some(true), Some(sender)) = (known, sender) else {
-            return self.refuse_call(to, from, op, &call);
+            return refuse_call(self, to, from, op, &call);
         };
-        if !self.shares_lineage(from.host, to) {
-            return self.refuse_call(to, from, op, &call);
+        if !shares_lineage(self, from.host, to) {
+            return refuse_call(self, to, from, op, &call);
         }
         let Some(process) = self.process_mut(to) else { return };
         match call {
@@ -76,17 +77,6 @@ impl World {
                 self.run_daemon(to);
             }
         }
-    }
-
-    /// Simulates a refused connection, which the caller detects without a timeout.
-    fn refuse_call(&mut self, by: HostId, caller: Incarnation, op: OpId, call: &Call) {
-        let answer = match call {
-            Call::Forward(_) => Return::Forwarded(Err(unknown())),
-            Call::Read => Return::Read(Err(unknown())),
-            Call::Probe(_) => Return::ProbeFailed,
-            Call::Members => return,
-        };
-        self.reply(by, caller, op, answer);
     }
 
     pub(crate) fn reply(&mut self, from: HostId, to: Incarnation, op: OpId, answer: Return) {
@@ -122,7 +112,7 @@ impl World {
         let host = incarnation.host;
         let now = self.clock(host);
         match answer {
-            Return::Probed(word) => return self.probe_answered(from, host, op, word),
+            Return::Probed(word) => return probe_answered(self, from, host, op, word),
             Return::ProbeFailed => {
                 let input = jaco_liveness_core::Input::ProbeFailed { op };
                 return self.deliver(host, Delivery::Liveness(input));
@@ -153,19 +143,6 @@ impl World {
         self.run_daemon(host);
     }
 
-    fn probe_answered(&mut self, from: HostId, host: HostId, op: OpId, word: Heartbeat) {
-        let now = self.clock(host);
-        let peer = self.host(from).node.clone();
-        if let (Some(peer), Some(process)) = (peer, self.process_mut(host)) {
-            let steps = process.member.heartbeat_received(now, &peer, &word);
-            self.run_steps(host, now, steps);
-        }
-        self.deliver(
-            host,
-            Delivery::Liveness(jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat: word }),
-        );
-    }
-
     /// Reports to the leader that its removal notice was delivered or timed out.
     pub(crate) fn removal_notified(&mut self, host: HostId, node: NodeId) {
         let now = self.clock(host);
@@ -188,4 +165,28 @@ impl World {
         self.run_steps(host, now, steps);
         self.run_daemon(host);
     }
+}
+
+/// Simulates a refused connection, which the caller detects without a timeout.
+fn refuse_call(world: &mut World, by: HostId, caller: Incarnation, op: OpId, call: &Call) {
+    let answer = match call {
+        Call::Forward(_) => Return::Forwarded(Err(unknown())),
+        Call::Read => Return::Read(Err(unknown())),
+        Call::Probe(_) => Return::ProbeFailed,
+        Call::Members => return,
+    };
+    world.reply(by, caller, op, answer);
+}
+
+fn probe_answered(world: &mut World, from: HostId, host: HostId, op: OpId, word: Heartbeat) {
+    let now = world.clock(host);
+    let peer = world.host(from).node.clone();
+    if let (Some(peer), Some(process)) = (peer, world.process_mut(host)) {
+        let steps = process.member.heartbeat_received(now, &peer, &word);
+        world.run_steps(host, now, steps);
+    }
+    world.deliver(
+        host,
+        Delivery::Liveness(jaco_liveness_core::Input::ProbeSucceeded { op, heartbeat: word }),
+    );
 }

@@ -27,7 +27,7 @@ impl World {
     /// Steps a wall clock by up to [`SKEW_MAX`], or by an hour or ten years.
     pub(crate) fn jump_clock(&mut self, host: HostId) {
         let is_synchronised = self.random.chance(500);
-        if self.may_jump_far(host) && self.random.chance(700) {
+        if may_jump_far(self, host) && self.random.chance(700) {
             let off = self.random.pick(&[HOUR, -HOUR, 10 * YEAR, -10 * YEAR]).unwrap_or(0);
             let time = self.random.between(SECOND, 20 * SECOND);
             self.after(time, Event::Recover(host, Recovery::Clock));
@@ -35,16 +35,6 @@ impl World {
         }
         let off = self.random.between(0, 2 * SKEW_MAX.unsigned_abs());
         self.set_wall(host, i64::try_from(off).unwrap_or(0) - SKEW_MAX, is_synchronised);
-    }
-
-    /// Allows a large jump for only one clock among three or more voters. Excludes hosts of the
-    /// first release, which stamp entries with their own clock.
-    fn may_jump_far(&self, host: HostId) -> bool {
-        let is_quiet = self.ledger.newest.nodes.values().all(|node| node.leaving.is_none());
-        is_quiet
-            && !self.host(host).is_old
-            && !self.has_wrong_clock()
-            && self.ledger.members().voters.len() >= 3
     }
 
     /// Returns true if any wall clock is off by more than [`SKEW_MAX`].
@@ -82,6 +72,16 @@ impl World {
     pub(crate) fn true_time(&self) -> u64 {
         crate::clock::START + self.now / 1_000
     }
+}
+
+/// Allows a large jump for only one clock among three or more voters. Excludes hosts of the
+/// first release, which stamp entries with their own clock.
+fn may_jump_far(world: &World, host: HostId) -> bool {
+    let is_quiet = world.ledger.newest.nodes.values().all(|node| node.leaving.is_none());
+    is_quiet
+        && !world.host(host).is_old
+        && !world.has_wrong_clock()
+        && world.ledger.members().voters.len() >= 3
 }
 
 /// Emulation of the first release, which uses only the local clock.

@@ -1,6 +1,7 @@
 //! Drives one daemon's cores and routes their effects through the wiring, like the daemon's hub.
 
-use super::World;
+use super::{World, lineages};
+use crate::check::{self, check_reserves};
 use crate::cores::{ACME, RAFT};
 use crate::event::{Event, HostId};
 use crate::queue::MILLI;
@@ -41,17 +42,17 @@ impl World {
             let busy: Vec<usize> =
                 shells.filter(|(_, shell)| shell.has_input()).map(|(at, _)| at).collect();
             if let Some(core) = self.random.pick(&busy) {
-                self.step(host, core);
-            } else if !self.wake(host) {
+                step(self, host, core);
+            } else if !wake(self, host) {
                 break;
             } else {
                 wakes += 1;
                 if wakes > WAKES_MAX {
-                    self.report_stuck_timer(host);
+                    report_stuck_timer(self, host);
                 }
             }
         }
-        self.arm(host);
+        arm(self, host);
     }
 
     /// Reports the index of the proxy's table. The ACME core gets it at once, because a turn of
@@ -67,7 +68,7 @@ impl World {
         let concerns_acme = steps.iter().any(is_for_acme);
         self.run_steps(host, now, steps);
         if concerns_acme {
-            self.step(host, ACME);
+            step(self, host, ACME);
         }
     }
 
@@ -77,121 +78,8 @@ impl World {
         if process.cores.all().iter().any(|shell| shell.has_input()) {
             self.run_daemon(host);
         } else {
-            self.arm(host);
+            arm(self, host);
         }
-    }
-
-    /// Passes the next input to the core at this position, or wakes it if there is none.
-    fn step(&mut self, host: HostId, core: usize) {
-        let now = self.clock(host);
-        let World { hosts, trace, now: at, .. } = self;
-        let Some(process) = hosts[host.0].process.as_deref_mut() else { return };
-        process.steps += 1;
-        if core == RAFT {
-            let raft = &mut process.cores.raft;
-            let effects = match raft.pop() {
-                Some(input) => {
-                    let numbers = [1, host.number(), trace_format::input_number(&input)];
-                    trace.note(*at, &numbers, || {
-                        format!("{host} {}", trace_format::describe(&input))
-                    });
-                    raft.core.step(now, input)
-                }
-                None => raft.core.wake(now),
-            };
-            return self.handle_raft_effects(host, now, effects);
-        }
-        let cluster_now = process.cluster_now(now);
-        let shell = &mut *process.cores.all()[core];
-        if shell.has_input() {
-            trace.note(*at, &[1, host.number(), core as u64], || {
-                format!("{host} {}", shell.describe_input())
-            });
-        }
-        let is_ingress = shell.name() == IngressCore::NAME;
-        let steps = shell.run(&mut process.member, now, cluster_now);
-        if is_ingress {
-            self.check_reserves(host);
-        }
-        self.run_steps(host, now, steps);
-    }
-
-    /// Wakes the first core whose timer is due. Returns false if there is none.
-    fn wake(&mut self, host: HostId) -> bool {
-        let now = self.clock(host);
-        let Some(process) = self.process_mut(host) else { return false };
-        let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now.mono);
-        if let Some(core) = process.cores.all().iter().position(|shell| is_due(shell.deadline())) {
-            self.step(host, core);
-        } else if is_due(process.member.deadline()) {
-            let steps = process.member.wake(now);
-            self.run_steps(host, now, steps);
-        } else {
-            return false;
-        }
-        true
-    }
-
-    /// Reports a timer that is still due after its wakeup, which would make a real daemon spin.
-    fn report_stuck_timer(&mut self, host: HostId) {
-        let now = self.clock(host).mono;
-        let Some(process) = self.process_mut(host) else { return };
-        let timers = process.cores.all().map(|shell| (shell.name(), shell.deadline()));
-        let mut timers = timers.into_iter().chain([("member", process.member.deadline())]);
-        let late = timers.find(|(_, at)| at.is_some_and(|at| at <= now));
-        self.violate(format!("{host}: a timer is stuck at {now:?}: {late:?}"));
-    }
-
-    /// Schedules one alarm for the earliest deadline of all cores.
-    fn arm(&mut self, host: HostId) {
-        let from = self.now;
-        let this = self.host_mut(host);
-        let Some(process) = this.process.as_deref_mut() else { return };
-        let deadlines = process.cores.all().map(|shell| shell.deadline());
-        let next = deadlines.into_iter().chain([process.member.deadline()]).flatten().min();
-        let at = next.map(|mono| this.clock.when(mono, from));
-        let old = process.alarm;
-        if old.map(|key| key.at()) == at && old.is_some_and(|key| key.at() > from) {
-            return;
-        }
-        process.alarm = None;
-        let incarnation = this.current_incarnation();
-        if let Some(old) = old {
-            self.queue.cancel(old);
-        }
-        if let Some(at) = at {
-            let key = self.queue.push(at, Event::Alarm(incarnation));
-            if let Some(process) = self.process_mut(host) {
-                process.alarm = Some(key);
-            }
-        }
-    }
-
-    fn handle_raft_effects(&mut self, host: HostId, now: Now, effects: Vec<Effect>) {
-        let incarnation = self.host(host).current_incarnation();
-        for effect in effects {
-            let at = self.now;
-            let number = trace_format::effect_number(&effect);
-            self.trace.note(at, &[2, host.number(), number], || {
-                format!("{host}   raft: {}", trace_format::effect(&effect))
-            });
-            self.with_ledger_of(host, |world| world.before_raft_effect(host, &effect));
-            let changes_state = matches!(effect, Effect::Apply(_) | Effect::Restore { .. });
-            let restored = match &effect {
-                Effect::Restore { at, .. } => Some(at.index),
-                _ => None,
-            };
-            let Some(process) = self.alive_mut(incarnation) else { return };
-            let steps = process.member.from_raft(now, effect);
-            if changes_state {
-                self.state_changed(host);
-            }
-            self.run_steps(host, now, steps);
-            if let Some(index) = restored {
-                self.snapshot_installed(host, index);
-            }
-        }
-        self.check_process(host);
     }
 
     /// Executes the wiring's steps in order. A delivery is only queued.
@@ -209,11 +97,124 @@ impl World {
             }
         }
     }
+}
 
-    fn check_process(&mut self, host: HostId) {
-        let Some(process) = self.process_mut(host) else { return };
-        if process.steps % CHECK_EVERY == 0 {
-            process.cores.raft.core.check_invariants();
+/// Passes the next input to the core at this position, or wakes it if there is none.
+fn step(world: &mut World, host: HostId, core: usize) {
+    let now = world.clock(host);
+    let World { hosts, trace, now: at, .. } = world;
+    let Some(process) = hosts[host.0].process.as_deref_mut() else { return };
+    process.steps += 1;
+    if core == RAFT {
+        let raft = &mut process.cores.raft;
+        let effects = match raft.pop() {
+            Some(input) => {
+                let numbers = [1, host.number(), trace_format::input_number(&input)];
+                trace.note(*at, &numbers, || format!("{host} {}", trace_format::describe(&input)));
+                raft.core.step(now, input)
+            }
+            None => raft.core.wake(now),
+        };
+        return handle_raft_effects(world, host, now, effects);
+    }
+    let cluster_now = process.cluster_now(now);
+    let shell = &mut *process.cores.all()[core];
+    if shell.has_input() {
+        trace.note(*at, &[1, host.number(), core as u64], || {
+            format!("{host} {}", shell.describe_input())
+        });
+    }
+    let is_ingress = shell.name() == IngressCore::NAME;
+    let steps = shell.run(&mut process.member, now, cluster_now);
+    if is_ingress {
+        check_reserves(world, host);
+    }
+    world.run_steps(host, now, steps);
+}
+
+/// Wakes the first core whose timer is due. Returns false if there is none.
+fn wake(world: &mut World, host: HostId) -> bool {
+    let now = world.clock(host);
+    let Some(process) = world.process_mut(host) else { return false };
+    let is_due = |at: Option<Mono>| at.is_some_and(|at| at <= now.mono);
+    if let Some(core) = process.cores.all().iter().position(|shell| is_due(shell.deadline())) {
+        step(world, host, core);
+    } else if is_due(process.member.deadline()) {
+        let steps = process.member.wake(now);
+        world.run_steps(host, now, steps);
+    } else {
+        return false;
+    }
+    true
+}
+
+/// Reports a timer that is still due after its wakeup, which would make a real daemon spin.
+fn report_stuck_timer(world: &mut World, host: HostId) {
+    let now = world.clock(host).mono;
+    let Some(process) = world.process_mut(host) else { return };
+    let timers = process.cores.all().map(|shell| (shell.name(), shell.deadline()));
+    let mut timers = timers.into_iter().chain([("member", process.member.deadline())]);
+    let late = timers.find(|(_, at)| at.is_some_and(|at| at <= now));
+    world.violate(format!("{host}: a timer is stuck at {now:?}: {late:?}"));
+}
+
+/// Schedules one alarm for the earliest deadline of all cores.
+fn arm(world: &mut World, host: HostId) {
+    let from = world.now;
+    let this = world.host_mut(host);
+    let Some(process) = this.process.as_deref_mut() else { return };
+    let deadlines = process.cores.all().map(|shell| shell.deadline());
+    let next = deadlines.into_iter().chain([process.member.deadline()]).flatten().min();
+    let at = next.map(|mono| this.clock.when(mono, from));
+    let old = process.alarm;
+    if old.map(|key| key.at()) == at && old.is_some_and(|key| key.at() > from) {
+        return;
+    }
+    process.alarm = None;
+    let incarnation = this.current_incarnation();
+    if let Some(old) = old {
+        world.queue.cancel(old);
+    }
+    if let Some(at) = at {
+        let key = world.queue.push(at, Event::Alarm(incarnation));
+        if let Some(process) = world.process_mut(host) {
+            process.alarm = Some(key);
         }
+    }
+}
+
+fn handle_raft_effects(world: &mut World, host: HostId, now: Now, effects: Vec<Effect>) {
+    let incarnation = world.host(host).current_incarnation();
+    for effect in effects {
+        let at = world.now;
+        let number = trace_format::effect_number(&effect);
+        world.trace.note(at, &[2, host.number(), number], || {
+            format!("{host}   raft: {}", trace_format::effect(&effect))
+        });
+        lineages::with_ledger_of(world, host, |world| {
+            check::before_raft_effect(world, host, &effect)
+        });
+        let changes_state = matches!(effect, Effect::Apply(_) | Effect::Restore { .. });
+        let restored = match &effect {
+            Effect::Restore { at, .. } => Some(at.index),
+            _ => None,
+        };
+        let Some(process) = world.alive_mut(incarnation) else { return };
+        let steps = process.member.from_raft(now, effect);
+        if changes_state {
+            check::state_changed(world, host);
+        }
+        world.run_steps(host, now, steps);
+        if let Some(index) = restored {
+            world.snapshot_installed(host, index);
+        }
+    }
+    check_process(world, host);
+}
+
+fn check_process(world: &mut World, host: HostId) {
+    let Some(process) = world.process_mut(host) else { return };
+    if process.steps % CHECK_EVERY == 0 {
+        process.cores.raft.core.check_invariants();
     }
 }

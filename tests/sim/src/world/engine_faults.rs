@@ -6,6 +6,7 @@ use crate::engine::Mode;
 use crate::event::{EngineTransition, Event, HostId};
 use crate::kernel::Kernel;
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::{moves, phase, rescue};
 use jaco_runtime_core::{EngineEvent, Health, Input};
 use jaco_wiring::Delivery;
 
@@ -34,18 +35,7 @@ impl World {
                 self.tell_runtime(host, 0, Input::Event { container: container.clone(), event });
             }
         }
-        self.take_engine_down(host, time);
-    }
-
-    fn take_engine_down(&mut self, host: HostId, time: Micros) {
-        let this = self.host_mut(host);
-        this.engine.mode = Mode::Down;
-        this.engine_serial += 1;
-        this.connection += 1;
-        this.is_disconnected = true;
-        this.hung.clear();
-        self.tell_runtime(host, MILLI, Input::EngineDown { reason: "connection reset".to_owned() });
-        self.schedule_transition(host, time, EngineTransition::Up);
+        take_engine_down(self, host, time);
     }
 
     /// Makes the engine queue operations without responding for `time`.
@@ -71,7 +61,7 @@ impl World {
             self.stop_engine(host, FOREVER);
         }
         self.dead_engine = Some(host);
-        self.prolong_chaos(5, 20);
+        phase::prolong_chaos(self, 5, 20);
     }
 
     /// Restarts a host. Its containers are signalled and exit with 0, and its kernel loses the
@@ -80,33 +70,18 @@ impl World {
         if self.dead_engine == Some(host) || self.host(host).process.is_none() {
             return;
         }
-        self.cut_power(host);
+        cut_power(self, host);
         let delay = self.random.between(SECOND, 2 * SECOND);
-        self.take_engine_down(host, delay);
+        take_engine_down(self, host, delay);
         let delay = self.random.between(SECOND, 6 * SECOND);
         self.boot_after(host, delay);
     }
 
     /// Like [`World::reboot`], but nothing starts again by itself.
     pub(crate) fn power_off(&mut self, host: HostId) {
-        self.turn_off(host);
-        self.cut_power(host);
-        self.take_engine_down(host, FOREVER);
-    }
-
-    fn cut_power(&mut self, host: HostId) {
-        self.kill(host);
-        self.lose_unsynced_files(host);
-        let now = self.now;
-        let this = self.host_mut(host);
-        this.engine.end_all(0);
-        this.engine.booted_at_ms = START + now / 1_000 + 1;
-        this.kernel = Kernel::new();
-        this.proxies.running.clear();
-        this.port.addresses.clear();
-        this.kill_list.clear();
-        this.hold_notes.clear();
-        this.engine.notes.ages.clear();
+        rescue::turn_off(self, host);
+        cut_power(self, host);
+        take_engine_down(self, host, FOREVER);
     }
 
     /// Pauses a container for a while, preferably one with a health check.
@@ -175,4 +150,30 @@ impl World {
         let incarnation = self.host(host).current_incarnation();
         self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Runtime(input))));
     }
+}
+
+fn take_engine_down(world: &mut World, host: HostId, time: Micros) {
+    let this = world.host_mut(host);
+    this.engine.mode = Mode::Down;
+    this.engine_serial += 1;
+    this.connection += 1;
+    this.is_disconnected = true;
+    this.hung.clear();
+    world.tell_runtime(host, MILLI, Input::EngineDown { reason: "connection reset".to_owned() });
+    world.schedule_transition(host, time, EngineTransition::Up);
+}
+
+fn cut_power(world: &mut World, host: HostId) {
+    world.kill(host);
+    moves::lose_unsynced_files(world, host);
+    let now = world.now;
+    let this = world.host_mut(host);
+    this.engine.end_all(0);
+    this.engine.booted_at_ms = START + now / 1_000 + 1;
+    this.kernel = Kernel::new();
+    this.proxies.running.clear();
+    this.port.addresses.clear();
+    this.kill_list.clear();
+    this.hold_notes.clear();
+    this.engine.notes.ages.clear();
 }

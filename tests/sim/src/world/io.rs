@@ -1,10 +1,18 @@
 //! Executes the I/O requested by a daemon's wiring.
 
-use super::World;
+use super::alerts::send_alert;
+use super::certificates::send_acme_request;
+use super::membership::membership_effect;
+use super::mesh::mesh_effect;
+use super::{World, health, network_drivers};
+use crate::check::{self, check_answer, check_publication};
+use crate::entry::entry_effect;
 use crate::event::{Attempt, Call, Event, HostId, Incarnation, Response, Return};
+use crate::follows::{self, follow_effect};
 use crate::host::Caller;
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::unfit::Ailment;
+use crate::unfit::{self, Ailment};
+use crate::{rekeys, requests};
 use jaco_kit_core::{Now, OpId};
 use jaco_liveness_core::Heartbeat;
 use jaco_model::{Fault, NodeId};
@@ -20,7 +28,7 @@ impl World {
             Io::Persist(batch) => {
                 let begun = self.host_mut(host).disk.as_mut().map(|disk| disk.begin(batch));
                 self.require(begun.unwrap_or_else(|| Err("a daemon without a disk".to_owned())));
-                let delay = self.disk_delay(host);
+                let delay = disk_delay(self, host);
                 self.after(delay, Event::Durable(incarnation));
             }
             Io::Send(messages) => self.send(host, messages),
@@ -40,9 +48,9 @@ impl World {
             }
             Io::Runtime(effect) => self.send_engine_op(incarnation, effect),
             Io::SetKillList(list) => self.set_kill_list(host, now, list),
-            Io::Reply { call_id, index, result } => self.answer(host, call_id, index, result),
-            Io::ReplyToRead { call_id, result } => self.answer_read(host, call_id, result),
-            Io::Forward { op, to, data } => self.forward(incarnation, op, &to, data),
+            Io::Reply { call_id, index, result } => answer(self, host, call_id, index, result),
+            Io::ReplyToRead { call_id, result } => answer_read(self, host, call_id, result),
+            Io::Forward { op, to, data } => forward(self, incarnation, op, &to, data),
             Io::RequestReadIndex { op, to } => self.call(incarnation, op, &to, Call::Read),
             Io::Probe { op, to, heartbeat: word } => {
                 let word = self
@@ -50,25 +58,27 @@ impl World {
                     .map_or_else(Heartbeat::default, |p| p.outgoing_heartbeat(now, word));
                 self.call(incarnation, op, &to, Call::Probe(word));
             }
-            Io::NotifyRemoved(node) => self.send_removal_notice(host, node),
-            Io::Firewall(effect) => self.firewall_effect(incarnation, effect),
-            Io::Dns(effect) => self.dns_effect(incarnation, effect),
-            Io::Acme { op, at, call } => self.send_acme_request(incarnation, op, at, call),
-            Io::Notify { op, channel, alert } => self.send_alert(incarnation, op, &channel, &alert),
-            Io::Ingress(effect) => self.ingress_effect(incarnation, effect),
-            Io::Entry(effect) => self.entry_effect(incarnation, effect),
-            Io::Follow(effect) => self.follow_effect(incarnation, effect),
-            Io::LookUpTag { op, .. } => self.send_digest(incarnation, op),
-            Io::Netmesh(effect) => self.mesh_effect(incarnation, effect),
+            Io::NotifyRemoved(node) => send_removal_notice(self, host, node),
+            Io::Firewall(effect) => network_drivers::firewall_effect(self, incarnation, effect),
+            Io::Dns(effect) => network_drivers::dns_effect(self, incarnation, effect),
+            Io::Acme { op, at, call } => send_acme_request(self, incarnation, op, at, call),
+            Io::Notify { op, channel, alert } => {
+                send_alert(self, incarnation, op, &channel, &alert)
+            }
+            Io::Ingress(effect) => network_drivers::ingress_effect(self, incarnation, effect),
+            Io::Entry(effect) => entry_effect(self, incarnation, effect),
+            Io::Follow(effect) => follow_effect(self, incarnation, effect),
+            Io::LookUpTag { op, .. } => follows::send_digest(self, incarnation, op),
+            Io::Netmesh(effect) => mesh_effect(self, incarnation, effect),
             Io::Applied(_)
             | Io::PublishTagChecks(_)
             | Io::PublishSuspects(_)
             | Io::PublishHealth(_)
             | Io::ProbeWitness => {}
-            Io::Check(check) => self.run_check(host, check),
-            Io::BorrowState(peer) => self.borrow_state(host, &peer),
-            Io::Membership(effect) => self.membership_effect(incarnation, effect),
-            Io::Publish { state, .. } => self.publish_state(host, state),
+            Io::Check(check) => health::run_check(self, host, check),
+            Io::BorrowState(peer) => health::borrow_state(self, host, &peer),
+            Io::Membership(effect) => membership_effect(self, incarnation, effect),
+            Io::Publish { state, .. } => publish_state(self, host, state),
             Io::PublishLeader(leader) => {
                 if let Some(process) = self.process_mut(host) {
                     process.leader = leader;
@@ -80,54 +90,13 @@ impl World {
             Io::Diverged { index, .. } => {
                 self.violate(format!("{host} has another state at index {index}"));
             }
-            Io::Fatal(error) => self.fatal(host, now, &error),
+            Io::Fatal(error) => fatal(self, host, now, &error),
         }
-    }
-
-    fn publish_state(&mut self, host: HostId, state: Arc<State>) {
-        let index = state.applied_index;
-        self.check_publication(host, &state);
-        if let Some(process) = self.process_mut(host) {
-            process.published = Some(state);
-            let input = jaco_liveness_core::Input::Applied(index);
-            process.cores.push(Delivery::Liveness(input));
-        }
-    }
-
-    fn forward(&mut self, incarnation: Incarnation, op: OpId, to: &NodeId, data: Vec<u8>) {
-        self.check_sent_entry(incarnation.host, to, &data);
-        self.call(incarnation, op, to, Call::Forward(data));
-    }
-
-    fn send_removal_notice(&mut self, host: HostId, node: NodeId) {
-        let incarnation = self.host(host).current_incarnation();
-        let mut timeout = SECOND;
-        if let Some(to) = self.host_of(&node)
-            && self.passes(host, to)
-        {
-            let (delay, incarnation) = (self.delay(), self.host(to).current_incarnation());
-            self.after(delay, Event::Removed { incarnation, by: host });
-            timeout = 2 * delay;
-        }
-        self.after(timeout, Event::RemovalNotified(incarnation, node));
-    }
-
-    /// Restarts a daemon after a fatal error. Any cause other than a failed write is a violation.
-    fn fatal(&mut self, host: HostId, _now: Now, error: &Error) {
-        if !matches!(error, Error::Raft(RaftError::StorageFailed(_))) {
-            self.violate(format!("{host} stops: {error}: {error:?}"));
-        }
-        // On a disk that stays full, the daemon goes on without raft.
-        if self.ailment(host) == Some(Ailment::FullDisk) {
-            return;
-        }
-        self.kill(host);
-        self.boot_later(host);
     }
 
     /// Completes a disk write and reports the result to the raft core after a short delay.
     pub(crate) fn batch_done(&mut self, incarnation: Incarnation) {
-        if self.ailment(incarnation.host) == Some(Ailment::HangingDisk) {
+        if unfit::ailment(self, incarnation.host) == Some(Ailment::HangingDisk) {
             self.after(SECOND, Event::Durable(incarnation));
             return;
         }
@@ -135,57 +104,98 @@ impl World {
         let disk = hosts[incarnation.host.0].disk.as_mut();
         let Some((batch, result)) = disk.and_then(|disk| disk.finish(random)) else { return };
         if result.is_ok() {
-            self.became_durable(incarnation.host, &batch);
+            check::became_durable(self, incarnation.host, &batch);
         }
         let input = Input::Persisted { seq: batch.seq, result };
         let delay = self.random.between(1, 300);
         self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
     }
 
-    fn disk_delay(&mut self, host: HostId) -> Micros {
-        let (low, high) = self.plan.disk;
-        let delay = self.random.between(low, high);
-        if self.host(host).is_slow { delay + self.random.between(0, SECOND) } else { delay }
-    }
-
-    fn answer(&mut self, host: HostId, call_id: CallId, index: u64, answer: ProposalResult) {
-        let Some(process) = self.process_mut(host) else { return };
-        let Some(caller) = process.callers.remove(&call_id) else {
-            return self.violate(format!("{host} answers {call_id:?} a second time"));
-        };
-        match caller {
-            Caller::Peer { incarnation, op } => {
-                let outcome = Return::Forwarded(Ok((index, answer)));
-                self.reply(host, incarnation, op, outcome);
-            }
-            Caller::Client(attempt) => {
-                self.check_answer(host, index);
-                self.respond(attempt, Response::Command(answer));
-            }
-        }
-    }
-
-    fn answer_read(&mut self, host: HostId, call_id: CallId, result: Result<u64, Fault>) {
-        let Some(process) = self.process_mut(host) else { return };
-        let Some(caller) = process.callers.remove(&call_id) else {
-            return self.violate(format!("{host} answers {call_id:?} a second time"));
-        };
-        match caller {
-            Caller::Peer { incarnation, op } => {
-                self.reply(host, incarnation, op, Return::Read(result))
-            }
-            Caller::Client(attempt) => {
-                if let Ok(index) = result {
-                    self.check_answer(host, index);
-                }
-                let seen = result.map(|_| self.look_up(host, attempt));
-                self.respond(attempt, Response::Read(seen));
-            }
-        }
-    }
-
     pub(crate) fn respond(&mut self, attempt: Attempt, response: Response) {
         let delay = self.random.between(100, 3 * MILLI);
         self.after(delay, Event::ResponseArrives { attempt, response: Box::new(response) });
+    }
+}
+
+fn publish_state(world: &mut World, host: HostId, state: Arc<State>) {
+    let index = state.applied_index;
+    check_publication(world, host, &state);
+    if let Some(process) = world.process_mut(host) {
+        process.published = Some(state);
+        let input = jaco_liveness_core::Input::Applied(index);
+        process.cores.push(Delivery::Liveness(input));
+    }
+}
+
+fn forward(world: &mut World, incarnation: Incarnation, op: OpId, to: &NodeId, data: Vec<u8>) {
+    rekeys::check_sent_entry(world, incarnation.host, to, &data);
+    world.call(incarnation, op, to, Call::Forward(data));
+}
+
+fn send_removal_notice(world: &mut World, host: HostId, node: NodeId) {
+    let incarnation = world.host(host).current_incarnation();
+    let mut timeout = SECOND;
+    if let Some(to) = world.host_of(&node)
+        && world.passes(host, to)
+    {
+        let (delay, incarnation) = (world.delay(), world.host(to).current_incarnation());
+        world.after(delay, Event::Removed { incarnation, by: host });
+        timeout = 2 * delay;
+    }
+    world.after(timeout, Event::RemovalNotified(incarnation, node));
+}
+
+/// Restarts a daemon after a fatal error. Any cause other than a failed write is a violation.
+fn fatal(world: &mut World, host: HostId, _now: Now, error: &Error) {
+    if !matches!(error, Error::Raft(RaftError::StorageFailed(_))) {
+        world.violate(format!("{host} stops: {error}: {error:?}"));
+    }
+    // On a disk that stays full, the daemon goes on without raft.
+    if unfit::ailment(world, host) == Some(Ailment::FullDisk) {
+        return;
+    }
+    world.kill(host);
+    world.boot_later(host);
+}
+
+fn disk_delay(world: &mut World, host: HostId) -> Micros {
+    let (low, high) = world.plan.disk;
+    let delay = world.random.between(low, high);
+    if world.host(host).is_slow { delay + world.random.between(0, SECOND) } else { delay }
+}
+
+fn answer(world: &mut World, host: HostId, call_id: CallId, index: u64, answer: ProposalResult) {
+    let Some(process) = world.process_mut(host) else { return };
+    let Some(caller) = process.callers.remove(&call_id) else {
+        return world.violate(format!("{host} answers {call_id:?} a second time"));
+    };
+    match caller {
+        Caller::Peer { incarnation, op } => {
+            let outcome = Return::Forwarded(Ok((index, answer)));
+            world.reply(host, incarnation, op, outcome);
+        }
+        Caller::Client(attempt) => {
+            check_answer(world, host, index);
+            world.respond(attempt, Response::Command(answer));
+        }
+    }
+}
+
+fn answer_read(world: &mut World, host: HostId, call_id: CallId, result: Result<u64, Fault>) {
+    let Some(process) = world.process_mut(host) else { return };
+    let Some(caller) = process.callers.remove(&call_id) else {
+        return world.violate(format!("{host} answers {call_id:?} a second time"));
+    };
+    match caller {
+        Caller::Peer { incarnation, op } => {
+            world.reply(host, incarnation, op, Return::Read(result))
+        }
+        Caller::Client(attempt) => {
+            if let Ok(index) = result {
+                check_answer(world, host, index);
+            }
+            let seen = result.map(|_| requests::look_up(world, host, attempt));
+            world.respond(attempt, Response::Read(seen));
+        }
     }
 }

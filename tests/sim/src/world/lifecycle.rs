@@ -1,13 +1,17 @@
 //! Daemon lifecycle: start from disk, pause, resume, kill and removal.
 
-use super::{ProxyDriver, World};
+use super::proxy_driver::start_proxy_driver;
+use super::{ProxyDriver, World, membership};
 use crate::backups::Driver;
+use crate::check::{self, check_identity};
 use crate::cores::Cores;
 use crate::disk::Disk;
+use crate::entry::{entry_setup, start_entry_driver};
 use crate::event::{Event, HostId, Incarnation};
 use crate::host::{Host, Membership, Process};
 use crate::kernel::Kernel;
 use crate::queue::{Micros, SECOND};
+use crate::standbys;
 use jaco_kit_core::Now;
 use jaco_membership_core::lineage::CAMPAIGN_DELAY;
 use jaco_model::NodeId;
@@ -43,162 +47,24 @@ impl World {
         self.trace.note(at, &[3, host.number(), disk.raft_id], || {
             format!("{host} starts as raft id {:x}", disk.raft_id)
         });
-        let bound = self.check_identity(host, disk.raft_id);
+        let bound = check_identity(self, host, disk.raft_id);
         self.require(bound);
         let now = self.clock(host);
-        match self.process(now, &disk, node) {
+        match process(self, now, &disk, node) {
             Ok(process) => self.host_mut(host).process = Some(Box::new(process)),
             Err(what) => return self.violate(format!("{host} cannot start: {what}")),
         }
         self.update_clock(host);
-        self.open_ports(host);
-        self.start_proxy_driver(host);
-        self.start_entry_driver(host);
-        self.state_changed(host);
+        membership::open_ports(self, host);
+        start_proxy_driver(self, host);
+        start_entry_driver(self, host);
+        check::state_changed(self, host);
         let Some(process) = self.process_mut(host) else { return };
         process.member.expect_mesh();
         let steps = process.member.publish_all();
         self.run_steps(host, now, steps);
         self.connect_engine(host);
         self.run_daemon(host);
-    }
-
-    fn process(&mut self, now: Now, disk: &Disk, node: NodeId) -> Result<Process, String> {
-        let at = disk.durable.snapshot.at;
-        let state = if at.index == 0 {
-            State::default()
-        } else {
-            let file = disk.snapshot(at).ok_or("the newest snapshot is missing")?;
-            decode_state(at.index, &file).map_err(|error| format!("{error}: {error:?}"))?
-        };
-        let mut start = RouterInit {
-            state,
-            term: at.term,
-            members: disk.durable.snapshot.members.clone(),
-            last_index: disk.durable.last_command_index(),
-            is_only_voter: disk.durable.is_only_voter(disk.raft_id),
-            session: self.random.next(),
-            clock: super::clocks::SETTINGS,
-        };
-        if self.plan.bug == Some(crate::bug::Bug::EarlyTable) {
-            start.is_only_voter = true;
-            start.last_index = 0;
-        }
-        let has_peers =
-            self.host_of(&node).is_some_and(|host| self.host(host).known_peers.len() > 1);
-        let raft = self.raft(disk, has_peers)?;
-        let me = LocalMember { node: node.clone(), raft_id: disk.raft_id };
-        Ok(Process {
-            raft_id: disk.raft_id,
-            is_old: self.host_of(&node).is_some_and(|host| self.host(host).is_old),
-            member: EffectRouter::new(now, me, start),
-            cores: Cores::new(
-                raft,
-                disk.raft_id,
-                self.runtime_host(&node),
-                self.runtime_settings(),
-                self.entry_setup(self.host_of(&node)),
-                self.random.next(),
-            ),
-            volumes: Driver::new(),
-            proxy: ProxyDriver::default(),
-            mesh: Arc::default(),
-            zones: Arc::default(),
-            me: node,
-            published: None,
-            leader: None,
-            peers: BTreeMap::new(),
-            callers: BTreeMap::new(),
-            last_ticket: 0,
-            calls: BTreeMap::new(),
-            alarm: None,
-            snapshots_out: BTreeMap::new(),
-            snapshot_serial: 0,
-            snapshot_in: None,
-            steps: 0,
-        })
-    }
-
-    fn raft(&mut self, disk: &Disk, has_peers: bool) -> Result<RaftCore, String> {
-        let mut config = Config::new(disk.raft_id, self.random.next());
-        config.tick = self.plan.tick;
-        config.campaign_delay = if has_peers { CAMPAIGN_DELAY } else { Duration::ZERO };
-        config.snapshots = self.plan.snapshots.clone();
-        self.inject_bug(&mut config);
-        RaftCore::new(config, disk.durable.clone()).map_err(|error| format!("{error}: {error:?}"))
-    }
-
-    fn inject_bug(&self, config: &mut Config) {
-        use crate::bug::Bug;
-        use jaco_raft_core::InjectedBug;
-        config.injected_bug = match self.plan.bug {
-            Some(Bug::AckBeforeFsync) => Some(InjectedBug::AckBeforeFsync),
-            Some(Bug::CommitNotRaised) => Some(InjectedBug::CommitNotRaisedWithSnapshot),
-            Some(Bug::MessagesEarly) => Some(InjectedBug::PersistedMessagesEarly),
-            Some(Bug::SkipEmptyConf) => Some(InjectedBug::SkipEmptyConfEntry),
-            Some(Bug::LeaseReads) => Some(InjectedBug::LeaseReads),
-            Some(
-                Bug::RaftIdReused
-                | Bug::TokenTwice
-                | Bug::ForgetfulApply
-                | Bug::UnfilteredStarts
-                | Bug::TwoWriters
-                | Bug::CompletedServers
-                | Bug::AlwaysInProgress
-                | Bug::AlwaysHealthy
-                | Bug::ForgottenStarts
-                | Bug::UnrecordedData
-                | Bug::LostTables
-                | Bug::SimultaneousHolds
-                | Bug::LostInstancesKept
-                | Bug::DrainedBesideRuns
-                | Bug::StoppedBesideSchedules
-                | Bug::NoLastPass
-                | Bug::EarlyRekey
-                | Bug::LatePointTime
-                | Bug::NoHistoryGuard
-                | Bug::UnwatchedData
-                | Bug::EarlyHandover
-                | Bug::EndlessProxy
-                | Bug::UnretiredProxy
-                | Bug::EarlyTable
-                | Bug::UnaskedAddress
-                | Bug::DeafHolder
-                | Bug::EndlessAddress
-                | Bug::LeaderlessCommand
-                | Bug::BlindRecords
-                | Bug::NoWatchdog,
-            )
-            | None => None,
-        };
-    }
-
-    fn runtime_settings(&self) -> Settings {
-        Settings {
-            needs_isolation: !self.starts_unfiltered(),
-            has_dns: true,
-            engine_loss_after: Duration::from_secs(12),
-            port_wait: Duration::from_secs(1),
-            retry: (Duration::from_millis(500), Duration::from_secs(10)),
-            ..Settings::default()
-        }
-    }
-
-    fn starts_unfiltered(&self) -> bool {
-        self.plan.bug == Some(crate::bug::Bug::UnfilteredStarts)
-    }
-
-    fn runtime_host(&self, node: &NodeId) -> RuntimeHost {
-        let name = self.host_of(node).map(|id| id.address().to_string()).unwrap_or_default();
-        RuntimeHost {
-            node: node.clone(),
-            cluster: self.cluster.clone(),
-            address: format!("{name}:7001"),
-            api_address: format!("{name}:7000"),
-            version: "v0.1.0".to_owned(),
-            reserved: Capacity::default(),
-            labels: BTreeMap::new(),
-        }
     }
 
     /// Ends the daemon's process, for both SIGKILL and a voluntary exit.
@@ -209,7 +75,7 @@ impl World {
         let at = self.now;
         self.trace.note(at, &[4, host.number()], || format!("{host} ends"));
         self.reset_connections(host);
-        self.cancel_reports_of(host);
+        self.requests.cancel_reports_of(host);
         let World { hosts, random, .. } = self;
         let this: &mut Host = &mut hosts[host.0];
         let survivor = this.disk.as_mut().and_then(|disk| disk.crash(random));
@@ -223,7 +89,7 @@ impl World {
             self.queue.cancel(alarm);
         }
         if let Some(batch) = survivor {
-            self.became_durable(host, &batch);
+            check::became_durable(self, host, &batch);
         }
     }
 
@@ -277,8 +143,8 @@ impl World {
         this.proxies.running.clear();
         this.port.addresses.clear();
         this.known_peers.clear();
-        self.forgive_loss();
-        self.cancel_requests_of(host);
+        standbys::forgive_loss(self);
+        self.requests.cancel_of(host);
         self.admin.forget(host);
         let at = self.now;
         self.trace.note(at, &[5, host.number()], || format!("{host} was removed"));
@@ -288,5 +154,142 @@ impl World {
     pub(crate) fn stopped(&mut self, incarnation: Incarnation) {
         self.kill(incarnation.host);
         self.boot_later(incarnation.host);
+    }
+}
+
+fn process(world: &mut World, now: Now, disk: &Disk, node: NodeId) -> Result<Process, String> {
+    let at = disk.durable.snapshot.at;
+    let state = if at.index == 0 {
+        State::default()
+    } else {
+        let file = disk.snapshot(at).ok_or("the newest snapshot is missing")?;
+        decode_state(at.index, &file).map_err(|error| format!("{error}: {error:?}"))?
+    };
+    let mut start = RouterInit {
+        state,
+        term: at.term,
+        members: disk.durable.snapshot.members.clone(),
+        last_index: disk.durable.last_command_index(),
+        is_only_voter: disk.durable.is_only_voter(disk.raft_id),
+        session: world.random.next(),
+        clock: super::clocks::SETTINGS,
+    };
+    if world.plan.bug == Some(crate::bug::Bug::EarlyTable) {
+        start.is_only_voter = true;
+        start.last_index = 0;
+    }
+    let has_peers = world.host_of(&node).is_some_and(|host| world.host(host).known_peers.len() > 1);
+    let raft = raft(world, disk, has_peers)?;
+    let me = LocalMember { node: node.clone(), raft_id: disk.raft_id };
+    Ok(Process {
+        raft_id: disk.raft_id,
+        is_old: world.host_of(&node).is_some_and(|host| world.host(host).is_old),
+        member: EffectRouter::new(now, me, start),
+        cores: Cores::new(
+            raft,
+            disk.raft_id,
+            runtime_host(world, &node),
+            runtime_settings(world),
+            entry_setup(world, world.host_of(&node)),
+            world.random.next(),
+        ),
+        volumes: Driver::new(),
+        proxy: ProxyDriver::default(),
+        mesh: Arc::default(),
+        zones: Arc::default(),
+        me: node,
+        published: None,
+        leader: None,
+        peers: BTreeMap::new(),
+        callers: BTreeMap::new(),
+        last_ticket: 0,
+        calls: BTreeMap::new(),
+        alarm: None,
+        snapshots_out: BTreeMap::new(),
+        snapshot_serial: 0,
+        snapshot_in: None,
+        steps: 0,
+    })
+}
+
+fn raft(world: &mut World, disk: &Disk, has_peers: bool) -> Result<RaftCore, String> {
+    let mut config = Config::new(disk.raft_id, world.random.next());
+    config.tick = world.plan.tick;
+    config.campaign_delay = if has_peers { CAMPAIGN_DELAY } else { Duration::ZERO };
+    config.snapshots = world.plan.snapshots.clone();
+    inject_bug(world, &mut config);
+    RaftCore::new(config, disk.durable.clone()).map_err(|error| format!("{error}: {error:?}"))
+}
+
+fn inject_bug(world: &World, config: &mut Config) {
+    use crate::bug::Bug;
+    use jaco_raft_core::InjectedBug;
+    config.injected_bug = match world.plan.bug {
+        Some(Bug::AckBeforeFsync) => Some(InjectedBug::AckBeforeFsync),
+        Some(Bug::CommitNotRaised) => Some(InjectedBug::CommitNotRaisedWithSnapshot),
+        Some(Bug::MessagesEarly) => Some(InjectedBug::PersistedMessagesEarly),
+        Some(Bug::SkipEmptyConf) => Some(InjectedBug::SkipEmptyConfEntry),
+        Some(Bug::LeaseReads) => Some(InjectedBug::LeaseReads),
+        Some(
+            Bug::RaftIdReused
+            | Bug::TokenTwice
+            | Bug::ForgetfulApply
+            | Bug::UnfilteredStarts
+            | Bug::TwoWriters
+            | Bug::CompletedServers
+            | Bug::AlwaysInProgress
+            | Bug::AlwaysHealthy
+            | Bug::ForgottenStarts
+            | Bug::UnrecordedData
+            | Bug::LostTables
+            | Bug::SimultaneousHolds
+            | Bug::LostInstancesKept
+            | Bug::DrainedBesideRuns
+            | Bug::StoppedBesideSchedules
+            | Bug::NoLastPass
+            | Bug::EarlyRekey
+            | Bug::LatePointTime
+            | Bug::NoHistoryGuard
+            | Bug::UnwatchedData
+            | Bug::EarlyHandover
+            | Bug::EndlessProxy
+            | Bug::UnretiredProxy
+            | Bug::EarlyTable
+            | Bug::UnaskedAddress
+            | Bug::DeafHolder
+            | Bug::EndlessAddress
+            | Bug::LeaderlessCommand
+            | Bug::BlindRecords
+            | Bug::NoWatchdog,
+        )
+        | None => None,
+    };
+}
+
+fn runtime_settings(world: &World) -> Settings {
+    Settings {
+        needs_isolation: !starts_unfiltered(world),
+        has_dns: true,
+        engine_loss_after: Duration::from_secs(12),
+        port_wait: Duration::from_secs(1),
+        retry: (Duration::from_millis(500), Duration::from_secs(10)),
+        ..Settings::default()
+    }
+}
+
+fn starts_unfiltered(world: &World) -> bool {
+    world.plan.bug == Some(crate::bug::Bug::UnfilteredStarts)
+}
+
+fn runtime_host(world: &World, node: &NodeId) -> RuntimeHost {
+    let name = world.host_of(node).map(|id| id.address().to_string()).unwrap_or_default();
+    RuntimeHost {
+        node: node.clone(),
+        cluster: world.cluster.clone(),
+        address: format!("{name}:7001"),
+        api_address: format!("{name}:7000"),
+        version: "v0.1.0".to_owned(),
+        reserved: Capacity::default(),
+        labels: BTreeMap::new(),
     }
 }

@@ -15,115 +15,111 @@ pub(crate) const WIREGUARD_PORT: u16 = 51820;
 /// MTU of the network between hosts, in bytes.
 const UNDERLAY: u32 = 1500;
 
-impl World {
-    /// Handles an effect of the mesh core.
-    pub(crate) fn mesh_effect(&mut self, incarnation: Incarnation, effect: Effect) {
-        match effect {
-            Effect::Observe { .. } | Effect::Apply { .. } | Effect::Listen { .. } => {
-                let delay = match self.random.weighted(&[90, 10]) {
-                    0 => self.random.between(100, 5 * MILLI),
-                    _ => self.random.between(5 * MILLI, 500 * MILLI),
-                };
-                self.after(delay, Event::Tunnel(incarnation, Box::new(effect)));
-            }
-            Effect::SendProbe { to, probe, .. } => self.send_probe(incarnation.host, to, probe),
-            Effect::Notify(_) => {}
-            Effect::PublishStatus(view) => {
-                let facts = view.path_mtu.zip(self.mesh_key(incarnation.host)).map(|(mtu, key)| {
-                    MeshFacts {
-                        public_key: key.to_string(),
-                        port: WIREGUARD_PORT,
-                        kind: MeshKind::Userspace,
-                        mtu,
-                    }
+/// Handles an effect of the mesh core.
+pub(crate) fn mesh_effect(world: &mut World, incarnation: Incarnation, effect: Effect) {
+    match effect {
+        Effect::Observe { .. } | Effect::Apply { .. } | Effect::Listen { .. } => {
+            let delay = match world.random.weighted(&[90, 10]) {
+                0 => world.random.between(100, 5 * MILLI),
+                _ => world.random.between(5 * MILLI, 500 * MILLI),
+            };
+            world.after(delay, Event::Tunnel(incarnation, Box::new(effect)));
+        }
+        Effect::SendProbe { to, probe, .. } => send_probe(world, incarnation.host, to, probe),
+        Effect::Notify(_) => {}
+        Effect::PublishStatus(view) => {
+            let facts =
+                view.path_mtu.zip(mesh_key(world, incarnation.host)).map(|(mtu, key)| MeshFacts {
+                    public_key: key.to_string(),
+                    port: WIREGUARD_PORT,
+                    kind: MeshKind::Userspace,
+                    mtu,
                 });
-                let Some(process) = self.process_mut(incarnation.host) else { return };
-                process.mesh = view;
-                let input = facts.map(jaco_runtime_core::Input::Mesh);
-                input.into_iter().for_each(|input| process.cores.push(Delivery::Runtime(input)));
-            }
+            let Some(process) = world.process_mut(incarnation.host) else { return };
+            process.mesh = view;
+            let input = facts.map(jaco_runtime_core::Input::Mesh);
+            input.into_iter().for_each(|input| process.cores.push(Delivery::Runtime(input)));
         }
     }
+}
 
-    /// Derives the key from the raft ID, so that it changes when the disk is wiped.
-    fn mesh_key(&self, host: HostId) -> Option<PublicKey> {
-        let disk = self.host(host).disk.as_ref()?;
-        let mut bytes = [0; 32];
-        for (at, byte) in disk.raft_id.to_le_bytes().into_iter().enumerate() {
-            bytes[at] = byte;
+/// Derives the key from the raft ID, so that it changes when the disk is wiped.
+fn mesh_key(world: &World, host: HostId) -> Option<PublicKey> {
+    let disk = world.host(host).disk.as_ref()?;
+    let mut bytes = [0; 32];
+    for (at, byte) in disk.raft_id.to_le_bytes().into_iter().enumerate() {
+        bytes[at] = byte;
+    }
+    Some(PublicKey(bytes))
+}
+
+/// Executes a mesh operation in the kernel.
+pub(crate) fn execute_mesh_op(world: &mut World, incarnation: Incarnation, effect: &Effect) {
+    let refuses = world.random.chance(world.plan.engine_faults);
+    let fault = || MeshError { op: "order", reason: "no memory".to_owned() };
+    let tunnel = &mut world.host_mut(incarnation.host).kernel.tunnel;
+    let input = match effect {
+        Effect::Observe { op, .. } => {
+            tunnel.underlay_mtu = Some(UNDERLAY);
+            let result = if refuses { Err(fault()) } else { Ok(tunnel.clone()) };
+            Input::Observed { op: *op, result }
         }
-        Some(PublicKey(bytes))
-    }
-
-    /// Executes a mesh operation in the kernel.
-    pub(crate) fn execute_mesh_op(&mut self, incarnation: Incarnation, effect: &Effect) {
-        let refuses = self.random.chance(self.plan.engine_faults);
-        let fault = || MeshError { op: "order", reason: "no memory".to_owned() };
-        let tunnel = &mut self.host_mut(incarnation.host).kernel.tunnel;
-        let input = match effect {
-            Effect::Observe { op, .. } => {
-                tunnel.underlay_mtu = Some(UNDERLAY);
-                let result = if refuses { Err(fault()) } else { Ok(tunnel.clone()) };
-                Input::Observed { op: *op, result }
-            }
-            Effect::Apply { op, changes } => {
-                // A failure leaves the preceding changes applied.
-                let count = if refuses { changes.len() / 2 } else { changes.len() };
-                let mut applied =
-                    changes.iter().take(count).map(|change| kernel_model::apply(tunnel, change));
-                let result = match applied.find_map(Result::err) {
-                    Some(refused) => Err(MeshError { op: "order", reason: refused.0.to_owned() }),
-                    None if refuses => Err(fault()),
-                    None => Ok(()),
-                };
-                Input::Applied { op: *op, result }
-            }
-            Effect::Listen { op, .. } => {
-                let result = if refuses { Err(fault()) } else { Ok(()) };
-                Input::Listening { op: *op, result }
-            }
-            Effect::SendProbe { .. } | Effect::Notify(_) | Effect::PublishStatus(_) => return,
-        };
-        let delay = self.random.between(10, MILLI);
-        self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Netmesh(input))));
-    }
-
-    /// Delivers a probe if the sender has a peer for the target, the network does not drop it, and
-    /// the receiver's allowed IPs include the source.
-    fn send_probe(&mut self, from: HostId, to: Ipv4Addr, probe: Probe) {
-        let Some(own) = self.mesh_key(from) else { return };
-        let tunnel = &self.host(from).kernel.tunnel;
-        let Some(source) = tunnel.addresses.iter().map(|net| net.addr()).next() else { return };
-        let peer =
-            tunnel.peers.iter().find(|(_, peer)| peer.allowed.iter().any(|n| n.contains(&to)));
-        let Some((key, Some(endpoint))) = peer.map(|(key, peer)| (*key, peer.endpoint)) else {
-            return;
-        };
-        let there = |host: &&crate::host::Host| IpAddr::V4(host.id.address()) == endpoint.ip();
-        let Some(there) = self.hosts.iter().find(there).map(|host| host.id) else { return };
-        let takes = |net: &ipnet::Ipv4Net| net.contains(&source);
-        let is_known = self.mesh_key(there) == Some(key)
-            && self
-                .host(there)
-                .kernel
-                .tunnel
-                .peers
-                .get(&own)
-                .is_some_and(|peer| peer.allowed.iter().any(takes));
-        if !is_known || !self.passes(from, there) {
-            return;
+        Effect::Apply { op, changes } => {
+            // A failure leaves the preceding changes applied.
+            let count = if refuses { changes.len() / 2 } else { changes.len() };
+            let mut applied =
+                changes.iter().take(count).map(|change| kernel_model::apply(tunnel, change));
+            let result = match applied.find_map(Result::err) {
+                Some(refused) => Err(MeshError { op: "order", reason: refused.0.to_owned() }),
+                None if refuses => Err(fault()),
+                None => Ok(()),
+            };
+            Input::Applied { op: *op, result }
         }
-        let (delay, incarnation) = (self.delay(), self.host(there).current_incarnation());
-        let input = Delivery::Netmesh(Input::Probed { from: source, probe });
-        self.after(delay, Event::Deliver(incarnation, Box::new(input)));
-    }
+        Effect::Listen { op, .. } => {
+            let result = if refuses { Err(fault()) } else { Ok(()) };
+            Input::Listening { op: *op, result }
+        }
+        Effect::SendProbe { .. } | Effect::Notify(_) | Effect::PublishStatus(_) => return,
+    };
+    let delay = world.random.between(10, MILLI);
+    world.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Netmesh(input))));
+}
 
-    /// Simulates another process deleting the WireGuard interface.
-    pub(crate) fn drop_tunnel(&mut self, host: HostId) {
-        let incarnation = self.host(host).current_incarnation();
-        kernel_model::delete_device(&mut self.host_mut(host).kernel.tunnel);
-        let delay = self.random.between(100, 100 * MILLI);
-        let changed = Delivery::Netmesh(Input::KernelChanged);
-        self.after(delay, Event::Deliver(incarnation, Box::new(changed)));
+/// Delivers a probe if the sender has a peer for the target, the network does not drop it, and
+/// the receiver's allowed IPs include the source.
+fn send_probe(world: &mut World, from: HostId, to: Ipv4Addr, probe: Probe) {
+    let Some(own) = mesh_key(world, from) else { return };
+    let tunnel = &world.host(from).kernel.tunnel;
+    let Some(source) = tunnel.addresses.iter().map(|net| net.addr()).next() else { return };
+    let peer = tunnel.peers.iter().find(|(_, peer)| peer.allowed.iter().any(|n| n.contains(&to)));
+    let Some((key, Some(endpoint))) = peer.map(|(key, peer)| (*key, peer.endpoint)) else {
+        return;
+    };
+    let there = |host: &&crate::host::Host| IpAddr::V4(host.id.address()) == endpoint.ip();
+    let Some(there) = world.hosts.iter().find(there).map(|host| host.id) else { return };
+    let takes = |net: &ipnet::Ipv4Net| net.contains(&source);
+    let is_known = mesh_key(world, there) == Some(key)
+        && world
+            .host(there)
+            .kernel
+            .tunnel
+            .peers
+            .get(&own)
+            .is_some_and(|peer| peer.allowed.iter().any(takes));
+    if !is_known || !world.passes(from, there) {
+        return;
     }
+    let (delay, incarnation) = (world.delay(), world.host(there).current_incarnation());
+    let input = Delivery::Netmesh(Input::Probed { from: source, probe });
+    world.after(delay, Event::Deliver(incarnation, Box::new(input)));
+}
+
+/// Simulates another process deleting the WireGuard interface.
+pub(crate) fn drop_tunnel(world: &mut World, host: HostId) {
+    let incarnation = world.host(host).current_incarnation();
+    kernel_model::delete_device(&mut world.host_mut(host).kernel.tunnel);
+    let delay = world.random.between(100, 100 * MILLI);
+    let changed = Delivery::Netmesh(Input::KernelChanged);
+    world.after(delay, Event::Deliver(incarnation, Box::new(changed)));
 }

@@ -3,25 +3,25 @@
 //! `lifecycle` starts and stops daemons, `cores` steps them, and `io` dispatches their I/O to the
 //! simulated drivers in the other modules.
 
-mod alerts;
+pub(crate) mod alerts;
 mod calls;
 mod certificates;
 mod clocks;
 mod cores;
 mod engine;
 mod engine_faults;
-mod health;
+pub(crate) mod health;
 mod io;
 mod lifecycle;
-mod lineages;
+pub(crate) mod lineages;
 mod membership;
-mod mesh;
-mod network_drivers;
-mod proxy_driver;
+pub(crate) mod mesh;
+pub(crate) mod network_drivers;
+pub(crate) mod proxy_driver;
 mod raft_transport;
 
 pub(crate) use alerts::{Alerts, CHANNELS};
-pub(crate) use certificates::AcmeRequest;
+pub(crate) use certificates::{AcmeRequest, check_certificates};
 
 pub(crate) use engine_faults::FOREVER;
 pub(crate) use lineages::Following;
@@ -33,18 +33,19 @@ use crate::admin::Admin;
 use crate::backups::Backups;
 use crate::bootstrap;
 use crate::check::{Doubts, Ledger, OneShot, Words};
-use crate::client::Clients;
-use crate::entry::{Commands, EntryScenario, Link, Zone};
+use crate::client::{Clients, client_acts};
+use crate::entry::{self, Commands, EntryScenario, Link, Zone, entry_command_ends};
 use crate::event::{Event, HostId, Incarnation, Recovery};
+use crate::faults::{self, next_fault};
 use crate::follows::Git;
 use crate::host::{Host, Process};
 use crate::moves::Moves;
-use crate::phase::Phase;
+use crate::phase::{self, Phase};
 use crate::plan::{NetworkConditions, Plan};
 use crate::queue::{Key, Micros, Queue};
 use crate::random::Random;
 use crate::rekeys::Rekeys;
-use crate::requests::Requests;
+use crate::requests::{self, Requests, request_arrives, request_expires};
 use crate::rescue::Rescue;
 use crate::schedules::Schedules;
 use crate::standbys::Standbys;
@@ -216,38 +217,46 @@ impl World {
             }
             Event::Expire { incarnation, op } => self.call_expires(incarnation, op),
             Event::Engine(operation) => self.engine_op_arrives(operation),
-            Event::Tunnel(incarnation, effect) => self.execute_mesh_op(incarnation, &effect),
-            Event::Kernel(incarnation, effect) => self.execute_firewall_op(incarnation, &effect),
+            Event::Tunnel(incarnation, effect) => mesh::execute_mesh_op(self, incarnation, &effect),
+            Event::Kernel(incarnation, effect) => {
+                network_drivers::execute_firewall_op(self, incarnation, &effect)
+            }
             Event::EngineReached { incarnation, connection } => {
                 self.engine_reached(incarnation.host, connection);
             }
             Event::EngineTransition { host, serial, transition } => {
                 self.transition_engine(host, serial, transition)
             }
-            Event::Removed { incarnation, by } => self.receive_removal_notice(incarnation, by),
+            Event::Removed { incarnation, by } => {
+                membership::receive_removal_notice(self, incarnation, by)
+            }
             Event::RemovalNotified(incarnation, node) => {
                 self.removal_notified(incarnation.host, node)
             }
-            Event::Request(attempt) => self.send_attempt(attempt),
-            Event::RequestArrives { attempt, host } => self.request_arrives(attempt, host),
+            Event::Request(attempt) => requests::send_attempt(self, attempt),
+            Event::RequestArrives { attempt, host } => request_arrives(self, attempt, host),
             Event::ResponseArrives { attempt, response } => {
-                self.response_arrives(attempt, *response)
+                requests::response_arrives(self, attempt, *response)
             }
-            Event::RequestExpires(attempt) => self.request_expires(attempt),
-            Event::Client(client) => self.client_acts(client),
+            Event::RequestExpires(attempt) => request_expires(self, attempt),
+            Event::Client(client) => client_acts(self, client),
             Event::AcmeRequest(incarnation, request) => {
-                self.acme_request_arrives(incarnation, *request)
+                certificates::acme_request_arrives(self, incarnation, *request)
             }
-            Event::ProxyStep(incarnation) => self.step_proxy_driver(incarnation.host),
-            Event::EntryCommand(run) => self.entry_command_ends(&run),
-            Event::ProviderCall(from, op, call) => self.provider_call_arrives(from, op, &call),
-            Event::Fault => self.next_fault(),
-            Event::Recover(host, Recovery::Space) => self.free_space(host),
+            Event::ProxyStep(incarnation) => {
+                proxy_driver::step_proxy_driver(self, incarnation.host)
+            }
+            Event::EntryCommand(run) => entry_command_ends(self, &run),
+            Event::ProviderCall(from, op, call) => {
+                entry::provider_call_arrives(self, from, op, &call)
+            }
+            Event::Fault => next_fault(self),
+            Event::Recover(host, Recovery::Space) => faults::free_space(self, host),
             Event::Recover(host, Recovery::Speed) => self.host_mut(host).is_slow = false,
             Event::Recover(host, Recovery::Clock) => self.set_wall(host, 0, true),
             Event::Unpause(host, container) => self.set_paused(host, container, false),
             Event::Stopped(incarnation) => self.stopped(incarnation),
-            Event::Tick => self.tick(),
+            Event::Tick => phase::tick(self),
         }
     }
 
@@ -278,6 +287,18 @@ impl World {
     /// The host with the certificate of a node.
     pub(crate) fn host_of(&self, node: &NodeId) -> Option<HostId> {
         self.hosts.iter().find(|host| host.node.as_ref() == Some(node)).map(|host| host.id)
+    }
+
+    pub(crate) fn host_ids(&self) -> Vec<HostId> {
+        self.hosts.iter().map(|host| host.id).collect()
+    }
+
+    /// Returns the first host whose daemon takes itself for the leader.
+    pub(crate) fn leader(&self) -> Option<HostId> {
+        let leads = |host: &&Host| {
+            host.running().is_some_and(|process| process.leader.as_ref() == Some(&process.me))
+        };
+        self.hosts.iter().find(leads).map(|host| host.id)
     }
 
     /// The clocks of a host.

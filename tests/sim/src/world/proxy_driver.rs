@@ -37,133 +37,130 @@ pub(crate) struct ProxyDriver {
     is_waiting: bool,
 }
 
-impl World {
-    /// Starts the driver of a new daemon, which is often another build.
-    pub(super) fn start_proxy_driver(&mut self, host: HostId) {
-        if self.has_proxy_fault(400) {
-            self.host_mut(host).proxies.identity = self.proxy_random.below(3);
-        }
-        self.confirm_table(host, 0);
-        self.schedule_proxy_step(host, 0);
+/// Starts the driver of a new daemon, which is often another build.
+pub(super) fn start_proxy_driver(world: &mut World, host: HostId) {
+    if has_proxy_fault(world, 400) {
+        world.host_mut(host).proxies.identity = world.proxy_random.below(3);
     }
+    world.confirm_table(host, 0);
+    schedule_proxy_step(world, host, 0);
+}
 
-    /// Leaves an effect of the ingress core for the controller.
-    pub(super) fn pass_to_proxy(&mut self, host: HostId, effect: &Effect) {
-        let now = self.now;
-        let Some(process) = self.process_mut(host) else { return };
-        let driver = &mut process.proxy;
-        match effect {
-            Effect::Serve(table) => {
-                driver.table = Some(table.clone());
-                driver.first_table_at.get_or_insert(now);
-            }
-            Effect::Listen { key, .. } => {
-                driver.listeners.insert(*key);
-                driver.unopened.insert(*key);
-            }
-            Effect::Unlisten { key } => {
-                driver.listeners.remove(key);
-                driver.unopened.remove(key);
-            }
-            Effect::ReportListenErrors(_) => return,
+/// Leaves an effect of the ingress core for the controller.
+pub(super) fn pass_to_proxy(world: &mut World, host: HostId, effect: &Effect) {
+    let now = world.now;
+    let Some(process) = world.process_mut(host) else { return };
+    let driver = &mut process.proxy;
+    match effect {
+        Effect::Serve(table) => {
+            driver.table = Some(table.clone());
+            driver.first_table_at.get_or_insert(now);
         }
-        if driver.is_waiting {
-            self.schedule_proxy_step(host, 0);
+        Effect::Listen { key, .. } => {
+            driver.listeners.insert(*key);
+            driver.unopened.insert(*key);
         }
+        Effect::Unlisten { key } => {
+            driver.listeners.remove(key);
+            driver.unopened.remove(key);
+        }
+        Effect::ReportListenErrors(_) => return,
     }
-
-    /// Performs one step. The daemon may end before the next.
-    pub(super) fn step_proxy_driver(&mut self, host: HostId) {
-        let (at, now, bug) = (self.now, self.clock(host).mono, self.plan.bug);
-        self.retire_unattended(host);
-        let Host { process: Some(process), proxies, .. } = &mut self.hosts[host.0] else { return };
-        let driver = &mut process.proxy;
-        if at < driver.due {
-            return;
-        }
-        let controller = driver.controller.get_or_insert_with(|| take_over(proxies, now, bug));
-        let is_taking_over = controller.served_table().is_none();
-        let step =
-            controller.next_step(now, driver.table.as_ref(), driver.unopened.iter().copied());
-        if let Step::Wait(until) = step {
-            return self.wait_for_proxy_step(host, until);
-        }
-        if !matches!(step, Step::Ping { .. }) {
-            self.trace.note(at, &[40, host.number()], || format!("{host}   {}", describe(&step)));
-        }
-        let order = driver.check_order(&step, proxies, at);
-        let is_done = driver.perform(step, proxies, now, bug).is_some();
-        let check = order.and_then(|()| proxies.check(now));
-        self.require(check.map_err(|what| format!("{host}: {what}")));
-        // The daemon's own crashes are too rare to meet each step of a takeover.
-        let has_failed = !is_done || is_taking_over && self.has_proxy_fault(40);
-        let is_slow = has_failed || self.has_proxy_fault(if is_taking_over { 40 } else { 5 });
-        let delay = if is_slow { self.proxy_random.between(100 * MILLI, SECOND) } else { 0 };
-        self.schedule_proxy_step(host, delay);
-        let Some(process) = self.process_mut(host) else { return };
-        if let Some(index) = process.proxy.publish(has_failed) {
-            self.confirm_table(host, index);
-            self.run_daemon_if_busy(host);
-        }
+    if driver.is_waiting {
+        schedule_proxy_step(world, host, 0);
     }
+}
 
-    fn schedule_proxy_step(&mut self, host: HostId, delay: Micros) {
-        let due = self.now + delay + self.proxy_random.between(50, 500);
-        self.set_proxy_alarm(host, due, false);
+/// Performs one step. The daemon may end before the next.
+pub(super) fn step_proxy_driver(world: &mut World, host: HostId) {
+    let (at, now, bug) = (world.now, world.clock(host).mono, world.plan.bug);
+    retire_unattended(world, host);
+    let Host { process: Some(process), proxies, .. } = &mut world.hosts[host.0] else { return };
+    let driver = &mut process.proxy;
+    if at < driver.due {
+        return;
     }
-
-    fn wait_for_proxy_step(&mut self, host: HostId, until: Mono) {
-        let due = self.host(host).clock.when(until, self.now);
-        self.set_proxy_alarm(host, due, true);
+    let controller = driver.controller.get_or_insert_with(|| take_over(proxies, now, bug));
+    let is_taking_over = controller.served_table().is_none();
+    let step = controller.next_step(now, driver.table.as_ref(), driver.unopened.iter().copied());
+    if let Step::Wait(until) = step {
+        return wait_for_proxy_step(world, host, until);
     }
-
-    fn set_proxy_alarm(&mut self, host: HostId, due: Micros, is_waiting: bool) {
-        let Some(process) = self.process_mut(host) else { return };
-        process.proxy.due = due;
-        process.proxy.is_waiting = is_waiting;
-        self.queue.push(due, Event::ProxyStep(self.host(host).current_incarnation()));
+    if !matches!(step, Step::Ping { .. }) {
+        world.trace.note(at, &[40, host.number()], || format!("{host}   {}", describe(&step)));
     }
+    let order = driver.check_order(&step, proxies, at);
+    let is_done = driver.perform(step, proxies, now, bug).is_some();
+    let check = order.and_then(|()| proxies.check(now));
+    world.require(check.map_err(|what| format!("{host}: {what}")));
+    // The daemon's own crashes are too rare to meet each step of a takeover.
+    let has_failed = !is_done || is_taking_over && has_proxy_fault(world, 40);
+    let is_slow = has_failed || has_proxy_fault(world, if is_taking_over { 40 } else { 5 });
+    let delay = if is_slow { world.proxy_random.between(100 * MILLI, SECOND) } else { 0 };
+    schedule_proxy_step(world, host, delay);
+    let Some(process) = world.process_mut(host) else { return };
+    if let Some(index) = process.proxy.publish(has_failed) {
+        world.confirm_table(host, index);
+        world.run_daemon_if_busy(host);
+    }
+}
 
-    /// Lets the proxies of all hosts serve, retire, exit and die.
-    pub(crate) fn advance_proxies(&mut self) {
-        for host in (0..self.hosts.len()).map(HostId) {
-            self.retire_unattended(host);
-            let now = self.clock(host).mono;
-            if self.has_proxy_fault(3) {
-                let pids: Vec<Pid> = self.host(host).proxies.running.keys().copied().collect();
-                let Some(pid) = self.proxy_random.pick(&pids) else { continue };
-                self.trace.note(self.now, &[41, host.number()], || format!("{host} loses {pid:?}"));
-                self.host_mut(host).proxies.running.remove(&pid);
-            }
-            let Host { proxies, process, .. } = &mut self.hosts[host.0];
-            let mut check = proxies.serve_clients(now, &mut self.proxy_random);
-            if process.is_some() {
-                check = check.and(proxies.stop_surplus(now));
-            }
-            check = check.and(proxies.check(now));
-            self.require(check.map_err(|what| format!("{host}: {what}")));
+fn schedule_proxy_step(world: &mut World, host: HostId, delay: Micros) {
+    let due = world.now + delay + world.proxy_random.between(50, 500);
+    set_proxy_alarm(world, host, due, false);
+}
+
+fn wait_for_proxy_step(world: &mut World, host: HostId, until: Mono) {
+    let due = world.host(host).clock.when(until, world.now);
+    set_proxy_alarm(world, host, due, true);
+}
+
+fn set_proxy_alarm(world: &mut World, host: HostId, due: Micros, is_waiting: bool) {
+    let Some(process) = world.process_mut(host) else { return };
+    process.proxy.due = due;
+    process.proxy.is_waiting = is_waiting;
+    world.queue.push(due, Event::ProxyStep(world.host(host).current_incarnation()));
+}
+
+/// Lets the proxies of all hosts serve, retire, exit and die.
+pub(crate) fn advance_proxies(world: &mut World) {
+    for host in (0..world.hosts.len()).map(HostId) {
+        retire_unattended(world, host);
+        let now = world.clock(host).mono;
+        if has_proxy_fault(world, 3) {
+            let pids: Vec<Pid> = world.host(host).proxies.running.keys().copied().collect();
+            let Some(pid) = world.proxy_random.pick(&pids) else { continue };
+            world.trace.note(world.now, &[41, host.number()], || format!("{host} loses {pid:?}"));
+            world.host_mut(host).proxies.running.remove(&pid);
         }
-    }
-
-    fn retire_unattended(&mut self, host: HostId) {
-        if self.plan.bug != Some(Bug::EndlessProxy) {
-            let now = self.clock(host).mono;
-            self.host_mut(host).proxies.retire_unattended(now);
+        let Host { proxies, process, .. } = &mut world.hosts[host.0];
+        let mut check = proxies.serve_clients(now, &mut world.proxy_random);
+        if process.is_some() {
+            check = check.and(proxies.stop_surplus(now));
         }
+        check = check.and(proxies.check(now));
+        world.require(check.map_err(|what| format!("{host}: {what}")));
     }
+}
 
-    fn has_proxy_fault(&mut self, per_mille: u64) -> bool {
-        self.phase == Phase::Chaos && self.proxy_random.chance(per_mille)
+fn retire_unattended(world: &mut World, host: HostId) {
+    if world.plan.bug != Some(Bug::EndlessProxy) {
+        let now = world.clock(host).mono;
+        world.host_mut(host).proxies.retire_unattended(now);
     }
+}
 
-    /// Invariant 124: a leader asks for no validation before its own proxy has had the token.
-    pub(super) fn check_token_confirmed(&mut self, host: HostId, call: &Call) {
-        let Some(key) = self.acme_ca.token_of(call) else { return };
-        let Some(process) = self.host(host).running() else { return };
-        let token = process.member.state().challenge_tokens.get(&key);
-        if token.is_some_and(|token| token.index > process.proxy.highest_confirmed) {
-            self.violate(format!("invariant 124: the proxy of {host} lacks {key:?}"));
-        }
+fn has_proxy_fault(world: &mut World, per_mille: u64) -> bool {
+    world.phase == Phase::Chaos && world.proxy_random.chance(per_mille)
+}
+
+/// Invariant 124: a leader asks for no validation before its own proxy has had the token.
+pub(super) fn check_token_confirmed(world: &mut World, host: HostId, call: &Call) {
+    let Some(key) = world.acme_ca.token_of(call) else { return };
+    let Some(process) = world.host(host).running() else { return };
+    let token = process.member.state().challenge_tokens.get(&key);
+    if token.is_some_and(|token| token.index > process.proxy.highest_confirmed) {
+        world.violate(format!("invariant 124: the proxy of {host} lacks {key:?}"));
     }
 }
 

@@ -1,8 +1,11 @@
 //! The simulated raft transport, with loss, delay, duplication, reordering and partitions.
 
 use super::World;
+use super::lineages::shares_lineage;
+use crate::check::check_outgoing;
 use crate::event::{Event, HostId, Incarnation};
 use crate::queue::{MILLI, Micros, SECOND};
+use crate::{entry, rekeys};
 use jaco_raft_core::Input;
 use jaco_raft_core::eraftpb::{Message, MessageType};
 use jaco_wiring::Delivery;
@@ -18,7 +21,7 @@ impl World {
     }
 
     pub(crate) fn reaches(&self, from: HostId, to: HostId) -> bool {
-        !self.cuts.contains(&(from, to)) && !self.is_parted_by_link(from, to)
+        !self.cuts.contains(&(from, to)) && !entry::is_parted_by_link(self, from, to)
     }
 
     /// Draws a message's latency.
@@ -33,8 +36,8 @@ impl World {
     /// Sends raft messages to those members that the transport knows.
     pub(crate) fn send(&mut self, from: HostId, messages: Vec<Message>) {
         for message in messages {
-            self.check_outgoing(from, &message);
-            self.check_sent_keys(from, &message);
+            check_outgoing(self, from, &message);
+            rekeys::check_sent_keys(self, from, &message);
             let Some(process) = self.process_mut(from) else { return };
             let mut peers = process.peers.iter();
             let known = peers.find(|(_, raft_id)| **raft_id == message.to);
@@ -43,45 +46,11 @@ impl World {
                 continue;
             };
             if message.get_msg_type() == MessageType::MsgSnapshot {
-                self.send_snapshot(from, to, message);
+                send_snapshot(self, from, to, message);
             } else {
-                self.send_message(from, to, message);
+                send_message(self, from, to, message);
             }
         }
-    }
-
-    fn send_message(&mut self, from: HostId, to: HostId, message: Message) {
-        if !self.passes(from, to) {
-            // Sometimes the transport notices.
-            if self.random.chance(200) {
-                let input = Input::PeerUnreachable { peer: message.to };
-                let (delay, incarnation) = (self.delay(), self.host(from).current_incarnation());
-                self.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
-            }
-            return;
-        }
-        let delay = self.delay();
-        if self.random.chance(self.network.twice) {
-            let message = Box::new(message.clone());
-            let again = delay + self.delay();
-            self.after(again, Event::Raft { from, to, message });
-        }
-        self.after(delay, Event::Raft { from, to, message: Box::new(message) });
-    }
-
-    /// Starts a snapshot transfer. The sender gets a confirmation or, later, a timeout.
-    fn send_snapshot(&mut self, from: HostId, to: HostId, message: Message) {
-        let (incarnation, peer) = (self.host(from).current_incarnation(), message.to);
-        let Some(process) = self.process_mut(from) else { return };
-        process.snapshot_serial += 1;
-        let serial = process.snapshot_serial;
-        process.snapshots_out.insert(peer, serial);
-        let transfer = self.random.between(10 * MILLI, 800 * MILLI);
-        if self.passes(from, to) {
-            self.after(transfer, Event::Raft { from, to, message: Box::new(message) });
-        }
-        let timeout = transfer + self.random.between(SECOND, SNAPSHOT_TIMEOUT);
-        self.after(timeout, Event::SnapshotEnd { incarnation, peer, serial, installed: false });
     }
 
     pub(crate) fn snapshot_ends(
@@ -102,7 +71,7 @@ impl World {
 
     /// Delivers a message if its sender is a member and uses its own raft ID.
     pub(crate) fn message_arrives(&mut self, from: HostId, to: HostId, message: Box<Message>) {
-        if !self.shares_lineage(from, to) {
+        if !shares_lineage(self, from, to) {
             return;
         }
         let sender = self.host(from).node.clone();
@@ -125,7 +94,7 @@ impl World {
             let text = format!("invariant 7: {to} accepts the tombstoned raft id {}", message.from);
             return self.violate(text);
         }
-        self.check_issuers(from, to);
+        rekeys::check_issuers(self, from, to);
         self.deliver(to, Delivery::Raft(Input::PeerMessage(message)));
     }
 
@@ -141,4 +110,38 @@ impl World {
         let Some(serial) = sender.snapshots_out.get(&peer).copied() else { return };
         self.after(delay, Event::SnapshotEnd { incarnation, peer, serial, installed: true });
     }
+}
+
+fn send_message(world: &mut World, from: HostId, to: HostId, message: Message) {
+    if !world.passes(from, to) {
+        // Sometimes the transport notices.
+        if world.random.chance(200) {
+            let input = Input::PeerUnreachable { peer: message.to };
+            let (delay, incarnation) = (world.delay(), world.host(from).current_incarnation());
+            world.after(delay, Event::Deliver(incarnation, Box::new(Delivery::Raft(input))));
+        }
+        return;
+    }
+    let delay = world.delay();
+    if world.random.chance(world.network.twice) {
+        let message = Box::new(message.clone());
+        let again = delay + world.delay();
+        world.after(again, Event::Raft { from, to, message });
+    }
+    world.after(delay, Event::Raft { from, to, message: Box::new(message) });
+}
+
+/// Starts a snapshot transfer. The sender gets a confirmation or, later, a timeout.
+fn send_snapshot(world: &mut World, from: HostId, to: HostId, message: Message) {
+    let (incarnation, peer) = (world.host(from).current_incarnation(), message.to);
+    let Some(process) = world.process_mut(from) else { return };
+    process.snapshot_serial += 1;
+    let serial = process.snapshot_serial;
+    process.snapshots_out.insert(peer, serial);
+    let transfer = world.random.between(10 * MILLI, 800 * MILLI);
+    if world.passes(from, to) {
+        world.after(transfer, Event::Raft { from, to, message: Box::new(message) });
+    }
+    let timeout = transfer + world.random.between(SECOND, SNAPSHOT_TIMEOUT);
+    world.after(timeout, Event::SnapshotEnd { incarnation, peer, serial, installed: false });
 }

@@ -1,13 +1,17 @@
 //! The daemon of a standby's source. It starts and ends the source's agents, and reports halts.
 
-use super::source_agent::SourceAgent;
-use super::{Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, interrupted};
+use super::source_agent::{SourceAgent, step_source_agent};
+use super::{
+    Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, interrupted, is_reporting, memory_mut,
+    report_for,
+};
+use crate::backups;
 use crate::bug::Bug;
 use crate::engine::Mode;
 use crate::event::HostId;
 use crate::moves::{Peer, write_to_copy};
 use crate::queue::{Micros, SECOND};
-use crate::standbys::{Milestone, Site};
+use crate::standbys::{Milestone, Site, count, disk_of};
 use crate::world::World;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{GroupKey, Role};
@@ -55,170 +59,174 @@ impl Feed {
     }
 }
 
-impl World {
-    /// Returns the volume of a group on its source. Fails unless it exists, and is the primary.
-    pub(super) fn find_source(&self, peer: &Peer, group: &DataGroup) -> Result<Site, Fault> {
-        let engine = &self.host(peer.host).engine;
-        let is_primary = |volume: &String| {
-            engine.has_volume(volume)
-                && engine.marked_role(volume).is_none_or(|role| role == Role::Primary)
+/// Returns the volume of a group on its source. Fails unless it exists, and is the primary.
+pub(super) fn find_source(world: &World, peer: &Peer, group: &DataGroup) -> Result<Site, Fault> {
+    let engine = &world.host(peer.host).engine;
+    let is_primary = |volume: &String| {
+        engine.has_volume(volume)
+            && engine.marked_role(volume).is_none_or(|role| role == Role::Primary)
+    };
+    let Some(volume) = location_of(&peer.state, group, &peer.node).filter(is_primary) else {
+        let message = format!("the data of {} does not exist", group.key);
+        return Err(Fault::new(ErrorCode::VolumeWaiting, message));
+    };
+    Ok(Site { host: peer.host, volume })
+}
+
+/// Starts the agent of a stream, in place of an earlier one.
+pub(super) fn start_source_agent(
+    world: &mut World,
+    peer: &Peer,
+    id: u64,
+    number: u64,
+    (source, copy): (&Site, &Site),
+) -> Result<(), Fault> {
+    let (standby, _) = standby_at(&peer.state, id).ok_or_else(changed)?;
+    let group = peer.state.group(&standby.group).ok_or_else(changed)?;
+    if world.plan.bug == Some(Bug::NoHistoryGuard) {
+        forge_history(world, source, copy)?;
+    }
+    let pipe = Messages::default();
+    let engine = &mut world.host_mut(peer.host).engine;
+    let engine_start = engine.started_at_ms;
+    let side =
+        write_to_copy(engine, &source.volume, |disk| SourceSide::greet(disk, number, &pipe))?;
+    let link =
+        Link { to_standby: pipe.take().into(), to_source: VecDeque::new(), heard_at: world.now };
+    let agent = SourceAgent::new(group, (source.clone(), copy.clone()), side, link);
+    let revision = revision_of(&peer.state, &standby.group);
+    let memory = memory_mut(world, peer.host).ok_or_else(changed)?;
+    let feed = memory.feeds.entry(standby.group.clone()).or_default();
+    feed.cadence.connected();
+    let stream = Stream { number, standby: id, revision, engine_start, agent };
+    if let Some(hold) = feed.stream.replace(stream).and_then(|earlier| earlier.agent.hold) {
+        backups::release_hold(world, peer.host, hold);
+    }
+    Ok(())
+}
+
+/// Gives the source the history that its standby expects, whatever its data is.
+fn forge_history(world: &mut World, source: &Site, copy: &Site) -> Result<(), Fault> {
+    let Some(mut disk) = disk_of(world, copy).cloned() else { return Ok(()) };
+    let ledger = Ledger::settle(&mut disk, None)?;
+    let Some(point) = ledger.point() else { return Ok(()) };
+    let engine = &mut world.host_mut(source.host).engine;
+    write_to_copy(engine, &source.volume, |disk| History::adopt(disk, &point.histories))
+}
+
+/// Returns the link of a stream. Fails if the source has ended that stream.
+pub(super) fn link_mut<'a>(
+    world: &'a mut World,
+    source: HostId,
+    group: &GroupKey,
+    number: u64,
+) -> Result<&'a mut Link, Fault> {
+    let feed = memory_mut(world, source).and_then(|memory| memory.feeds.get_mut(group));
+    match feed.and_then(|feed| feed.stream.as_mut()) {
+        Some(stream) if stream.number == number => Ok(&mut stream.agent.link),
+        _ => Err(interrupted("the source has ended the stream")),
+    }
+}
+
+/// Asks for a point with all writes so far, as a daemon does before it stops.
+pub(crate) fn request_point(world: &mut World, host: HostId, group: &GroupKey) {
+    if let Some(memory) = memory_mut(world, host) {
+        memory.feeds.entry(group.clone()).or_default().is_requested = true;
+    }
+}
+
+pub(super) fn drive_feeds(world: &mut World, host: HostId, state: &State, me: &NodeId) {
+    let Some(memory) = memory_mut(world, host) else { return };
+    let mut feeds = std::mem::take(&mut memory.feeds);
+    for (group, feed) in &mut feeds {
+        let Some(mut stream) = feed.stream.take() else { continue };
+        let Err(fault) = drive_stream(world, host, (state, me), feed, &mut stream) else {
+            feed.stream = Some(stream);
+            continue;
         };
-        let Some(volume) = location_of(&peer.state, group, &peer.node).filter(is_primary) else {
-            let message = format!("the data of {} does not exist", group.key);
-            return Err(Fault::new(ErrorCode::VolumeWaiting, message));
-        };
-        Ok(Site { host: peer.host, volume })
-    }
-
-    /// Starts the agent of a stream, in place of an earlier one.
-    pub(super) fn start_source_agent(
-        &mut self,
-        peer: &Peer,
-        id: u64,
-        number: u64,
-        (source, copy): (&Site, &Site),
-    ) -> Result<(), Fault> {
-        let (standby, _) = standby_at(&peer.state, id).ok_or_else(changed)?;
-        let group = peer.state.group(&standby.group).ok_or_else(changed)?;
-        if self.plan.bug == Some(Bug::NoHistoryGuard) {
-            self.forge_history(source, copy)?;
+        world.trace.note(world.now, &[24, host.number(), stream.standby], || {
+            format!("{host}   standbys: the feed of {group} ends: {fault}")
+        });
+        if fault.code == ErrorCode::Internal {
+            world.violate(format!("the feed of {group} has a defect: {fault}"));
         }
-        let pipe = Messages::default();
-        let engine = &mut self.host_mut(peer.host).engine;
-        let engine_start = engine.started_at_ms;
-        let side =
-            write_to_copy(engine, &source.volume, |disk| SourceSide::greet(disk, number, &pipe))?;
-        let link =
-            Link { to_standby: pipe.take().into(), to_source: VecDeque::new(), heard_at: self.now };
-        let agent = SourceAgent::new(group, (source.clone(), copy.clone()), side, link);
-        let revision = revision_of(&peer.state, &standby.group);
-        let memory = self.memory_mut(peer.host).ok_or_else(changed)?;
-        let feed = memory.feeds.entry(standby.group.clone()).or_default();
-        feed.cadence.connected();
-        let stream = Stream { number, standby: id, revision, engine_start, agent };
-        if let Some(hold) = feed.stream.replace(stream).and_then(|earlier| earlier.agent.hold) {
-            self.release_hold(peer.host, hold);
-        }
-        Ok(())
-    }
-
-    /// Gives the source the history that its standby expects, whatever its data is.
-    fn forge_history(&mut self, source: &Site, copy: &Site) -> Result<(), Fault> {
-        let Some(mut disk) = self.disk_of(copy).cloned() else { return Ok(()) };
-        let ledger = Ledger::settle(&mut disk, None)?;
-        let Some(point) = ledger.point() else { return Ok(()) };
-        let engine = &mut self.host_mut(source.host).engine;
-        write_to_copy(engine, &source.volume, |disk| History::adopt(disk, &point.histories))
-    }
-
-    /// Returns the link of a stream. Fails if the source has ended that stream.
-    pub(super) fn link_mut(
-        &mut self,
-        source: HostId,
-        group: &GroupKey,
-        number: u64,
-    ) -> Result<&mut Link, Fault> {
-        let feed = self.memory_mut(source).and_then(|memory| memory.feeds.get_mut(group));
-        match feed.and_then(|feed| feed.stream.as_mut()) {
-            Some(stream) if stream.number == number => Ok(&mut stream.agent.link),
-            _ => Err(interrupted("the source has ended the stream")),
+        if let Some(hold) = stream.agent.hold {
+            backups::release_hold(world, host, hold);
         }
     }
-
-    /// Asks for a point with all writes so far, as a daemon does before it stops.
-    pub(crate) fn request_point(&mut self, host: HostId, group: &GroupKey) {
-        if let Some(memory) = self.memory_mut(host) {
-            memory.feeds.entry(group.clone()).or_default().is_requested = true;
-        }
+    feeds.retain(|group, _| state.standbys.contains_key(group));
+    if let Some(memory) = memory_mut(world, host) {
+        memory.feeds = feeds;
     }
+}
 
-    pub(super) fn drive_feeds(&mut self, host: HostId, state: &State, me: &NodeId) {
-        let Some(memory) = self.memory_mut(host) else { return };
-        let mut feeds = std::mem::take(&mut memory.feeds);
-        for (group, feed) in &mut feeds {
-            let Some(mut stream) = feed.stream.take() else { continue };
-            let Err(fault) = self.drive_stream(host, (state, me), feed, &mut stream) else {
-                feed.stream = Some(stream);
-                continue;
-            };
-            self.trace.note(self.now, &[24, host.number(), stream.standby], || {
-                format!("{host}   standbys: the feed of {group} ends: {fault}")
-            });
-            if fault.code == ErrorCode::Internal {
-                self.violate(format!("the feed of {group} has a defect: {fault}"));
-            }
-            if let Some(hold) = stream.agent.hold {
-                self.release_hold(host, hold);
-            }
-        }
-        feeds.retain(|group, _| state.standbys.contains_key(group));
-        if let Some(memory) = self.memory_mut(host) {
-            memory.feeds = feeds;
-        }
+fn drive_stream(
+    world: &mut World,
+    host: HostId,
+    (state, me): (&State, &NodeId),
+    feed: &mut Feed,
+    stream: &mut Stream,
+) -> Result<(), Fault> {
+    let (standby, place) = standby_at(state, stream.standby).ok_or_else(changed)?;
+    if may_feed(state, me, &place.node, place.id) != Permission::Granted
+        || revision_of(state, &standby.group) != stream.revision
+    {
+        return Err(changed());
     }
+    check_agent(&world.host(host).engine, stream.engine_start)?;
+    if world.now > stream.agent.link.heard_at + SILENCE_MAX {
+        return Err(interrupted("the standby's node does not answer"));
+    }
+    for _ in 0..world.random.between(1, STEPS_MAX) {
+        step_source_agent(world, state, feed, &mut stream.agent)?;
+    }
+    Ok(())
+}
 
-    fn drive_stream(
-        &mut self,
-        host: HostId,
-        (state, me): (&State, &NodeId),
-        feed: &mut Feed,
-        stream: &mut Stream,
-    ) -> Result<(), Fault> {
-        let (standby, place) = standby_at(state, stream.standby).ok_or_else(changed)?;
-        if may_feed(state, me, &place.node, place.id) != Permission::Granted
-            || revision_of(state, &standby.group) != stream.revision
+pub(super) fn report_halts(world: &mut World, host: HostId, state: &State, me: &NodeId) {
+    if !world.now.is_multiple_of(HALT_CHECK_INTERVAL) {
+        return;
+    }
+    for (standby, place) in state.placed_standbys() {
+        let is_known = standby.halted_since.is_some();
+        let is_watched = place.source == *me && (place.phase.is_whole() || is_known);
+        if is_watched
+            && !is_reporting(world, host, Duty::Halts)
+            && is_halted(world, host, state, &standby.group, me) == Some(!is_known)
         {
-            return Err(changed());
-        }
-        check_agent(&self.host(host).engine, stream.engine_start)?;
-        if self.now > stream.agent.link.heard_at + SILENCE_MAX {
-            return Err(interrupted("the standby's node does not answer"));
-        }
-        for _ in 0..self.random.between(1, STEPS_MAX) {
-            self.step_source_agent(state, feed, &mut stream.agent)?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn report_halts(&mut self, host: HostId, state: &State, me: &NodeId) {
-        if !self.now.is_multiple_of(HALT_CHECK_INTERVAL) {
-            return;
-        }
-        for (standby, place) in state.placed_standbys() {
-            let is_known = standby.halted_since.is_some();
-            let is_watched = place.source == *me && (place.phase.is_whole() || is_known);
-            if is_watched
-                && !self.is_reporting(host, Duty::Halts)
-                && self.is_halted(host, state, &standby.group, me) == Some(!is_known)
-            {
-                if !is_known {
-                    self.count(Milestone::Halt);
-                }
-                let group = standby.group.clone();
-                let report = DataReport::Halted { group, is_halted: !is_known };
-                self.report_for(host, Duty::Halts, report);
+            if !is_known {
+                count(world, Milestone::Halt);
             }
+            let group = standby.group.clone();
+            let report = DataReport::Halted { group, is_halted: !is_known };
+            report_for(world, host, Duty::Halts, report);
         }
     }
+}
 
-    /// Returns `None` if the node cannot tell at present.
-    fn is_halted(&self, host: HostId, state: &State, key: &GroupKey, me: &NodeId) -> Option<bool> {
-        let this = self.host(host);
-        let group = state.group(key)?;
-        let instances = state.group_instances(&group);
-        let is_gone = if this.is_disconnected {
-            state.nodes.get(me)?.lacks_engine()
-        } else if instances.iter().any(|instance| instance.status.state.has_process()) {
-            false
-        } else if this.engine.mode == Mode::Up {
-            location_of(state, &group, me).is_none_or(|volume| !this.engine.has_volume(&volume))
-        } else {
-            return None;
-        };
-        let running = this.engine.running();
-        let mut ids = instances.iter().filter_map(|instance| instance.status.container_id.as_ref());
-        Some(is_gone && !ids.any(|id| running.contains(id)))
-    }
+/// Returns `None` if the node cannot tell at present.
+fn is_halted(
+    world: &World,
+    host: HostId,
+    state: &State,
+    key: &GroupKey,
+    me: &NodeId,
+) -> Option<bool> {
+    let this = world.host(host);
+    let group = state.group(key)?;
+    let instances = state.group_instances(&group);
+    let is_gone = if this.is_disconnected {
+        state.nodes.get(me)?.lacks_engine()
+    } else if instances.iter().any(|instance| instance.status.state.has_process()) {
+        false
+    } else if this.engine.mode == Mode::Up {
+        location_of(state, &group, me).is_none_or(|volume| !this.engine.has_volume(&volume))
+    } else {
+        return None;
+    };
+    let running = this.engine.running();
+    let mut ids = instances.iter().filter_map(|instance| instance.status.container_id.as_ref());
+    Some(is_gone && !ids.any(|id| running.contains(id)))
 }
 
 /// Returns the engine's name of a group's volume on a node.

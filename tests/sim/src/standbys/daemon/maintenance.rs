@@ -1,11 +1,14 @@
 //! The node of a standby: attempts without end, each with one stream and one agent.
 
-use super::{Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, interrupted};
+use super::{
+    Duty, SILENCE_MAX, STEPS_MAX, changed, check_agent, feed, interrupted, is_reporting,
+    memory_mut, report_for, since_boot,
+};
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
-use crate::moves::{Peer, gone, is_granted, write_to_copy};
+use crate::moves::{self, Peer, gone, is_granted, write_to_copy};
 use crate::queue::{MILLI, Micros, SECOND};
-use crate::standbys::{Milestone, Site};
+use crate::standbys::{Milestone, Site, count, data};
 use crate::world::World;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{
@@ -72,296 +75,294 @@ impl<'a> View<'a> {
     }
 }
 
-impl World {
-    /// Takes the next step for a standby on `host`. Returns true once it is no longer to be maintained.
-    pub(crate) fn maintain_standby(
-        &mut self,
-        host: HostId,
-        state: &State,
-        me: &NodeId,
-        id: u64,
-    ) -> bool {
-        let now = self.since_boot();
-        let known = self.memory_mut(host).and_then(|memory| memory.held.remove(&id));
-        let new = || Held { tracker: Tracker::new(id, now), stream: None, retry_at: 0 };
-        let mut held = known.unwrap_or_else(new);
-        let is_wanted = should_maintain(state, me, id);
-        if is_wanted && let Some((standby, place)) = standby_at(state, id) {
-            let view = View { host, state, standby, place };
-            self.monitor(view, &mut held.tracker);
-            self.keep_trying(view, &mut held);
-        } else {
-            held.stream = None;
-        }
-        if let Some(memory) = self.memory_mut(host) {
-            memory.held.insert(id, held);
-        }
-        !is_wanted
-    }
-
-    fn monitor(&mut self, view: View<'_>, tracker: &mut Tracker) {
-        let View { host, state, standby, place } = view;
-        let now = self.since_boot();
-        tracker.freshness.observe_primary(primary_lost_since(state, standby), now);
-        if self.now.is_multiple_of(NOTE_INTERVAL)
-            && let Some(age) = tracker.as_of.and_then(|as_of| tracker.freshness.note(as_of))
-        {
-            self.host_mut(host).engine.notes.ages.insert(place.id, age);
-        }
-        let duty = Duty::Monitor(place.id);
-        if !self.now.is_multiple_of(SECOND) || self.is_reporting(host, duty) {
-            return;
-        }
-        let Some(spec) = state.group(&standby.group).and_then(|group| group.standby) else {
-            return;
-        };
-        if let Some(step) = tracker.next_report(standby, spec.max_age.std(), now) {
-            if matches!(step, StandbyReport::Stale { .. }) {
-                self.count(Milestone::StaleStandby);
-            }
-            self.report_for(host, duty, DataReport::Standby { id: place.id, step });
-        }
-    }
-
-    fn keep_trying(&mut self, view: View<'_>, held: &mut Held) {
-        let View { host, place, .. } = view;
-        let duty = Duty::Attempts(place.id);
-        if self.now < held.retry_at || self.is_reporting(host, duty) {
-            return;
-        }
-        let progress = match &mut held.stream {
-            Some(stream) => self.take_messages(view, stream, &mut held.tracker),
-            None => self.open_stream(view, held),
-        };
-        let fault = match progress {
-            Ok(None) => return,
-            Ok(Some(step)) => {
-                if matches!(step, StandbyReport::Listed { .. }) {
-                    held.tracker.listed();
-                }
-                self.report_for(host, duty, DataReport::Standby { id: place.id, step });
-                if place.copies.is_empty() {
-                    return;
-                }
-                changed()
-            }
-            Err(fault) => fault,
-        };
-        self.trace.note(self.now, &[23, host.number(), place.id], || {
-            format!("{host}   standbys: {} is interrupted: {fault}", place.id)
-        });
-        if fault.code == ErrorCode::Internal {
-            self.violate(format!("the refresh of standby {} has a defect: {fault}", place.id));
-        }
-        held.stream = None;
-        let delay = held.tracker.failed(fault, self.since_boot());
-        held.retry_at = self.now + delay.as_micros() as u64;
-    }
-
-    /// Lists the parts, or else creates the copy and starts both agents. All wait for the engines.
-    fn open_stream(&mut self, view: View<'_>, held: &mut Held) -> Progress {
-        let View { host, state, standby, place } = view;
-        if self.host(host).engine.mode != Mode::Up {
-            return Ok(None);
-        }
-        if place.phase.is_whole()
-            && let Some(step) = self.examine(view, &mut held.tracker)?
-        {
-            return Ok(Some(step));
-        }
-        let peer = self.reach(host, &place.source).ok_or_else(silent_source)?;
-        if self.host(peer.host).engine.mode != Mode::Up
-            || !is_granted(may_feed(&peer.state, &peer.node, &place.node, place.id))?
-        {
-            return Ok(None);
-        }
-        let group = peer.state.group(&standby.group).ok_or_else(changed)?;
-        let source = self.find_source(&peer, &group)?;
-        let Some(copy) = view.copy() else {
-            let parts = group.parts.into_iter().map(|(part, _)| part).collect();
-            return Ok(Some(StandbyReport::Listed { parts }));
-        };
-        if !place.phase.is_whole()
-            && let Some(taken) = create(&mut self.host_mut(host).engine, state, copy)?
-        {
-            return Ok(Some(StandbyReport::Hindered { cause: Some(taken) }));
-        }
-        self.start_agents(view, copy, (&peer, source), held)
-    }
-
-    /// Checks a whole copy without the source, and finds its time after a start of the daemon.
-    fn examine(&mut self, view: View<'_>, tracker: &mut Tracker) -> Progress {
-        let copy = view.copy().ok_or_else(changed)?;
-        if !copy.is_marked {
-            return Err(interrupted("the copy is being marked"));
-        }
-        let engine = &mut self.host_mut(view.host).engine;
-        if !engine.has_volume(&copy.location()) {
-            return Ok(Some(StandbyReport::Gone));
-        }
-        if tracker.as_of.is_some() {
-            return Ok(None);
-        }
-        match engine.settle(copy, view.place.id)? {
-            state @ StandbyState::Whole { time, .. } => {
-                self.recall_age(view, tracker, time);
-                tracker.record(&StandbyNews { state, age: None }, self.since_boot());
-                Ok(None)
-            }
-            other => self.ending(other),
-        }
-    }
-
-    /// Learns the age from an earlier daemon of this boot. An agent has found the time `as_of`.
-    fn recall_age(&self, view: View<'_>, tracker: &mut Tracker, as_of: WallMs) {
-        let lost_since = primary_lost_since(view.state, view.standby);
-        tracker.freshness.observe_primary(lost_since, self.since_boot());
-        if let Some(note) = self.host(view.host).engine.notes.ages.get(&view.place.id) {
-            tracker.freshness.recall(note, as_of);
-        }
-    }
-
-    fn start_agents(
-        &mut self,
-        view: View<'_>,
-        copy: &VolumeCopy,
-        (peer, source): (&Peer, Site),
-        held: &mut Held,
-    ) -> Progress {
-        let View { host, standby, place, .. } = view;
-        let number = self.random.next();
-        let volume = copy.location();
-        let engine = &mut self.host_mut(host).engine;
-        engine.open_work(&volume, place.id)?;
-        let is_whole = place.phase.is_whole() || engine.marked_role(&volume) == Some(Role::Standby);
-        let inheritance = engine.inheritance(copy);
-        let key = [number.to_le_bytes()[0]; 32];
-        let engine_start = engine.started_at_ms;
-        let agent = write_to_copy(engine, &volume, |disk| {
-            jaco_refresh::StandbySide::open(disk, key, inheritance)
-        })?;
-        let state = agent.state();
-        let takes_refreshes = matches!(state, StandbyState::Whole { .. })
-            || (state == StandbyState::Filling && !is_whole);
-        if !takes_refreshes {
-            return self.ending(state);
-        }
-        held.tracker.record(&StandbyNews { state, age: None }, self.since_boot());
-        let copy = Site { host, volume };
-        self.start_source_agent(peer, place.id, number, (&source, &copy))?;
-        held.stream = Some(Stream {
-            number,
-            group: standby.group.clone(),
-            source_node: peer.node.clone(),
-            source,
-            copy,
-            engine_start,
-            agent,
-            heard_at: self.now,
-            answered_at: self.now,
-        });
-        Ok(None)
-    }
-
-    fn take_messages(
-        &mut self,
-        view: View<'_>,
-        stream: &mut Stream,
-        tracker: &mut Tracker,
-    ) -> Progress {
-        let has_same_copy = view.copy().is_some_and(|copy| copy.location() == stream.copy.volume);
-        if view.place.source != stream.source_node || !has_same_copy {
-            return Err(changed());
-        }
-        check_agent(&self.host(view.host).engine, stream.engine_start)?;
-        if self.reach(view.host, &stream.source_node).is_none() {
-            let is_silent = self.now > stream.heard_at + SILENCE_MAX;
-            return if is_silent { Err(silent_source()) } else { Ok(None) };
-        }
-        stream.heard_at = self.now;
-        for _ in 0..self.random.between(1, STEPS_MAX) {
-            let link = self.link_mut(stream.source.host, &stream.group, stream.number)?;
-            link.heard_at = stream.heard_at;
-            let Some(message) = link.to_standby.pop_front() else { break };
-            if self.take_message(&message, stream, tracker)? == Step::Diverged {
-                return self.ending(stream.agent.state());
-            }
-        }
-        Ok(None)
-    }
-
-    fn take_message(
-        &mut self,
-        message: &[u8],
-        stream: &mut Stream,
-        tracker: &mut Tracker,
-    ) -> Result<Step, Fault> {
-        let Stream { source, copy, agent, .. } = stream;
-        let answers = Messages::default();
-        self.limit_room(copy.host);
-        let step = self.checking_refresh(source, copy, |world| {
-            let engine = &mut world.host_mut(copy.host).engine;
-            write_to_copy(engine, &copy.volume, |disk| agent.receive(message, disk, &answers))
-        })?;
-        if let Step::Advanced(_, timing) = step {
-            let age = timing.age_after(Millis((self.now - stream.answered_at) / MILLI));
-            let news = StandbyNews { state: stream.agent.state(), age: Some(age) };
-            tracker.record(&news, self.since_boot());
-            self.host_mut(stream.copy.host).engine.notes.own.insert(stream.copy.volume.clone());
-        }
-        if step != Step::Taken {
-            stream.answered_at = self.now;
-        }
-        let link = self.link_mut(stream.source.host, &stream.group, stream.number)?;
-        link.to_source.extend(answers.take());
-        Ok(step)
-    }
-
-    /// Returns the report of a copy that cannot be refreshed. No fault damages one.
-    fn ending(&mut self, found: StandbyState) -> Progress {
-        match found {
-            StandbyState::Diverged { time, .. } => {
-                self.count(Milestone::Divergence);
-                Ok(Some(StandbyReport::Diverged { data_as_of: time, log_as_of: None }))
-            }
-            StandbyState::Damaged(reason) => {
-                self.violate(format!("invariant 251: a standby is damaged: {reason}"));
-                Ok(Some(StandbyReport::Gone))
-            }
-            StandbyState::Filling => Ok(Some(StandbyReport::Gone)),
-            StandbyState::Whole { .. } => Err(changed()),
-        }
-    }
-
-    /// Makes the standby that a promotion takes one whole point, and returns the time of its data.
-    pub(crate) fn settle_for_promotion(
-        &mut self,
-        host: HostId,
-        state: &State,
-        operation: &DataOperation,
-    ) -> Result<WallMs, Fault> {
-        let standby = state.standbys.get(&operation.group).ok_or_else(no_standby)?;
-        let place = standby.whole().ok_or_else(no_standby)?;
+/// Takes the next step for a standby on `host`. Returns true once it is no longer to be maintained.
+pub(crate) fn maintain_standby(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    me: &NodeId,
+    id: u64,
+) -> bool {
+    let now = since_boot(world);
+    let known = memory_mut(world, host).and_then(|memory| memory.held.remove(&id));
+    let new = || Held { tracker: Tracker::new(id, now), stream: None, retry_at: 0 };
+    let mut held = known.unwrap_or_else(new);
+    let is_wanted = should_maintain(state, me, id);
+    if is_wanted && let Some((standby, place)) = standby_at(state, id) {
         let view = View { host, state, standby, place };
-        let copy = view.copy().ok_or_else(no_standby)?;
-        let as_of = match self.host_mut(host).engine.settle(copy, place.id)? {
-            StandbyState::Whole { time, .. } | StandbyState::Diverged { time, .. } => time,
-            StandbyState::Filling => return Err(no_standby()),
-            StandbyState::Damaged(reason) => return Err(reason),
-        };
-        if operation.as_promotion().is_some_and(|work| work.cause == PromotionCause::Auto) {
-            let spec = state.group(&operation.group).and_then(|group| group.standby);
-            let max_age = spec.map_or(StandbySpec::MAX_AGE, |spec| spec.max_age);
-            let now = self.since_boot();
-            let held = self.memory_mut(host).and_then(|memory| memory.held.get(&place.id));
-            let known = held.map(|held| held.tracker.clone());
-            let mut tracker = known.unwrap_or_else(|| Tracker::new(place.id, now));
-            self.recall_age(view, &mut tracker, as_of);
-            tracker.found(as_of);
-            tracker.freshness.check_age_at_loss(max_age.std(), now)?;
-        }
-        Ok(as_of)
+        monitor(world, view, &mut held.tracker);
+        keep_trying(world, view, &mut held);
+    } else {
+        held.stream = None;
     }
+    if let Some(memory) = memory_mut(world, host) {
+        memory.held.insert(id, held);
+    }
+    !is_wanted
+}
+
+fn monitor(world: &mut World, view: View<'_>, tracker: &mut Tracker) {
+    let View { host, state, standby, place } = view;
+    let now = since_boot(world);
+    tracker.freshness.observe_primary(primary_lost_since(state, standby), now);
+    if world.now.is_multiple_of(NOTE_INTERVAL)
+        && let Some(age) = tracker.as_of.and_then(|as_of| tracker.freshness.note(as_of))
+    {
+        world.host_mut(host).engine.notes.ages.insert(place.id, age);
+    }
+    let duty = Duty::Monitor(place.id);
+    if !world.now.is_multiple_of(SECOND) || is_reporting(world, host, duty) {
+        return;
+    }
+    let Some(spec) = state.group(&standby.group).and_then(|group| group.standby) else {
+        return;
+    };
+    if let Some(step) = tracker.next_report(standby, spec.max_age.std(), now) {
+        if matches!(step, StandbyReport::Stale { .. }) {
+            count(world, Milestone::StaleStandby);
+        }
+        report_for(world, host, duty, DataReport::Standby { id: place.id, step });
+    }
+}
+
+fn keep_trying(world: &mut World, view: View<'_>, held: &mut Held) {
+    let View { host, place, .. } = view;
+    let duty = Duty::Attempts(place.id);
+    if world.now < held.retry_at || is_reporting(world, host, duty) {
+        return;
+    }
+    let progress = match &mut held.stream {
+        Some(stream) => take_messages(world, view, stream, &mut held.tracker),
+        None => open_stream(world, view, held),
+    };
+    let fault = match progress {
+        Ok(None) => return,
+        Ok(Some(step)) => {
+            if matches!(step, StandbyReport::Listed { .. }) {
+                held.tracker.listed();
+            }
+            report_for(world, host, duty, DataReport::Standby { id: place.id, step });
+            if place.copies.is_empty() {
+                return;
+            }
+            changed()
+        }
+        Err(fault) => fault,
+    };
+    world.trace.note(world.now, &[23, host.number(), place.id], || {
+        format!("{host}   standbys: {} is interrupted: {fault}", place.id)
+    });
+    if fault.code == ErrorCode::Internal {
+        world.violate(format!("the refresh of standby {} has a defect: {fault}", place.id));
+    }
+    held.stream = None;
+    let delay = held.tracker.failed(fault, since_boot(world));
+    held.retry_at = world.now + delay.as_micros() as u64;
+}
+
+/// Lists the parts, or else creates the copy and starts both agents. All wait for the engines.
+fn open_stream(world: &mut World, view: View<'_>, held: &mut Held) -> Progress {
+    let View { host, state, standby, place } = view;
+    if world.host(host).engine.mode != Mode::Up {
+        return Ok(None);
+    }
+    if place.phase.is_whole()
+        && let Some(step) = examine(world, view, &mut held.tracker)?
+    {
+        return Ok(Some(step));
+    }
+    let peer = moves::reach(world, host, &place.source).ok_or_else(silent_source)?;
+    if world.host(peer.host).engine.mode != Mode::Up
+        || !is_granted(may_feed(&peer.state, &peer.node, &place.node, place.id))?
+    {
+        return Ok(None);
+    }
+    let group = peer.state.group(&standby.group).ok_or_else(changed)?;
+    let source = feed::find_source(world, &peer, &group)?;
+    let Some(copy) = view.copy() else {
+        let parts = group.parts.into_iter().map(|(part, _)| part).collect();
+        return Ok(Some(StandbyReport::Listed { parts }));
+    };
+    if !place.phase.is_whole()
+        && let Some(taken) = create(&mut world.host_mut(host).engine, state, copy)?
+    {
+        return Ok(Some(StandbyReport::Hindered { cause: Some(taken) }));
+    }
+    start_agents(world, view, copy, (&peer, source), held)
+}
+
+/// Checks a whole copy without the source, and finds its time after a start of the daemon.
+fn examine(world: &mut World, view: View<'_>, tracker: &mut Tracker) -> Progress {
+    let copy = view.copy().ok_or_else(changed)?;
+    if !copy.is_marked {
+        return Err(interrupted("the copy is being marked"));
+    }
+    let engine = &mut world.host_mut(view.host).engine;
+    if !engine.has_volume(&copy.location()) {
+        return Ok(Some(StandbyReport::Gone));
+    }
+    if tracker.as_of.is_some() {
+        return Ok(None);
+    }
+    match engine.settle(copy, view.place.id)? {
+        state @ StandbyState::Whole { time, .. } => {
+            recall_age(world, view, tracker, time);
+            tracker.record(&StandbyNews { state, age: None }, since_boot(world));
+            Ok(None)
+        }
+        other => ending(world, other),
+    }
+}
+
+/// Learns the age from an earlier daemon of this boot. An agent has found the time `as_of`.
+fn recall_age(world: &World, view: View<'_>, tracker: &mut Tracker, as_of: WallMs) {
+    let lost_since = primary_lost_since(view.state, view.standby);
+    tracker.freshness.observe_primary(lost_since, since_boot(world));
+    if let Some(note) = world.host(view.host).engine.notes.ages.get(&view.place.id) {
+        tracker.freshness.recall(note, as_of);
+    }
+}
+
+fn start_agents(
+    world: &mut World,
+    view: View<'_>,
+    copy: &VolumeCopy,
+    (peer, source): (&Peer, Site),
+    held: &mut Held,
+) -> Progress {
+    let View { host, standby, place, .. } = view;
+    let number = world.random.next();
+    let volume = copy.location();
+    let engine = &mut world.host_mut(host).engine;
+    engine.open_work(&volume, place.id)?;
+    let is_whole = place.phase.is_whole() || engine.marked_role(&volume) == Some(Role::Standby);
+    let inheritance = engine.inheritance(copy);
+    let key = [number.to_le_bytes()[0]; 32];
+    let engine_start = engine.started_at_ms;
+    let agent = write_to_copy(engine, &volume, |disk| {
+        jaco_refresh::StandbySide::open(disk, key, inheritance)
+    })?;
+    let state = agent.state();
+    let takes_refreshes = matches!(state, StandbyState::Whole { .. })
+        || (state == StandbyState::Filling && !is_whole);
+    if !takes_refreshes {
+        return ending(world, state);
+    }
+    held.tracker.record(&StandbyNews { state, age: None }, since_boot(world));
+    let copy = Site { host, volume };
+    feed::start_source_agent(world, peer, place.id, number, (&source, &copy))?;
+    held.stream = Some(Stream {
+        number,
+        group: standby.group.clone(),
+        source_node: peer.node.clone(),
+        source,
+        copy,
+        engine_start,
+        agent,
+        heard_at: world.now,
+        answered_at: world.now,
+    });
+    Ok(None)
+}
+
+fn take_messages(
+    world: &mut World,
+    view: View<'_>,
+    stream: &mut Stream,
+    tracker: &mut Tracker,
+) -> Progress {
+    let has_same_copy = view.copy().is_some_and(|copy| copy.location() == stream.copy.volume);
+    if view.place.source != stream.source_node || !has_same_copy {
+        return Err(changed());
+    }
+    check_agent(&world.host(view.host).engine, stream.engine_start)?;
+    if moves::reach(world, view.host, &stream.source_node).is_none() {
+        let is_silent = world.now > stream.heard_at + SILENCE_MAX;
+        return if is_silent { Err(silent_source()) } else { Ok(None) };
+    }
+    stream.heard_at = world.now;
+    for _ in 0..world.random.between(1, STEPS_MAX) {
+        let link = feed::link_mut(world, stream.source.host, &stream.group, stream.number)?;
+        link.heard_at = stream.heard_at;
+        let Some(message) = link.to_standby.pop_front() else { break };
+        if take_message(world, &message, stream, tracker)? == Step::Diverged {
+            return ending(world, stream.agent.state());
+        }
+    }
+    Ok(None)
+}
+
+fn take_message(
+    world: &mut World,
+    message: &[u8],
+    stream: &mut Stream,
+    tracker: &mut Tracker,
+) -> Result<Step, Fault> {
+    let Stream { source, copy, agent, .. } = stream;
+    let answers = Messages::default();
+    moves::limit_room(world, copy.host);
+    let step = data::checking_refresh(world, source, copy, |world| {
+        let engine = &mut world.host_mut(copy.host).engine;
+        write_to_copy(engine, &copy.volume, |disk| agent.receive(message, disk, &answers))
+    })?;
+    if let Step::Advanced(_, timing) = step {
+        let age = timing.age_after(Millis((world.now - stream.answered_at) / MILLI));
+        let news = StandbyNews { state: stream.agent.state(), age: Some(age) };
+        tracker.record(&news, since_boot(world));
+        world.host_mut(stream.copy.host).engine.notes.own.insert(stream.copy.volume.clone());
+    }
+    if step != Step::Taken {
+        stream.answered_at = world.now;
+    }
+    let link = feed::link_mut(world, stream.source.host, &stream.group, stream.number)?;
+    link.to_source.extend(answers.take());
+    Ok(step)
+}
+
+/// Returns the report of a copy that cannot be refreshed. No fault damages one.
+fn ending(world: &mut World, found: StandbyState) -> Progress {
+    match found {
+        StandbyState::Diverged { time, .. } => {
+            count(world, Milestone::Divergence);
+            Ok(Some(StandbyReport::Diverged { data_as_of: time, log_as_of: None }))
+        }
+        StandbyState::Damaged(reason) => {
+            world.violate(format!("invariant 251: a standby is damaged: {reason}"));
+            Ok(Some(StandbyReport::Gone))
+        }
+        StandbyState::Filling => Ok(Some(StandbyReport::Gone)),
+        StandbyState::Whole { .. } => Err(changed()),
+    }
+}
+
+/// Makes the standby that a promotion takes one whole point, and returns the time of its data.
+pub(crate) fn settle_for_promotion(
+    world: &mut World,
+    host: HostId,
+    state: &State,
+    operation: &DataOperation,
+) -> Result<WallMs, Fault> {
+    let standby = state.standbys.get(&operation.group).ok_or_else(no_standby)?;
+    let place = standby.whole().ok_or_else(no_standby)?;
+    let view = View { host, state, standby, place };
+    let copy = view.copy().ok_or_else(no_standby)?;
+    let as_of = match world.host_mut(host).engine.settle(copy, place.id)? {
+        StandbyState::Whole { time, .. } | StandbyState::Diverged { time, .. } => time,
+        StandbyState::Filling => return Err(no_standby()),
+        StandbyState::Damaged(reason) => return Err(reason),
+    };
+    if operation.as_promotion().is_some_and(|work| work.cause == PromotionCause::Auto) {
+        let spec = state.group(&operation.group).and_then(|group| group.standby);
+        let max_age = spec.map_or(StandbySpec::MAX_AGE, |spec| spec.max_age);
+        let now = since_boot(world);
+        let held = memory_mut(world, host).and_then(|memory| memory.held.get(&place.id));
+        let known = held.map(|held| held.tracker.clone());
+        let mut tracker = known.unwrap_or_else(|| Tracker::new(place.id, now));
+        recall_age(world, view, &mut tracker, as_of);
+        tracker.found(as_of);
+        tracker.freshness.check_age_at_loss(max_age.std(), now)?;
+    }
+    Ok(as_of)
 }
 
 /// Creates a copy, unless an earlier attempt has left it. Returns the hindrance if its name is taken.

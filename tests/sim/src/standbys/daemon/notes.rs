@@ -2,11 +2,11 @@
 //!
 //! The work files are on the disk in memory of their copy, so a copy has those of one standby at most.
 
-use super::Duty;
+use super::{Duty, report_for};
 use crate::engine::{Engine, Mode};
 use crate::event::HostId;
 use crate::moves::write_to_copy;
-use crate::standbys::Milestone;
+use crate::standbys::{Milestone, count};
 use crate::world::World;
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{Marker, Role, VolumeCopy};
@@ -156,54 +156,51 @@ impl Engine {
     }
 }
 
-impl World {
-    /// Closes the work files of the copies that are no standby any more, and that no agent has.
-    pub(super) fn close_ended_work(&mut self, host: HostId, state: &State, me: &NodeId) {
-        let this = self.host(host);
-        let Some(process) = this.running() else { return };
-        if this.engine.mode != Mode::Up {
-            return;
-        }
-        let mut ended = Vec::new();
-        for (volume, id) in &this.engine.notes.work {
-            let Some(copy) = copy_at(state, volume, me) else { continue };
-            let is_maintained =
-                process.volumes.standbys.maintained().any(|(other, _)| other == *id);
-            let is_moved = process.volumes.is_moving(&copy.group);
-            if !matches!(copy.role, Role::Filling | Role::Standby) && !is_maintained && !is_moved {
-                ended.push(copy);
-            }
-        }
-        for copy in ended {
-            // The next tick tries again.
-            _ = self.host_mut(host).engine.close_work(copy);
+/// Closes the work files of the copies that are no standby any more, and that no agent has.
+pub(super) fn close_ended_work(world: &mut World, host: HostId, state: &State, me: &NodeId) {
+    let this = world.host(host);
+    let Some(process) = this.running() else { return };
+    if this.engine.mode != Mode::Up {
+        return;
+    }
+    let mut ended = Vec::new();
+    for (volume, id) in &this.engine.notes.work {
+        let Some(copy) = copy_at(state, volume, me) else { continue };
+        let is_maintained = process.volumes.standbys.maintained().any(|(other, _)| other == *id);
+        let is_moved = process.volumes.is_moving(&copy.group);
+        if !matches!(copy.role, Role::Filling | Role::Standby) && !is_maintained && !is_moved {
+            ended.push(copy);
         }
     }
+    for copy in ended {
+        // The next tick tries again.
+        _ = world.host_mut(host).engine.close_work(copy);
+    }
+}
 
-    /// Compares the notes with the state, once after each rescue and each start of the daemon.
-    pub(crate) fn report_found_copies(&mut self, host: HostId) {
-        let this = self.host_mut(host);
-        let Some(process) = this.process.as_deref_mut() else { return };
-        let Some(state) = process.published.clone() else { return };
-        let epoch = state.lineage().epoch;
-        let can_act = this.paused_until.is_none() && this.engine.mode == Mode::Up;
-        if !can_act || process.volumes.standbys.compared_in.replace(epoch) == Some(epoch) {
-            return;
+/// Compares the notes with the state, once after each rescue and each start of the daemon.
+pub(crate) fn report_found_copies(world: &mut World, host: HostId) {
+    let this = world.host_mut(host);
+    let Some(process) = this.process.as_deref_mut() else { return };
+    let Some(state) = process.published.clone() else { return };
+    let epoch = state.lineage().epoch;
+    let can_act = this.paused_until.is_none() && this.engine.mode == Mode::Up;
+    if !can_act || process.volumes.standbys.compared_in.replace(epoch) == Some(epoch) {
+        return;
+    }
+    let Engine { notes, markers, .. } = &mut this.engine;
+    notes.whole.retain(|volume, _| markers.contains_key(volume));
+    let mut copies = Vec::new();
+    for note in notes.whole.values_mut().filter(|note| note.confirmed_in < epoch) {
+        let record = state.volume_copies.get(&note.copy.key).map(AsRef::as_ref);
+        if is_misjudged(record, &note.copy.marker) {
+            copies.push(note.copy.clone());
+        } else if record.is_some_and(|record| record.is_marked) {
+            note.confirmed_in = epoch;
         }
-        let Engine { notes, markers, .. } = &mut this.engine;
-        notes.whole.retain(|volume, _| markers.contains_key(volume));
-        let mut copies = Vec::new();
-        for note in notes.whole.values_mut().filter(|note| note.confirmed_in < epoch) {
-            let record = state.volume_copies.get(&note.copy.key).map(AsRef::as_ref);
-            if is_misjudged(record, &note.copy.marker) {
-                copies.push(note.copy.clone());
-            } else if record.is_some_and(|record| record.is_marked) {
-                note.confirmed_in = epoch;
-            }
-        }
-        if !copies.is_empty() {
-            self.count(Milestone::FoundCopy);
-            self.report_for(host, Duty::FoundCopies, DataReport::Found { copies });
-        }
+    }
+    if !copies.is_empty() {
+        count(world, Milestone::FoundCopy);
+        report_for(world, host, Duty::FoundCopies, DataReport::Found { copies });
     }
 }

@@ -3,9 +3,11 @@
 //! A look goes on one [`Stage`] at a time, and anything can happen between two of them.
 
 use super::feed::{Feed, Link};
+use super::since_boot;
+use crate::backups;
 use crate::bug::Bug;
 use crate::moves::{gone, write_to_copy};
-use crate::standbys::{Milestone, Site};
+use crate::standbys::{Milestone, Site, count, data, disk_of};
 use crate::world::World;
 use jaco_kit_core::Mono;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
@@ -143,171 +145,170 @@ impl SourceAgent {
     }
 }
 
-impl World {
-    pub(super) fn step_source_agent(
-        &mut self,
-        state: &State,
-        feed: &mut Feed,
-        agent: &mut SourceAgent,
-    ) -> Result<(), Fault> {
-        while let Some(answer) = agent.link.to_source.pop_front() {
-            agent.side.receive(&answer)?;
-            agent.answered_at = self.since_boot();
+pub(super) fn step_source_agent(
+    world: &mut World,
+    state: &State,
+    feed: &mut Feed,
+    agent: &mut SourceAgent,
+) -> Result<(), Fault> {
+    while let Some(answer) = agent.link.to_source.pop_front() {
+        agent.side.receive(&answer)?;
+        agent.answered_at = since_boot(world);
+    }
+    if agent.side.is_waiting() {
+        return Ok(());
+    }
+    agent.look = match agent.look.take() {
+        None => begin_look(world, state, feed, agent)?.map(|look| (look, Stage::Compare)),
+        Some((look, stage)) => {
+            take_stage(world, state, feed, agent, (look, stage))?.map(|next| (look, next))
         }
-        if agent.side.is_waiting() {
-            return Ok(());
+    };
+    agent.link.to_standby.extend(agent.pipe.take());
+    Ok(())
+}
+
+fn current_moment(world: &World) -> Moment {
+    Moment { time: WallMs(world.true_time()), mono: since_boot(world) }
+}
+
+fn begin_look(
+    world: &World,
+    state: &State,
+    feed: &Feed,
+    agent: &mut SourceAgent,
+) -> Result<Option<Look>, Fault> {
+    let every = agent.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
+    let is_whole = state.whole_standby(&agent.group.key).is_some();
+    let around = Circumstances { every, is_whole, may_capture: true };
+    let round = match feed.cadence.next(around, since_boot(world)) {
+        _ if feed.is_requested => Round::Capture { is_forced: false },
+        Round::Wait(_) => return Ok(None),
+        round => round,
+    };
+    let look = Look { round, start: current_moment(world), is_requested: feed.is_requested };
+    agent.prepare_if_needed(look)?;
+    Ok(Some(look))
+}
+
+/// Returns the next stage, or `None` at the end of the look.
+fn take_stage(
+    world: &mut World,
+    state: &State,
+    feed: &mut Feed,
+    agent: &mut SourceAgent,
+    (look, stage): (Look, Stage),
+) -> Result<Option<Stage>, Fault> {
+    let now = since_boot(world);
+    let disk = disk_of(world, &agent.source).ok_or_else(|| gone(&agent.source.volume))?;
+    let next = match stage {
+        Stage::Compare => agent.compare(look, disk, now)?,
+        Stage::Fill => {
+            agent.side.fill(disk, &agent.pipe)?;
+            agent.has_filled = true;
+            Stage::End(Finding::Filled)
         }
-        agent.look = match agent.look.take() {
-            None => self.begin_look(state, feed, agent)?.map(|look| (look, Stage::Compare)),
-            Some((look, stage)) => {
-                self.take_stage(state, feed, agent, (look, stage))?.map(|next| (look, next))
+        Stage::TryQuiet => agent.try_quiet(look, disk)?,
+        Stage::Rehearse => {
+            if agent.side.rehearse(disk, false)?.is_equal {
+                return agent.confirm(look, now).map(Some);
             }
-        };
-        agent.link.to_standby.extend(agent.pipe.take());
-        Ok(())
-    }
-
-    fn moment(&self) -> Moment {
-        Moment { time: WallMs(self.true_time()), mono: self.since_boot() }
-    }
-
-    fn begin_look(
-        &self,
-        state: &State,
-        feed: &Feed,
-        agent: &mut SourceAgent,
-    ) -> Result<Option<Look>, Fault> {
-        let every = agent.group.standby.as_ref().and_then(|spec| spec.every).map(Millis::std);
-        let is_whole = state.whole_standby(&agent.group.key).is_some();
-        let around = Circumstances { every, is_whole, may_capture: true };
-        let round = match feed.cadence.next(around, self.since_boot()) {
-            _ if feed.is_requested => Round::Capture { is_forced: false },
-            Round::Wait(_) => return Ok(None),
-            round => round,
-        };
-        let look = Look { round, start: self.moment(), is_requested: feed.is_requested };
-        agent.prepare_if_needed(look)?;
-        Ok(Some(look))
-    }
-
-    /// Returns the next stage, or `None` at the end of the look.
-    fn take_stage(
-        &mut self,
-        state: &State,
-        feed: &mut Feed,
-        agent: &mut SourceAgent,
-        (look, stage): (Look, Stage),
-    ) -> Result<Option<Stage>, Fault> {
-        let now = self.since_boot();
-        let disk = self.disk_of(&agent.source).ok_or_else(|| gone(&agent.source.volume))?;
-        let next = match stage {
-            Stage::Compare => agent.compare(look, disk, now)?,
-            Stage::Fill => {
-                agent.side.fill(disk, &agent.pipe)?;
-                agent.has_filled = true;
-                Stage::End(Finding::Filled)
-            }
-            Stage::TryQuiet => agent.try_quiet(look, disk)?,
-            Stage::Rehearse => {
-                if agent.side.rehearse(disk, false)?.is_equal {
-                    return agent.confirm(look, now).map(Some);
-                }
-                feed.cadence.capturing(now.since(look.start.mono), now);
-                self.ask_for_pause(state, agent);
-                Stage::Pause(now)
-            }
-            Stage::Pause(asked_at) => self.pause_writers(agent, asked_at)?,
-            // The simulated engine keeps the order of two events only if they are apart.
-            Stage::Read(paused_at) if paused_at.mono == now => Stage::Read(paused_at),
-            Stage::Read(paused_at) => {
-                agent.side.read_held(disk, false, &agent.pipe)?;
-                agent.side.send_deferred(disk, &agent.pipe)?;
-                self.resume_writers(agent);
-                feed.cadence.capturing(now.since(look.start.mono), now);
-                let held = Millis::from(now.since(paused_at.mono));
-                Stage::Seal(paused_at, Finding::Captured { held })
-            }
-            Stage::Seal(moment, finding) => {
-                if self.random.chance(SENDING_RATE) {
-                    return Ok(Some(Stage::Seal(moment, finding)));
-                }
-                self.seal_point(agent, moment)?;
-                Stage::End(finding)
-            }
-            Stage::End(finding) => {
-                self.end_look(feed, agent, look, finding);
-                return Ok(None);
-            }
-        };
-        Ok(Some(next))
-    }
-
-    fn ask_for_pause(&mut self, state: &State, agent: &mut SourceAgent) {
-        if agent.side.is_whole() {
-            self.check_pause_is_needed(&agent.source, &agent.copy);
+            feed.cadence.capturing(now.since(look.start.mono), now);
+            ask_for_pause(world, state, agent);
+            Stage::Pause(now)
         }
-        let hold = self.random.next() | HOLD_FLAG;
-        agent.hold = Some(hold);
-        self.reserve_hold(agent.source.host, state, hold, &agent.group);
-    }
-
-    fn pause_writers(&mut self, agent: &mut SourceAgent, asked_at: Mono) -> Result<Stage, Fault> {
-        let host = agent.source.host;
-        let hold = agent.hold.unwrap_or_default();
-        match self.take_hold_notice(host, hold) {
-            Some(HoldNotice::Reserved(members)) => {
-                self.begin_hold(host, hold, &agent.group, &members);
-                Ok(Stage::Read(self.moment()))
-            }
-            None if self.since_boot().since(asked_at) < RESERVE_MAX => Ok(Stage::Pause(asked_at)),
-            _ => {
-                self.resume_writers(agent);
-                agent.side.abort(&agent.pipe)?;
-                let fault = Fault::new(ErrorCode::PauseTooLong, "the hold was broken");
-                Ok(Stage::End(Finding::Failed(fault)))
-            }
+        Stage::Pause(asked_at) => pause_writers(world, agent, asked_at)?,
+        // The simulated engine keeps the order of two events only if they are apart.
+        Stage::Read(paused_at) if paused_at.mono == now => Stage::Read(paused_at),
+        Stage::Read(paused_at) => {
+            agent.side.read_held(disk, false, &agent.pipe)?;
+            agent.side.send_deferred(disk, &agent.pipe)?;
+            resume_writers(world, agent);
+            feed.cadence.capturing(now.since(look.start.mono), now);
+            let held = Millis::from(now.since(paused_at.mono));
+            Stage::Seal(paused_at, Finding::Captured { held })
         }
-    }
+        Stage::Seal(moment, finding) => {
+            if world.random.chance(SENDING_RATE) {
+                return Ok(Some(Stage::Seal(moment, finding)));
+            }
+            seal_point(world, agent, moment)?;
+            Stage::End(finding)
+        }
+        Stage::End(finding) => {
+            end_look(world, feed, agent, look, finding);
+            return Ok(None);
+        }
+    };
+    Ok(Some(next))
+}
 
-    fn resume_writers(&mut self, agent: &mut SourceAgent) {
-        if let Some(hold) = agent.hold.take() {
-            self.release_hold(agent.source.host, hold);
+fn ask_for_pause(world: &mut World, state: &State, agent: &mut SourceAgent) {
+    if agent.side.is_whole() {
+        data::check_pause_is_needed(world, &agent.source, &agent.copy);
+    }
+    let hold = world.random.next() | HOLD_FLAG;
+    agent.hold = Some(hold);
+    backups::reserve_hold(world, agent.source.host, state, hold, &agent.group);
+}
+
+fn pause_writers(
+    world: &mut World,
+    agent: &mut SourceAgent,
+    asked_at: Mono,
+) -> Result<Stage, Fault> {
+    let host = agent.source.host;
+    let hold = agent.hold.unwrap_or_default();
+    match backups::take_hold_notice(world, host, hold) {
+        Some(HoldNotice::Reserved(members)) => {
+            backups::begin_hold(world, host, hold, &agent.group, &members);
+            Ok(Stage::Read(current_moment(world)))
+        }
+        None if since_boot(world).since(asked_at) < RESERVE_MAX => Ok(Stage::Pause(asked_at)),
+        _ => {
+            resume_writers(world, agent);
+            agent.side.abort(&agent.pipe)?;
+            let fault = Fault::new(ErrorCode::PauseTooLong, "the hold was broken");
+            Ok(Stage::End(Finding::Failed(fault)))
         }
     }
+}
 
-    fn seal_point(&mut self, agent: &mut SourceAgent, moment: Moment) -> Result<(), Fault> {
-        let now = self.moment();
-        let moment = if self.plan.bug == Some(Bug::LatePointTime) { now } else { moment };
-        let timing = agent.timing(moment, now.mono);
-        let SourceAgent { side, pipe, source, .. } = agent;
-        let engine = &mut self.host_mut(source.host).engine;
-        write_to_copy(engine, &source.volume, |disk| side.seal(timing, None, disk, pipe))
+fn resume_writers(world: &mut World, agent: &mut SourceAgent) {
+    if let Some(hold) = agent.hold.take() {
+        backups::release_hold(world, agent.source.host, hold);
     }
+}
 
-    fn end_look(&mut self, feed: &mut Feed, agent: &SourceAgent, look: Look, finding: Finding) {
-        let host = agent.source.host;
-        self.trace.note(self.now, &[25, host.number()], || {
-            format!(
-                "{host}   standbys: {:?} at {} ends as {finding:?}",
-                look.round, agent.group.key
-            )
-        });
-        let point = match finding {
-            Finding::Quiet => Some(Milestone::QuietPoint),
-            Finding::Captured { .. } => Some(Milestone::PausedPoint),
-            _ => None,
-        };
-        if let Some(point) = point {
-            self.count(point);
-        }
-        let is_current = point.is_some() || finding == Finding::Unchanged;
-        if is_current && self.leader().is_none() {
-            self.count(Milestone::RefreshWithoutLeader);
-        }
-        if is_current && look.is_requested {
-            feed.is_requested = false;
-        }
-        let looked = Looked { rest: rest_after(&finding, Duration::ZERO), finding };
-        feed.cadence.looked(look.round, &looked, look.start.mono, self.since_boot());
+fn seal_point(world: &mut World, agent: &mut SourceAgent, moment: Moment) -> Result<(), Fault> {
+    let now = current_moment(world);
+    let moment = if world.plan.bug == Some(Bug::LatePointTime) { now } else { moment };
+    let timing = agent.timing(moment, now.mono);
+    let SourceAgent { side, pipe, source, .. } = agent;
+    let engine = &mut world.host_mut(source.host).engine;
+    write_to_copy(engine, &source.volume, |disk| side.seal(timing, None, disk, pipe))
+}
+
+fn end_look(world: &mut World, feed: &mut Feed, agent: &SourceAgent, look: Look, finding: Finding) {
+    let host = agent.source.host;
+    world.trace.note(world.now, &[25, host.number()], || {
+        format!("{host}   standbys: {:?} at {} ends as {finding:?}", look.round, agent.group.key)
+    });
+    let point = match finding {
+        Finding::Quiet => Some(Milestone::QuietPoint),
+        Finding::Captured { .. } => Some(Milestone::PausedPoint),
+        _ => None,
+    };
+    if let Some(point) = point {
+        count(world, point);
     }
+    let is_current = point.is_some() || finding == Finding::Unchanged;
+    if is_current && world.leader().is_none() {
+        count(world, Milestone::RefreshWithoutLeader);
+    }
+    if is_current && look.is_requested {
+        feed.is_requested = false;
+    }
+    let looked = Looked { rest: rest_after(&finding, Duration::ZERO), finding };
+    feed.cadence.looked(look.round, &looked, look.start.mono, since_boot(world));
 }

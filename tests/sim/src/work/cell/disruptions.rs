@@ -1,8 +1,11 @@
 //! The cause of each disruption, and the condition on which it is complete.
 
+use super::{has_reached, is_active, pass_time, send_command, wait_for};
 use crate::engine::Mode;
 use crate::event::HostId;
+use crate::faults;
 use crate::queue::{Micros, SECOND};
+use crate::rescue::{self, rescue_on};
 use crate::work::FIRST_VERSION;
 use crate::work::office::{self, Service};
 use crate::world::World;
@@ -49,76 +52,79 @@ pub(super) fn is_refused(kind: WorkKind, disruption: Disruption) -> bool {
     kind == WorkKind::Move && disruption == Disruption::NodeRemove
 }
 
-impl World {
-    /// Causes a disruption of the work on `host`. A lost node stays cut off until the cuts are cleared.
-    pub(super) fn disrupt(&mut self, disruption: Disruption, host: HostId) -> Result<(), String> {
-        let node = self.host(host).node.clone().ok_or("the host of the work is no member")?;
-        let others =
-            Vec::from_iter((0..self.hosts.len()).map(HostId).filter(|other| *other != host));
-        match disruption {
-            Disruption::Apply => {
-                let workload = self.work.as_ref().ok_or("there is no deployment")?;
-                self.command(workload.office.apply(FIRST_VERSION + 1))?;
-            }
-            Disruption::Rollback => self.command(rollback())?,
-            Disruption::Stop => self.command(office::stop([]))?,
-            Disruption::Delete => self.command(office::delete())?,
-            Disruption::Drain => self.command(drain(node, Drain::Move))?,
-            Disruption::ForcedDrain => self.command(drain(node, Drain::Stop))?,
-            Disruption::NodeRemove => {
-                self.command(Command::RemoveNode { node, leaving: Leaving::Drain })?;
-            }
-            Disruption::ForcedRemove => {
-                self.command(Command::RemoveNode { node, leaving: Leaving::Force })?;
-            }
-            Disruption::DaemonRestart => self.stop(host),
-            Disruption::EngineRestart => self.stop_engine(host, ENGINE_DOWN_TIME),
-            Disruption::NodeLoss => {
-                self.cuts.extend(others.iter().flat_map(|other| [(host, *other), (*other, host)]));
-            }
-            Disruption::LeaderLoss => self.turn_off(self.leader().ok_or("there is no leader")?),
-            Disruption::Rescue => {
-                for other in others {
-                    self.turn_off(other);
-                }
-                self.pass_time(RESCUE_AFTER, |_| false)?;
-                self.rescue_on(host, &[host])?;
-            }
+/// Causes a disruption of the work on `host`. A lost node stays cut off until the cuts are cleared.
+pub(super) fn disrupt(
+    world: &mut World,
+    disruption: Disruption,
+    host: HostId,
+) -> Result<(), String> {
+    let node = world.host(host).node.clone().ok_or("the host of the work is no member")?;
+    let others = Vec::from_iter((0..world.hosts.len()).map(HostId).filter(|other| *other != host));
+    match disruption {
+        Disruption::Apply => {
+            let workload = world.work.as_ref().ok_or("there is no deployment")?;
+            send_command(world, workload.office.apply(FIRST_VERSION + 1))?;
         }
-        Ok(())
+        Disruption::Rollback => send_command(world, rollback())?,
+        Disruption::Stop => send_command(world, office::stop([]))?,
+        Disruption::Delete => send_command(world, office::delete())?,
+        Disruption::Drain => send_command(world, drain(node, Drain::Move))?,
+        Disruption::ForcedDrain => send_command(world, drain(node, Drain::Stop))?,
+        Disruption::NodeRemove => {
+            send_command(world, Command::RemoveNode { node, leaving: Leaving::Drain })?;
+        }
+        Disruption::ForcedRemove => {
+            send_command(world, Command::RemoveNode { node, leaving: Leaving::Force })?;
+        }
+        Disruption::DaemonRestart => faults::stop(world, host),
+        Disruption::EngineRestart => world.stop_engine(host, ENGINE_DOWN_TIME),
+        Disruption::NodeLoss => {
+            world.cuts.extend(others.iter().flat_map(|other| [(host, *other), (*other, host)]));
+        }
+        Disruption::LeaderLoss => {
+            rescue::turn_off(world, world.leader().ok_or("there is no leader")?)
+        }
+        Disruption::Rescue => {
+            for other in others {
+                rescue::turn_off(world, other);
+            }
+            pass_time(world, RESCUE_AFTER, |_| false)?;
+            rescue_on(world, host, &[host])?;
+        }
     }
+    Ok(())
+}
 
-    /// Returns true once the command would end, or the cluster has dealt with the failure.
-    pub(super) fn is_complete(&self, disruption: Disruption, host: HostId) -> bool {
-        let state = &self.ledger.newest;
-        let this = self.host(host);
-        let node = this.node.as_ref().and_then(|node| state.nodes.get(node));
-        match disruption {
-            // The apply as a whole also waits for a changed job, which is other work.
-            Disruption::Apply | Disruption::Rollback => self.is_active(Service::Web),
-            Disruption::Stop => self.has_reached(WaitFor::Stopped, None),
-            Disruption::Delete => self.has_reached(WaitFor::Deleted, None),
-            Disruption::Drain | Disruption::ForcedDrain => {
-                node.is_some_and(|node| state.is_drained(node))
-            }
-            Disruption::NodeRemove | Disruption::ForcedRemove => node.is_none(),
-            Disruption::DaemonRestart => {
-                this.incarnation > 0
-                    && this.running().is_some_and(|process| process.published.is_some())
-            }
-            Disruption::EngineRestart => this.engine.mode == Mode::Up,
-            Disruption::NodeLoss => state.active_runs().all(|run| run.node != this.node),
-            Disruption::LeaderLoss | Disruption::Rescue => self.leader().is_some(),
+/// Returns true once the command would end, or the cluster has dealt with the failure.
+pub(super) fn is_complete(world: &World, disruption: Disruption, host: HostId) -> bool {
+    let state = &world.ledger.newest;
+    let this = world.host(host);
+    let node = this.node.as_ref().and_then(|node| state.nodes.get(node));
+    match disruption {
+        // The apply as a whole also waits for a changed job, which is other work.
+        Disruption::Apply | Disruption::Rollback => is_active(world, Service::Web),
+        Disruption::Stop => has_reached(world, WaitFor::Stopped, None),
+        Disruption::Delete => has_reached(world, WaitFor::Deleted, None),
+        Disruption::Drain | Disruption::ForcedDrain => {
+            node.is_some_and(|node| state.is_drained(node))
         }
+        Disruption::NodeRemove | Disruption::ForcedRemove => node.is_none(),
+        Disruption::DaemonRestart => {
+            this.incarnation > 0
+                && this.running().is_some_and(|process| process.published.is_some())
+        }
+        Disruption::EngineRestart => this.engine.mode == Mode::Up,
+        Disruption::NodeLoss => state.active_runs().all(|run| run.node != this.node),
+        Disruption::LeaderLoss | Disruption::Rescue => world.leader().is_some(),
     }
+}
 
-    /// Makes another node the leader if `host` is.
-    pub(crate) fn pass_leadership_from(&mut self, host: HostId) -> Result<(), String> {
-        if self.leader() == Some(host) {
-            self.deliver(host, Delivery::Raft(Input::TransferLeadership));
-        }
-        self.wait_for("another leader", |world| world.leader().is_some_and(|leader| leader != host))
+/// Makes another node the leader if `host` is.
+pub(crate) fn pass_leadership_from(world: &mut World, host: HostId) -> Result<(), String> {
+    if world.leader() == Some(host) {
+        world.deliver(host, Delivery::Raft(Input::TransferLeadership));
     }
+    wait_for(world, "another leader", |world| world.leader().is_some_and(|leader| leader != host))
 }
 
 fn rollback() -> Command {

@@ -1,8 +1,8 @@
 //! The cells of the entry, whose disruptions hit its holder. It belongs to no deployment, and is
 //! never at an end.
 
-use super::{WAIT_MAX, disruptions};
-use crate::entry::EntryScenario;
+use super::{WAIT_MAX, disruptions, pass_time};
+use crate::entry::{EntryScenario, entry_holder, settle_entry};
 use crate::queue::{MILLI, Micros};
 use crate::world::World;
 use jaco_model::spec::EntrySettings;
@@ -20,26 +20,26 @@ pub(super) fn scenario(disruption: Disruption) -> EntryScenario {
     }
 }
 
-impl World {
-    pub(super) fn observe_entry(&mut self, disruption: Disruption) -> Result<Outcome, String> {
-        let holder = self.settle_entry()?;
-        self.pass_leadership_from(holder)?;
-        let began = self.now;
-        self.disrupt(disruption, holder)?;
-        let watch_time = disruptions::watch_time(WorkKind::Entry, disruption);
-        let has_left = self.pass_time(watch_time, |world| world.entry_holder() != Some(holder))?;
-        self.cuts.clear();
-        if !self.pass_time(TTL + WAIT_MAX, |world| world.is_complete(disruption, holder))? {
-            return Err("the disruption is never complete".to_owned());
-        }
-        if !has_left {
-            let silence_ms = self.entry.as_ref().map_or(0, |entry| entry.tally.longest_silence_ms);
-            return Ok(if silence_ms == 0 { Outcome::Continues } else { Outcome::Repeated });
-        }
-        if self.now >= began + TTL {
-            return Ok(Outcome::Awaited);
-        }
-        let has_holder = self.pass_time(WAIT_MAX, |world| world.entry_holder().is_some())?;
-        Ok(if has_holder { Outcome::Repeated } else { Outcome::Ended })
+pub(super) fn observe_entry(world: &mut World, disruption: Disruption) -> Result<Outcome, String> {
+    let holder = settle_entry(world)?;
+    disruptions::pass_leadership_from(world, holder)?;
+    let began = world.now;
+    disruptions::disrupt(world, disruption, holder)?;
+    let watch_time = disruptions::watch_time(WorkKind::Entry, disruption);
+    let has_left = pass_time(world, watch_time, |world| entry_holder(world) != Some(holder))?;
+    world.cuts.clear();
+    if !pass_time(world, TTL + WAIT_MAX, |world| {
+        disruptions::is_complete(world, disruption, holder)
+    })? {
+        return Err("the disruption is never complete".to_owned());
     }
+    if !has_left {
+        let silence_ms = world.entry.as_ref().map_or(0, |entry| entry.tally.longest_silence_ms);
+        return Ok(if silence_ms == 0 { Outcome::Continues } else { Outcome::Repeated });
+    }
+    if world.now >= began + TTL {
+        return Ok(Outcome::Awaited);
+    }
+    let has_holder = pass_time(world, WAIT_MAX, |world| entry_holder(world).is_some())?;
+    Ok(if has_holder { Outcome::Repeated } else { Outcome::Ended })
 }

@@ -1,6 +1,7 @@
 //! The cells of follows, whose disruptions hit the leader. A follow goes on if the next push still
 //! makes a revision.
 
+use super::{disruptions, is_active, pass_time, send_command, wait_for};
 use crate::follows::settings;
 use crate::queue::{Micros, SECOND};
 use crate::work::office::{self, Service};
@@ -11,41 +12,39 @@ use jaco_model::work::{Disruption, Outcome, WorkKind};
 /// Two intervals of the schedule, and an election.
 const FOLLOW_TIME: Micros = 130 * SECOND;
 
-impl World {
-    pub(super) fn observe_follow(
-        &mut self,
-        kind: WorkKind,
-        disruption: Disruption,
-    ) -> Result<Outcome, String> {
-        self.start_follow(kind)?;
-        let leader = self.leader().ok_or("there is no leader")?;
-        self.disrupt(disruption, leader)?;
-        self.git.head += 1;
-        let goes_on = self.pass_time(FOLLOW_TIME, |world| world.has_head(kind))?;
-        self.cuts.clear();
-        self.wait_for("the disruption to be complete", |world| {
-            world.is_complete(disruption, leader)
-        })?;
-        Ok(if goes_on { Outcome::Continues } else { Outcome::Ended })
-    }
+pub(super) fn observe_follow(
+    world: &mut World,
+    kind: WorkKind,
+    disruption: Disruption,
+) -> Result<Outcome, String> {
+    start_follow(world, kind)?;
+    let leader = world.leader().ok_or("there is no leader")?;
+    disruptions::disrupt(world, disruption, leader)?;
+    world.git.head += 1;
+    let goes_on = pass_time(world, FOLLOW_TIME, |world| has_head(world, kind))?;
+    world.cuts.clear();
+    wait_for(world, "the disruption to be complete", |world| {
+        disruptions::is_complete(world, disruption, leader)
+    })?;
+    Ok(if goes_on { Outcome::Continues } else { Outcome::Ended })
+}
 
-    fn start_follow(&mut self, kind: WorkKind) -> Result<(), String> {
-        let change = |change| Command::ChangeFollow { deployment: office::name(), change };
-        self.wait_for("the replicas to start", |world| world.is_active(Service::Web))?;
-        if kind == WorkKind::GitFollow {
-            self.command(change(FollowChange::Add(Box::new(settings()))))?;
-        }
-        self.command(change(FollowChange::Resume))?;
-        self.wait_for("the first head to run", |world| {
-            world.has_head(kind) && !world.ledger.newest.is_rolling_out(&office::name())
-        })
+fn start_follow(world: &mut World, kind: WorkKind) -> Result<(), String> {
+    let change = |change| Command::ChangeFollow { deployment: office::name(), change };
+    wait_for(world, "the replicas to start", |world| is_active(world, Service::Web))?;
+    if kind == WorkKind::GitFollow {
+        send_command(world, change(FollowChange::Add(Box::new(settings()))))?;
     }
+    send_command(world, change(FollowChange::Resume))?;
+    wait_for(world, "the first head to run", |world| {
+        has_head(world, kind) && !world.ledger.newest.is_rolling_out(&office::name())
+    })
+}
 
-    fn has_head(&self, kind: WorkKind) -> bool {
-        let Some(current) = self.ledger.newest.current(&office::name()) else { return false };
-        if kind == WorkKind::GitFollow {
-            return current.commit == Some(self.git.head.to_string());
-        }
-        current.images.values().any(|pin| pin.digest == self.git.digest())
+fn has_head(world: &World, kind: WorkKind) -> bool {
+    let Some(current) = world.ledger.newest.current(&office::name()) else { return false };
+    if kind == WorkKind::GitFollow {
+        return current.commit == Some(world.git.head.to_string());
     }
+    current.images.values().any(|pin| pin.digest == world.git.digest())
 }
