@@ -174,7 +174,7 @@ fn start_settings(hub: &Hub, options: &StartOptions<'_>, acme: AcmeSetup) {
     hub.announce_channels();
     let hub = hub.clone();
     let store = options.content.store.clone();
-    let follow = move || hub.clone().follow_secret_settings(store.clone(), acme.clone());
+    let follow = move || hub.clone().watch_secret_settings(store.clone(), acme.clone());
     actix::spawn(task::restarting(Branch::Control, "settings", follow));
 }
 

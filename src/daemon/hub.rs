@@ -257,7 +257,7 @@ impl Hub {
             membership,
         } = parts;
         let inner = Inner {
-            traces: traces::follow(&me, &mut member),
+            traces: traces::attach(&me, &mut member),
             me,
             member,
             shells,

@@ -287,8 +287,8 @@ impl Daemon {
                     return End::Removal;
                 }
                 _ = checks.tick() => {
-                    self.follow_settings();
-                    self.follow_dashboard();
+                    self.on_settings_change();
+                    self.reconcile_dashboard();
                     if self.was_restored() {
                         tracing::info!("a backup was restored; exiting to start from it");
                         return End::Exit(EXIT_RESTART);
@@ -319,7 +319,7 @@ impl Daemon {
     }
 
     /// Caches changed cluster settings and applies those that need no restart.
-    fn follow_settings(&mut self) {
+    fn on_settings_change(&mut self) {
         let is_member = matches!(*self.channels.membership.borrow(), Membership::Member { .. });
         let (Life::Member(member), true) = (&self.life, is_member) else { return };
         let state = member.hub.state();
@@ -395,7 +395,7 @@ async fn until_stop(
         return End::Stop;
     };
     tokio::select! {
-        never = leases.follow_installations() => match never {},
+        never = leases.watch_installations() => match never {},
         () = requested => {}
         _ = interrupt.recv() => {}
         _ = terminate.recv() => return End::after_sigterm(leases.stop_unless_restarted().await),

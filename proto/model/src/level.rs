@@ -183,7 +183,7 @@ pub const RESTORE_OPTIONS: u32 = 7;
 pub const UNSAVED_DATA: u32 = 7;
 
 /// A switch moves the records of all local volumes that its slots mount, or is refused.
-pub const FOLLOWING_VOLUMES: u32 = 7;
+pub const MOVING_VOLUMES: u32 = 7;
 
 /// Backups of volumes have `trusted.*` attributes, which the agent of 0.6.0 could not restore.
 pub const TRUSTED_ATTRIBUTES: u32 = 7;
@@ -195,7 +195,7 @@ pub const REGAINED_REACH: u32 = 7;
 pub const PRIVILEGED_TIMING: u32 = 7;
 
 /// A scheduled run that still waits takes each new revision of its deployment.
-pub const WAITING_RUNS_FOLLOW: u32 = 7;
+pub const UPDATED_WAITING_RUNS: u32 = 7;
 
 /// Enables [`crate::entity::Node::OPEN_FILES_EXHAUSTED`].
 pub const OPEN_FILES: u32 = 7;

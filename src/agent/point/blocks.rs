@@ -184,10 +184,10 @@ mod tests {
         /// Returns the copy after an update to `contents`.
         fn update(&mut self, contents: &[u8]) -> Vec<u8> {
             self.file.write_all_at(contents, 0).unwrap();
-            self.follow(contents.len() as u64)
+            self.update_copy(contents.len() as u64)
         }
 
-        fn follow(&mut self, size: u64) -> Vec<u8> {
+        fn update_copy(&mut self, size: u64) -> Vec<u8> {
             self.blocks.resize(&self.copy, size).unwrap();
             for segment in self.blocks.segments() {
                 segment.update(&self.file, true, &self.copy, &self.hasher).unwrap();
@@ -237,7 +237,7 @@ mod tests {
             pair.file.write_all_at(&[1], at as u64).unwrap();
             let mut expected = vec![0; size];
             expected[at] = 1;
-            assert!(pair.follow(size as u64) == expected, "{at}");
+            assert!(pair.update_copy(size as u64) == expected, "{at}");
             assert_eq!(Vec::from_iter(pair.blocks.segments.iter().map(Vec::len)), hashed);
         }
     }

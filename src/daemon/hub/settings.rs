@@ -13,7 +13,7 @@ const RETRY: Duration = Duration::from_secs(2);
 
 impl Hub {
     /// Runs for the life of the member. `own` has the values with which the daemon has started.
-    pub(crate) async fn follow_secret_settings(self, store: Arc<Store>, own: AcmeSetup) {
+    pub(crate) async fn watch_secret_settings(self, store: Arc<Store>, own: AcmeSetup) {
         let channels = self.inner.borrow().channels.clone();
         let mut states = channels.state.subscribe();
         let mut applied = None;

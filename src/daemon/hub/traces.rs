@@ -8,7 +8,7 @@ use jaco_traces::Tracer;
 use jaco_wiring::{AppliedEntry, EffectRouter};
 
 /// Returns the traces of a member, and makes its router report to them.
-pub(super) fn follow(me: &NodeId, router: &mut EffectRouter) -> Option<ChangeTraces> {
+pub(super) fn attach(me: &NodeId, router: &mut EffectRouter) -> Option<ChangeTraces> {
     let tracer = Tracer::installed()?;
     router.report_entries();
     Some(ChangeTraces::new(tracer, me))

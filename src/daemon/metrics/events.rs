@@ -46,7 +46,7 @@ pub(super) fn register() {
     }
 }
 
-/// Follows the inputs and effects of raft, which answers each proposal exactly once.
+/// Tracks the inputs and effects of raft, which answers each proposal exactly once.
 #[derive(Default)]
 pub(crate) struct RaftMeter {
     /// The open proposals, oldest first. They commit in this order.

@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, TcpListener};
 impl Daemon {
     /// Starts or stops the server as the settings require. A failed start is repeated at the next
     /// call.
-    pub(super) fn follow_dashboard(&mut self) {
+    pub(super) fn reconcile_dashboard(&mut self) {
         let has_domain =
             self.member().is_some_and(|member| member.hub.state().dashboard().is_some());
         if !has_domain || self.api.require_dashboard().is_err() {

@@ -44,7 +44,7 @@ pub(super) struct DataLeases {
 
 impl DataLeases {
     /// Has the leases withdrawn while `jaco install` runs.
-    pub(super) async fn follow_installations(&self) -> Infallible {
+    pub(super) async fn watch_installations(&self) -> Infallible {
         let mut told = DaemonPlan::Run;
         let mut published = None;
         loop {

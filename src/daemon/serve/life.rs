@@ -28,7 +28,7 @@ const ENGINE_TIMEOUT: Duration = Duration::from_secs(5);
 const REJOIN_PAUSE: Duration = Duration::from_secs(30);
 
 /// That delay while no member of the rescued cluster responds.
-const FOLLOW_PAUSE: Duration = Duration::from_secs(2);
+const RESCUE_REJOIN_PAUSE: Duration = Duration::from_secs(2);
 
 /// Time that DNS gets, from the first state, to take its inherited sockets.
 const SOCKETS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -299,7 +299,7 @@ async fn rejoin_until_done(requests: mpsc::Sender<Request>) {
         let pause = match fault.code {
             ErrorCode::NodeAlreadyMember => return,
             // The rescued member is restarting, and this node has no ingress and no DNS meanwhile.
-            ErrorCode::EpochSuperseded | ErrorCode::Unreachable => FOLLOW_PAUSE,
+            ErrorCode::EpochSuperseded | ErrorCode::Unreachable => RESCUE_REJOIN_PAUSE,
             _ => REJOIN_PAUSE,
         };
         if last.replace(fault.code) != Some(fault.code) {

@@ -140,7 +140,7 @@ impl ChangeTraces {
         let Some(deployment) = deployment_of(&envelope.command).or(of_replica) else { return };
         // A restart in place needs no decision, so it leaves those of a rollout to their cause.
         if let Some(parent) = &parent {
-            restarted().for_each(|instance| self.follow(now, instance, parent));
+            restarted().for_each(|instance| self.set_parent(now, instance, parent));
         }
         let is_in_place = matches!(envelope.command, Command::Restart { in_place: true, .. });
         if is_in_place && is_rolling(state, deployment) {
@@ -178,7 +178,7 @@ impl ChangeTraces {
                 decision
             });
             match (instance, decision) {
-                (Some(instance), Some(decision)) => self.follow(now, instance, &decision),
+                (Some(instance), Some(decision)) => self.set_parent(now, instance, &decision),
                 (Some(instance), None) => self.operations.forget(&instance.id),
                 (None, _) => {}
             }
@@ -214,9 +214,9 @@ impl ChangeTraces {
         Some(decision)
     }
 
-    fn follow(&self, now: Mono, instance: &Arc<Instance>, parent: &Parent) {
+    fn set_parent(&self, now: Mono, instance: &Arc<Instance>, parent: &Parent) {
         if instance.node == self.me {
-            self.operations.follow(now, instance, parent.clone());
+            self.operations.set_parent(now, instance, parent.clone());
         }
     }
 }

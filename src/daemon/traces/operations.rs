@@ -36,7 +36,7 @@ impl Operations {
     }
 
     /// Makes `parent` the parent of the instance's next operations.
-    pub(super) fn follow(&self, now: Mono, instance: &Arc<Instance>, parent: Parent) {
+    pub(super) fn set_parent(&self, now: Mono, instance: &Arc<Instance>, parent: Parent) {
         let mut subjects = self.subjects();
         let known = subjects
             .remove(|subject| subject.instance.id == instance.id)

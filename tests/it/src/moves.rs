@@ -1,4 +1,4 @@
-//! Follows moves, and checks what must hold during and after each one.
+//! Watches moves, and checks what must hold during and after each one.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -259,8 +259,8 @@ fn recover(c: &mut Cluster, stack: &Stack, roles: Roles, disruption: Disruption)
             c.lab().heal()?;
             c.node_mut(leader).daemon().spawn()?;
             c.supervise("the new epoch", |c| {
-                let has_followed = |node| c.node(node).view().is_ok_and(|view| view["epoch"] == 2);
-                Ok(ALL.into_iter().all(has_followed).then_some(()))
+                let has_rejoined = |node| c.node(node).view().is_ok_and(|view| view["epoch"] == 2);
+                Ok(ALL.into_iter().all(has_rejoined).then_some(()))
             })
         }
         Disruption::Apply

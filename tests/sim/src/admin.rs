@@ -79,9 +79,9 @@ pub(crate) fn join_ends(
             if let RequestKind::Join { secret_hash, .. } = what {
                 check_token(world, secret_hash, &node);
             }
-            let following = world.host(host).following;
-            let lineage = following
-                .and_then(|following| following.target)
+            let rejoining = world.host(host).rejoining;
+            let lineage = rejoining
+                .and_then(|rejoining| rejoining.target)
                 .unwrap_or(world.host(host).lineage);
             let peers = peers_for(world, &node, lineage);
             if peers.is_empty() {
@@ -92,7 +92,7 @@ pub(crate) fn join_ends(
             let this = world.host_mut(host);
             this.known_peers = peers;
             this.node = Some(node);
-            this.following = None;
+            this.rejoining = None;
             this.membership = Membership::Member;
             world.boot_after(host, 0);
         }

@@ -10,7 +10,7 @@ use crate::event::{Attempt, EngineOp, Event, HostId, Incarnation, OpenCall};
 use crate::kernel::Kernel;
 use crate::proxies::Proxies;
 use crate::queue::{Key, Micros};
-use crate::world::{Following, ProxyDriver};
+use crate::world::{ProxyDriver, Rejoining};
 use jaco_dns_core::Zones;
 use jaco_kit_core::OpId;
 use jaco_membership_core::messages::PeerRecord;
@@ -46,7 +46,7 @@ pub(crate) struct Host {
     /// The lineage in the marker.
     pub(crate) lineage: Lineage,
     /// Set while the node is fenced after a rescue.
-    pub(crate) following: Option<Following>,
+    pub(crate) rejoining: Option<Rejoining>,
     /// The peers file, from the last run or the join response.
     pub(crate) known_peers: Vec<PeerRecord>,
     /// Incremented each time the daemon exits.
@@ -92,7 +92,7 @@ impl Host {
             node: None,
             disk: None,
             lineage: Lineage::FIRST,
-            following: None,
+            rejoining: None,
             known_peers: Vec::new(),
             incarnation: 0,
             process: None,

@@ -187,8 +187,8 @@ pub(crate) fn request_arrives(world: &mut World, attempt: Attempt, host: HostId)
     let Request { request_id, kind, owner, .. } = request.clone();
     // The transport refuses a node that follows another lineage.
     if let Owner::Joiner(joiner) = owner
-        && let Some(following) = world.host(joiner).following
-        && following.target != Some(world.host(host).lineage)
+        && let Some(rejoining) = world.host(joiner).rejoining
+        && rejoining.target != Some(world.host(host).lineage)
     {
         return;
     }

@@ -144,7 +144,7 @@ pub(crate) fn advance_rescue(world: &mut World) {
         world.chaos_ends = if next.is_none() { world.now } else { world.chaos_ends };
     }
     world.rescue = Some(rescue);
-    lineages::follow_rescues(world);
+    lineages::rejoin_after_rescues(world);
 }
 
 fn could_fork(world: &World, step: Step, rescue: &Rescue) -> bool {

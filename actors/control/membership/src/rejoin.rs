@@ -13,7 +13,7 @@ use jaco_kit::error_chain;
 use jaco_membership_core::Fence;
 use jaco_membership_core::lineage::is_superseded;
 use jaco_membership_core::messages::{LineageReport, MemberList, PeerRecord};
-use jaco_membership_core::rescue::check_follow;
+use jaco_membership_core::rescue::check_lineage_change;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_peers::NodeFiles;
 use jaco_peers::rpc::{Call, Payload, Rpc, decode_fault};
@@ -55,7 +55,7 @@ pub async fn rejoin(host: &Host, discard: bool) -> Result<(Storage, JoinView), F
         let own = lineage::of(&marker);
         let unknown = || vec!["unknown, because this node's log cannot be read".to_owned()];
         discarded = log.as_ref().map_or_else(unknown, |log| log.lacking_in(own, report));
-        check_follow(own, report, &discarded, discard)?;
+        check_lineage_change(own, report, &discarded, discard)?;
     }
     let follows = successor.is_some();
     let next = successor.map_or(lineage::of(&marker), |report| report.lineage());
@@ -115,10 +115,10 @@ async fn find_successor(
     let mut highest = lineage::query_all((marker, roots), known).await.into_iter().rev();
     let successor = highest.find(|report| is_superseded(lineage::of(marker), state, report));
     // A crash may have kept the fence of a node that has followed.
-    let has_followed = state.cluster.is_none();
+    let has_rejoined = state.cluster.is_none();
     match host.node_dir().fenced() {
         Some(fence @ Fence::Superseded(epoch))
-            if successor.is_none() && !(has_followed && marker.epoch >= epoch) =>
+            if successor.is_none() && !(has_rejoined && marker.epoch >= epoch) =>
         {
             Err(fence.fault(&node_name(&host.config)))
         }

@@ -57,7 +57,7 @@ pub struct StandbyReading {
     pub as_of: Option<WallMs>,
     pub age: Option<Millis>,
     pub follows_log: bool,
-    /// The reason why the log of a PostgreSQL server is not followed.
+    /// The reason why the log of a PostgreSQL server is not shipped.
     pub log_obstacle: Option<String>,
     /// The pass that runs while it is filled.
     pub progress: Option<MoveProgressView>,

@@ -55,7 +55,7 @@ impl Handle for Wait {
     }
 }
 
-/// Follows one change of one deployment.
+/// Tracks one change of one deployment.
 struct Watcher {
     name: DeploymentName,
     service: Option<ServiceName>,
@@ -169,7 +169,7 @@ impl Watcher {
         Check::Step(Progress::Step { state: status.clone(), status, services })
     }
 
-    /// Follows the removal of volumes, which outlasts the record of their deployment.
+    /// Tracks the removal of volumes, which outlasts the record of their deployment.
     fn check_gone(&self, state: &State) -> Check {
         if self.query.goal != WaitFor::Deleted || self.goal().is_reached(state) {
             return Check::End(self.deleted());

@@ -23,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Calls `changed` after each burst of changes. Never returns.
 pub(crate) async fn watch(interface: String, changed: impl Fn()) {
     loop {
-        match follow(&interface, &changed).await {
+        match report_changes(&interface, &changed).await {
             Ok(()) => tracing::warn!(interface, "the netlink event stream ended"),
             Err(error) => tracing::warn!(interface, %error, "cannot subscribe to netlink events"),
         }
@@ -33,7 +33,7 @@ pub(crate) async fn watch(interface: String, changed: impl Fn()) {
     }
 }
 
-async fn follow(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
+async fn report_changes(interface: &str, changed: &impl Fn()) -> std::io::Result<()> {
     let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv4Route];
     let (connection, _handle, mut messages) = new_multicast_connection(&groups)?;
     let connection = tokio::spawn(task::isolated("netlink-events", connection));

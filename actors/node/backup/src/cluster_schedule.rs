@@ -13,7 +13,7 @@ use jaco_state::BackupSettings;
 use jaco_targets::Patience;
 
 impl Backups {
-    pub(crate) async fn follow_cluster_schedule(&self) {
+    pub(crate) async fn run_cluster_schedule(&self) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             let Some(report) = self.take_if_due().await else { continue };

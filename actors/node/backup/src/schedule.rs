@@ -48,12 +48,12 @@ impl Backups {
         self.schedule.borrow().clone()
     }
 
-    /// Follows this node's schedule and the cluster's, and reports their states. It never returns.
+    /// Runs this node's schedule and the cluster's, and reports their states. It never returns.
     pub async fn run(&self) {
-        tokio::join!(self.follow_schedule(), self.report(), self.follow_cluster_schedule());
+        tokio::join!(self.run_node_schedule(), self.report(), self.run_cluster_schedule());
     }
 
-    async fn follow_schedule(&self) {
+    async fn run_node_schedule(&self) {
         let text = self.host.config.backup.schedule.trim();
         if text.is_empty() {
             return;

@@ -38,7 +38,7 @@ pub struct BackgroundExec<'a> {
     record: Record,
 }
 
-/// The result of [`BackgroundExec::follow`].
+/// The result of [`BackgroundExec::wait_for_end`].
 #[derive(Debug)]
 pub struct ExecResult {
     pub end: ExecEnd,
@@ -73,7 +73,7 @@ impl<'a> BackgroundExec<'a> {
 
     /// Waits for the end of the command, whichever daemon has started it. Once `stop` completes or
     /// the container is to stop, the command gets SIGTERM, and is killed after `grace`.
-    pub async fn follow(&self, stop: BoxFuture<'_, ()>, grace: Duration) -> ExecResult {
+    pub async fn wait_for_end(&self, stop: BoxFuture<'_, ()>, grace: Duration) -> ExecResult {
         let mut guard = self.driver.guard_command(self.container);
         let mut ended = Box::pin(self.await_end());
         let must_stop = async {

@@ -38,7 +38,7 @@ pub(crate) async fn watch(
                 // Publish first: the core reacts to `EngineUp` with operations that need it.
                 current.send_replace(Some(engine.clone()));
                 deliver(Input::EngineUp(facts));
-                let reason = follow(&engine, &cluster_id, since, &deliver).await;
+                let reason = forward_events(&engine, &cluster_id, since, &deliver).await;
                 reported = None;
                 reason
             }
@@ -66,7 +66,12 @@ async fn attach(docker_host: &str) -> Result<Attached, String> {
 ///
 /// Events are replayed from an engine time before `EngineUp`, so that none is missed between the
 /// core's first observation and the start of the stream.
-async fn follow(engine: &Engine, cluster_id: &str, since_ms: u64, deliver: &Deliver) -> String {
+async fn forward_events(
+    engine: &Engine,
+    cluster_id: &str,
+    since_ms: u64,
+    deliver: &Deliver,
+) -> String {
     let filter =
         |values: &[&str]| values.iter().map(|value| (*value).to_owned()).collect::<Vec<String>>();
     let mut filters = cluster_filter(cluster_id);

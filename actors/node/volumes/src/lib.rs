@@ -1,7 +1,7 @@
 //! Backups, restores, moves and standbys of the volumes on a node.
 //!
 //! ```text
-//! follow                   the start of the work that `jaco-volumes-core` chooses
+//! dispatch                 the start of the work that `jaco-volumes-core` chooses
 //! backup, restore, copies  that work, and `report` for its results
 //! moves                    both sides of a move
 //! standbys                 both sides of a standby
@@ -24,7 +24,7 @@ mod backup;
 mod capture;
 mod copies;
 mod directory;
-mod follow;
+mod dispatch;
 mod keeper;
 mod moves;
 mod notes;

@@ -16,7 +16,7 @@ pub struct StandbySpec {
     pub max_age: Millis,
     /// The time for which `auto` waits for the primary's node.
     pub after: Millis,
-    /// Follow the log of PostgreSQL between points.
+    /// Ship the log of PostgreSQL between points.
     pub log: bool,
 }
 
@@ -30,7 +30,7 @@ impl StandbySpec {
     /// The default of `max_age`, unless three times a given `every` is longer.
     pub const MAX_AGE: Millis = Millis::secs(15 * 60);
 
-    /// The highest age at the loss from which `auto` promotes a standby that follows a log.
+    /// The highest age at the loss from which `auto` promotes a standby whose log is shipped.
     pub const MAX_LOG_AGE: Millis = Millis::secs(60);
 
     /// The default of `after`.

@@ -22,7 +22,7 @@ pub struct FeedTask {
     /// The history file of each place, in the same order. It names the data and counts its refreshes,
     /// so it must be writable, beside the part on the same disk, and go when the part does.
     pub histories: Vec<PathBuf>,
-    /// The reason why the log of a PostgreSQL in the group must not be followed. The agent reports it
+    /// The reason why the log of a PostgreSQL in the group must not be shipped. The agent reports it
     /// if it finds such a server. Without one, the points must be pauses.
     pub log_prohibition: Option<String>,
 }
@@ -91,7 +91,7 @@ pub struct Looked {
 pub enum Finding {
     /// Nothing has changed, and the standby's time was confirmed.
     Unchanged,
-    /// A followed log has all changes, and the time of the other files was confirmed.
+    /// A shipped log has all changes, and the time of the other files was confirmed.
     Logged,
     /// The files have changed and do not rest, and no capture was due.
     Busy,

@@ -20,6 +20,6 @@ pub struct ControlQuery {
 pub struct LogState {
     /// The log needs a point, even if no file has changed.
     pub is_point_due: bool,
-    /// The reason why the log is not followed. It is absent if it is, or if there is no PostgreSQL.
+    /// The reason why the log is not shipped. It is absent if it is, or if there is no PostgreSQL.
     pub obstacle: Option<String>,
 }

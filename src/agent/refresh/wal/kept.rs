@@ -24,7 +24,7 @@ struct Shared {
     store: Store,
     pieces: PieceFiles,
     /// The name of the log of the last point that the daemon was told of.
-    followed: Option<String>,
+    shipped: Option<String>,
     /// The reason why no further message is stored.
     failure: Option<Fault>,
 }
@@ -33,7 +33,7 @@ impl KeptLog {
     pub(in crate::refresh) fn open(work: &Path) -> Result<KeptLog, Fault> {
         let mut pieces = PieceFiles::open(work)?;
         let store = Store::open(&mut pieces)?;
-        let shared = Arc::new(Mutex::new(Shared { store, pieces, followed: None, failure: None }));
+        let shared = Arc::new(Mutex::new(Shared { store, pieces, shipped: None, failure: None }));
         Ok(KeptLog { shared, receiving: None })
     }
 
@@ -73,7 +73,7 @@ impl KeptLog {
         ledger: &Ledger,
         daemon: &Daemon,
     ) -> Result<(), Fault> {
-        locked(&self.shared).followed = name(ledger).map(str::to_owned);
+        locked(&self.shared).shipped = name(ledger).map(str::to_owned);
         let reached = locked(&self.shared).time();
         let Some(time) = reached else { return Ok(()) };
         daemon.call(&Request::LogReached(time), &[]).map(drop)
@@ -118,7 +118,7 @@ impl KeptLog {
 }
 
 impl Shared {
-    /// Stores a message. Returns the time of the followed log if the message has changed it.
+    /// Stores a message. Returns the time of the shipped log if the message has changed it.
     fn keep(&mut self, message: &[u8]) -> Option<WallMs> {
         if self.failure.is_some() {
             return None;
@@ -130,7 +130,7 @@ impl Shared {
     }
 
     fn time(&self) -> Option<WallMs> {
-        self.store.time(self.followed.as_deref()?)
+        self.store.time(self.shipped.as_deref()?)
     }
 }
 

@@ -100,12 +100,12 @@ impl SentLog {
         let now = self.shared.now();
         sender.check_run(replica, now);
         let may_have_server =
-            self.may_have_changed || sender.followed() != Err(Obstacle::NoDatabase);
+            self.may_have_changed || sender.shipped() != Err(Obstacle::NoDatabase);
         if may_have_server && sender.wants_listing(now) {
             self.may_have_changed = false;
             sender.examine(replica, replica.layout(), now);
         }
-        sender.followed().map(|layout| layout.directories().cloned().collect()).unwrap_or_default()
+        sender.shipped().map(|layout| layout.directories().cloned().collect()).unwrap_or_default()
     }
 
     pub(in crate::refresh) fn state(&self) -> LogState {
@@ -113,7 +113,7 @@ impl SentLog {
             return LogState { is_point_due: false, obstacle: self.prohibition.clone() };
         }
         let state = locked(&self.shared.state);
-        let obstacle = match state.sender.followed() {
+        let obstacle = match state.sender.shipped() {
             Ok(_) | Err(Obstacle::NoDatabase) => None,
             Err(obstacle) => Some(obstacle.to_string()),
         };

@@ -88,7 +88,7 @@ fn open_with_archive(c: &mut Cluster, name: &'static str) -> Result<Shop> {
     Ok(shop)
 }
 
-/// Waits until the standby follows the log, and has all changes up to the time of this call.
+/// Waits until the standby receives the log, and has all changes up to the time of this call.
 fn await_log(c: &Cluster, shop: &Shop) -> Result<()> {
     let called_at = now();
     let mut asked_at = called_at;

@@ -130,9 +130,9 @@ pub(crate) fn check_outgoing(world: &mut World, host: HostId, message: &Message)
 pub(crate) fn state_changed(world: &mut World, host: HostId) {
     lineages::with_ledger_of(world, host, |world| check_state(world, host));
     schedules::check_records(world);
-    standbys::follow_primaries(world);
+    standbys::track_primaries(world);
     backups::check_no_replaced_instance(world);
-    moves::follow_switches(world);
+    moves::track_switches(world);
     rekeys::check_certificates_kept(world);
 }
 

@@ -20,9 +20,7 @@ mod writers;
 
 pub(crate) use agents::{gone, is_granted, killed, write_to_copy};
 pub(crate) use ambush::{end_some_partitions, end_torn_writes, tear_writes};
-pub(crate) use promises::{
-    check_copies_at_end, check_data_at_start, follow_switches, note_removal,
-};
+pub(crate) use promises::{check_copies_at_end, check_data_at_start, note_removal, track_switches};
 pub(crate) use transfer::{Peer, Transfer, drive_transfer, limit_room, reach};
 pub(crate) use writers::{
     age_files, let_containers_write, lose_unsynced_files, path, write_at_shutdown, write_randomly,

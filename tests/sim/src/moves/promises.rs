@@ -22,7 +22,7 @@ use std::fmt;
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     copies: BTreeMap<Place, Promise>,
-    /// The operations whose switch has been followed.
+    /// The operations whose switch has been tracked.
     switched: BTreeSet<u64>,
     /// The copies whose removal the operator has asked for.
     removable: BTreeSet<Place>,
@@ -136,8 +136,8 @@ impl Promises {
         Ok(promise)
     }
 
-    /// Follows the deletion of the deployment, and the removals of nodes.
-    fn follow_removals(&mut self, state: &State) {
+    /// Tracks the deletion of the deployment, and the removals of nodes.
+    fn track_removals(&mut self, state: &State) {
         let deployment = state.deployments.get(&shop::name());
         if deployment.is_none_or(|deployment| deployment.deleting.is_some()) {
             self.used.clear();
@@ -169,8 +169,8 @@ impl Promises {
     }
 }
 
-/// Follows the switches and the removals that the newest state shows.
-pub(crate) fn follow_switches(world: &mut World) {
+/// Tracks the switches and the removals that the newest state shows.
+pub(crate) fn track_switches(world: &mut World) {
     let Some(scenario) = &mut world.moves else { return };
     let promises = &mut scenario.promises;
     let state = &world.ledger.newest;
@@ -186,7 +186,7 @@ pub(crate) fn follow_switches(world: &mut World) {
             }
         }
     }
-    promises.follow_removals(state);
+    promises.track_removals(state);
     let check = moved.iter().try_for_each(|place| check_durable(world, place));
     world.require(check.map_err(|what| format!("invariant 250: at the switch, {what}")));
 }

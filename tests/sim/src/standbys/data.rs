@@ -161,7 +161,7 @@ pub(crate) fn forgive_loss(world: &mut World) {
     }
 }
 
-/// Follows the removal of a copy by its node.
+/// Tracks the removal of a copy by its node.
 pub(crate) fn note_copy_removal(world: &mut World, key: &CopyKey) {
     let node = world.ledger.newest.nodes.get(&key.node);
     let goes_with_node = node.is_none_or(|node| node.leaving.is_some());

@@ -26,7 +26,7 @@ pub(crate) use daemon::{
 pub(crate) use data::{
     check_writes_listed, checking_refresh, forgive_loss, note_copy_removal, write_version,
 };
-pub(crate) use switches::{check_left_copies, follow_primaries};
+pub(crate) use switches::{check_left_copies, track_primaries};
 
 use crate::backups::{self, records};
 use crate::bug::Bug;

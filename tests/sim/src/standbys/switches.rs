@@ -19,8 +19,8 @@ const CLOCK_ALLOWANCE: Micros = SECOND;
 /// The primaries, as the newest state has had them.
 #[derive(Debug, Default)]
 pub(super) struct Switches {
-    /// The lineage and the index of the last state that was followed.
-    followed: Option<(Lineage, u64)>,
+    /// The lineage and the index of the last state that was tracked.
+    tracked: Option<(Lineage, u64)>,
     primaries: BTreeMap<GroupKey, Site>,
     /// The former primaries, each with the origin of the switch that has left it.
     left: BTreeMap<Site, PromotionCause>,
@@ -43,12 +43,12 @@ impl Switches {
     }
 }
 
-/// Follows the switches that the newest state shows.
-pub(crate) fn follow_primaries(world: &mut World) {
+/// Tracks the switches that the newest state shows.
+pub(crate) fn track_primaries(world: &mut World) {
     let state = world.ledger.newest.clone();
     let Some(switches) = switches_mut(world) else { return };
     let position = (state.lineage(), state.applied_index);
-    match switches.followed.replace(position) {
+    match switches.tracked.replace(position) {
         Some(earlier) if earlier == position => return,
         // The user who rescues a cluster gives up the switches that it forgets.
         Some((lineage, _)) if lineage != position.0 => {
@@ -76,7 +76,7 @@ pub(crate) fn follow_primaries(world: &mut World) {
         };
         let mut operations = state.data_operations.values().map(AsRef::as_ref);
         if let Some(operation) = operations.rfind(has_switched) {
-            follow_switch(world, operation, old, &new);
+            track_switch(world, operation, old, &new);
         } else if disk_of(world, &old).is_some_and(|disk| head(disk) != EMPTY) {
             world.violate(format!("invariant 254: {new} replaces {old} without a switch"));
         }
@@ -89,7 +89,7 @@ fn switches_mut(world: &mut World) -> Option<&mut Switches> {
     Some(&mut world.standbys.as_mut()?.switches)
 }
 
-fn follow_switch(world: &mut World, operation: &DataOperation, old: Site, new: &Site) {
+fn track_switch(world: &mut World, operation: &DataOperation, old: Site, new: &Site) {
     let milestone = milestone_of(operation);
     world.trace.note(world.now, &[26, operation.id], || {
         format!("{milestone:?} {} switches from {old} to {new}", operation.id)

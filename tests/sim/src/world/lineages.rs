@@ -1,4 +1,4 @@
-//! Lineages: their reports, the transport between them, and the driver that follows a rescue.
+//! Lineages: their reports, the transport between them, and the driver that rejoins after a rescue.
 
 use super::World;
 use crate::check::Ledger;
@@ -12,7 +12,7 @@ use crate::rescue;
 use jaco_membership_core::Input;
 use jaco_membership_core::lineage::{is_superseded, rank};
 use jaco_membership_core::messages::LineageReport;
-use jaco_membership_core::rescue::check_follow;
+use jaco_membership_core::rescue::check_lineage_change;
 use jaco_model::entity::Lineage;
 use jaco_model::{ErrorCode, NodeId};
 use jaco_raft_core::Members;
@@ -20,11 +20,11 @@ use jaco_state::State;
 use jaco_wiring::Delivery;
 
 /// The time between two attempts of a fenced node.
-const FOLLOW_EVERY: Micros = 3 * SECOND;
+const REJOIN_EVERY: Micros = 3 * SECOND;
 
 /// The state of a host that has yielded.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Following {
+pub(crate) struct Rejoining {
     /// The lineage of the last attempt.
     pub(crate) target: Option<Lineage>,
     next_attempt: Micros,
@@ -88,30 +88,30 @@ pub(crate) fn query_lineage(
     (world.passes(caller, server) && world.passes(server, caller)).then_some(report)
 }
 
-/// Ends a daemon that has heard of a rescue. It stays fenced until it has followed.
+/// Ends a daemon that has heard of a rescue. It stays fenced until it has rejoined.
 pub(crate) fn fence(world: &mut World, host: HostId) {
     if world.rescue.is_none() {
         return world.violate(format!("{host} yields, but nobody has rescued the cluster"));
     }
     rescue::turn_off(world, host);
-    let following = Following { target: None, next_attempt: world.now + SECOND };
+    let rejoining = Rejoining { target: None, next_attempt: world.now + SECOND };
     let this = world.host_mut(host);
-    (this.membership, this.following) = (Membership::Joining, Some(following));
+    (this.membership, this.rejoining) = (Membership::Joining, Some(rejoining));
 }
 
-pub(crate) fn follow_rescues(world: &mut World) {
-    let is_due = |following: Following| following.next_attempt <= world.now;
-    let due = world.hosts.iter().filter(|host| host.following.is_some_and(is_due));
+pub(crate) fn rejoin_after_rescues(world: &mut World) {
+    let is_due = |rejoining: Rejoining| rejoining.next_attempt <= world.now;
+    let due = world.hosts.iter().filter(|host| host.rejoining.is_some_and(is_due));
     for host in due.map(|host| host.id).collect::<Vec<_>>() {
         world.requests.cancel_of(host);
-        let target = try_to_follow(world, host);
-        let next_attempt = world.now + FOLLOW_EVERY;
-        world.host_mut(host).following = Some(Following { target, next_attempt });
+        let target = try_to_rejoin(world, host);
+        let next_attempt = world.now + REJOIN_EVERY;
+        world.host_mut(host).rejoining = Some(Rejoining { target, next_attempt });
     }
 }
 
 /// Does what `node rejoin` does. The operator runs `recover --discard` once the faults are over.
-fn try_to_follow(world: &mut World, host: HostId) -> Option<Lineage> {
+fn try_to_rejoin(world: &mut World, host: HostId) -> Option<Lineage> {
     let log = rescue::replay(world, host).map_err(|what| world.violate(what)).ok()?;
     let this = world.host(host);
     let (own, node, raft_id) = (this.lineage, this.node.clone()?, this.disk.as_ref()?.raft_id);
@@ -120,7 +120,7 @@ fn try_to_follow(world: &mut World, host: HostId) -> Option<Lineage> {
     let successors = reports.filter(|report| is_superseded(own, &log.state, report));
     let report = successors.max_by_key(|report| rank(report.recoveries.last()))?;
     let discards = matches!(world.phase, Phase::Heal { .. });
-    match check_follow(own, &report, &log.lacking_in(own, &report), false) {
+    match check_lineage_change(own, &report, &log.lacking_in(own, &report), false) {
         Ok(()) => {}
         Err(fault) if fault.code == ErrorCode::EpochConflict && discards => {
             let commands = fault.detail("commands").unwrap_or_default().lines();

@@ -24,7 +24,7 @@ pub(crate) use alerts::{Alerts, CHANNELS};
 pub(crate) use certificates::{AcmeRequest, check_certificates};
 
 pub(crate) use engine_faults::FOREVER;
-pub(crate) use lineages::Following;
+pub(crate) use lineages::Rejoining;
 pub(crate) use mesh::WIREGUARD_PORT;
 pub(crate) use proxy_driver::ProxyDriver;
 

@@ -59,7 +59,7 @@ impl Lookups {
 
     /// Starts the look-ups that are due. Those of a limited registry fail without a request.
     pub(crate) fn start_due(&mut self, now: WallMs, ops: &mut OpIds) -> Vec<Effect> {
-        self.follow_clock(now);
+        self.adjust_to_clock(now);
         let mut effects = Vec::new();
         while let Some((time, query)) = self.next_due()
             && time <= now
@@ -92,8 +92,8 @@ impl Lookups {
         checks
     }
 
-    fn follow_clock(&mut self, now: WallMs) {
-        self.watches.values_mut().for_each(|watch| watch.follow_clock(now));
+    fn adjust_to_clock(&mut self, now: WallMs) {
+        self.watches.values_mut().for_each(|watch| watch.adjust_to_clock(now));
         self.limited.retain(|_, until| *until > now);
         for until in self.limited.values_mut() {
             *until = now.after(RATE_LIMIT_DELAY).min(*until);

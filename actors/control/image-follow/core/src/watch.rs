@@ -85,7 +85,7 @@ impl Watch {
     }
 
     /// Moves the last look-up out of the future, after cluster time was set back.
-    pub(crate) fn follow_clock(&mut self, now: WallMs) {
+    pub(crate) fn adjust_to_clock(&mut self, now: WallMs) {
         if self.asked_at.is_some_and(|time| time > now.after(RETRY_MIN)) {
             self.asked_at = Some(now);
             self.scheduled_at = next_time(&self.setting, now);

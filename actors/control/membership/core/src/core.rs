@@ -83,7 +83,7 @@ impl MembershipCore {
         if !is_same || self.view.as_ref().is_some_and(|old| old.leader != view.leader) {
             self.renewal.review(&view);
         }
-        let mut has_changed = !is_same && self.roster.follow_log(&view, effects);
+        let mut has_changed = !is_same && self.roster.update_from_log(&view, effects);
         has_changed |= self.roster.drop_stale_list(&view);
         self.view = Some(view);
         has_changed

@@ -111,7 +111,7 @@ impl Renewal {
     }
 
     pub(crate) fn advance(&mut self, now: Now, view: &View, effects: &mut Vec<Effect>) {
-        effects.extend(self.follow_ca(now, view));
+        effects.extend(self.on_ca_change(now, view));
         if self.next_check().is_some_and(|at| at <= now.mono) {
             let later = Phase::Waiting(now.mono.plus(CHECK_INTERVAL));
             self.phase = if self.is_due(now) || self.is_outdated { Phase::Due } else { later };
@@ -129,7 +129,7 @@ impl Renewal {
         }
     }
 
-    fn follow_ca(&mut self, now: Now, view: &View) -> Option<Effect> {
+    fn on_ca_change(&mut self, now: Now, view: &View) -> Option<Effect> {
         if matches!(self.phase, Phase::Off | Phase::Renewing) {
             return None;
         }

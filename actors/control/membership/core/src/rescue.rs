@@ -191,7 +191,7 @@ const LISTED_MAX: usize = 200;
 
 /// Checks that a node of the lineage `own` may follow the reporting one, whose log lacks these of
 /// its user commands. `discard` is the operator's consent to lose them.
-pub fn check_follow(
+pub fn check_lineage_change(
     own: Lineage,
     report: &LineageReport,
     lacking: &[String],

@@ -39,7 +39,7 @@ impl Roster {
     }
 
     /// Takes the members from the local log.
-    pub(crate) fn follow_log(&mut self, view: &View, effects: &mut Vec<Effect>) -> bool {
+    pub(crate) fn update_from_log(&mut self, view: &View, effects: &mut Vec<Effect>) -> bool {
         let records = view.member_list("").peers;
         let peers = records.iter().zip(view.state.nodes.values()).map(|(record, node)| Peer {
             record: record.clone(),

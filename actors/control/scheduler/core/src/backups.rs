@@ -55,7 +55,7 @@ impl Backups {
         self.deadline
     }
 
-    /// Follows a new state. The reports of instances, which are most changes, cost nothing.
+    /// Handles a new state. The reports of instances, which are most changes, cost nothing.
     pub(crate) fn update(&mut self, state: &Arc<State>, now: Now) {
         let old = std::mem::replace(&mut self.state, Arc::clone(state));
         if old.data_groups.ptr_eq(&state.data_groups)

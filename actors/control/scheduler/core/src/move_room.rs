@@ -116,7 +116,7 @@ pub(crate) fn rejection_by_spec(state: &State, group: &DataGroup, node: &Node) -
     let tie = state.reason_to_stay(group, &arriving);
     let reason = |obstacle| reason_for(obstacle, tie.as_deref());
     obstacles.into_iter().find_map(reason).or_else(|| {
-        let services = state.following_services(group).into_iter();
+        let services = state.moving_services(group).into_iter();
         let mut demands =
             services.filter_map(|service| demand_of(state, &group.key.deployment, service));
         demands.find_map(|demand| filter::check_volume_drivers(node, &demand.volume_drivers()))

@@ -51,7 +51,7 @@ impl Schedules {
         self.deadline
     }
 
-    /// Follows a new state. Only changed schedules are parsed and evaluated again.
+    /// Handles a new state. Only changed schedules are parsed and evaluated again.
     pub(crate) fn update(&mut self, state: &Arc<State>, now: Now) {
         let old = std::mem::replace(&mut self.state, Arc::clone(state));
         if old.schedules.ptr_eq(&state.schedules)

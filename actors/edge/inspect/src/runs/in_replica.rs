@@ -55,7 +55,7 @@ pub(super) async fn carry_out(
         if prepared.as_ref() == Some(exec) { start(&command, &current).await } else { Ok(()) };
     let ended = match started {
         Ok(()) => {
-            let result = command.follow(until_stopped(cluster, &run.id), grace).await;
+            let result = command.wait_for_end(until_stopped(cluster, &run.id), grace).await;
             report_of(driver, &container, result).await
         }
         Err(report) => report,

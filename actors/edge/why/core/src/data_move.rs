@@ -22,12 +22,12 @@ const FAILURE_SHOWN_FOR: Millis = Millis::secs(3_600);
 
 /// Returns the moves in progress, and the recent failures that no later move has followed.
 pub fn shown_moves(state: &State) -> impl Iterator<Item = &DataOperation> {
-    let is_followed = |failed: &DataOperation| {
+    let has_successor = |failed: &DataOperation| {
         all_moves(state).any(|other| other.group == failed.group && other.id > failed.id)
     };
     all_moves(state).filter(move |operation| {
         !operation.phase.has_ended()
-            || (has_just_failed(state, operation) && !is_followed(operation))
+            || (has_just_failed(state, operation) && !has_successor(operation))
     })
 }
 

@@ -59,7 +59,7 @@ impl Blocks {
         self.size
     }
 
-    /// Follows a truncation, or an extension by zeros.
+    /// Records a truncation, or an extension by zeros.
     pub(crate) fn resize(&mut self, size: u64) {
         let count = size.div_ceil(SEGMENT_BYTES) as usize;
         self.segments.reserve_exact(count.saturating_sub(self.segments.len()));

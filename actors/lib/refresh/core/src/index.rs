@@ -75,7 +75,7 @@ impl Index {
         Ok(entry)
     }
 
-    /// Follows a change. Fails if the change does not fit the entries, so that no disk gets it.
+    /// Records a change. Fails if the change does not fit the entries, so that no disk gets it.
     pub(crate) fn apply(&mut self, path: &EntryPath, change: &Change<'_>) -> Result<(), Fault> {
         match change {
             Change::Create(kind) => self.create(path, kind)?,

@@ -1,4 +1,4 @@
-//! Follows the write-ahead log of PostgreSQL between the points of a standby (ADR 0073).
+//! Ships the write-ahead log of PostgreSQL between the points of a standby (ADR 0073).
 //!
 //! A [`Sender`] reads the log of one run of the server through a [`Source`]. A [`Store`] keeps its
 //! messages beside the copy, and lays the pages into `pg_wal` at a promotion. The server then performs

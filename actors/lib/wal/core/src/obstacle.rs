@@ -1,9 +1,9 @@
-//! The reasons why a log is not followed.
+//! The reasons why a log is not shipped.
 
 use jaco_model::Fault;
 use std::fmt;
 
-/// A reason why a log is not followed now. Its text completes "the log is not followed, because".
+/// A reason why a log is not shipped now. Its text completes "the log is not followed, because".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The group has no data directory of PostgreSQL, so there is nothing to explain.

@@ -56,7 +56,7 @@ pub struct Sender {
     refusal: Option<Refusal>,
 }
 
-/// A run of the server whose log could not be followed when it was last asked.
+/// A run of the server whose log could not be shipped when it was last asked.
 #[derive(Debug)]
 struct Refusal {
     run: Run,
@@ -172,8 +172,8 @@ impl Sender {
         self.attempt(now, |reading| reading.chain.check_files(source).map(Some));
     }
 
-    /// Returns the directories of a log that is followed, or the reason why none is.
-    pub fn followed(&self) -> Result<&Layout, Obstacle> {
+    /// Returns the directories of a log that is shipped, or the reason why none is.
+    pub fn shipped(&self) -> Result<&Layout, Obstacle> {
         match &self.reading {
             Ok(Reading { chain, point: Some(_), .. }) => Ok(&chain.layout),
             Ok(_) => Err(Obstacle::AwaitsPoint),

@@ -160,8 +160,8 @@ impl ClusterClock {
         };
     }
 
-    /// Follows the timestamp in the state, which another leader may have written.
-    pub(crate) fn follow(&mut self, now: Now, stamp: WallMs, may_go_back: bool) {
+    /// Observes the timestamp in the state, which another leader may have written.
+    pub(crate) fn observe_stamp(&mut self, now: Now, stamp: WallMs, may_go_back: bool) {
         let stamp = signed(stamp.0);
         let went_back = stamp < std::mem::replace(&mut self.stamp, stamp);
         let ahead = stamp - self.time_at(now.mono);
@@ -265,9 +265,9 @@ impl EffectRouter {
         self.clock.others.retain(|node, _| self.state.nodes.contains_key(node));
     }
 
-    /// Follows the state's timestamp after the state has changed.
-    pub(crate) fn follow_clock(&mut self, now: Now) {
-        self.clock.follow(now, self.state.cluster_time(), self.may_set_back());
+    /// Observes the state's timestamp after the state has changed.
+    pub(crate) fn update_cluster_clock(&mut self, now: Now) {
+        self.clock.observe_stamp(now, self.state.cluster_time(), self.may_set_back());
     }
 
     fn may_set_back(&self) -> bool {

@@ -351,7 +351,7 @@ impl EffectRouter {
             Ok(state) => {
                 self.state = state;
                 self.members = members;
-                self.follow_clock(now);
+                self.update_cluster_clock(now);
                 let mut steps = self.try_finish_catch_up();
                 // Completing the catch-up already publishes everything.
                 if steps.is_empty() {
@@ -408,7 +408,7 @@ impl EffectRouter {
                 replies.extend(self.reply(origin, index, result));
             }
         }
-        self.follow_clock(now);
+        self.update_cluster_clock(now);
         steps.push(self.send_view());
         steps.extend(self.publish_members_after(&events));
         // Events of replayed entries are not published again; the state is published once after the

@@ -117,7 +117,7 @@ impl Address {
 
     /// Drops all addresses but `wanted`, which is ordered, and takes the next step for those.
     pub(crate) fn advance(&mut self, turn: &mut Turn<'_>, host: &HostNetwork, wanted: &[Binding]) {
-        self.follow(turn, wanted);
+        self.set_wanted(turn, wanted);
         if self.confirmation.is_some_and(|(_, deadline)| turn.has_reached(deadline)) {
             self.give_way(turn);
         }
@@ -133,7 +133,7 @@ impl Address {
         }
     }
 
-    fn follow(&mut self, turn: &mut Turn<'_>, wanted: &[Binding]) {
+    fn set_wanted(&mut self, turn: &mut Turn<'_>, wanted: &[Binding]) {
         let now = turn.now.mono;
         for (_, mut claim) in self.claims.extract_if(.., |binding, _| !wanted.contains(binding)) {
             claim.ask_anew(now, &mut turn.effects);

@@ -154,7 +154,7 @@ impl Parts {
             None => Vec::new(),
         };
         self.address.advance(turn, host, &wanted);
-        self.follow_assignment(turn, state, place.map(|(address, _)| address));
+        self.apply_assignment(turn, state, place.map(|(address, _)| address));
         let is_connected = host.interfaces.iter().any(|interface| interface.has_carrier);
         let report = match place {
             Some((address, interface)) => {
@@ -178,7 +178,7 @@ impl Parts {
         bindings
     }
 
-    fn follow_assignment(&mut self, turn: &mut Turn<'_>, state: &State, own: Option<EntryAddress>) {
+    fn apply_assignment(&mut self, turn: &mut Turn<'_>, state: &State, own: Option<EntryAddress>) {
         // Another node may have held the entry between two states that name this one.
         let since = state.entry().map(|entry| entry.since).unwrap_or_default();
         self.assignment

@@ -41,6 +41,6 @@ pub fn has_handed_over(state: &State, node: &NodeId, now: WallMs) -> bool {
 fn pending_successor<'a>(state: &'a State, node: &NodeId) -> Option<&'a NodeId> {
     let entry = state.entry()?;
     let holder = entry.holder.as_ref()?;
-    let has_followed = entry.previous.as_ref() == Some(node);
-    (has_followed && state.entry_address_status(holder).is_none()).then_some(holder)
+    let is_successor = entry.previous.as_ref() == Some(node);
+    (is_successor && state.entry_address_status(holder).is_none()).then_some(holder)
 }

@@ -70,7 +70,7 @@ impl Names {
     /// Begins anew, so that a corrected provider does not wait for the back-off of the wrong one.
     pub(crate) fn configured(&mut self, now: Mono, applied: AcmeSettings) {
         self.applied = applied;
-        self.follow(now, None);
+        self.set_goal(now, None);
     }
 
     pub(crate) fn answered(&mut self, op: OpId, result: Result<AddressRecords, String>) {
@@ -97,7 +97,7 @@ impl Names {
     pub(crate) fn advance(&mut self, turn: &mut Turn<'_>, state: &State, settings: &Settings) {
         let has_providers = self.applied == state.acme_settings();
         let goal = if has_providers { Goal::of(turn, state, settings) } else { None };
-        self.follow(turn.now.mono, goal);
+        self.set_goal(turn.now.mono, goal);
         let (Some((goal, schedule)), Some(entry)) = (&mut self.work, state.entry()) else { return };
         let addresses = &goal.records.addresses;
         let change = match &goal.provider {
@@ -116,7 +116,7 @@ impl Names {
         }
     }
 
-    fn follow(&mut self, now: Mono, goal: Option<Goal>) {
+    fn set_goal(&mut self, now: Mono, goal: Option<Goal>) {
         if self.work.as_ref().map(|(current, _)| current) == goal.as_ref() {
             return;
         }

@@ -108,10 +108,14 @@ impl ProxyHandle {
         let for_steps = shared.clone();
         let control = move || steps::run(for_steps.clone(), deliver.clone());
         let for_retired = shared.clone();
-        let follow = move || retired::follow(for_retired.clone());
+        let supervise = move || retired::supervise(for_retired.clone());
         let tasks = [
             tokio::task::spawn_local(task::fallible(Branch::Network, "proxy", control)),
-            tokio::task::spawn_local(task::restarting(Branch::Network, "retired-proxies", follow)),
+            tokio::task::spawn_local(task::restarting(
+                Branch::Network,
+                "retired-proxies",
+                supervise,
+            )),
         ];
         shared.exchange().tasks = tasks.iter().map(task::AbortOnDrop::of).collect();
         ProxyHandle(shared)

@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The table from which each retired proxy was last told what remains.
 type Told = BTreeMap<Pid, Arc<Table>>;
 
-pub(super) async fn follow(shared: Arc<Shared>) {
+pub(super) async fn supervise(shared: Arc<Shared>) {
     let mut told = Told::new();
     loop {
         let shared = shared.clone();

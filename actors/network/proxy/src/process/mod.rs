@@ -48,8 +48,8 @@ pub async fn serve(
     let _ = rustix::process::setsid();
     if startup.settings.ends_with_daemon {
         // The signal comes when the thread that started this process ends: the daemon's main thread.
-        let followed = set_parent_process_death_signal(Some(Signal::KILL));
-        followed.map_err(io::Error::from).map_err(Error::io("tie the proxy to its daemon"))?;
+        let tied = set_parent_process_death_signal(Some(Signal::KILL));
+        tied.map_err(io::Error::from).map_err(Error::io("tie the proxy to its daemon"))?;
     }
     let handle = |kind| signal(kind).map_err(Error::io("handle signals"));
     let mut terminate = handle(SignalKind::terminate())?;

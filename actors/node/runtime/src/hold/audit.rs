@@ -1,7 +1,7 @@
 //! Finds out from the engine whether anything could write to the data of a hold, or to that of
 //! a move whose services have stopped.
 //!
-//! The engine's events are followed during the hold. At its end they are read again up to the time
+//! The engine's events are watched during the hold. At its end they are read again up to the time
 //! of the release, because the last ones may still be on their way.
 
 use crate::engine::Engine;

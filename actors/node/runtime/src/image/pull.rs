@@ -286,7 +286,7 @@ impl Pull {
         let options = options.platform(platform.as_deref().unwrap_or_default()).build();
         let docker = self.engine.client(STALL_TIMEOUT);
         let pull = |credentials| {
-            follow(
+            read_progress(
                 docker.create_image(Some(options.clone()), None, credentials).boxed(),
                 &self.progress,
             )
@@ -295,7 +295,7 @@ impl Pull {
     }
 }
 
-async fn follow(
+async fn read_progress(
     mut stream: impl Stream<Item = Result<CreateImageInfo, ClientError>> + Unpin,
     progress: &Progress,
 ) -> Outcome {

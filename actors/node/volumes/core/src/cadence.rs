@@ -154,7 +154,7 @@ impl Cadence {
         self.demanded_at = Some(now);
     }
 
-    /// Asks for a point even of files that have not changed, as a followed log may need.
+    /// Asks for a point even of files that have not changed, as a shipped log may need.
     pub fn force_point(&mut self, now: Mono) {
         self.demand_point(now);
         self.is_forced = true;

@@ -134,7 +134,7 @@ impl Freshness {
         }
     }
 
-    /// Checks the age at the loss for an automatic promotion. A followed log has a shorter limit than
+    /// Checks the age at the loss for an automatic promotion. A shipped log has a shorter limit than
     /// the other files, whose time stands still during a point.
     ///
     /// # Errors

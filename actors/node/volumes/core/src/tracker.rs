@@ -32,7 +32,7 @@ pub struct Tracker {
     pub freshness: Freshness,
     /// The standby's time, once an agent of this daemon has found a point.
     pub as_of: Option<WallMs>,
-    pub follows_log: bool,
+    pub is_log_shipped: bool,
     /// The error of the source's last capture, as long as no point has followed.
     pub source_fault: Option<Fault>,
     trouble: Option<Trouble>,
@@ -54,7 +54,7 @@ impl Tracker {
         Tracker {
             freshness: Freshness::new(now),
             as_of: None,
-            follows_log: false,
+            is_log_shipped: false,
             source_fault: None,
             trouble: None,
             has_progressed: false,
@@ -69,7 +69,7 @@ impl Tracker {
             return;
         };
         self.found(time);
-        self.follows_log = is_logged;
+        self.is_log_shipped = is_logged;
         if let Some(age) = news.age {
             self.freshness.refreshed(age.std(), is_logged, now);
             self.progressed(now);

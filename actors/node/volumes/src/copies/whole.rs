@@ -4,7 +4,7 @@
 //! compared with the state once after such an event, and is then confirmed or reported.
 
 use super::{HostDirectory, has_volume, look_up};
-use crate::follow::repeat;
+use crate::dispatch::repeat;
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::command::{DataReport, FoundCopy};
 use jaco_model::entity::{CopyKey, Marker, Role, VolumeCopy};
@@ -42,7 +42,7 @@ impl Membership {
         Some(Membership { cluster_id: cluster.cluster_id.to_string(), epoch: cluster.epoch, node })
     }
 
-    fn follows(&self, earlier: &Membership) -> bool {
+    fn comes_after(&self, earlier: &Membership) -> bool {
         self.cluster_id == earlier.cluster_id
             && (self.epoch > earlier.epoch || self.node != earlier.node)
     }
@@ -86,7 +86,7 @@ pub(super) async fn check_judged(volumes: &Volumes, copy: &VolumeCopy) -> Result
     let Some(Note { copy: noted, confirmed_in }) = find(volumes, &copy.key).await? else {
         return Ok(());
     };
-    if membership.follows(&confirmed_in) && is_misjudged(Some(copy), &noted.marker) {
+    if membership.comes_after(&confirmed_in) && is_misjudged(Some(copy), &noted.marker) {
         return Err(misjudged(&noted));
     }
     Ok(())
@@ -118,7 +118,7 @@ async fn compare(volumes: &Volumes, membership: &Membership) -> Result<(), Fault
     let notes = volumes.whole_copies.list::<Note>().await;
     let mut found = Vec::new();
     for Note { mut copy, confirmed_in } in notes.readable {
-        if !membership.follows(&confirmed_in) {
+        if !membership.comes_after(&confirmed_in) {
             continue;
         }
         copy.key.node = membership.node.clone();

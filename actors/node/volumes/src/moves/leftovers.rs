@@ -3,7 +3,7 @@
 //! Each node has one volume for the work files of a move, so none is ever among a user's files.
 
 use crate::agent::Mounts;
-use crate::follow::repeat;
+use crate::dispatch::repeat;
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::Fault;
 use jaco_model::entity::DataOperation;

@@ -25,7 +25,7 @@ struct Note {
 }
 
 /// Tells the memory of a standby about each loss and return of its primary.
-pub(super) async fn follow_primary(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
+pub(super) async fn watch_primary(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
     loop {
         let seen = observe_primary(volumes, id, held);
         volumes.until(|state| lost_since(state, id) != seen).await;

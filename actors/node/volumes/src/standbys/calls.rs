@@ -22,9 +22,9 @@ pub struct StandbyStatus {
     pub as_of: Option<WallMs>,
     /// The time since then.
     pub age: Option<Millis>,
-    /// PostgreSQL's log is followed between points.
+    /// PostgreSQL's log is shipped between points.
     pub follows_log: bool,
-    /// The reason why the log of a PostgreSQL in the group is not followed.
+    /// The reason why the log of a PostgreSQL in the group is not shipped.
     pub log_obstacle: Option<String>,
     /// The pass that runs while the copies are filled.
     pub progress: Option<MoveProgress>,
@@ -62,7 +62,7 @@ impl Volumes {
             as_of,
             age: held.tracker.freshness.age(now()).map(Millis::from).or(by_wall),
             // The last point keeps the log that it has, also once no further pages arrive.
-            follows_log: held.tracker.follows_log && held.log_obstacle.is_none(),
+            follows_log: held.tracker.is_log_shipped && held.log_obstacle.is_none(),
             log_obstacle: held.log_obstacle.clone(),
             progress: held.progress,
             fault: held.tracker.fault().cloned(),

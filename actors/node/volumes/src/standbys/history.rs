@@ -5,7 +5,7 @@
 
 use super::OWNER_PREFIX;
 use crate::agent::Mounts;
-use crate::follow::repeat;
+use crate::dispatch::repeat;
 use crate::moves::ensure_work_volume;
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::Fault;

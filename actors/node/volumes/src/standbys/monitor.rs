@@ -24,7 +24,7 @@ const PULL_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 pub(super) async fn run(volumes: &Volumes, id: u64, held: &Mutex<Held>) -> Infallible {
     tokio::select! {
-        never = age::follow_primary(volumes, id, held) => never,
+        never = age::watch_primary(volumes, id, held) => never,
         never = age::keep_note(volumes, id, held) => never,
         never = report_transitions(volumes, id, held) => never,
         never = ask_source(volumes, id, held) => never,

@@ -24,7 +24,7 @@ const OUTPUT_BYTES_MAX: usize = 64 << 10;
 #[derive(Default)]
 pub(super) struct Server(Mutex<Option<Instance>>);
 
-/// Returns a reason unless the group wants its log followed, and a log can continue its points.
+/// Returns a reason unless the group wants its log shipped, and a log can continue its points.
 pub(super) fn prohibition(group: &DataGroup) -> Option<String> {
     if group.standby.as_ref().is_none_or(|spec| !spec.log) {
         return Some("`standby.log` is `false`".to_owned());

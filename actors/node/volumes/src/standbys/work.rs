@@ -7,7 +7,7 @@ use super::copies::Copies;
 use super::{OWNER_PREFIX, age, changed};
 use crate::agent::{Agent, Mounts, unexpected};
 use crate::copies::{self, filling};
-use crate::follow::repeat;
+use crate::dispatch::repeat;
 use crate::moves::ensure_work_volume;
 use crate::volumes::{Volumes, engine_fault};
 use jaco_model::entity::{CopyKey, GroupKey, Role, StandbyPlace, VolumeCopy};

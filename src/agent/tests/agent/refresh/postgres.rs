@@ -241,7 +241,7 @@ fn the_time_of_the_log_advances_while_that_of_the_other_files_stands_still() {
 }
 
 #[test]
-fn a_minimal_log_is_not_followed() {
+fn a_minimal_log_is_not_shipped() {
     let mut trial = Trial::start("wal_level=minimal\nmax_wal_senders=0");
     trial.server.insert(2, 10);
     assert_eq!(trial.look(), Finding::Busy);

@@ -213,7 +213,7 @@ fn a_live_capture_copies_any_files_but_those_of_postgres() {
 }
 
 #[test]
-fn only_a_group_with_postgres_says_why_its_log_is_not_followed() {
+fn only_a_group_with_postgres_says_why_its_log_is_not_shipped() {
     let nodes = Nodes::new();
     let agents = nodes.fill_standby();
     assert_eq!(agents.log_state().obstacle, None);

@@ -68,7 +68,7 @@ fn arrival<'a>(state: &'a State, group: &DataGroup, node: &Node) -> Option<Arriv
 
 /// Returns false for stopped services whose data is only replaced on its own node.
 fn needs_node_afterwards(state: &State, group: &DataGroup, node: &Node) -> bool {
-    let mut services = state.following_services(group).into_iter();
+    let mut services = state.moving_services(group).into_iter();
     group.node.as_ref() != Some(&node.id)
         || services.any(|service| !state.is_stopped(&group.key.deployment, &service.name))
 }

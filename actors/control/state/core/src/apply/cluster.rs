@@ -83,7 +83,7 @@ pub(super) fn set_level(tx: &mut Tx<'_>, cluster: ClusterMeta, level: u32) {
     backfill_down_times(tx);
     volume::assign_all_owners(tx);
     slot_address::allocate_all(tx);
-    super::runs::follow_all(tx);
+    super::runs::record_open_jobs(tx);
     tx.events.push(Event::ClusterChanged);
     tx.audit(AuditType::FeatureLevelRaised, &[("level", level.to_string())]);
 }
@@ -143,8 +143,8 @@ pub(super) fn change_settings(
     let has_grown = next.ipam != cluster.ipam;
     let entry_before = tx.state.entry_settings.clone();
     tx.state.put_cluster(next);
-    entry::follow_settings(tx, entry_before.as_deref());
-    cluster_backup::follow_settings(tx, &cluster);
+    entry::on_settings_change(tx, entry_before.as_deref());
+    cluster_backup::on_settings_change(tx, &cluster);
     if tx.state.acme_settings() != acme_before {
         secret_settings::retry_failed_orders(tx);
     }

@@ -53,7 +53,7 @@ pub(super) fn check_target_unused(state: &State, name: &str) -> Result<(), Fault
 }
 
 /// Lets a new schedule begin now, and repeats a failed backup at once with new settings.
-pub(super) fn follow_settings(tx: &mut Tx<'_>, before: &ClusterMeta) {
+pub(super) fn on_settings_change(tx: &mut Tx<'_>, before: &ClusterMeta) {
     let old = BackupSettings::of(before);
     let new = tx.state.backup_settings();
     if old == new {

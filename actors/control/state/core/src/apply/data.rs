@@ -17,7 +17,7 @@
 //! | `destinations` | which copy each part of a backup fills |
 //! | `switch_checks` | on which node a switch is allowed, and whose data it must not replace |
 //! | `switch` | the change of the primaries, and of the places of the slots |
-//! | `mounted_volumes` | which volumes follow the slots of a switch, and which forbid it |
+//! | `mounted_volumes` | which volumes move with the slots of a switch, and which forbid it |
 //! | `copies` | the removal of copies, also with their volumes and nodes |
 //! | `groups` | the records and operations of groups that another command has changed |
 //! | `reports` | which reports of a node count |

@@ -44,7 +44,7 @@ pub(super) fn check_not_outdated(state: &State, spec: &DeploymentSpec) -> Result
 
 /// Lets the slots leave their data if `spec` binds a path again on a node that it was moved from.
 /// The API compiles such a spec only for `--rebind --new-volumes`.
-pub(super) fn follow_rebind(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+pub(super) fn on_rebind(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     let state = tx.state.clone();
     let Some(current) = state.current(&spec.name) else { return };
     let present = current.spec.bound_paths();

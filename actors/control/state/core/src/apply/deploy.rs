@@ -60,7 +60,7 @@ fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
         return Ok(Reply::Revised { revision, previous, changed: false, restored: None });
     }
     volume::adopt(tx, &request.spec);
-    data_placement::follow_rebind(tx, &request.spec);
+    data_placement::on_rebind(tx, &request.spec);
     let revision = create_revision(
         tx,
         RevisionContent {

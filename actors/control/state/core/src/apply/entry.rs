@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// Brings the records in line with settings that were `before` until now.
-pub(super) fn follow_settings(tx: &mut Tx<'_>, before: Option<&EntrySettings>) {
+pub(super) fn on_settings_change(tx: &mut Tx<'_>, before: Option<&EntrySettings>) {
     let Some(settings) = tx.state.entry_settings().cloned() else {
         if before.is_some() {
             clear(tx);

@@ -53,7 +53,7 @@ fn node_left_by(state: &State, replica: &Replica, next: &Instance) -> Option<Nod
 
 /// Sends each replica back to the node that it had in the revision which `restored` repeats, if the
 /// placement in `undone` keeps it away from there. Returns the services of these replicas.
-pub(super) fn follow_rollback(
+pub(super) fn on_rollback(
     tx: &mut Tx<'_>,
     undone: &RevisionRecord,
     restored: &RevisionRecord,

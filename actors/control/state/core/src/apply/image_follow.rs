@@ -86,11 +86,7 @@ fn end_update(tag: &mut FollowedTag) {
 }
 
 /// Brings the record in line with the revision that has just replaced `before`.
-pub(super) fn follow_revision(
-    tx: &mut Tx<'_>,
-    name: &DeploymentName,
-    before: Option<&RevisionRecord>,
-) {
+pub(super) fn on_revision(tx: &mut Tx<'_>, name: &DeploymentName, before: Option<&RevisionRecord>) {
     let Some(current) = tx.state.current(name).cloned() else { return };
     let settings = current.spec.followed_images();
     let mut follow = match tx.state.image_follows.get(name) {

@@ -43,7 +43,7 @@ pub(super) fn change(
         KeyringChange::Rotate(keys) => {
             keyring.generation += 1;
             keyring.members.clone_from(&keys.members);
-            super::rekey::follow_rotation(tx, &keyring);
+            super::rekey::on_rotation(tx, &keyring);
             tx.audit(AuditType::DataKeyRotated, &[("generation", keyring.generation.to_string())]);
         }
     }

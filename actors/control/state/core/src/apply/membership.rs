@@ -377,9 +377,9 @@ pub(super) fn set_liveness(
         restart::replace_on(tx, id);
     }
     if up {
-        super::data::moves::follow_return(tx, id);
+        super::data::moves::on_node_return(tx, id);
     }
-    super::data::standby_changes::follow_liveness(tx, &member, evidence);
+    super::data::standby_changes::on_liveness_change(tx, &member, evidence);
     let name = member.name.to_string();
     tx.state.put(member);
     tx.events.push(Event::NodeChanged(id.clone()));

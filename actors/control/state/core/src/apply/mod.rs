@@ -89,7 +89,7 @@ pub struct Applied {
 pub fn apply(state: &mut State, index: u64, envelope: &Envelope) -> Applied {
     let mut tx = Tx::begin(state, index, envelope);
     let result = token::authenticate(&mut tx).and_then(|()| run_once(&mut tx, envelope));
-    data::groups::follow_changes(&mut tx);
+    data::groups::reconcile(&mut tx);
     let events = tx.into_events();
     if events.iter().any(|event| matches!(event, Event::NodeChanged(_) | Event::ClusterChanged)) {
         state.update_upgraded_since();
@@ -297,7 +297,7 @@ impl<'a> Tx<'a> {
         if from.is_none() && self.state.needs_data_lease(&instance) {
             instance.status.data_lease = Some(DataLease { number: self.index, is_held: true });
         }
-        runs::follow(self, &mut instance);
+        runs::record_progress(self, &mut instance);
         let id = instance.id.clone();
         let to = instance.status.state;
         events::instance(self, &instance);

@@ -73,7 +73,7 @@ fn begin_drain(
     facts: &mut Vec<(&'static str, String)>,
 ) -> AuditType {
     if drain == Drain::Stop {
-        moves::follow_forced_drain(tx, node);
+        moves::on_forced_drain(tx, node);
     }
     node.schedulable = false;
     node.drain = Some(drain);

@@ -121,7 +121,7 @@ pub(super) fn resume(tx: &mut Tx<'_>) -> Result<Reply, Fault> {
     if cluster.paused {
         tx.state.put_cluster(ClusterMeta { paused: false, ..cluster });
         super::runs::skip_to_now(tx);
-        super::data::groups::follow_resume(tx);
+        super::data::groups::on_resume(tx);
         tx.events.push(Event::ClusterChanged);
         tx.audit(AuditType::ClusterResume, &[]);
     }

@@ -104,7 +104,7 @@ pub(super) fn confirm(tx: &mut Tx<'_>, node: &NodeId, index: u64) -> Reply {
 }
 
 /// Ends the exposure of the data key, unless the new one was also wrapped for a removed node.
-pub(super) fn follow_rotation(tx: &mut Tx<'_>, keyring: &Keyring) {
+pub(super) fn on_rotation(tx: &mut Tx<'_>, keyring: &Keyring) {
     if keyring.members.keys().all(|node| tx.state.nodes.contains_key(node)) {
         update(tx, |rekey| rekey.is_data_key_exposed = false);
     }

@@ -30,8 +30,8 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     let deployment = tx.state.deployments.get(&name).cloned();
     let current = tx.state.current(&name).cloned();
     let number = Revision(deployment.as_ref().map_or(1, |d| d.revision.0.saturating_add(1)));
-    super::data::groups::follow_revision(tx, &content.spec);
-    super::data::moves::follow_images(tx, &content.spec, &content.images);
+    super::data::groups::on_revision(tx, &content.spec);
+    super::data::moves::on_new_images(tx, &content.spec, &content.images);
     let hashes = hashes(tx.state, &content.spec, &content.images);
     let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
     let mut record = RevisionRecord {
@@ -78,7 +78,7 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     });
     if let Some(current) = &current {
         end_revision(tx, current, content.replaced);
-        let returning = former_homes::follow_rollback(tx, current, &record);
+        let returning = former_homes::on_rollback(tx, current, &record);
         record.with_anonymous_volumes.extend(returning);
     }
     super::written_file::keep_mounted(tx, &record.spec);
@@ -87,10 +87,10 @@ pub(super) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revi
     tx.state.put(record);
     address::refresh(tx, &name);
     runs::sync_schedules(tx, &name);
-    runs::follow_new_jobs(tx, &name);
+    runs::record_new_jobs(tx, &name);
     record_rolled_back_images(tx.state, &name);
     prune_history(tx.state, &name);
-    super::image_follow::follow_revision(tx, &name, current.as_deref());
+    super::image_follow::on_revision(tx, &name, current.as_deref());
     tx.mark_changed(&name);
     number
 }

@@ -23,7 +23,9 @@ mod steps;
 pub(super) use commands::change;
 pub(super) use history::purge;
 pub(super) use interruptions::{cancel_stopped, cancel_unconfirmed, stop_commands_in};
-pub(super) use progress::{follow, follow_all, follow_new_jobs, instance_ended, report_exec};
+pub(super) use progress::{
+    instance_ended, record_new_jobs, record_open_jobs, record_progress, report_exec,
+};
 pub(super) use schedules::{forget_due, set_back, skip_to_now, sync_schedules};
 pub(super) use steps::step;
 

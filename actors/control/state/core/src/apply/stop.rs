@@ -49,7 +49,7 @@ pub(super) fn start_services(
     let Some(deployment) = tx.state.deployments.get(name).cloned() else { return BTreeSet::new() };
     let (started, stopped): (BTreeSet<_>, _) =
         deployment.stopped.iter().cloned().partition(is_meant);
-    super::data::groups::follow_start(tx, name, |service| started.contains(service));
+    super::data::groups::on_start(tx, name, |service| started.contains(service));
     store(tx, &deployment, stopped, AuditType::Start);
     for service in &started {
         resume(tx, &(name.clone(), service.clone()));

@@ -147,7 +147,7 @@ pub(super) fn release_volumes(tx: &mut Tx<'_>, name: &DeploymentName) {
 /// Marks a volume for removal by its node, or drops only the record if the volume was adopted, is
 /// missing or has diverged, or the node was removed.
 pub(super) fn discard(tx: &mut Tx<'_>, volume: &Volume) {
-    copies::follow_volume(tx, volume);
+    copies::on_volume_discard(tx, volume);
     if tx.state.nodes.contains_key(&volume.node)
         && !volume.adopted
         && !tx.state.is_missing(volume)

@@ -37,7 +37,7 @@ fn is_guarded(route: &RouteSpec) -> bool {
     route.options.has_guards() || !route.options.vouched_headers.is_empty()
 }
 
-/// Follows the requests of a guarded route into the new spec.
+/// Traces the requests of a guarded route into the new spec.
 fn of_old_route(old: &RouteSpec, after: &DeploymentSpec) -> Option<String> {
     // Three paths tell the values of `path_match` apart. No route has a `*` in its path.
     for (rest, place) in [("", ""), ("/*", " below it"), ("*", " for longer names")] {

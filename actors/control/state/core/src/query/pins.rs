@@ -1,5 +1,5 @@
 //! Pins: the constraints by which an apply keeps a service on the node of its project paths, or of
-//! an uploaded file that it shares. From feature level 7 they follow a switch.
+//! an uploaded file that it shares. From feature level 7 they move with a switch.
 //!
 //! Tested by `testdata/apply/moved_paths.txt` of the API.
 
@@ -27,13 +27,13 @@ impl State {
             return None;
         }
         let record: &RevisionRecord = self.current(&group.key.deployment)?;
-        let following = self.following_services(group);
-        let pin = following.iter().copied().find_map(|service| pins_of(record, service).next())?;
+        let moving = self.moving_services(group);
+        let pin = moving.iter().copied().find_map(|service| pins_of(record, service).next())?;
         let host = pin.value.as_str();
-        Some(PinnedServices { record, host, services: pinned_with(record, following, host) })
+        Some(PinnedServices { record, host, services: pinned_with(record, moving, host) })
     }
 
-    /// Says why the pins of a group cannot follow a switch that brings the data `arriving`.
+    /// Says why the pins of a group cannot move with a switch that brings the data `arriving`.
     pub fn reason_to_stay(&self, group: &DataGroup, arriving: &[&DataSource]) -> Option<String> {
         let pinned = self.pinned_services(group)?;
         pinned.services.iter().find_map(|service| {
@@ -56,8 +56,8 @@ impl State {
     /// the group mounts.
     fn has_own_data(&self, group: &DataGroup, service: &ServiceSpec) -> bool {
         let deployment = &group.key.deployment;
-        let following = self.following_services(group);
-        let shared = following.iter().flat_map(|member| self.written_files_of(deployment, member));
+        let moving = self.moving_services(group);
+        let shared = moving.iter().flat_map(|member| self.written_files_of(deployment, member));
         let shared = Vec::from_iter(shared);
         self.groups_of(deployment).iter().any(|other| other.services.contains(&service.name))
             || self.written_files_of(deployment, service).iter().any(|file| !shared.contains(file))

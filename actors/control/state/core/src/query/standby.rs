@@ -195,7 +195,7 @@ impl State {
     pub fn standby_no_older_than(&self, standby: &Standby) -> Option<WallMs> {
         let place = standby.whole()?;
         let reported = self.standby_copies(place).iter().map(|copy| copy.data_as_of).min()?;
-        let is_followed = place.phase == StandbyPhase::Current
+        let is_kept_current = place.phase == StandbyPhase::Current
             && !place.awaits_ready
             && !self.is_paused()
             && self.can_act(&place.node);
@@ -203,7 +203,7 @@ impl State {
         let (Some(spec), Some(source)) = (spec, self.nodes.get(&place.source)) else {
             return Some(reported);
         };
-        if !is_followed {
+        if !is_kept_current {
             return Some(reported);
         }
         // Its node reports no staleness while the primary is lost.

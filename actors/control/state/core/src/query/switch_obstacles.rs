@@ -49,7 +49,7 @@ impl State {
         if matches!(&group.key.slot, Slot::Node(host) if *host != node.name) {
             obstacles.push(Obstacle::OtherHost);
         }
-        let services = self.following_services(group);
+        let services = self.moving_services(group);
         obstacles.extend(self.placement_obstacles(group, arriving, node));
         obstacles.extend(self.barring_defect(node).map(Obstacle::Defect));
         for condition in Node::NETWORK_CONDITIONS.into_iter().chain(Node::ENGINE_CONDITIONS) {
@@ -70,7 +70,7 @@ impl State {
 
     /// Returns the services with a slot that must run on the group's node. A global one that only
     /// shares the data runs wherever it may.
-    pub fn following_services(&self, group: &DataGroup) -> Vec<&ServiceSpec> {
+    pub fn moving_services(&self, group: &DataGroup) -> Vec<&ServiceSpec> {
         let mut services = Vec::from_iter(self.group_slots(group).iter().map(|slot| slot.0));
         services.retain(|service| service.mode != ServiceMode::Global);
         services.dedup_by_key(|service| service.name.clone());
@@ -84,7 +84,7 @@ impl State {
         arriving: &[&DataSource],
         node: &Node,
     ) -> Vec<Obstacle> {
-        let mut services = self.following_services(group);
+        let mut services = self.moving_services(group);
         let mut following_pins = Vec::new();
         if let Some(pinned) = self.pinned_services(group)
             && self.reason_to_stay(group, arriving).is_none()

@@ -43,7 +43,7 @@ pub(super) fn free_node(
             None => fitting.push(&**node),
         }
     }
-    let services = state.following_services(group);
+    let services = state.moving_services(group);
     let rank = |node: &&Node| {
         let is_refused = !obstacles(state, group, node).is_empty();
         let lacks_paths = !services.iter().all(|service| service.placement.admits(node));

@@ -18,7 +18,7 @@ pub(super) fn of_move(
         return Vec::new();
     };
     let mut warnings = Vec::from_iter(other_architecture(group, old, new));
-    for service in state.following_services(group) {
+    for service in state.moving_services(group) {
         warnings.extend(host_ports(group, service, old, new));
     }
     warnings.extend(target_warning(state, group, to));

@@ -9,7 +9,7 @@ use crate::{EntryPath, Kind, Listed};
 pub enum Comparison {
     /// The standby has all files, by their trusted stamps.
     Equal,
-    /// It has all but files whose changes a followed log has.
+    /// It has all but files whose changes a shipped log has.
     Logged,
     /// It may lack a change, and no file has changed lately. A quiet point may succeed.
     Resting,
@@ -17,7 +17,7 @@ pub enum Comparison {
     Restless,
 }
 
-/// `logged` are the directories whose changes a followed log has.
+/// `logged` are the directories whose changes a shipped log has.
 pub(super) fn compare(index: &Index, listing: &Listing, logged: &[EntryPath]) -> Comparison {
     let is_changed = |listed: &&Listed| {
         index.entries.get(&listed.path).is_none_or(|entry| !is_equal(listed, entry))

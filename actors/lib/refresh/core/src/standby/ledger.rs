@@ -36,7 +36,7 @@ pub struct Ledger {
 pub struct Point {
     /// The copies have each write that was acknowledged before it.
     pub time: WallMs,
-    /// The same for the files whose changes no followed log has.
+    /// The same for the files whose changes no shipped log has.
     pub unlogged_time: WallMs,
     pub histories: Vec<History>,
     /// As in [`Seal::run`].

@@ -38,7 +38,7 @@ impl Note {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scope {
     All,
-    /// All but those whose changes a followed log has.
+    /// All but those whose changes a shipped log has.
     Unlogged,
 }
 

@@ -142,7 +142,7 @@ impl SourceSide {
         self.ask(Note::Prepare { needs_index: self.sender.index.is_none(), is_full }, pipe)
     }
 
-    /// Lists the source. `logged` are the directories whose changes a followed log has.
+    /// Lists the source. `logged` are the directories whose changes a shipped log has.
     ///
     /// Only a standby with a point, and with no full reading under way, is `Equal` or `Logged`.
     pub fn compare(&self, source: &dyn Files, logged: &[EntryPath]) -> Result<Comparison, Fault> {

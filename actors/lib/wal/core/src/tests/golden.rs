@@ -66,7 +66,7 @@ impl Script {
 
     fn status(&mut self) -> String {
         let Pair { sender, now, .. } = &mut self.pair;
-        let state = match sender.followed() {
+        let state = match sender.shipped() {
             Ok(_) => "followed".to_owned(),
             Err(obstacle) => obstacle.to_string(),
         };

@@ -53,7 +53,7 @@ fn a_link_that_leaves_the_group_is_an_obstacle() {
 }
 
 #[test]
-fn only_the_one_running_server_is_followed() {
+fn only_the_one_running_server_is_shipped() {
     assert_eq!(find(&["0 app.db"], "/fast"), Err(Obstacle::NoDatabase));
     assert_eq!(find(&["0 global/pg_control"], "/fast"), Err(Obstacle::NotRunning));
     let upgraded = ["0 18/docker/pg_wal/", "0 17/global/pg_control"];

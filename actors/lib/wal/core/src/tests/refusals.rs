@@ -1,4 +1,4 @@
-//! Servers whose log must not be followed, and stores that must not be believed.
+//! Servers whose log must not be shipped, and stores that must not be believed.
 
 use super::{Pair, server, write};
 use crate::geometry::{ADDRESS, Geometry, SYSTEM};
@@ -52,16 +52,16 @@ fn the_control_file_of_a_server_that_is_starting_is_not_believed() {
         .unwrap();
     let mut pair = Pair::new();
     pair.make_point(&server).unwrap();
-    assert_eq!(pair.sender.followed(), Err(Obstacle::NotRunning));
+    assert_eq!(pair.sender.shipped(), Err(Obstacle::NotRunning));
 }
 
 #[test]
-fn a_timeline_that_no_checkpoint_names_yet_is_not_followed() {
+fn a_timeline_that_no_checkpoint_names_yet_is_not_shipped() {
     let mut server = server();
     server.disk.write(&path("pg_wal/000000020000000000000001"), 0, &[0]).unwrap();
     let mut pair = Pair::new();
     pair.make_point(&server).unwrap();
-    assert_eq!(pair.sender.followed(), Err(Obstacle::NewTimeline));
+    assert_eq!(pair.sender.shipped(), Err(Obstacle::NewTimeline));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_final_page_that_changes_ends_the_log() {
     pair.catch_up(&server).unwrap();
     server.disk.write(&segment_path(2 * GEOMETRY.segment_bytes), 40, &[9]).unwrap();
     pair.catch_up(&server).unwrap();
-    assert_eq!(pair.sender.followed(), Err(Obstacle::Gap));
+    assert_eq!(pair.sender.shipped(), Err(Obstacle::Gap));
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn the_first_point_after_failed_ones_has_a_log() {
         pair.sender.point_failed(pair.now);
     }
     pair.make_point(&server).unwrap();
-    assert!(pair.sender.followed().is_ok());
+    assert!(pair.sender.shipped().is_ok());
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn a_run_that_was_refused_is_asked_less_and_less_often_and_a_new_one_at_once() {
         server.state =
             if asked_at.len().is_multiple_of(2) { "shut down" } else { "in archive recovery" };
         sender.examine(&server, server.layout(), Mono(second * 1_000));
-        if sender.followed() == Err(Obstacle::NotInProduction(server.state.to_owned())) {
+        if sender.shipped() == Err(Obstacle::NotInProduction(server.state.to_owned())) {
             asked_at.push(second);
         }
     }
@@ -203,5 +203,5 @@ fn a_run_that_was_refused_is_asked_less_and_less_often_and_a_new_one_at_once() {
     server.state = "in production";
     server.restart().unwrap();
     sender.examine(&server, server.layout(), Mono(200_000));
-    assert_eq!(sender.followed(), Err(Obstacle::AwaitsPoint));
+    assert_eq!(sender.shipped(), Err(Obstacle::AwaitsPoint));
 }

@@ -229,7 +229,7 @@ fn members_of_the_first_release_say_nothing_and_move_nothing() {
     // Old leaders stamp with their own clocks, and cluster time follows.
     let now = hosts.now(0);
     let stamp = hosts.hosts[0].clock.read(hosts.now(0).mono).0 + 90_000;
-    hosts.hosts[0].clock.follow(now, WallMs(stamp), true);
+    hosts.hosts[0].clock.observe_stamp(now, WallMs(stamp), true);
     assert_eq!(hosts.offset()[0], 90 * SECOND);
 }
 
@@ -239,10 +239,10 @@ fn a_timestamp_far_ahead_of_the_agreed_time_is_ignored() {
     let now = hosts.now(0);
     let wrong = WallMs(u64::try_from(START + YEAR).unwrap());
     let clock = &mut hosts.hosts[0].clock;
-    clock.follow(now, wrong, true);
+    clock.observe_stamp(now, wrong, true);
     assert_eq!(hosts.offset()[0], 0);
     // Old members cannot decode `SetClockBack`, so the timestamp must be followed.
-    hosts.hosts[0].clock.follow(now, wrong, false);
+    hosts.hosts[0].clock.observe_stamp(now, wrong, false);
     assert!(hosts.offset()[0] > 364 * DAY);
 }
 

@@ -124,7 +124,7 @@ fn a_pause_waits_for_a_health_check() {
 }
 
 #[test]
-fn a_followed_log_needs_a_capture_only_when_it_forces_one() {
+fn a_shipped_log_needs_a_capture_only_when_it_forces_one() {
     let mut source = Source::finding(Finding::Logged);
     assert!(source.captures_until(599).is_empty());
     source.cadence.force_point(source.now);

@@ -261,7 +261,7 @@ pub(in crate::apply) fn check_not_restoring(state: &State, name: &str) -> Result
 }
 
 /// Removes the copies on the node of a volume that is about to be discarded.
-pub(in crate::apply) fn follow_volume(tx: &mut Tx<'_>, volume: &Volume) {
+pub(in crate::apply) fn on_volume_discard(tx: &mut Tx<'_>, volume: &Volume) {
     if !tx.state.nodes.contains_key(&volume.node) {
         return forget(tx, &volume.name, &volume.node);
     }

@@ -1,7 +1,7 @@
 //! Keeps the records and operations of data groups in line with their deployments.
 //!
 //! Groups follow from the spec and the slots, which many commands change. So every command ends
-//! with [`follow_changes`], instead of each handler knowing about backups.
+//! with [`reconcile`], instead of each handler knowing about backups.
 
 use super::{abandon, copies, fail, failure, restores, standby_changes};
 use crate::State;
@@ -82,7 +82,7 @@ fn has_backup(spec: &DeploymentSpec) -> bool {
 }
 
 /// Restarts the schedules that a new revision changes. The revision before it is still current.
-pub(in crate::apply) fn follow_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+pub(in crate::apply) fn on_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
     let Some(before) = tx.state.current(&spec.name).cloned() else { return };
     for record in records_of(tx.state, &spec.name) {
         let [old, new] = [&*before.spec, spec].map(|spec| {
@@ -98,7 +98,7 @@ pub(in crate::apply) fn follow_revision(tx: &mut Tx<'_>, spec: &DeploymentSpec) 
 }
 
 /// Restarts the schedules that have waited for services which are about to be started.
-pub(in crate::apply) fn follow_start(
+pub(in crate::apply) fn on_start(
     tx: &mut Tx<'_>,
     name: &DeploymentName,
     is_started: impl Fn(&ServiceName) -> bool,
@@ -114,7 +114,7 @@ pub(in crate::apply) fn follow_start(
 }
 
 /// Restarts all schedules at the end of the cluster's pause.
-pub(in crate::apply) fn follow_resume(tx: &mut Tx<'_>) {
+pub(in crate::apply) fn on_resume(tx: &mut Tx<'_>) {
     for record in tx.state.data_groups.clone().values() {
         restart_schedule(tx, GroupRecord::clone(record));
     }
@@ -125,15 +125,15 @@ fn restart_schedule(tx: &mut Tx<'_>, record: GroupRecord) {
 }
 
 /// Updates the standbys, records and operations of the deployments that a command has changed.
-pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
-    standby_changes::follow_changes(tx);
+pub(in crate::apply) fn reconcile(tx: &mut Tx<'_>) {
+    standby_changes::reconcile(tx);
     for name in tx.changed.clone() {
         copies::release_anonymous(tx, &name);
         let state = &*tx.state;
         let all = state.data_operations.values();
         let own = all.filter(|operation| operation.group.deployment == name);
         let operations: Vec<_> =
-            own.filter(|operation| follows_group(operation)).cloned().collect();
+            own.filter(|operation| depends_on_group(operation)).cloned().collect();
         let records = records_of(state, &name);
         if operations.is_empty()
             && records.is_empty()
@@ -144,13 +144,17 @@ pub(in crate::apply) fn follow_changes(tx: &mut Tx<'_>) {
         let groups = state.groups_of(&name);
         sync_records(tx, &groups, &records);
         for operation in operations {
-            follow_group(tx, &operation, groups.iter().find(|group| group.key == operation.group));
+            reconcile_group(
+                tx,
+                &operation,
+                groups.iter().find(|group| group.key == operation.group),
+            );
         }
     }
 }
 
 /// Returns true for an operation that a change of its group can still end or give up.
-fn follows_group(operation: &DataOperation) -> bool {
+fn depends_on_group(operation: &DataOperation) -> bool {
     let is_failed_first = operation.phase == DataPhase::Failed && operation.blocks_start();
     operation.phase < DataPhase::Switched || is_failed_first
 }
@@ -170,7 +174,7 @@ fn sync_records(tx: &mut Tx<'_>, groups: &[DataGroup], records: &[GroupRecord]) 
 }
 
 /// Ends an operation whose group is gone, or has another target or other parts.
-fn follow_group(tx: &mut Tx<'_>, operation: &DataOperation, group: Option<&DataGroup>) {
+fn reconcile_group(tx: &mut Tx<'_>, operation: &DataOperation, group: Option<&DataGroup>) {
     let is_deleted = tx.state.live_spec(&operation.group.deployment).is_none();
     if is_deleted && tx.state.feature_level() >= level::CAUSES_OF_ENDS {
         return abandon(tx, operation, failure(operation, "its deployment is deleted"));

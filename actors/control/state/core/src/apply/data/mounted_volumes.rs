@@ -3,7 +3,7 @@
 //!
 //! | the volume | its record |
 //! |---|---|
-//! | is in memory, binds a part of the system, or lies within the replaced data | follows the slot |
+//! | is in memory, binds a part of the system, or lies within the replaced data | moves with the slot |
 //! | has other files, on a removed node | is given up |
 //! | has other files, on a member | refuses the switch |
 
@@ -28,7 +28,7 @@ struct MountedVolume<'a> {
     /// The slot's record of it before the switch.
     record: Option<&'a Volume>,
     /// The new node lacks none of its files.
-    can_follow: bool,
+    can_move: bool,
 }
 
 /// Returns a volume whose files would keep a slot on another member than `node`.
@@ -40,12 +40,12 @@ pub(super) fn left_behind<'a>(
 ) -> Option<&'a Volume> {
     let volumes = of_moving_slots(state, group, replaced);
     let mut staying =
-        volumes.iter().filter(|volume| !volume.can_follow).flat_map(|volume| volume.record);
+        volumes.iter().filter(|volume| !volume.can_move).flat_map(|volume| volume.record);
     staying.find(|record| record.node != *node && state.nodes.contains_key(&record.node))
 }
 
 /// Moves or gives up the records that the switch of the parts has left on other nodes than `node`.
-pub(super) fn follow(
+pub(super) fn on_switch(
     tx: &mut Tx<'_>,
     before: &State,
     group: &DataGroup,
@@ -53,7 +53,7 @@ pub(super) fn follow(
     node: &NodeId,
 ) {
     for volume in of_moving_slots(before, group, replaced) {
-        if volume.can_follow {
+        if volume.can_move {
             record_on(tx, group, &volume, node);
         }
         let Some(old) = volume.record.filter(|record| record.node != *node) else { continue };
@@ -114,7 +114,7 @@ fn of_moving_slots<'a>(
     group: &DataGroup,
     replaced: &[&str],
 ) -> Vec<MountedVolume<'a>> {
-    if state.feature_level() < level::FOLLOWING_VOLUMES {
+    if state.feature_level() < level::MOVING_VOLUMES {
         return Vec::new();
     }
     let Some(spec) = state.live_spec(&group.key.deployment) else { return Vec::new() };
@@ -132,14 +132,14 @@ fn of_moving_slots<'a>(
             }
             let name = declared.name_for(&slot);
             let record = record_of(state, &name, seeker);
-            let can_follow = can_follow(&used, replaced);
+            let can_move = can_move(&used, replaced);
             volumes.push(MountedVolume {
                 name,
                 key,
                 declared,
                 slot: slot.clone(),
                 record,
-                can_follow,
+                can_move,
             });
         }
     }
@@ -151,7 +151,7 @@ fn record_of<'a>(state: &'a State, name: &str, seeker: Seeker<'_>) -> Option<&'a
     state.volumes.get(&(name.to_owned(), location.node()?.clone())).map(AsRef::as_ref)
 }
 
-fn can_follow(used: &DataUse<'_>, replaced: &[&str]) -> bool {
+fn can_move(used: &DataUse<'_>, replaced: &[&str]) -> bool {
     let is_within = |name: &&str| used.source.relation_to(&DataSource::parse(name)).is_within();
     matches!(used.storage, Storage::Memory | Storage::System) || replaced.iter().any(is_within)
 }

@@ -120,12 +120,12 @@ fn source_lost(state: &State, group: &DataGroup, node: &NodeId) -> Fault {
     Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
 }
 
-/// Rejects a group that has data which a move cannot bring along, or services that could not follow.
+/// Rejects a group that has data which a move cannot bring along, or services that could not move.
 fn check_mounts(state: &State, group: &DataGroup) -> Result<(), Fault> {
     if has_no_parts(state, group) {
         return Err(no_parts(group));
     }
-    check_mounts_can_follow(state, group).map_err(|reason| unmovable(group, &reason))
+    check_mounts_can_move(state, group).map_err(|reason| unmovable(group, &reason))
 }
 
 pub(super) fn has_no_parts(state: &State, group: &DataGroup) -> bool {
@@ -135,7 +135,7 @@ pub(super) fn has_no_parts(state: &State, group: &DataGroup) -> bool {
 }
 
 /// Fails with the reason why the group could not run from copies on another node.
-pub(super) fn check_mounts_can_follow(state: &State, group: &DataGroup) -> Result<(), String> {
+pub(super) fn check_mounts_can_move(state: &State, group: &DataGroup) -> Result<(), String> {
     let Some(record) = state.current(&group.key.deployment) else { return Ok(()) };
     let parts = destinations::declared(group);
     for part in &parts {

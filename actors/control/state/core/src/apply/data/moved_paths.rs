@@ -1,4 +1,4 @@
-//! Lets the placement that an apply has derived from data follow a switch to another node: the nodes
+//! Lets the placement that an apply has derived from data move with a switch to another node: the nodes
 //! of project paths, the pins, and the exclusions of nodes that lack a host directory.
 //!
 //! Every kept revision is updated, so that neither a rollback nor the next apply leads back to the
@@ -19,14 +19,14 @@ use jaco_model::{NodeId, ServiceName, level};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Returns true if [`follow`] alone settles the constraints of a switch. Otherwise the directories
+/// Returns true if [`on_switch`] alone settles the constraints of a switch. Otherwise the directories
 /// are released as in an adoption.
 pub(super) fn settles_alone(before: &State, old: &NodeId, node: &NodeId) -> bool {
     before.feature_level() >= level::MOVES && old != node && before.nodes.contains_key(old)
 }
 
 /// Updates all revisions for a switch that has brought the data named `replaced` to `node`.
-pub(super) fn follow(
+pub(super) fn on_switch(
     tx: &mut Tx<'_>,
     before: &State,
     group: &DataGroup,
@@ -46,7 +46,7 @@ pub(super) fn follow(
         arriving: sources.iter().collect(),
         left: left.and_then(|old| before.nodes.get(old)).map(AsRef::as_ref),
         to,
-        following: services.map(|service| &service.name).collect(),
+        moving: services.map(|service| &service.name).collect(),
     };
     // The pins name another node than the data's once the first path of a removed node is adopted.
     let from = pinned.as_ref().map(|pinned| pinned.host);
@@ -69,7 +69,7 @@ pub(super) fn follow(
     }
     // The switch has stopped only the services of the group.
     let Some(current) = tx.state.current(&group.key.deployment).cloned() else { return };
-    for name in switch.following.iter().filter(|name| !group.services.contains(name)) {
+    for name in switch.moving.iter().filter(|name| !group.services.contains(name)) {
         if let Some(service) = current.spec.services.get(*name) {
             data_placement::replace_misplaced(tx, &current.spec, service);
         }
@@ -83,8 +83,8 @@ struct Switch<'a> {
     /// The member that had the data, unless that is `to`.
     left: Option<&'a Node>,
     to: &'a Node,
-    /// The services of the current revision whose pins follow.
-    following: BTreeSet<&'a ServiceName>,
+    /// The services of the current revision whose pins move.
+    moving: BTreeSet<&'a ServiceName>,
 }
 
 impl Switch<'_> {
@@ -131,7 +131,7 @@ impl Switch<'_> {
             .any(|used| self.arriving.iter().any(|source| used.reaches(source)));
         mounts_data
             || bound.iter().any(|(path, at)| is_brought(&at.absolute(path), &self.arriving))
-            || bound.is_empty() && self.following.contains(&service.name)
+            || bound.is_empty() && self.moving.contains(&service.name)
     }
 
     /// Lets a service that binds an arriving directory run on the new node, and keeps it off the old

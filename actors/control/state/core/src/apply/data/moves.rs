@@ -71,8 +71,8 @@ impl<'a> CheckedMove<'a> {
     }
 }
 
-/// Follows a report of the new node. One that does not belong to the phase changes nothing.
-pub(super) fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &MoveReport) {
+/// Handles a report of the new node. One that does not belong to the phase changes nothing.
+pub(super) fn on_report(tx: &mut Tx<'_>, operation: &DataOperation, report: &MoveReport) {
     let Some(work) = operation.as_move() else { return };
     let result = match (report, operation.phase) {
         (MoveReport::Listed { parts }, DataPhase::Waiting)
@@ -266,7 +266,7 @@ pub(super) fn destinations(
 
 /// Fails the moves whose services get other images from a revision that is about to become current.
 /// The new node has not pulled those, and they may declare volumes that the move has not listed.
-pub(in crate::apply) fn follow_images(
+pub(in crate::apply) fn on_new_images(
     tx: &mut Tx<'_>,
     spec: &DeploymentSpec,
     images: &BTreeMap<ServiceName, ImagePin>,
@@ -293,7 +293,7 @@ pub(in crate::apply) fn follow_images(
 }
 
 /// Fails the moves to a node that a forced drain is about to empty.
-pub(in crate::apply) fn follow_forced_drain(tx: &mut Tx<'_>, node: &Node) {
+pub(in crate::apply) fn on_forced_drain(tx: &mut Tx<'_>, node: &Node) {
     let state = tx.state.clone();
     for (operation, _) in state.unswitched_moves().filter(|(open, _)| open.node == node.id) {
         let fault = Fault::new(ErrorCode::Unschedulable, format!("{} was drained", node.name));
@@ -303,7 +303,7 @@ pub(in crate::apply) fn follow_forced_drain(tx: &mut Tx<'_>, node: &Node) {
 
 /// Drops the estimates of the moves that a node takes part in, when it returns. Their copies may have
 /// fallen far behind, so the services must not stop before the new node finds them close again.
-pub(in crate::apply) fn follow_return(tx: &mut Tx<'_>, node: &NodeId) {
+pub(in crate::apply) fn on_node_return(tx: &mut Tx<'_>, node: &NodeId) {
     let state = tx.state.clone();
     for (operation, work) in state.unswitched_moves() {
         if operation.involves(node) && operation.phase == DataPhase::Filling {

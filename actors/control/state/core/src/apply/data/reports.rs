@@ -39,7 +39,7 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
             backups::record_damage(tx, target, repository, fault);
             return Ok(());
         }
-        DataReport::Standby { id, step } => return standbys::follow(tx, node, *id, step),
+        DataReport::Standby { id, step } => return standbys::on_report(tx, node, *id, step),
         DataReport::Halted { group, is_halted } => {
             standbys::record_halt(tx, node, group, *is_halted);
             return Ok(());
@@ -62,16 +62,16 @@ fn record(tx: &mut Tx<'_>, node: &NodeId, report: &DataReport) -> Result<(), Fau
     let operation = tx.state.data_operations.get(id).cloned();
     let operation = operation.ok_or_else(|| not_found("operation", id))?;
     check_sender(node, &operation.node)?;
-    follow(tx, &operation, report);
+    advance_operation(tx, &operation, report);
     Ok(())
 }
 
-fn follow(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
+fn advance_operation(tx: &mut Tx<'_>, operation: &DataOperation, report: &DataReport) {
     use DataPhase::{Capturing, Filling, Stopping, Succeeded, Switched, Uploading, Verifying};
     let is_backup = !operation.replaces_data();
     let reached = operation.phase;
     match report {
-        DataReport::Move { step, .. } => moves::follow(tx, operation, step),
+        DataReport::Move { step, .. } => moves::on_report(tx, operation, step),
         DataReport::Settled { data_as_of, log_as_of, anonymous, .. } if reached < Stopping => {
             standby_promotions::settled(tx, operation, *data_as_of, *log_as_of, anonymous);
         }

@@ -1,4 +1,4 @@
-//! Starts restores, and follows them until their copies are whole.
+//! Starts restores, and tracks them until their copies are whole.
 
 use super::destinations::{self, Destination};
 use super::{

@@ -2,7 +2,7 @@
 //!
 //! | change | the standby |
 //! |---|---|
-//! | its group gets another name | follows the data |
+//! | its group gets another name | moves with the data |
 //! | its group or its key is gone | is removed, or retired if it may be the last copy |
 //! | its group has other parts | is filled anew, once the primary is up |
 //! | its node is removed | is filled anew |
@@ -28,19 +28,19 @@ use jaco_model::{DeploymentName, NodeName, ReplicaId};
 use std::collections::BTreeSet;
 
 /// Updates the standbys that a command may concern.
-pub(super) fn follow_changes(tx: &mut Tx<'_>) {
+pub(super) fn reconcile(tx: &mut Tx<'_>) {
     for name in concerned_deployments(tx) {
         let groups = tx.state.groups_of(&name);
         let wanting = Vec::from_iter(groups.iter().filter(|group| group.standby.is_some()));
         let records: Vec<Standby> = tx.state.standbys_of(&name).cloned().collect();
         for standby in &records {
             if wanting.iter().all(|group| group.key != standby.group) {
-                follow_departure(tx, standby, &wanting);
+                on_group_gone(tx, standby, &wanting);
             }
         }
         for group in wanting {
-            standby_promotions::follow_return(tx, group);
-            follow_group(tx, group);
+            standby_promotions::on_node_return(tx, group);
+            reconcile_group(tx, group);
         }
     }
 }
@@ -65,7 +65,7 @@ fn concerned_deployments(tx: &Tx<'_>) -> BTreeSet<DeploymentName> {
 }
 
 /// Passes a standby whose group is gone to the group that has its data now, or else gives it up.
-fn follow_departure(tx: &mut Tx<'_>, standby: &Standby, wanting: &[&DataGroup]) {
+fn on_group_gone(tx: &mut Tx<'_>, standby: &Standby, wanting: &[&DataGroup]) {
     let state = tx.state.clone();
     let own = standby.place.as_ref().map(|place| state.standby_copies(place)).unwrap_or_default();
     let is_heir = |group: &DataGroup| {
@@ -90,7 +90,7 @@ fn follow_departure(tx: &mut Tx<'_>, standby: &Standby, wanting: &[&DataGroup]) 
     tx.mark_changed(&standby.group.deployment);
 }
 
-fn follow_group(tx: &mut Tx<'_>, group: &DataGroup) {
+fn reconcile_group(tx: &mut Tx<'_>, group: &DataGroup) {
     let now = tx.now;
     let mut standby =
         record(tx.state, &group.key).unwrap_or_else(|| Standby::absent(group.key.clone(), now));
@@ -105,7 +105,7 @@ fn follow_group(tx: &mut Tx<'_>, group: &DataGroup) {
     }
     store(tx, standby.clone());
     if let Some(place) = &standby.place {
-        follow_place(tx, group, &standby, place);
+        reconcile_place(tx, group, &standby, place);
     }
 }
 
@@ -121,7 +121,7 @@ fn has_settled(state: &State, group: &DataGroup, place: &StandbyPlace) -> bool {
         && slots.iter().all(|(_, id)| serves(id))
 }
 
-fn follow_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place: &StandbyPlace) {
+fn reconcile_place(tx: &mut Tx<'_>, group: &DataGroup, standby: &Standby, place: &StandbyPlace) {
     let state = tx.state.clone();
     let own = state.standby_copies(place);
     if !state.nodes.contains_key(&place.node) {
@@ -149,7 +149,7 @@ fn has_other_parts(group: &DataGroup, own: &[&VolumeCopy]) -> bool {
 }
 
 /// Records that a node is down or up again. A halt from before says nothing about its next start.
-pub(in crate::apply) fn follow_liveness(tx: &mut Tx<'_>, node: &Node, evidence: &[NodeName]) {
+pub(in crate::apply) fn on_liveness_change(tx: &mut Tx<'_>, node: &Node, evidence: &[NodeName]) {
     let state = tx.state.clone();
     let is_down = node.status == NodeStatus::Down;
     // A node that announces its shutdown is its own witness.
@@ -165,10 +165,10 @@ pub(in crate::apply) fn follow_liveness(tx: &mut Tx<'_>, node: &Node, evidence: 
     }
 }
 
-/// Follows a switch that has given the group other primaries.
-pub(super) fn follow_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
+/// Handles a switch that has given the group other primaries.
+pub(super) fn on_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
     let Some(standby) = record(tx.state, &operation.group) else { return };
-    follow_new_primary(tx, operation, &standby);
+    on_new_primary(tx, operation, &standby);
     // The loss of the old primary has been answered.
     let Some(Standby { group, place, fault, absent_since, .. }) =
         record(tx.state, &operation.group)
@@ -179,7 +179,7 @@ pub(super) fn follow_switch(tx: &mut Tx<'_>, operation: &DataOperation) {
     store(tx, Standby { place, fault, absent_since, ..fresh });
 }
 
-fn follow_new_primary(tx: &mut Tx<'_>, operation: &DataOperation, standby: &Standby) {
+fn on_new_primary(tx: &mut Tx<'_>, operation: &DataOperation, standby: &Standby) {
     let Some(place) = &standby.place else { return };
     match operation.as_move() {
         Some(work) if work.takes_standby => reverse(tx, operation, work),

@@ -56,7 +56,7 @@ fn check_one_standby(services: &[&ServiceSpec]) -> Result<(), Fault> {
 }
 
 fn check_spec_of(state: &State, spec: &DeploymentSpec, group: &DataGroup) -> Result<(), Fault> {
-    if let Err(reason) = move_checks::check_mounts_can_follow(state, group) {
+    if let Err(reason) = move_checks::check_mounts_can_move(state, group) {
         let hint =
             "a standby copies the volumes that JACO creates, and directories of the service's own";
         return Err(refusal(group, &reason, hint));

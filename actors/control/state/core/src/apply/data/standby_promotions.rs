@@ -100,7 +100,7 @@ pub(super) fn settled(
 }
 
 /// Fails the promotion of a group whose primary has returned.
-pub(super) fn follow_return(tx: &mut Tx<'_>, group: &DataGroup) {
+pub(super) fn on_node_return(tx: &mut Tx<'_>, group: &DataGroup) {
     let open = tx.state.open_operation(&group.key).filter(|open| open.phase < DataPhase::Switched);
     if let Some(operation) = open.cloned()
         && let Err(fault) = check_still_lost(tx.state, group, &operation)

@@ -1,4 +1,4 @@
-//! Places standbys, follows the reports of their nodes, and gives them up.
+//! Places standbys, handles the reports of their nodes, and gives them up.
 //!
 //! | phase | entered by |
 //! |---|---|
@@ -98,8 +98,8 @@ fn reported(state: &State, node: &NodeId, id: u64) -> Option<(Standby, StandbyPl
     Some((standby.clone(), place.clone()))
 }
 
-/// Follows a report of a standby's node. One that does not belong to the phase changes nothing.
-pub(super) fn follow(
+/// Handles a report of a standby's node. One that does not belong to the phase changes nothing.
+pub(super) fn on_report(
     tx: &mut Tx<'_>,
     node: &NodeId,
     id: u64,
@@ -108,7 +108,7 @@ pub(super) fn follow(
     use StandbyPhase::{Current, Filling, Stale};
     let (standby, place) = reported(tx.state, node, id).ok_or_else(|| not_found("standby", id))?;
     match (report, place.phase) {
-        (StandbyReport::Listed { parts }, _) => follow_parts(tx, &standby, &place, parts)?,
+        (StandbyReport::Listed { parts }, _) => on_parts_listed(tx, &standby, &place, parts)?,
         (StandbyReport::Whole { data_as_of }, Filling) => {
             set_time(tx, &place.copies, *data_as_of);
             set_roles(tx, &place.copies, Role::Standby);
@@ -172,7 +172,7 @@ fn is_name_taken(place: &StandbyPlace, cause: &Fault) -> bool {
 }
 
 /// Adds the copies of a new standby, or gives up one that has other parts than its source.
-fn follow_parts(
+fn on_parts_listed(
     tx: &mut Tx<'_>,
     standby: &Standby,
     place: &StandbyPlace,

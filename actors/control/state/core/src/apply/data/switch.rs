@@ -57,11 +57,11 @@ pub(super) fn replace_data(tx: &mut Tx<'_>, before: &State, lock: &RestoreLock<'
     let epoch = raise_epoch(tx, group, operation);
     swap_roles(tx, group, operation, epoch);
     move_volumes(tx, group, &operation.replaced_names(), node);
-    mounted_volumes::follow(tx, before, group, &operation.replaced_names(), node);
+    mounted_volumes::on_switch(tx, before, group, &operation.replaced_names(), node);
     move_slots(tx, before, group, node);
-    moved_paths::follow(tx, before, group, &operation.replaced_names(), node);
+    moved_paths::on_switch(tx, before, group, &operation.replaced_names(), node);
     diverge_lost_primary(tx, group, operation);
-    standby_changes::follow_switch(tx, operation);
+    standby_changes::on_switch(tx, operation);
     let mut switched = operation.clone();
     // An overwrite leaves no data to go back to, so its failure must lock the services.
     if let DataWork::Restore(restore) = &mut switched.work

@@ -11,7 +11,7 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, RunId, level};
 
 /// Updates the run of an instance that is about to be stored. An instance that exists only for its
 /// run is retired when that ends.
-pub(in crate::apply) fn follow(tx: &mut Tx<'_>, instance: &mut Instance) {
+pub(in crate::apply) fn record_progress(tx: &mut Tx<'_>, instance: &mut Instance) {
     if tx.state.feature_level() < level::JOBS {
         return;
     }
@@ -54,18 +54,18 @@ fn record_start(tx: &Tx<'_>, run: &mut Run, instance: &Instance) {
 }
 
 /// Records the jobs that have not ended when the feature level is raised.
-pub(in crate::apply) fn follow_all(tx: &mut Tx<'_>) {
+pub(in crate::apply) fn record_open_jobs(tx: &mut Tx<'_>) {
     for instance in tx.state.instances.clone().values() {
-        follow(tx, &mut Instance::clone(instance));
+        record_progress(tx, &mut Instance::clone(instance));
     }
 }
 
 /// Records the instances that a new revision has turned into jobs without replacing them.
-pub(in crate::apply) fn follow_new_jobs(tx: &mut Tx<'_>, name: &DeploymentName) {
+pub(in crate::apply) fn record_new_jobs(tx: &mut Tx<'_>, name: &DeploymentName) {
     let state = tx.state.clone();
     let jobs = state.instances_in(name).filter(|instance| state.job_of(instance).is_some());
     for instance in jobs.filter(|instance| state.run_of(instance).is_none()) {
-        follow(tx, &mut Instance::clone(instance));
+        record_progress(tx, &mut Instance::clone(instance));
     }
 }
 

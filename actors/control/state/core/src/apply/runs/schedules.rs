@@ -60,7 +60,7 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
         }
     }
     miss_suspended(tx, name);
-    follow_revision(tx, current);
+    on_revision(tx, current);
     for run in tx.state.clone().active_runs_of(name) {
         let was_started = run.schedule().and_then(|key| before.schedules.get(&key));
         if was_started.is_some_and(|schedule| !schedule.stopped)
@@ -87,8 +87,8 @@ pub(super) fn miss_suspended(tx: &mut Tx<'_>, name: &DeploymentName) {
 
 /// Gives the current revision to the scheduled runs that still wait. After a rollback, they would
 /// otherwise start the code that has just been taken back.
-fn follow_revision(tx: &mut Tx<'_>, current: &RevisionRecord) {
-    if tx.state.feature_level() < level::WAITING_RUNS_FOLLOW {
+fn on_revision(tx: &mut Tx<'_>, current: &RevisionRecord) {
+    if tx.state.feature_level() < level::UPDATED_WAITING_RUNS {
         return;
     }
     let before = tx.state.clone();

@@ -14,7 +14,7 @@ pub(super) struct Inspections {
     op: Option<OpId>,
     next_at: Option<Mono>,
     /// The engine's `unhealthy` event has caused an inspection.
-    has_followed_event: bool,
+    has_handled_event: bool,
 }
 
 impl Inspections {
@@ -27,8 +27,8 @@ impl Inspections {
             self.next_at = None;
             return false;
         }
-        if is_unhealthy && !self.has_followed_event {
-            self.has_followed_event = true;
+        if is_unhealthy && !self.has_handled_event {
+            self.has_handled_event = true;
             self.next_at = Some(now);
         }
         let delay = now.since(since).max(FIRST_INSPECTION_AFTER);

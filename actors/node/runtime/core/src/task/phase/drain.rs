@@ -94,11 +94,11 @@ impl<'a> Traffic<'a> {
         let mut slot = state.instances_of(&self.assignment.id().replica);
         // A stop-first successor that is not staged is placed only after this one is gone, and so is
         // one after a switch of the data.
-        let is_followed = slot.any(|next| next.desired == Desired::Run)
+        let has_successor = slot.any(|next| next.desired == Desired::Run)
             || self.has_anonymous_volumes
             || self.assignment.is_stop_first()
             || state.restore_locking_slot(&self.assignment.id().replica).is_some();
-        is_followed && !self.assignment.has_serving_sibling(state)
+        has_successor && !self.assignment.has_serving_sibling(state)
     }
 
     /// Returns true if its service's name may have resolved to its container address.

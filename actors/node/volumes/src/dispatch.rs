@@ -1,4 +1,4 @@
-//! Follows the state, and starts the work that it has for this node.
+//! Watches the state, and starts the work that it has for this node.
 
 use crate::purpose::Purpose;
 use crate::volumes::Volumes;
@@ -25,7 +25,7 @@ impl Volumes {
     /// Runs for the life of the daemon. While there is no work, only a new state wakes it.
     pub async fn run(self) {
         tokio::select! {
-            () = self.follow() => {}
+            () = self.dispatch() => {}
             never = moves::remove_leftovers(&self) => match never {},
             never = standbys::work::remove_leftovers(&self) => match never {},
             never = standbys::history::remove_unneeded(&self) => match never {},
@@ -34,7 +34,7 @@ impl Volumes {
         }
     }
 
-    async fn follow(&self) {
+    async fn dispatch(&self) {
         let mut states = self.cluster.states();
         let mut jobs = FuturesUnordered::new();
         let mut running = BTreeSet::from([Work::Recover]);
