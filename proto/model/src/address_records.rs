@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// The records that a name has itself. Those of a wildcard above it do not count.
+/// The records that a name has itself. The records of a wildcard above it do not count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressRecords {
     pub addresses: BTreeSet<IpAddr>,

@@ -231,7 +231,7 @@ pub enum Command {
         /// The nodes that confirm the observation.
         evidence: Vec<NodeName>,
     },
-    /// Replaces the defects of a node. One that has ceased to apply the log goes down.
+    /// Replaces the defects of a node. A node that has stopped applying the log is marked as down.
     SetDefects { node: NodeId, defects: Defects },
     /// Decisions of one scheduler pass, applied together.
     Schedule {

@@ -49,7 +49,7 @@ pub struct Action<'a> {
 pub enum Expression<'a> {
     /// One of [`PLACEHOLDERS`], or a label's key after [`LABEL_PREFIX`].
     Placeholder(String),
-    /// A quoted string with braces, which stands for itself.
+    /// A quoted string with braces, which is copied literally.
     Braces(&'a str),
     /// A function, a condition, or the template of another program.
     Other,

@@ -25,7 +25,7 @@ pub enum Proposer<'a> {
     Node(&'a NodeId),
     /// A user of the peer, or the daemon of this node.
     UserOrNode(&'a NodeId),
-    /// Nobody: the command is never forwarded.
+    /// Only the leader proposes the command. No peer may forward it.
     Leader,
 }
 

@@ -9,7 +9,7 @@ use crate::spec::{
 };
 use crate::template::Task;
 
-/// The slot that stands for its service wherever a spec is judged without a state.
+/// The slot that is assumed when a spec is checked without a state, which has the real slots.
 static FIRST_SLOT: Slot = Slot::Index(0);
 
 /// One slot's mount of a piece of data.

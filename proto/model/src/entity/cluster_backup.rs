@@ -22,7 +22,8 @@ impl ClusterBackup {
     pub const KEEP: &str = "backup.keep";
     pub const KEYS: [&str; 3] = [Self::KEEP, Self::SCHEDULE, Self::TARGET];
     pub const KEEP_DEFAULT: usize = 7;
-    /// Stands where the schedule of a node has the node's name.
+    /// The name of the cluster's backup schedule in lists, problems and errors. A node's own
+    /// schedule appears there under the node's name.
     pub const SUBJECT: &str = "cluster";
 }
 

@@ -185,12 +185,12 @@ pub enum Divergence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unsaved {
-    /// Those that `backup.exclude` omits.
+    /// Files that `backup.exclude` omits.
     Excluded,
-    /// Those that something has written since the retirement.
+    /// Files that were written after the copy was retired.
     Written,
-    /// Those of a standby that its node has found incomplete or torn. They may be all that is left of
-    /// the data, but no service may start on them.
+    /// The files of a standby that its node has found incomplete or torn. They may be all that is
+    /// left of the data, but no service may start on them.
     Damaged,
 }
 

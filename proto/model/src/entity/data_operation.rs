@@ -169,10 +169,11 @@ pub struct OverwrittenPart {
 /// The standby, retired or diverged copies that a promotion makes the primaries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PromoteWork {
-    /// The number by which the user has named them.
+    /// The number by which the user has selected the copies.
     pub number: u32,
     pub copies: Vec<CopyKey>,
-    /// The time of their data. That of a standby is exact from the phase `stopping` on.
+    /// The time of the data in the copies. For a standby, the time is exact from the phase
+    /// `stopping` on.
     pub data_as_of: WallMs,
     /// The time that the log of a database in the copies has reached, if that is later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -225,7 +226,8 @@ pub struct LostPrimary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DataPhase {
-    /// For its node, which runs two at a time, or for a rollout of the group.
+    /// The operation waits for its node, which runs two operations at a time, or for a rollout of
+    /// the group.
     Waiting,
     Capturing,
     Uploading,

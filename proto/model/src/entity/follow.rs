@@ -20,7 +20,7 @@ pub struct Follow {
     pub hold: Option<FollowHold>,
     /// The commit of the last check.
     pub head: Option<String>,
-    /// The work that is owed even if the branch has not moved.
+    /// The work that the follow must do even if the branch has not moved.
     pub due: Option<FollowDuty>,
     /// The keyed digest of the documents and uploads that were last tried.
     pub tried: Option<String>,
@@ -87,7 +87,7 @@ pub struct FollowHold {
     pub behind_since: Option<WallMs>,
 }
 
-/// The work that a follow owes on its head.
+/// The work that a follow must still do for the newest commit of its branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FollowDuty {
@@ -101,7 +101,7 @@ pub enum FollowDuty {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Refusal {
-    /// Its files are at fault.
+    /// The files of the commit have caused the failure.
     Failed(Fault),
     /// A person can approve or apply it.
     Blocked(Fault),

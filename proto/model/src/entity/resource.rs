@@ -36,7 +36,7 @@ pub struct Object {
 }
 
 impl Object {
-    /// Stands for an earlier version whose number is not recorded.
+    /// The placeholder for an earlier version whose number is not recorded.
     pub const UNKNOWN_VERSION: u32 = 0;
 
     /// Returns the number of the version with this content.

@@ -24,7 +24,7 @@ pub struct RouteSpec {
     pub path: String,
     /// `None` if the proxy responds itself, with a redirect or a maintenance page.
     pub target: Option<RouteTarget>,
-    /// The same for all routes of a domain.
+    /// All routes of a domain have the same mode.
     pub tls: TlsMode,
     pub challenge: Challenge,
     /// Other deployments that may add paths to this domain or names under this wildcard.

@@ -27,7 +27,8 @@ pub struct VolumeSpec {
     /// Nodes on which the volume existed before the deployment adopted it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adopted_from: Vec<NodeId>,
-    /// The same for the volumes of single replicas, if `per_replica` is set.
+    /// The node on which each replica's volume existed before its adoption, if `per_replica` is
+    /// set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adopted_slots: Vec<(Slot, NodeId)>,
 }

@@ -61,7 +61,7 @@ fn approve_commit(
     Ok(())
 }
 
-/// Nobody lends a commit a right that they lack.
+/// Rejects an approval that would give a commit a right which the caller lacks.
 fn check_lender(own: &Rights, lent: &Rights) -> Result<(), Fault> {
     let (code, right) = if lent.deploys_all() && !own.deploys_all() {
         (ErrorCode::Forbidden, "the scope `deploy`")

@@ -11,7 +11,7 @@ use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Brings the records in line with settings that were `before` until now.
+/// Updates the entry's records after a change of its settings. `before` has the old settings.
 pub(super) fn on_settings_change(tx: &mut Tx<'_>, before: Option<&EntrySettings>) {
     let Some(settings) = tx.state.entry_settings().cloned() else {
         if before.is_some() {

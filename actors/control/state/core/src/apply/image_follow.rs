@@ -173,7 +173,7 @@ pub(super) fn note_rollback(tx: &mut Tx<'_>, name: &DeploymentName, cause: Optio
     }
 }
 
-/// Returns true if a pull has failed for a cause that says nothing about the image. One that has
+/// Returns true if a pull has failed for a cause that says nothing about the image. A pull that has
 /// taken too long has no `reason`.
 fn is_registry_outage(cause: &Fault) -> bool {
     cause.code == ErrorCode::ImagePullFailed

@@ -133,7 +133,8 @@ fn end_lost(tx: &mut Tx<'_>, run: Run) {
     end(tx, run, RunState::Unknown, Some(fault));
 }
 
-/// Stores the result of a run. One that was being stopped has not succeeded, whatever its exit code.
+/// Stores the result of a run. A run that was being stopped has not succeeded, whatever its exit
+/// code.
 fn end(tx: &mut Tx<'_>, mut run: Run, result: RunState, fault: Option<Fault>) {
     let mut cause = run.stop_cause().cloned();
     if run.started_at.is_some()

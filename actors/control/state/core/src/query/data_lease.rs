@@ -95,8 +95,8 @@ impl State {
         })
     }
 
-    /// Returns true if the reports of a node take up or withdraw leases. Those of a node that is
-    /// down do not, because a promotion may count on the leases that it had at its loss.
+    /// Returns true if the reports of a node take up or withdraw leases. The reports of a node that
+    /// is down do not, because a promotion may count on the leases that it had at its loss.
     pub fn may_change_data_leases(&self, node: &NodeId) -> bool {
         self.feature_level() >= level::STANDBYS && self.is_alive(node)
     }

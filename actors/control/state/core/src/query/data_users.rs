@@ -9,8 +9,8 @@ use jaco_model::template::Task;
 use jaco_model::{NodeId, ServiceName};
 
 impl State {
-    /// Returns true if a slot or run whose data is on `node` uses that of the group. One that has no
-    /// member as its node may come to use it.
+    /// Returns true if a slot or run whose data is on `node` uses the group's data. A slot or run
+    /// that is on no member may use that data later.
     pub(crate) fn uses_group(
         &self,
         group: &DataGroup,
@@ -68,8 +68,8 @@ impl State {
         self.instances_in(&group.key.deployment).map(AsRef::as_ref).filter(is_user).collect()
     }
 
-    /// Returns true while a rollout replaces instances of the group. That of a stopped or locked
-    /// service makes no progress, and does not count.
+    /// Returns true while a rollout replaces instances of the group. The rollout of a stopped or
+    /// locked service makes no progress, and does not count.
     pub fn is_group_rolling_out(&self, group: &DataGroup) -> bool {
         self.rolling_service(group).is_some() && self.restore_locking_group(&group.key).is_none()
     }

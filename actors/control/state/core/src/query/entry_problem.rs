@@ -65,7 +65,7 @@ impl State {
         Some(Fault::new(ErrorCode::Unschedulable, message).with("hint", hint))
     }
 
-    /// Says for each node that is no candidate why it is none.
+    /// Lists the nodes that are no candidates for the entry, each with the reason.
     pub fn entry_obstacles(&self, now: WallMs) -> String {
         let mut clauses = Vec::new();
         for node in self.nodes.values() {

@@ -11,8 +11,8 @@ pub(super) const VOTERS_MIN: usize = 3;
 
 impl State {
     /// Returns true if the instance can fail over, and is a singleton or the slot of a job with
-    /// `on_node_loss: retry`. One that is tied to its node gains nothing from a lease, and keeps
-    /// running without a quorum.
+    /// `on_node_loss: retry`. An instance that is tied to its node gains nothing from a lease, and
+    /// keeps running without a quorum.
     pub fn needs_lease(&self, instance: &Instance) -> bool {
         let Some((spec, service)) = self.current_specs_of(instance) else { return false };
         let mut volumes = service.mounted_volumes().filter_map(|key| spec.volumes.get(key));

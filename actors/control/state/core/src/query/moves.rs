@@ -147,7 +147,8 @@ impl State {
         self.restarting_slots(group).is_empty()
     }
 
-    /// Returns the slots that get an instance on the new node after a switch. Those of jobs do not.
+    /// Returns the slots that get an instance on the new node after a switch. The slots of jobs get
+    /// none.
     pub fn restarting_slots(&self, group: &DataGroup) -> Vec<(&ServiceSpec, ReplicaId)> {
         let name = &group.key.deployment;
         let mut slots = Vec::new();

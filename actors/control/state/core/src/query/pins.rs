@@ -15,7 +15,7 @@ pub(crate) struct PinnedServices<'a> {
     pub(crate) record: &'a RevisionRecord,
     /// The name of that node.
     pub(crate) host: &'a str,
-    /// Those of the group, then those that must run beside them.
+    /// The services of the group, then the services that must run beside them.
     pub(crate) services: Vec<&'a ServiceSpec>,
 }
 

@@ -196,8 +196,8 @@ impl State {
         first.is_some() && first.into_iter().chain(named).all(|token| token.rights.is_confined())
     }
 
-    /// Returns the content of a deployment's own files, secrets, configs and images. That of cluster
-    /// secrets and of credentials is not its own, even while it uses them.
+    /// Returns the content of a deployment's own files, secrets, configs and images. The content of
+    /// cluster secrets and of credentials is not its own, even while it uses them.
     pub fn own_content<'a>(&'a self, name: &'a DeploymentName) -> BTreeSet<&'a ContentId> {
         let files = self.kept_records(name).flat_map(|record| record.spec.files());
         let files = files.filter(|file| file.source.external().is_none()).map(|file| &file.content);

@@ -42,7 +42,7 @@ impl RetiredSet<'_> {
 }
 
 impl DataGroup {
-    /// Returns the part for which a copy stands in the current revision.
+    /// Returns the part of the current revision whose data the copy holds.
     pub(crate) fn part_of(&self, copy: &VolumeCopy) -> Option<(Part, DataSource)> {
         let is_named =
             |(part, source): &(Part, DataSource)| source.copy_name(part) == copy.key.name;

@@ -32,7 +32,7 @@ pub enum Obstacle {
 
 impl State {
     /// Returns the obstacles to a switch that brings the data `arriving` to `node`, in the order of
-    /// their variants. Those of the services' placement come in the order of the services.
+    /// their variants. Obstacles from the services' placement come in the order of the services.
     pub fn switch_obstacles(
         &self,
         group: &DataGroup,

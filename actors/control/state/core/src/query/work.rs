@@ -197,7 +197,7 @@ fn kind_of_run(run: &Run) -> WorkKind {
     }
 }
 
-/// Returns the work of an active run, unless an instance of its own stands for it.
+/// Returns the work of an active run, unless the run has its own instance, which is listed instead.
 fn containerless_work(run: &Run) -> Option<Work<'_>> {
     let is_placed = run.instance.is_some();
     if is_placed && !run.in_replica {

@@ -23,7 +23,8 @@ pub(in crate::apply) fn start_now(tx: &mut Tx<'_>, key: &GroupKey) -> Result<u64
     Ok(id)
 }
 
-/// Starts the backup for a time of the schedule, or a retry. One that cannot start has failed.
+/// Starts the backup for a time of the schedule, or a retry. A backup that cannot start counts as
+/// failed.
 pub(super) fn start_due(
     tx: &mut Tx<'_>,
     key: &GroupKey,

@@ -100,8 +100,9 @@ impl Switch<'_> {
         }
     }
 
-    /// Pins the services of a revision that use the data to the new node. One that also has a path on
-    /// `from` keeps that pin too, so that it waits instead of starting without half of its data.
+    /// Pins the services of a revision that use the data to the new node. A service that also has a
+    /// path on `from` keeps that pin too, so that it waits instead of starting without half of its
+    /// data.
     fn move_pins(&self, record: &RevisionRecord, spec: &mut DeploymentSpec, from: &str) {
         let users = record.spec.services.values().filter(|service| self.is_user(record, service));
         let moving = pinned_with(record, users.collect(), from);

@@ -71,7 +71,7 @@ impl<'a> CheckedMove<'a> {
     }
 }
 
-/// Handles a report of the new node. One that does not belong to the phase changes nothing.
+/// Handles a report of the new node. A report for another phase is ignored.
 pub(super) fn on_report(tx: &mut Tx<'_>, operation: &DataOperation, report: &MoveReport) {
     let Some(work) = operation.as_move() else { return };
     let result = match (report, operation.phase) {

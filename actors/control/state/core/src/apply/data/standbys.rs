@@ -98,7 +98,7 @@ fn reported(state: &State, node: &NodeId, id: u64) -> Option<(Standby, StandbyPl
     Some((standby.clone(), place.clone()))
 }
 
-/// Handles a report of a standby's node. One that does not belong to the phase changes nothing.
+/// Handles a report of a standby's node. A report for another phase is ignored.
 pub(super) fn on_report(
     tx: &mut Tx<'_>,
     node: &NodeId,

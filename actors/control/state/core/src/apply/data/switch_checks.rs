@@ -14,7 +14,7 @@ use jaco_model::work::{Outcome, WorkKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName, level};
 use std::fmt::Display;
 
-/// Stands for a name that the caller may not read.
+/// Replaces, in messages, the name of a deployment that the caller may not read.
 const OTHER_DEPLOYMENT: &str = "another deployment";
 
 /// The work that a switch completes.
