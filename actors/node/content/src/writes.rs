@@ -10,7 +10,7 @@ use crate::error::{Error, Result, blocking};
 use crate::mounts;
 use crate::store::Store;
 use jaco_model::command::{Command, VolumeReport};
-use jaco_model::entity::{NodeStatus, Volume};
+use jaco_model::entity::Volume;
 use jaco_model::spec::{FileMount, ServiceSpec};
 use jaco_model::{DeploymentName, NodeId, level};
 use jaco_state::State;
@@ -53,10 +53,8 @@ impl Store {
             deployment.is_none_or(|name| instance.deployment == *name)
                 && state.spec_of(instance).is_some_and(|service| writable(service).next().is_some())
         });
-        let is_up = |node: &&NodeId| {
-            state.feature_level() >= level::WRITTEN_FILES
-                && state.nodes.get(*node).is_some_and(|node| node.status != NodeStatus::Down)
-        };
+        let is_up =
+            |node: &&NodeId| state.feature_level() >= level::WRITTEN_FILES && state.is_alive(node);
         let nodes: BTreeSet<&NodeId> =
             instances.map(|instance| &instance.node).filter(is_up).collect();
         let check = |node: &&NodeId| self.cluster.rpc().call(node, ReportWrites);

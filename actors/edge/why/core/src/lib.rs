@@ -106,8 +106,7 @@ impl Diagnosis {
             state.nodes.keys().for_each(|node| _ = requests.entry(node.clone()).or_default());
         }
         // Do not wait for nodes that are down or unknown.
-        requests
-            .retain(|node, _| state.nodes.get(node).is_some_and(|node| !endpoint::is_down(node)));
+        requests.retain(|node, _| state.is_alive(node));
         requests
     }
 

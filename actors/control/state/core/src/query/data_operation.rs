@@ -5,7 +5,7 @@ use super::{assess_instance, host_of};
 use crate::State;
 use jaco_model::entity::{
     BackupTarget, DataOperation, DataPhase, DataWork, GroupKey, Instance, InstanceState,
-    NodeStatus, RestoreWork, Slot,
+    RestoreWork, Slot,
 };
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
@@ -196,9 +196,8 @@ impl<'a> RestoreLock<'a> {
 
     /// Returns true for an instance whose stop no node can report. The switch ends it.
     pub fn is_lost(&self, instance: &Instance) -> bool {
-        let node = self.state.nodes.get(&instance.node);
         instance.node != self.operation.node
-            && (node.is_none_or(|node| node.status == NodeStatus::Down || node.lacks_engine())
+            && (!self.state.can_act(&instance.node)
                 || assess_instance(self.state, instance).0 == InstanceState::Lost)
     }
 
@@ -212,9 +211,7 @@ impl<'a> RestoreLock<'a> {
 
     /// Returns true if the lock ends without a user's action or the return of a node.
     pub(super) fn makes_progress(&self) -> bool {
-        let node = self.state.nodes.get(&self.operation.node);
-        !self.operation.phase.has_ended()
-            && node.is_some_and(|node| node.status != NodeStatus::Down)
+        !self.operation.phase.has_ended() && self.state.is_alive(&self.operation.node)
     }
 
     /// Returns the waiting reason of the locked slots.

@@ -3,7 +3,7 @@
 
 use crate::State;
 use jaco_model::NodeId;
-use jaco_model::entity::{Defect, Node, NodeStatus};
+use jaco_model::entity::{Defect, Node};
 use std::collections::BTreeSet;
 
 /// The rank of a node's replicas for new connections, from last resort to first choice.
@@ -33,7 +33,7 @@ impl State {
         let has = |defect| record.is_some_and(|record| record.has_defect(defect));
         if has(Defect::LogStalled) {
             Some(Preference::Suspect)
-        } else if is_remote && record.is_none_or(|record| record.status == NodeStatus::Down) {
+        } else if is_remote && !self.is_alive(node) {
             None
         } else if (is_remote && (suspects.contains(node) || has(Defect::PacketsDropped)))
             || record.is_some_and(|record| record.has_condition(Node::RUNTIME_FAILING))
