@@ -70,7 +70,7 @@ pub use follow::{
 };
 pub use image::{Credential, CredentialKey, StoredImage};
 pub use image_follow::{FollowedTag, ImageFollow, SkippedDigest};
-pub use incident::{Incident, IncidentPhase};
+pub use incident::{Incident, IncidentCause, IncidentPhase};
 pub use instance::{
     Desired, ImagePin, Instance, InstanceState, InstanceStatus, Replica, RunSpec, Slot, Transition,
 };

@@ -273,6 +273,9 @@ pub const APPROVALS: u32 = 8;
 /// Enables [`crate::entity::Divergence`], and the time of the log in the reports of a standby.
 pub const LOG_TIMES: u32 = 8;
 
+/// Enables [`crate::entity::Incident::causes`].
+pub const INCIDENT_CAUSES: u32 = 8;
+
 /// Errors about paths and rights have words that fit a follow.
 pub const FOLLOW_WORDS: u32 = 8;
 

@@ -1,7 +1,7 @@
 //! The leader's changes to incidents.
 
 use crate::WallMs;
-use crate::entity::IncidentPhase;
+use crate::entity::{IncidentCause, IncidentPhase};
 use crate::view::Problem;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,13 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "snake_case")]
 pub enum IncidentChange {
     /// Opens an incident, unless one of this kind and subject is open.
-    Open { problem: Problem, since: WallMs },
+    Open {
+        problem: Problem,
+        since: WallMs,
+        /// Ignored below [`crate::level::INCIDENT_CAUSES`].
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        causes: Vec<IncidentCause>,
+    },
     /// Ends an open incident.
     End { id: String, at: WallMs, summary: String },
     /// Records that a channel has accepted an alert.

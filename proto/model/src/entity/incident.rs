@@ -1,7 +1,8 @@
 //! A problem that has lasted, and the channels that have been told of it.
 
-use crate::WallMs;
+use super::CopyKey;
 use crate::view::Problem;
+use crate::{ErrorCode, WallMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -20,6 +21,10 @@ pub struct Incident {
     pub begun_on: BTreeSet<String>,
     /// The channels that have also accepted the end.
     pub ended_on: BTreeSet<String>,
+    /// The causes when the incident was opened. Empty for most kinds, and below
+    /// [`crate::level::INCIDENT_CAUSES`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<IncidentCause>,
 }
 
 impl Incident {
@@ -29,7 +34,7 @@ impl Incident {
     /// Creates the record of an incident that no channel has been told of.
     pub fn new(id: String, problem: Problem, since: WallMs) -> Incident {
         let (begun_on, ended_on) = Default::default();
-        Incident { id, problem, since, end: None, begun_on, ended_on }
+        Incident { id, problem, since, end: None, begun_on, ended_on, causes: Vec::new() }
     }
 
     /// Returns true if the incident has not ended, and has the kind and subject of `problem`.
@@ -55,6 +60,23 @@ impl Incident {
             };
         }
     }
+}
+
+/// A fact behind a problem. One that an open incident lacks may need another alert.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IncidentCause {
+    DivergedCopy(CopyKey),
+    /// A follow has failed or is blocked. The message is only compared as a whole: it tells two
+    /// mistakes with one code apart.
+    Refusal {
+        code: ErrorCode,
+        message: String,
+    },
+    /// A follow is retrying. The words of an outage may differ at each attempt.
+    Outage(ErrorCode),
+    /// A follow is held, or its attempt has no outcome yet.
+    Waiting,
 }
 
 /// One of the two alerts of an incident.

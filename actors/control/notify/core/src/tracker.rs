@@ -2,10 +2,10 @@
 
 use crate::settings::{BATCH, CHECK_EVERY, CHECK_GAP, Delays, FLAP_WINDOW, FLAPS_MAX};
 use jaco_kit_core::{Mono, Now};
-use jaco_model::WallMs;
 use jaco_model::command::IncidentChange;
-use jaco_model::entity::Incident;
+use jaco_model::entity::{Incident, IncidentCause};
 use jaco_model::view::{Problem, ProblemKind};
+use jaco_model::{WallMs, level};
 use jaco_state::State;
 use jaco_why::Cause;
 use std::collections::BTreeMap;
@@ -41,6 +41,10 @@ struct Course {
     cause: Option<Cause>,
     /// The last time at which the problem went, and the sentence about that.
     interruption: Option<(WallMs, String)>,
+    /// The stored causes. For an incident without any, the first that were seen in this term.
+    announced: Option<Vec<IncidentCause>>,
+    /// The latest causes, and the time at which they appeared.
+    latest: Option<(Vec<IncidentCause>, Mono)>,
 }
 
 impl Tracker {
@@ -82,18 +86,18 @@ impl Tracker {
             if let Some(summary) = ending {
                 changes.extend(self.end(now, state, incident, summary, (timer, delay)));
             } else if let Some(problem) = &problem
-                && let Some(summary) = jaco_why::superseding(state, &incident.problem, problem)
+                && let Some(summary) = self.superseding(now, state, incident, speed)
             {
                 // An open incident sends no second alert.
                 let at = WallMs(now.wall.0);
                 changes.push(IncidentChange::End { id: incident.id.clone(), at, summary });
-                changes.push(IncidentChange::Open { problem: problem.clone(), since: at });
+                changes.push(opening(now, state, problem.clone(), at));
             } else if let Some(problem) = problem
                 && let Some(end) = self.end_before_new_cause(state, incident, &problem)
                 && self.is_due(timer.since.plus(delays.begin / speed))
             {
                 let since = wall_time(now, timer.since);
-                changes.extend([end, IncidentChange::Open { problem, since }]);
+                changes.extend([end, opening(now, state, problem, since)]);
             }
             self.timers.insert(key, timer);
         }
@@ -103,7 +107,7 @@ impl Tracker {
             let timer = Timer::next(earlier.remove(&key), true, now.mono);
             if room > 0 && self.is_due(timer.since.plus(Delays::of(key.0).begin / speed)) {
                 room -= 1;
-                changes.push(IncidentChange::Open { problem, since: wall_time(now, timer.since) });
+                changes.push(opening(now, state, problem, wall_time(now, timer.since)));
             }
             self.timers.insert(key, timer);
         }
@@ -150,6 +154,28 @@ impl Tracker {
         Some(IncidentChange::End { id, at, summary })
     }
 
+    /// Returns the sentence that ends an incident whose present causes need their own alert.
+    fn superseding(
+        &mut self,
+        now: Now,
+        state: &State,
+        incident: &Incident,
+        speed: u32,
+    ) -> Option<String> {
+        let present = jaco_why::incident_causes(state, &incident.problem, WallMs(now.wall.0));
+        let course = self.courses.entry(incident.id.clone()).or_default();
+        let first = if incident.causes.is_empty() { &present } else { &incident.causes };
+        let announced = course.announced.get_or_insert_with(|| first.clone());
+        // Another attempt does not interrupt an outage.
+        if present == [IncidentCause::Waiting] {
+            return None;
+        }
+        course.latest.take_if(|(causes, _)| *causes != present);
+        let (present, since) = course.latest.get_or_insert((present, now.mono));
+        let news = jaco_why::superseding(announced, present, now.mono.since(*since) * speed)?;
+        Some(format!("{} {news}", incident.problem.subject))
+    }
+
     /// Returns the end of an incident whose problem went, and is back with another cause. The hold
     /// of that end would otherwise hide the new cause for as long as the service flaps.
     fn end_before_new_cause(
@@ -185,6 +211,15 @@ impl Timer {
             }
         }
     }
+}
+
+fn opening(now: Now, state: &State, problem: Problem, since: WallMs) -> IncidentChange {
+    let causes = if state.feature_level() >= level::INCIDENT_CAUSES {
+        jaco_why::incident_causes(state, &problem, WallMs(now.wall.0))
+    } else {
+        Vec::new()
+    };
+    IncidentChange::Open { problem, since, causes }
 }
 
 fn key(problem: &Problem) -> (ProblemKind, String) {

@@ -8,7 +8,7 @@ use crate::endpoint::is_down;
 use jaco_kit_core::shell_quote;
 use jaco_model::entity::{Divergence, GroupKey, Role, VolumeCopy};
 use jaco_model::prose::list;
-use jaco_model::view::{Problem, ProblemKind};
+use jaco_model::view::ProblemKind;
 use jaco_model::{DeploymentName, WallMs};
 use jaco_state::{State, host_of};
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub(crate) const STEP: &str = "copy";
 
 /// Returns the diverged copies of a deployment.
-fn copies_of<'a>(state: &'a State, name: &DeploymentName) -> Vec<&'a VolumeCopy> {
+pub(crate) fn copies_of<'a>(state: &'a State, name: &DeploymentName) -> Vec<&'a VolumeCopy> {
     let copies = state.volume_copies.values().map(AsRef::as_ref);
     let is_own = |copy: &&VolumeCopy| copy.role == Role::Diverged && copy.group.deployment == *name;
     copies.filter(is_own).collect()
@@ -52,19 +52,6 @@ pub(crate) fn joint_finding(state: &State, group: &GroupKey) -> Option<BrokenLin
     let detail = format!("{} may each have writes that the services lack", list(titles));
     let fix = "`jaco status` shows the time of each copy, and the commands for it";
     Some(BrokenLink::new(ProblemKind::DataDiverged.as_str(), detail, fix))
-}
-
-/// Returns true if `present` names a diverged copy that `announced` does not.
-pub(crate) fn names_new_copy(
-    state: &State,
-    name: &DeploymentName,
-    announced: &Problem,
-    present: &Problem,
-) -> bool {
-    // An incident stores only its sentence, and a new leader must come to the same result.
-    let is_new =
-        |title: &String| present.summary.contains(title) && !announced.summary.contains(title);
-    titles(state, name, &present.subject).iter().any(is_new)
 }
 
 /// Names the sets of a group. The newest is first, because a long sentence loses its end.

@@ -4,7 +4,7 @@ use crate::chain::{Chain, Link, broken};
 use crate::checks::Context;
 use jaco_model::DeploymentName;
 use jaco_model::entity::Follow;
-use jaco_model::view::{FollowState, FollowView, Problem};
+use jaco_model::view::{FollowState, FollowView};
 use jaco_state::State;
 
 pub(crate) fn links(cx: Context<'_>, chain: &mut Chain, name: &DeploymentName) {
@@ -38,24 +38,6 @@ pub(crate) fn link(follow: &FollowView) -> Link {
         advice.push(&retry);
     }
     broken(reason.code, finding, advice.join("; "))
-}
-
-/// Returns true if a follow has failed or is blocked for another reason than the announced one. An
-/// outage does not count, because its words may differ at each attempt.
-pub(crate) fn has_new_refusal(
-    state: &State,
-    name: &DeploymentName,
-    announced: &Problem,
-    present: &Problem,
-) -> bool {
-    // In the sentence of `link`, the reason follows the head and the state.
-    let [old, new] = [announced, present].map(|problem| Some(problem.summary.split_once("): ")?.1));
-    let follows = state.follow_views(name, state.cluster_time());
-    let stuck = follows.iter().find(|follow| follow.stuck);
-    old != new
-        && stuck.is_some_and(|follow| {
-            matches!(follow.state, FollowState::Failed | FollowState::Blocked)
-        })
 }
 
 /// Words the end of `follow_stuck`, or returns `None` while another attempt may still fail.

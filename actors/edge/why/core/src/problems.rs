@@ -1,13 +1,15 @@
 //! Finds everything that is wrong from the state alone, with the sentence of `jaco why` for each.
 //!
-//! The dashboard, the alerts and the metric `jaco_alarm` all use this list.
+//! `status`, `doctor`, the dashboard, the alerts and the metric `jaco_alarm` all use this list.
 
+mod causes;
 mod cluster_backup;
 mod ending;
 mod images;
 mod volumes;
 mod workload;
 
+pub use causes::{incident_causes, superseding};
 pub use ending::{ended_at, ending};
 pub use workload::{Cause, cause_of};
 
@@ -87,21 +89,6 @@ pub fn diverged_copies(state: &Arc<State>, now: WallMs) -> Vec<Problem> {
         }
     }
     found
-}
-
-/// Returns the sentence that ends the `announced` problem, if the `present` one needs its own alert.
-pub fn superseding(state: &State, announced: &Problem, present: &Problem) -> Option<String> {
-    let name = &DeploymentName::new(present.deployment.as_deref()?);
-    let news = match present.kind {
-        ProblemKind::DataDiverged if diverged::names_new_copy(state, name, announced, present) => {
-            "has another diverged copy; a new alert names all"
-        }
-        ProblemKind::FollowStuck if follow::has_new_refusal(state, name, announced, present) => {
-            "cannot follow for another reason; a new alert names it"
-        }
-        _ => return None,
-    };
-    Some(format!("{} {news}", present.subject))
 }
 
 /// Returns the problem of a node without a leader, which is not in the state. `suspects` are the

@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use jaco_fixtures::follow;
 use jaco_model::command::{Command, FollowFinding, FollowNews, FollowReport};
+use jaco_model::entity::IncidentCause;
 use jaco_model::{ErrorCode, Fault, level};
 
 fn report(cluster: &mut Cluster, commit: &str, finding: FollowFinding) {
@@ -15,8 +16,7 @@ fn report(cluster: &mut Cluster, commit: &str, finding: FollowFinding) {
     cluster.run("wait 60");
 }
 
-#[test]
-fn each_cause_of_a_stuck_follow_is_sent_once() {
+fn following() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.run(&format!("level {}", level::NEWEST));
     for line in ["channels chat", "leader n0", "deploy", "web serves"] {
@@ -24,6 +24,12 @@ fn each_cause_of_a_stuck_follow_is_sent_once() {
     }
     cluster.apply(follow::add("shop", follow::settings("shop")));
     report(&mut cluster, "a", FollowFinding::Matches { result: "a".to_owned() });
+    cluster
+}
+
+#[test]
+fn each_cause_of_a_stuck_follow_is_sent_once() {
+    let mut cluster = following();
     for (commit, code, cause) in [
         ("b", ErrorCode::ParseFailed, "a typo"),
         ("c", ErrorCode::ParseFailed, "a typo"),
@@ -34,4 +40,23 @@ fn each_cause_of_a_stuck_follow_is_sent_once() {
         let begun = alerts.filter(|alert| alert.ended.is_none() && alert.summary.contains(cause));
         assert_eq!(begun.count(), 1, "{commit}: {}", cluster.log);
     }
+}
+
+#[test]
+fn an_outage_with_another_code_is_sent_once_it_has_lasted() {
+    let mut cluster = following();
+    for (code, cause, seconds, sent) in [
+        (ErrorCode::RepositoryUnavailable, "no route", 1800, 1),
+        (ErrorCode::StorageFailed, "a brief error", 60, 0),
+        (ErrorCode::RepositoryUnavailable, "other words", 1800, 0),
+        (ErrorCode::StorageFailed, "a bad disk", 1800, 1),
+    ] {
+        report(&mut cluster, "b", FollowFinding::Delayed(Fault::new(code, cause)));
+        cluster.run(&format!("wait {seconds}"));
+        let alerts = cluster.accepted.iter().map(|(_, alert)| alert);
+        let begun = alerts.filter(|alert| alert.ended.is_none() && alert.summary.contains(cause));
+        assert_eq!(begun.count(), sent, "{cause}: {}", cluster.log);
+    }
+    let open = cluster.state.incidents.values().find(|incident| incident.end.is_none()).unwrap();
+    assert_eq!(open.causes, [IncidentCause::Outage(ErrorCode::StorageFailed)]);
 }

@@ -8,14 +8,18 @@ use jaco_model::{DeploymentName, level};
 pub(super) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
     for (position, change) in changes.iter().enumerate() {
         match change {
-            IncidentChange::Open { problem, since } => {
+            IncidentChange::Open { problem, since, causes } => {
                 let all = &tx.state.incidents;
                 if all.len() < Incident::KEPT
                     && !all.values().any(|incident| incident.is_open_for(problem))
                 {
                     // A rescue or restore can use a log index again, but in a new epoch.
                     let id = format!("{}-{}-{position}", tx.state.lineage().epoch, tx.index);
-                    tx.state.put(Incident::new(id, problem.clone(), tx.now.min(*since)));
+                    let mut incident = Incident::new(id, problem.clone(), tx.now.min(*since));
+                    if tx.state.feature_level() >= level::INCIDENT_CAUSES {
+                        incident.causes.clone_from(causes);
+                    }
+                    tx.state.put(incident);
                 }
             }
             IncidentChange::End { id, at, summary } => {

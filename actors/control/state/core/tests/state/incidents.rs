@@ -3,8 +3,8 @@
 use crate::fixture::{Harness, START};
 use jaco_model::WallMs;
 use jaco_model::command::{Command, IncidentChange};
-use jaco_model::entity::Incident;
 use jaco_model::entity::IncidentPhase::{Beginning, End};
+use jaco_model::entity::{Incident, IncidentCause};
 use jaco_model::level;
 use jaco_model::view::{Problem, ProblemKind};
 
@@ -28,7 +28,7 @@ fn open(subject: &str) -> IncidentChange {
         hint: None,
         command: format!("jaco why {subject}"),
     };
-    IncidentChange::Open { problem, since: WallMs(START) }
+    IncidentChange::Open { problem, since: WallMs(START), causes: vec![IncidentCause::Waiting] }
 }
 
 fn change(harness: &mut Harness, changes: &[IncidentChange]) -> Vec<Incident> {
@@ -56,6 +56,11 @@ fn changes_out_of_turn_have_no_effect() {
 
     let next = change(&mut harness, &[open("a"), remove]);
     assert!(next.len() == 1 && next[0].id != id());
+}
+
+#[test]
+fn causes_are_not_stored_below_their_level() {
+    assert!(change(&mut harness(), &[open("a")])[0].causes.is_empty());
 }
 
 #[test]

@@ -6,6 +6,7 @@ use jaco_model::entity::{FollowSettings, FollowSource};
 use jaco_model::view::ProblemKind;
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Millis};
 use std::sync::Arc;
+use std::time::Duration;
 
 impl World {
     pub(crate) fn run_follow_command(&mut self, words: &[&str]) {
@@ -75,9 +76,10 @@ fn only_another_reason_for_a_refusal_needs_another_alert() {
         let problems = jaco_why::problems(&state, state.cluster_time());
         let present =
             problems.iter().find(|problem| problem.kind == ProblemKind::FollowStuck).unwrap();
+        let present = jaco_why::incident_causes(&state, present, state.cluster_time());
         let announced = announced.get_or_insert_with(|| present.clone());
         assert_eq!(
-            jaco_why::superseding(&state, announced, present).is_some(),
+            jaco_why::superseding(announced, &present, Duration::MAX).is_some(),
             is_news,
             "{commit}"
         );

@@ -9,6 +9,7 @@ use jaco_model::view::ProblemKind;
 use jaco_model::{WallMs, level};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 impl World {
     pub(crate) fn run_standby_command(&mut self, words: &[&str]) {
@@ -127,13 +128,16 @@ fn each_diverged_copy_is_named() {
     for line in ["standby manual", "data start", "data volume"] {
         world.run(line);
     }
-    let [first, second] = ["standby on n3", "standby on n1"].map(|placement| {
+    let [(_, one), (second, both)] = ["standby on n3", "standby on n1"].map(|placement| {
         for line in [placement, "standby whole", "standby diverged"] {
             world.run(line);
         }
         let problems =
             jaco_why::problems(&Arc::new(world.state.clone()), world.state.cluster_time());
-        problems.into_iter().find(|problem| problem.kind == ProblemKind::DataDiverged).unwrap()
+        let problem =
+            problems.into_iter().find(|problem| problem.kind == ProblemKind::DataDiverged).unwrap();
+        let causes = jaco_why::incident_causes(&world.state, &problem, world.state.cluster_time());
+        (problem, causes)
     });
     let state = Arc::new(world.state.clone());
     let listed = jaco_why::diverged_copies(&state, state.cluster_time());
@@ -142,9 +146,9 @@ fn each_diverged_copy_is_named() {
         assert!(second.summary.contains(copy), "{}", second.summary);
         assert!(listed.iter().any(|problem| problem.summary.starts_with(copy)), "{copy}");
     }
-    assert!(jaco_why::superseding(&state, &first, &second).is_some());
-    assert!(jaco_why::superseding(&state, &second, &second).is_none());
-    assert!(jaco_why::superseding(&state, &second, &first).is_none());
+    assert!(jaco_why::superseding(&one, &both, Duration::ZERO).is_some());
+    assert!(jaco_why::superseding(&both, &both, Duration::ZERO).is_none());
+    assert!(jaco_why::superseding(&both, &one, Duration::ZERO).is_none());
 }
 
 const FILES_AS_OF: WallMs = WallMs(1_000);
