@@ -18,6 +18,7 @@ pub mod entity;
 pub mod error;
 pub mod event;
 pub mod exit;
+pub mod failed_check;
 pub mod http_date;
 pub mod id;
 pub mod image;

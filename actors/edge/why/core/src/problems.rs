@@ -22,7 +22,7 @@ use jaco_model::pem_bundle::PemBundle;
 use jaco_model::prose::list;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::{Problem, ProblemKind, SubjectKind, WhyView};
-use jaco_model::{DeploymentName, Fault, NodeId, WallMs};
+use jaco_model::{DeploymentName, Fault, NodeId, WallMs, failed_check};
 use jaco_state::{State, Wildcards, acme_domains, certificates, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -272,7 +272,7 @@ fn sentence(lead: &str, view: WhyView) -> WhyView {
 /// Makes a sentence fit to leave the cluster: one bounded line, without the output of a health
 /// check, which may contain a secret.
 fn publishable(summary: &str) -> String {
-    let end = summary.find(" fails: ").map_or(summary.len(), |at| at + " fails".len());
+    let end = failed_check::before_output(summary).len();
     let kept = summary.floor_char_boundary(end.min(SUMMARY_MAX));
     let rest = if kept < end { "…" } else { "" };
     summary[..kept].replace(char::is_control, " ") + rest

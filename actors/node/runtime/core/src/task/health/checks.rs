@@ -5,7 +5,7 @@ use crate::operations::Operations;
 use crate::{ContainerFacts, Health};
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::spec::{HealthcheckTest, Probe, ServiceSpec, default_start_limit};
-use jaco_model::{ErrorCode, Fault, Millis};
+use jaco_model::{ErrorCode, Fault, Millis, failed_check};
 use std::time::Duration;
 
 /// Docker's healthcheck defaults.
@@ -381,14 +381,10 @@ impl Checks {
         Some(fault.with("hint", "run `docker unpause` on its node"))
     }
 
-    /// Describes a check that does not pass. The output is put on one line, and cannot send escape
-    /// sequences to a terminal.
+    /// Describes a check that does not pass.
     fn failure(&self) -> Option<String> {
         let (kind, output) = self.last_failure()?;
-        Some(match output.replace(char::is_control, " ").trim() {
-            "" => format!("its {kind} fails"),
-            output => format!("its {kind} fails: {output}"),
-        })
+        Some(failed_check::describe(kind, output))
     }
 
     /// The last output of a check that does not pass.
