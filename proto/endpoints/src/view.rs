@@ -26,6 +26,7 @@ mod node;
 mod node_condition;
 mod operation;
 mod overview;
+mod problem_row;
 mod proxy;
 mod recovery;
 mod rekey;
@@ -74,6 +75,7 @@ pub use operation::{OperationKind, OperationPhase, OperationView};
 pub use overview::{
     OverviewDeployment, OverviewGroup, OverviewNode, OverviewReplica, OverviewService, OverviewView,
 };
+pub use problem_row::{ProblemCode, ProblemRow};
 pub use proxy::{ProxyView, RetiredProxyView, ServingProxyView};
 pub use recovery::{
     BackupImages, BackupRequest, BackupRow, BackupView, ResumedView, UploadBackupRequest,

@@ -9,8 +9,8 @@ use crate::stream::{for_each_item, read_items};
 use crate::{Format, Globals, Outcome, failed_revision, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
-    BackupRow, CertificateView, DeploymentRow, DeploymentState, Problem, ReplicaRow, RouteRow,
-    StatusView, Warning, WrittenFileRow,
+    BackupRow, CertificateView, DeploymentRow, DeploymentState, Problem, ProblemRow, ReplicaRow,
+    RouteRow, StatusView, Warning, WrittenFileRow,
 };
 use jaco_endpoints::{GetStatus, StatusQuery};
 use jaco_model::exit::Exit;
@@ -95,7 +95,8 @@ fn text(globals: &Globals, view: &StatusView) -> String {
     text += &backups(globals, &view.backups);
     text += &paragraphs(globals, &problem_section("Backups of volumes", &view.backup_problems));
     text += &paragraphs(globals, &crate::overrides::section(&view.deployments));
-    text += &paragraphs(globals, &problems(globals, view));
+    text += &paragraphs(globals, &other_problems(view));
+    text += &paragraphs(globals, &reasons(globals, view));
     let failures: String =
         view.deployments.iter().map(|row| failed_revision::text(globals, &row.failure)).collect();
     if !failures.is_empty() {
@@ -168,7 +169,7 @@ pub(super) fn stale_text(warnings: &[Warning]) -> String {
 
 /// Lists the reason for the state of each deployment. A terminal gets only those that the replicas
 /// do not show.
-fn problems(globals: &Globals, view: &StatusView) -> String {
+fn reasons(globals: &Globals, view: &StatusView) -> String {
     let is_shown = |message: &String| {
         globals.width().is_some()
             && view.replicas.iter().any(|replica| replica.message.as_ref() == Some(message))
@@ -221,6 +222,19 @@ fn problem_section(title: &str, problems: &[Problem]) -> String {
     });
     let lines = String::from_iter(lines);
     if lines.is_empty() { lines } else { format!("\n{title}:\n{lines}") }
+}
+
+/// Lists the problems that have no section of their own.
+fn other_problems(view: &StatusView) -> String {
+    let shown = view.backup_problems.iter().chain(&view.diverged_copies);
+    let shown = Vec::from_iter(shown.map(ProblemRow::from));
+    let mut lines = String::new();
+    for problem in view.problems.iter().flatten() {
+        if !shown.iter().any(|row| row.kind == problem.kind && row.subject == problem.subject) {
+            lines += &format!("{}: {} ({})\n", problem.kind, problem.summary, problem.remedy());
+        }
+    }
+    if lines.is_empty() { lines } else { format!("\nProblems:\n{lines}") }
 }
 
 fn certs(globals: &Globals, rows: &[CertificateView]) -> String {
@@ -398,6 +412,19 @@ a.shop.test  prod         -          -                ACTIVE   served by *.shop.
         let (schedules, warnings) = (vec![Default::default()], vec![problem]);
         let text = text(&Globals::plain(), &StatusView { schedules, warnings, ..view() });
         assert!(text.starts_with("Deployments:") && text.contains("\nSchedules:\nSCHEDULE  "));
+    }
+
+    #[test]
+    fn each_problem_is_shown_once_even_if_its_kind_is_unknown() {
+        let problem = |kind: &str| serde_json::json!({ "kind": kind, "subject": "a", "summary": "bad", "command": "ask" });
+        let kinds = ["follow_stuck", "backup_failed", "newer"];
+        let mut view = view();
+        view.problems = serde_json::from_value(kinds.map(problem).to_vec().into()).unwrap();
+        view.backup_problems.push(serde_json::from_value(problem("backup_failed")).unwrap());
+        let text = text(&Globals::plain(), &view);
+        for kind in kinds {
+            assert_eq!(text.matches(&format!("{kind}: bad")).count(), 1, "{text}");
+        }
     }
 
     #[test]

@@ -53,6 +53,7 @@ mod notify;
 mod overview;
 
 mod ports;
+mod problems;
 mod progress;
 mod recovery;
 mod registries;

@@ -134,12 +134,10 @@ fn contact(api: &Api) -> (Membership, BTreeSet<NodeId>) {
 }
 
 /// Builds the overview from the part of the state that the caller may read.
-async fn overview(api: &Api, state: Arc<State>) -> OverviewView {
-    let ports = api.known_port_problems(&state, None).await;
-    // A replica on a node that this one cannot reach may well serve, so it is no problem.
-    let mut problems =
-        jaco_why::problems(&api.with_own_defects(state.clone()), api.backend.cluster_time());
-    let (state, stale) = api.shown(state);
+async fn overview(api: &Api, stored: Arc<State>) -> OverviewView {
+    let ports = api.known_port_problems(&stored, None).await;
+    let (state, stale) = api.shown(stored.clone());
+    let problems = crate::problems::list(api, stored, stale.as_ref());
     let (me, leader) = match api.membership.borrow().clone() {
         Membership::Member { node, leader } if stale.is_none() => (Some(node), leader),
         Membership::Member { node, .. } => (Some(node), None),
@@ -147,9 +145,6 @@ async fn overview(api: &Api, state: Arc<State>) -> OverviewView {
     };
     let host = me.map(|me| jaco_state::host_of(&state, &me)).unwrap_or_default();
     let contacts = api.backend.peer_reachability();
-    if stale.as_ref().is_some_and(|fault| fault.code == ErrorCode::QuorumLost) {
-        problems.insert(0, jaco_why::no_leader(&state, &host, &contacts.suspects));
-    }
     let mut nodes = Vec::new();
     for node in state.nodes.values() {
         let name = node.name.to_string();

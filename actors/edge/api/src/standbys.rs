@@ -77,5 +77,9 @@ pub(crate) fn with_coarse_ages(status: &StatusView) -> StatusView {
         standby.data_as_of = None;
         standby.age_ms = standby.age_ms.map(|age| age / AGE_STEP_MS);
     }
+    // The sentence of a problem may have an age too.
+    for problem in coarse.problems.iter_mut().flatten() {
+        problem.summary.clear();
+    }
     coarse
 }

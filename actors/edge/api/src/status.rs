@@ -12,7 +12,9 @@ use crate::volume_backups::operations;
 use crate::{certificates, ingress_routes, nodes, replicas, schedules, standbys};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use jaco_endpoints::view::{AddressRow, DeploymentRow, OperationView, RolloutView, StatusView};
+use jaco_endpoints::view::{
+    AddressRow, DeploymentRow, OperationView, ProblemRow, RolloutView, StatusView,
+};
 use jaco_endpoints::{GetStatus, ListAddresses, RunsQuery};
 use jaco_model::entity::{Deployment, RolloutState};
 use jaco_state::State;
@@ -92,18 +94,20 @@ async fn check_ports(
 
 /// The status of everything, or of a target.
 fn status_view(
-    state: Arc<State>,
+    stored: Arc<State>,
     target: Option<&Target>,
     all: bool,
     (api, caller): (&Api, &Caller),
     ports: &PortReport,
 ) -> StatusView {
-    let (state, stale) = api.shown(state);
+    let (state, stale) = api.shown(stored.clone());
+    let mut listed = crate::problems::list(api, stored, stale.as_ref());
     let of = target.and_then(|target| target.deployment(&state));
     let mut backup_problems = jaco_why::backup_problems(&state, api.backend.cluster_time());
     let mut diverged_copies = jaco_why::diverged_copies(&state, api.backend.cluster_time());
     if target.is_some() {
         let own = of.as_ref().map(ToString::to_string);
+        listed.retain(|problem| own.is_some() && problem.deployment == own);
         backup_problems.retain(|problem| problem.deployment == own);
         diverged_copies.retain(|problem| problem.deployment == own);
     }
@@ -139,6 +143,7 @@ fn status_view(
         written_files: crate::files::written(state, of.as_ref()),
         certs: certificates::visible_rows(api, of.as_ref()),
         backups: crate::recovery::backup_rows(api, state, caller),
+        problems: Some(listed.iter().map(ProblemRow::from).collect()),
         backup_problems,
         diverged_copies,
         warnings: warnings.into_iter().chain(problems).chain(port_warnings).collect(),

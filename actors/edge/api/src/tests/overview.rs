@@ -7,7 +7,9 @@ use jaco_endpoints::view::{
     ApplyRequest, DocumentsRequest, NodeCondition, OperationKind, OperationPhase, OverviewGroup,
     OverviewView, ProblemKind,
 };
-use jaco_endpoints::{Apply, BackUpVolumes, ChangesQuery, GetChanges, GetOverview, OverviewQuery};
+use jaco_endpoints::{
+    Apply, BackUpVolumes, ChangesQuery, GetChanges, GetOverview, GetStatus, OverviewQuery,
+};
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
 use jaco_model::command::DataReport;
@@ -98,6 +100,8 @@ async fn a_lost_majority_is_the_only_problem_and_names_the_missing_nodes() {
         Vec::from_iter(view.problems.iter().map(|problem| (problem.kind, &*problem.summary)));
     let summary = "a has no leader and accepts no changes: it cannot reach b";
     assert_eq!(problems, [(ProblemKind::NoLeader, summary)]);
+    let status = server.call(GetStatus { query: Default::default() }).await.unwrap();
+    assert_eq!(status.problems, Some(vec![(&view.problems[0]).into()]));
     assert_eq!(view.nodes[1].conditions, [NodeCondition::Suspect, NodeCondition::Cordoned]);
 }
 
