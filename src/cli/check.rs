@@ -23,6 +23,8 @@ pub(crate) struct Check {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Grade {
     Ok,
+    /// The facts for the check are missing.
+    NotChecked,
     Warn,
     Fail,
 }
@@ -45,6 +47,10 @@ impl Check {
 
     pub(crate) fn fail(id: &str, message: impl Into<String>, hint: &str) -> Check {
         Check { result: Grade::Fail, hint: Some(hint.to_owned()), ..Check::ok(id, message) }
+    }
+
+    pub(crate) fn not_checked(id: &str, cause: &str) -> Check {
+        Check { result: Grade::NotChecked, ..Check::ok(id, cause) }
     }
 
     pub(crate) fn on_host(self, name: &str) -> Check {
@@ -82,6 +88,7 @@ pub(crate) fn table(checks: &[Check], width: Option<usize>) -> String {
         .column("NODE", |check| &check.node)
         .column("RESULT", |check| match check.result {
             Grade::Ok => "OK",
+            Grade::NotChecked => "NOT_CHECKED",
             Grade::Warn => "WARN",
             Grade::Fail => "FAIL",
         })

@@ -1,31 +1,40 @@
 //! Checks the backups of a cluster and of its volumes, and the pause after a restore.
 
 use super::Check;
-use crate::client::Client;
-use jaco_endpoints::view::{BackupRow, ClusterView, NodeState, Problem, TargetView};
-use jaco_endpoints::{GetStatus, ListBackupTargets, StatusQuery};
+use super::answers::Answer;
+use super::problems::Problems;
+use jaco_endpoints::view::{BackupRow, ClusterView, NodeState, ProblemCode, TargetView};
+use jaco_model::entity::ClusterBackup;
 
-pub(super) fn checks(client: &Client, view: &ClusterView) -> Vec<Check> {
+pub(super) fn checks(
+    view: &ClusterView,
+    targets: &Answer<Vec<TargetView>>,
+    problems: &mut Problems,
+) -> Vec<Check> {
     if view.paused {
         return vec![Check::warn("backups", "paused after a restore", "jaco cluster resume")];
     }
-    // A daemon that is too old for these has no targets.
-    let targets = client.call(ListBackupTargets {}).unwrap_or_default();
-    let mut warnings = Vec::new();
-    if !targets.is_empty() {
-        let status = client.call(GetStatus { query: StatusQuery::default() }).unwrap_or_default();
-        warnings.extend(status.backup_problems.iter().map(problem));
-    }
-    // A target that no volume uses may still be where `jaco backup --to` went before.
-    if view.epoch.is_some_and(|epoch| epoch > 1) {
-        let unused = targets.iter().filter(|target| !target.owned && target.used_by.is_empty());
-        warnings.extend(unused.map(read_only));
-    }
+    let mut warnings = match targets {
+        // A target that no volume uses may still be where `jaco backup --to` went before.
+        Ok(targets) => {
+            let unused = targets.iter().filter(|target| !target.owned && target.used_by.is_empty());
+            Vec::from_iter(unused.map(read_only))
+        }
+        Err(cause) => vec![Check::not_checked("backups", cause)],
+    };
     let is_down = |host: &str| {
         view.nodes.iter().any(|node| node.host == host && node.status == NodeState::Down)
     };
-    let mut checks =
-        Vec::from_iter(view.backups.iter().map(|row| scheduled(row, is_down(&row.host))));
+    let mut checks = Vec::new();
+    for row in &view.backups {
+        let subject = if row.cluster_wide { ClusterBackup::SUBJECT } else { row.host.as_str() };
+        let kind = if row.error.is_some() {
+            ProblemCode::BackupFailed
+        } else {
+            ProblemCode::BackupOverdue
+        };
+        checks.push(problems.show_in(scheduled(row, is_down(&row.host)), &kind, Some(subject)));
+    }
     if let Some(at) = &view.last_backup
         && checks.is_empty()
         && warnings.is_empty()
@@ -37,10 +46,6 @@ pub(super) fn checks(client: &Client, view: &ClusterView) -> Vec<Check> {
     }
     checks.append(&mut warnings);
     checks
-}
-
-fn problem(problem: &Problem) -> Check {
-    Check::warn("backups", &problem.summary, problem.hint.as_ref().unwrap_or(&problem.command))
 }
 
 fn read_only(TargetView { name, .. }: &TargetView) -> Check {

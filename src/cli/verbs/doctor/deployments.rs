@@ -1,16 +1,26 @@
 //! Names the deployments that do not run as they should, and their diverged copies.
 //!
-//! The checks cover only the cluster itself.
+//! It leaves out those that the list of problems explains.
 
-use crate::client::Client;
-use jaco_endpoints::view::{DeploymentRow, DeploymentState, Problem};
-use jaco_endpoints::{GetStatus, StatusQuery};
+use jaco_endpoints::view::{
+    DeploymentRow, DeploymentState, Problem, ProblemCode, ProblemRow, StatusView,
+};
 
-/// Returns a line for each such deployment or copy. A daemon that does not answer has failed a check.
-pub(super) fn warnings(client: &Client) -> Vec<String> {
-    let status = client.call_once(GetStatus { query: StatusQuery::default() }).unwrap_or_default();
-    let copies = status.diverged_copies.iter().map(diverged_warning);
-    status.deployments.iter().filter_map(warning).chain(copies).collect()
+/// Returns a line for each such deployment or copy.
+pub(super) fn warnings(status: &StatusView, listed: &[ProblemRow]) -> Vec<String> {
+    let rows = status.deployments.iter().filter(|row| !is_explained(row, listed));
+    let copies =
+        status.diverged_copies.iter().filter(|copy| !listed.contains(&ProblemRow::from(*copy)));
+    rows.filter_map(warning).chain(copies.map(diverged_warning)).collect()
+}
+
+/// The list has no moves.
+fn is_explained(row: &DeploymentRow, listed: &[ProblemRow]) -> bool {
+    let mut own = listed.iter().filter(|problem| problem.deployment.as_ref() == Some(&row.name));
+    row.moves.is_empty()
+        && own.any(|problem| {
+            matches!(problem.kind, ProblemCode::ServiceDown | ProblemCode::ServiceDegraded)
+        })
 }
 
 fn diverged_warning(problem: &Problem) -> String {

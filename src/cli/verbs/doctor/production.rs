@@ -26,7 +26,7 @@ pub(super) fn fetch(client: &Client) -> Vec<Advice> {
     })
 }
 
-fn cause(failure: &Failure) -> &str {
+pub(super) fn cause(failure: &Failure) -> &str {
     failure.fault().map_or("the request has failed", |fault| fault.message.as_str())
 }
 
@@ -65,6 +65,8 @@ impl Production {
             "This cluster is not ready for production yet. The steps above get it there."
         } else if !self.ready {
             "It is not known whether this is ready for production, because not all was checked."
+        } else if checks.iter().any(|check| check.result == Grade::NotChecked) {
+            "The voters, alerts and backups are ready for production, but not every check was made."
         } else if checks.iter().any(|check| check.result == Grade::Warn) {
             "The voters, alerts and backups are ready for production, apart from the warnings above."
         } else {

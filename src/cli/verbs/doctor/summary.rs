@@ -24,6 +24,7 @@ fn paragraph(check: &Check, width: Option<usize>) -> String {
     let label = match check.result {
         Grade::Fail => "Failed",
         Grade::Warn => "Warning",
+        Grade::NotChecked => "Not checked",
         Grade::Ok => "Tip",
     };
     let place = if host.is_empty() { String::new() } else { format!(" on {host}") };
