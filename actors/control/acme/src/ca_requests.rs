@@ -8,6 +8,7 @@ use instant_acme::{
     Problem,
 };
 use jaco_acme_core::{AccountRef, Call, CallResponse};
+use jaco_kit_core::doubled;
 use jaco_model::spec::SecretText;
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ pub(super) async fn retry_bad_nonce<T>(
             Err(Error::Api(problem)) if kind(&problem) == "badNonce" => {
                 round += 1;
                 if round >= NONCE_ROUNDS {
-                    tokio::time::sleep(NONCE_WAIT * (1 << (round - NONCE_ROUNDS).min(4))).await;
+                    let delay = doubled(NONCE_WAIT, round - NONCE_ROUNDS, NONCE_WAIT * 16);
+                    tokio::time::sleep(delay).await;
                 }
             }
             other => return other,

@@ -16,7 +16,7 @@ use jaco_endpoints::view::{
     DeploymentState, Progress, RolloutFailure, ServiceProgress, WaitFor, Warning,
 };
 use jaco_endpoints::{Wait, WaitQuery};
-use jaco_kit::Clock;
+use jaco_kit::{Clock, doubled};
 use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
 use jaco_state::{Goal, State};
@@ -202,7 +202,7 @@ impl Watcher {
                 return report;
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PORT_PAUSES.1);
+            pause = doubled(pause, 1, PORT_PAUSES.1);
         }
     }
 

@@ -30,7 +30,7 @@ pub use clock::{Clock, PausedClock, Stopwatch};
 pub use driver_queue::{DriverQueue, Opening, QueueFull};
 pub use entropy::{Entropy, boot_id, host_id};
 pub use error_chain::error_chain;
-pub use jaco_kit_core::shell_quote;
+pub use jaco_kit_core::{doubled, shell_quote};
 pub use mailbox::Mailbox;
 pub use program::{KeptOutput, ProgramError, run_program};
 pub use real_path::real_path;

@@ -9,7 +9,7 @@ use crate::processes;
 use crate::terminal::{RELEASE, TerminalSize, console_size, delayed};
 use bollard::models::{ExecConfig, ExecInspectResponse};
 use bollard::query_parameters::{ResizeContainerTTYOptionsBuilder, ResizeExecOptionsBuilder};
-use jaco_kit::task;
+use jaco_kit::{doubled, task};
 use jaco_model::exit::Exit;
 use jaco_runtime_core::{EngineFault, exit_code_of_failed_start};
 use rustix::process::Pid;
@@ -360,7 +360,7 @@ impl Process {
                         return Err(failed(format!("the Docker Engine does not answer: {reason}")));
                     }
                 }
-                pause = POLL_EVERY.min(pause * 2);
+                pause = doubled(pause, 1, POLL_EVERY);
             }
         };
         let settled = timeout(SETTLE_WITHIN, poll).await;

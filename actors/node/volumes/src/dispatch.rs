@@ -5,6 +5,7 @@ use crate::volumes::Volumes;
 use crate::{backup, copies, moves, promote, recover, restore, standbys};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use jaco_kit_core::doubled;
 use jaco_model::command::DataReport;
 use jaco_model::entity::{DataOperation, DataPhase, DataWork};
 use jaco_model::{ErrorCode, Fault};
@@ -192,7 +193,7 @@ pub(crate) async fn repeat<F: Future<Output = Result<(), Fault>>>(
             tracing::warn!(?work, %fault, "work on volumes has failed, and is tried again");
         }
         sleep(delay).await;
-        delay = RETRY_DELAY_MAX.min(delay * 2);
+        delay = doubled(delay, 1, RETRY_DELAY_MAX);
         last = Some(fault);
     }
 }

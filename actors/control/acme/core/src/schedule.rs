@@ -1,5 +1,6 @@
 //! Renewal times and retry back-off.
 
+use jaco_kit_core::doubled;
 use jaco_model::WallMs;
 use jaco_model::entity::{CertificateFailure, IssuedCertificate};
 use std::time::Duration;
@@ -21,23 +22,26 @@ pub(super) const PROVIDER_TRIES: u32 = 5;
 
 /// Returns the exponential back-off after a transient error: 5 s to 5 min.
 pub(super) fn transient_backoff(retries: u32) -> Duration {
-    let own = Duration::from_secs(5).saturating_mul(2_u32.saturating_pow(retries.min(16)));
-    own.min(Duration::from_secs(300))
+    doubled(Duration::from_secs(5), retries, Duration::from_secs(300))
 }
 
 /// Returns the short back-off after repeated `badNonce` errors, which do not count as failures.
 pub(super) fn nonce_backoff(retries: u32) -> Duration {
-    Duration::from_secs(1 << retries.min(4))
+    doubled(Duration::from_secs(1), retries, Duration::from_secs(16))
 }
 
 /// Returns the delay before the next poll. It starts short, as CAs usually take only seconds.
 pub(super) fn poll_delay(retries: u32) -> Duration {
-    Duration::from_millis(500 << retries.min(6))
+    doubled(Duration::from_millis(500), retries, Duration::from_secs(32))
 }
 
 /// Returns the back-off after rejection number `attempt`: 15, 30, then 60 minutes.
 pub(super) fn rejection_backoff(attempt: u32) -> Duration {
-    Duration::from_millis(((15 * MINUTE) << attempt.saturating_sub(1).min(2)).min(HOUR))
+    doubled(
+        Duration::from_millis(15 * MINUTE),
+        attempt.saturating_sub(1),
+        Duration::from_millis(HOUR),
+    )
 }
 
 /// Returns the longer of our own delay and the CA's capped `Retry-After`.

@@ -1,5 +1,6 @@
 //! The limits and delays of follows.
 
+use jaco_kit_core::doubled;
 use std::time::Duration;
 
 /// The agents that run at once. Each may hold a whole checkout in memory.
@@ -14,6 +15,5 @@ const RETRY_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Returns the delay after `failures` failures in a row, for a follow with the interval `every`.
 pub(crate) fn retry_delay(every: Duration, failures: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
-    every.min(FIRST_RETRY_MAX).saturating_mul(factor).min(RETRY_MAX)
+    doubled(every.min(FIRST_RETRY_MAX), failures.saturating_sub(1), RETRY_MAX)
 }

@@ -22,9 +22,9 @@ impl Backoff {
 
     /// Counts one more failure and returns how long to wait before the next attempt.
     pub fn next_delay(&mut self) -> Duration {
-        let doubled = self.first.saturating_mul(2_u32.saturating_pow(self.failures.min(31)));
+        let exact = doubled(self.first, self.failures, self.limit);
         self.failures = self.failures.saturating_add(1);
-        let base = u64::try_from(doubled.min(self.limit).as_millis()).unwrap_or(u64::MAX);
+        let base = u64::try_from(exact.as_millis()).unwrap_or(u64::MAX);
         let percent = 80 + splitmix64(&mut self.seed) % 41;
         Duration::from_millis(base.saturating_mul(percent) / 100)
     }
@@ -38,6 +38,11 @@ impl Backoff {
     pub fn reset(&mut self) {
         self.failures = 0;
     }
+}
+
+/// Returns `first`, doubled `times` times, but at most `limit`: a back-off without jitter.
+pub fn doubled(first: Duration, times: u32, limit: Duration) -> Duration {
+    first.saturating_mul(2_u32.pow(times.min(31))).min(limit)
 }
 
 #[cfg(test)]
@@ -54,6 +59,13 @@ mod tests {
             expected = (expected * 2).min(300_000);
         }
         assert_eq!(backoff.failures(), 20);
+    }
+
+    #[test]
+    fn doubling_is_exact_and_does_not_overflow() {
+        let seconds =
+            |times| doubled(Duration::from_secs(5), times, Duration::from_secs(30)).as_secs();
+        assert_eq!([0, 1, 2, 3, u32::MAX].map(seconds), [5, 10, 20, 30, 30]);
     }
 
     #[test]

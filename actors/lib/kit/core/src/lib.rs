@@ -15,7 +15,7 @@ mod op;
 mod resolv_conf;
 mod shell_quote;
 
-pub use backoff::Backoff;
+pub use backoff::{Backoff, doubled};
 pub use clocks::{Mono, Now, Wall};
 pub use core::{Core, Restart};
 pub use inbox::{INBOX_CAPACITY, Inbox, InboxCounts, Policy, Queued};

@@ -5,8 +5,8 @@ use crate::control::Run;
 use crate::message::{Message, Position, Record};
 use crate::tail::Pages;
 use crate::{Layout, Obstacle, Source};
-use jaco_kit_core::Mono;
 use jaco_kit_core::hash::splitmix64;
+use jaco_kit_core::{Mono, doubled};
 use jaco_model::WallMs;
 use jaco_refresh::History;
 use std::time::Duration;
@@ -153,7 +153,7 @@ impl Sender {
         if earlier.is_some_and(|refusal| now.since(refusal.asked) < refusal.wait) {
             return;
         }
-        let wait = earlier.map_or(RETRY, |refusal| (refusal.wait * 2).min(REFUSED_RETRY_MAX));
+        let wait = earlier.map_or(RETRY, |refusal| doubled(refusal.wait, 1, REFUSED_RETRY_MAX));
         let id = splitmix64(&mut self.seed);
         let chain = layout.and_then(|layout| Chain::open(source, layout, id));
         self.refusal =
@@ -276,7 +276,7 @@ impl Sender {
         self.early_ends = if is_early { self.early_ends.saturating_add(1) } else { 0 };
         let wait = match self.early_ends {
             0 | 1 => Duration::ZERO,
-            ends => RETRY.saturating_mul(2_u32.saturating_pow(ends - 2)).min(RETRY_MAX),
+            ends => doubled(RETRY, ends - 2, RETRY_MAX),
         };
         self.next_attempt = now.plus(wait);
         self.reading = Err(obstacle);
