@@ -10,11 +10,12 @@ mod pool;
 mod relay;
 mod session;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub(crate) mod tls;
 mod tunnel;
 
 pub(crate) use duplex::Duplex;
+pub(crate) use exchange::is_out_of_cluster;
 pub(crate) use pool::socket_fault;
 pub(crate) use session::Session;
 pub(crate) use tunnel::CONNECTED;
@@ -154,9 +155,14 @@ impl Client {
         .await;
     }
 
-    /// Sleeps between two polls.
-    pub(crate) fn pause(&self, wait: Duration) {
-        self.block_on(async move { tokio::time::sleep(wait).await });
+    /// Returns true if Ctrl-C has ceased to end the process by itself.
+    pub(crate) fn catches_interrupts(&self) -> bool {
+        self.session.interrupts.borrow().is_some()
+    }
+
+    /// Returns true if a server has answered any request of this command.
+    pub(crate) fn has_had_answer(&self) -> bool {
+        self.session.has_had_answer()
     }
 
     /// Calls an endpoint, with retries.

@@ -4,16 +4,15 @@ use crate::client::Client;
 use crate::output::{notice, one_line, print};
 use crate::time::{format_elapsed, now};
 use crate::verbs::apply::print_warning;
+use crate::wait::{Pace, Waiter};
 use crate::{Format, Globals, Outcome};
 use jaco_endpoints::GetCluster;
 use jaco_endpoints::view::{EntryState, EntryView};
 use jaco_model::prose::list;
-use jaco_model::{ErrorCode, Fault};
-use std::time::Duration;
-use tokio::time::Instant;
+use jaco_model::{ErrorCode, Fault, Millis};
 
-const WAIT_MAX: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const WAIT_MAX: Millis = Millis::secs(15);
+const PACE: Pace = Pace::every_ms(200);
 
 /// Says where the address is, and which addresses the names have.
 pub(crate) fn summary(entry: &EntryView, now: u64) -> String {
@@ -53,15 +52,14 @@ pub(crate) fn remarks(entry: &EntryView) -> String {
 /// Waits until the entry follows its new settings, and prints its line. Only a conflict is a
 /// failure: the settings are stored, and the cluster retries everything else by itself.
 pub(crate) fn await_settled(globals: &Globals, client: &Client) -> Outcome {
-    let deadline = Instant::now() + WAIT_MAX;
-    let entry = loop {
-        let Some(entry) = client.call(GetCluster {})?.entry else { return Ok(()) };
-        let has_outcome = entry.state == EntryState::Ready || conflict(&entry).is_some();
-        if has_outcome || Instant::now() >= deadline {
-            break entry;
-        }
-        client.pause(POLL_INTERVAL);
-    };
+    let has_outcome =
+        |entry: &EntryView| entry.state == EntryState::Ready || conflict(entry).is_some();
+    let settled = Waiter::new(PACE, WAIT_MAX).until(client, || {
+        let cluster = client.call(GetCluster {})?;
+        Ok(cluster.entry.as_ref().is_none_or(has_outcome).then_some(cluster))
+    })?;
+    let cluster = settled.map_or_else(|| client.call(GetCluster {}), Ok)?;
+    let Some(entry) = cluster.entry else { return Ok(()) };
     if globals.output == Format::Table {
         print(&format!("Entry: {}\n", summary(&entry, now())));
     }

@@ -66,6 +66,7 @@ mod upload_cache;
 mod upload_checks;
 mod user_file;
 mod verbs;
+mod wait;
 mod work;
 
 pub use host::jacod;

@@ -1,24 +1,19 @@
 //! Waits for backups, restores and moves of volumes, and explains their results.
 
 use crate::client::Client;
-use crate::output::{eprint_line, notice};
-use crate::reconnect::passing;
-use crate::{Failure, Format, Globals, Outcome};
+use crate::output::notice;
+use crate::wait::{self, Pace, Waiter};
+use crate::{Format, Globals, Outcome};
 use jaco_endpoints::GetOperation;
 use jaco_endpoints::view::{OperationKind, OperationPhase, OperationView, VolumeBackupView};
 use jaco_model::{ErrorCode, Fault};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
 /// The pause between two polls grows, because an operation takes from a second to hours.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const PACE: Pace = Pace::growing_ms(50, 500);
 
 /// The longest pause while services are stopped, so that their downtime can be measured.
 const PAUSE_WHILE_STOPPED: Duration = Duration::from_millis(100);
-
-/// The time for which a lost daemon or leader is waited for, which allows for a reboot.
-pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(300);
 
 /// The line that is shown while the daemon does not answer.
 pub(crate) const OUTAGE_LINE: &str = "  the connection or the leader is lost; waiting";
@@ -48,15 +43,10 @@ pub(crate) fn follow(globals: &Globals, client: &Client, operation: &mut Operati
         Ok(())
     };
     show(Observation::Operation(operation))?;
-    let outcome = client.until_interrupted(poll(client, operation, show));
-    outcome.unwrap_or_else(|| {
-        let OperationView { kind, group, .. } = operation;
-        let verb = if *kind == OperationKind::Promotion { "restore" } else { kind.as_str() };
-        eprint_line(&format!(
-            "The {kind} continues; end it with: jaco volume {verb} {group} --cancel"
-        ));
-        Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
-    })
+    let OperationView { kind, group, .. } = &*operation;
+    let verb = if *kind == OperationKind::Promotion { "restore" } else { kind.as_str() };
+    let way_on = format!("The {kind} continues; end it with: jaco volume {verb} {group} --cancel");
+    wait::or_leave(client, poll(client, operation, show), &way_on)
 }
 
 /// Updates `operation` until it has ended, or until `observe` fails. It outlasts a restart of the
@@ -66,25 +56,19 @@ pub(crate) async fn poll(
     operation: &mut OperationView,
     mut observe: impl FnMut(Observation<'_>) -> Outcome,
 ) -> Outcome {
-    let mut pause = PAUSE_MIN;
-    let mut answered_at = Instant::now();
+    let mut waiter = Waiter::without_deadline(PACE);
     while !operation.ended {
-        sleep(pause).await;
-        pause = (pause * 5 / 4).min(PAUSE_MAX);
-        match client.request(GetOperation { id: operation.id.to_string() }).await {
-            Ok(current) => {
-                answered_at = Instant::now();
-                update(operation, current);
-                if keeps_moved_services_stopped(operation) {
-                    pause = pause.min(PAUSE_WHILE_STOPPED);
-                }
-                observe(Observation::Operation(operation))?;
-            }
-            Err(failure) if passing(&failure).is_some() && answered_at.elapsed() < OUTAGE_MAX => {
-                observe(Observation::Outage)?;
-            }
-            Err(failure) => return Err(failure),
+        waiter.pause().await;
+        let outcome = client.request(GetOperation { id: operation.id.to_string() }).await;
+        let Some(current) = waiter.answer(outcome)? else {
+            observe(Observation::Outage)?;
+            continue;
+        };
+        update(operation, current);
+        if keeps_moved_services_stopped(operation) {
+            waiter.hurry(PAUSE_WHILE_STOPPED);
         }
+        observe(Observation::Operation(operation))?;
     }
     Ok(())
 }

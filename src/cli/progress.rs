@@ -7,15 +7,14 @@ use super::output::screen::{Block, with_resizes};
 use super::output::{eprint_line, one_line, upper};
 use super::time::parse_duration_flag;
 use super::verbs::apply::print_warning;
+use super::wait::{self, Pace, Waiter};
 use super::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{
     DeploymentState, Progress, RolloutFailure, ServiceProgress, WaitFor, Warning,
 };
 use jaco_endpoints::{Wait, WaitQuery};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
 use std::cell::RefCell;
-use std::time::Duration;
 
 /// The final result of a wait.
 #[derive(Debug)]
@@ -37,9 +36,7 @@ impl WaitResult {
     }
 }
 
-/// Time allowed for a restarting daemon to come back.
-const RECONNECT_FOR: Duration = Duration::from_secs(60);
-const RECONNECT_EVERY: Duration = Duration::from_millis(250);
+const PACE: Pace = Pace::every_ms(250);
 
 /// Returns a wait for `goal` on a whole deployment. A `limit` of 0 waits forever.
 pub(crate) fn wait_for(name: &str, goal: WaitFor, revision: Option<u64>, limit: Millis) -> Wait {
@@ -127,7 +124,7 @@ pub(crate) fn follow(
     drop(display);
     let Some(result) = result.transpose()? else {
         eprint_line(&format!("The operation continues; follow it with: jaco wait {}", wanted.name));
-        return Err(Failure::Silent(ErrorCode::Canceled.exit_code()));
+        return Err(wait::canceled());
     };
     for warning in result.warnings.iter().filter(|warning| is_closed_port(warning)) {
         print_warning(globals, warning);
@@ -141,29 +138,31 @@ async fn read_across_restarts(
     client: &Client,
     wanted: &Wait,
 ) -> Result<WaitResult, Failure> {
-    let clock = Clock::new();
+    let mut waiter = Waiter::new(PACE, Millis(wanted.query.timeout_ms));
     let mut rest = wanted.clone();
-    let limit = wanted.query.timeout_ms;
-    let mut lost_at = None;
+    let mut has_begun = false;
     loop {
         let failure = match read(display, client, &rest).await {
-            Err(failure) if failure.fault().is_some_and(|fault| fault.code.is_retryable()) => {
-                failure
-            }
-            ended => return ended,
+            Ok(result) => return Ok(result),
+            Err(failure) => failure,
         };
-        let now = clock.mono();
-        if std::mem::take(&mut display.borrow_mut().has_received) {
-            lost_at = Some(now);
-            display.borrow_mut().show_outage();
+        let has_received = std::mem::take(&mut display.borrow_mut().has_received);
+        // A server that has never answered may be mistyped, which is reported immediately.
+        let is_lost_early = !has_begun && client.has_had_answer() && wait::is_away(&failure);
+        let is_new_outage = has_received || is_lost_early;
+        if is_new_outage {
+            has_begun = true;
+            waiter.end_outage();
         }
-        let is_late = limit > 0 && now.0 >= limit;
-        // `lost_at` is `None` if the daemon never responded, which is reported immediately.
-        if is_late || lost_at.is_none_or(|at| now.since(at) > RECONNECT_FOR) {
+        if !has_begun || waiter.is_late() {
             return Err(failure);
         }
-        rest.query.timeout_ms = limit.saturating_sub(now.0);
-        tokio::time::sleep(RECONNECT_EVERY).await;
+        waiter.outlast(failure)?;
+        if is_new_outage {
+            display.borrow_mut().show_outage();
+        }
+        waiter.pause().await;
+        rest.query.timeout_ms = waiter.time_left().0;
     }
 }
 

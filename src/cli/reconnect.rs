@@ -1,22 +1,21 @@
 //! Keeps a followed stream open through lost daemons, on any server of the context.
 
-use crate::client::{Client, Line, Lines, is_undecodable};
+use crate::client::{Client, Line, Lines};
 use crate::output::eprint_line;
 use crate::time::now;
+use crate::wait::{Pace, Waiter, passing};
 use crate::{Failure, Globals};
 use jaco_endpoints::Endpoint;
 use jaco_endpoints::reply::Streamed;
 use jaco_model::{ErrorCode, Fault, WallMs};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// A daemon sends a line every 2 s. A longer `--request-timeout` raises this limit.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// The time for which a lost daemon is tried again, which allows for a reboot.
-const OUTAGE_MAX: Duration = Duration::from_secs(300);
-const RETRY_EVERY: Duration = Duration::from_millis(500);
+const PACE: Pace = Pace::every_ms(500);
 
 /// A daemon without a leader reports that sooner, so an older connection has had one.
 const HAD_LEADER_AFTER: Duration = Duration::from_secs(30);
@@ -82,10 +81,10 @@ impl<'a> Reconnector<'a> {
         let Reconnector { client, subject, .. } = *self;
         let Some(Fault { message, .. }) = passing(&cause) else { return Err(cause) };
         warn(&format!("{subject} interrupted at {}: {message}; reconnecting", WallMs(now())));
-        let deadline = Instant::now() + OUTAGE_MAX;
+        let mut waiter = Waiter::without_deadline(PACE);
         loop {
-            sleep(RETRY_EVERY).await;
-            let (may_pass, failure) = match client.lines(call.clone()).await {
+            waiter.pause().await;
+            match client.lines(call.clone()).await {
                 Ok(lines) => {
                     self.opened_at = Instant::now();
                     let at = WallMs(now());
@@ -96,20 +95,15 @@ impl<'a> Reconnector<'a> {
                 Err(failure) if crate::transfer::is_unknown_endpoint(&failure) => {
                     let failure = too_old(client, &format!("resume {subject}"));
                     client.prefer_next_server();
-                    (client.server_count() > 1, failure)
+                    if client.server_count() == 1 {
+                        return Err(failure);
+                    }
+                    waiter.count_as_outage(failure)?;
                 }
-                Err(failure) => (passing(&failure).is_some(), failure),
-            };
-            if !may_pass || Instant::now() >= deadline {
-                return Err(failure);
+                Err(failure) => waiter.outlast(failure)?,
             }
         }
     }
-}
-
-/// Returns the error of a daemon that is away, starting or without a leader.
-pub(crate) fn passing(failure: &Failure) -> Option<&Fault> {
-    failure.fault().filter(|fault| fault.code.is_retryable() && !is_undecodable(failure))
 }
 
 /// Returns the failure for a daemon that lacks an endpoint.

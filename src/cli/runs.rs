@@ -2,21 +2,15 @@
 
 use crate::client::Client;
 use crate::failed_revision::add_log_tail_of;
-use crate::output::{eprint_line, notice, one_line};
-use crate::reconnect::passing;
+use crate::output::{notice, one_line};
+use crate::wait::{self, Pace, Waiter};
 use crate::{Failure, Format, Globals};
 use jaco_endpoints::GetRun;
 use jaco_endpoints::view::{RunState, RunView};
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
 
 /// The pause between two polls grows, because a run is placed in milliseconds and may take hours.
-const PAUSE_MIN: Duration = Duration::from_millis(4);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
-
-/// The time for a restarting daemon to come back.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
+const PACE: Pace = Pace::growing_ms(4, 500);
 
 /// Returns true if `word` has the form of a run's id, such as `shop-web.run7`.
 pub(crate) fn is_id(word: &str) -> bool {
@@ -50,16 +44,13 @@ async fn poll(
     is_reached: fn(&RunView) -> bool,
     mut observe: impl FnMut(&RunView),
 ) -> Result<(), Failure> {
-    let mut pause = PAUSE_MIN;
-    let mut answered_at = Instant::now();
+    let mut waiter = Waiter::without_deadline(PACE);
     while !run.ended && !is_reached(run) {
         observe(run);
-        sleep(pause).await;
-        pause = (pause * 5 / 4).min(PAUSE_MAX);
-        match client.request(GetRun { id: run.run.clone() }).await {
-            Ok(current) => (*run, answered_at) = (current, Instant::now()),
-            Err(failure) if passing(&failure).is_some() && answered_at.elapsed() < OUTAGE_MAX => {}
-            Err(failure) => return Err(failure),
+        waiter.pause().await;
+        let outcome = client.request(GetRun { id: run.run.clone() }).await;
+        if let Some(current) = waiter.answer(outcome)? {
+            *run = current;
         }
     }
     Ok(())
@@ -70,14 +61,10 @@ async fn poll(
 pub(crate) fn await_end(client: &Client, run: &mut RunView, limit: Millis) -> Result<(), Failure> {
     let is_lost = |run: &RunView| run.state == RunState::Unknown;
     let wait = async {
-        let ended = timeout(duration(limit), poll(client, run, is_lost, |_| {})).await;
-        ended.unwrap_or_else(|_| Err(fault(run).into()))
+        let ended = wait::within(limit, poll(client, run, is_lost, |_| {})).await;
+        ended.unwrap_or_else(|| Err(fault(run).into()))
     };
-    client.until_interrupted(wait).unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
-}
-
-fn duration(limit: Millis) -> Duration {
-    if limit.0 == 0 { Duration::MAX } else { Duration::from_millis(limit.0) }
+    client.until_interrupted(wait).unwrap_or(Err(wait::canceled()))
 }
 
 /// Waits for the end of `run`, and returns the reason if it has not succeeded within `limit`. A
@@ -88,9 +75,9 @@ pub(crate) fn await_success(
     run: &mut RunView,
     limit: Millis,
 ) -> Result<Option<Fault>, Failure> {
-    let limit = duration(limit);
+    let way_on = format!("The run continues; follow it with: jaco wait job/{}", run.run);
     let wait = async {
-        timeout(limit, follow(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
+        wait::within(limit, follow(globals, client, run, |_| false)).await.unwrap_or(Ok(()))?;
         if run.state == RunState::Succeeded {
             return Ok(None);
         }
@@ -100,10 +87,7 @@ pub(crate) fn await_success(
         }
         Ok(Some(fault))
     };
-    client.until_interrupted(wait).unwrap_or_else(|| {
-        eprint_line(&format!("The run continues; follow it with: jaco wait job/{}", run.run));
-        Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
-    })
+    wait::or_leave(client, wait, &way_on)
 }
 
 /// Returns the error for a run that has not succeeded, or not yet.

@@ -236,6 +236,15 @@ fn body_or_failure(status: u16, body: Vec<u8>) -> Result<Vec<u8>, Failure> {
 
 /// Separates the errors of a node that is out of its cluster from those of a request.
 fn classify(failure: Failure) -> Error {
+    let is_out = is_out_of_cluster(&failure);
+    match failure {
+        Failure::Fault(body) if is_out => Error::Server(body.error),
+        failure => Error::Request(failure),
+    }
+}
+
+/// Returns true for the errors of a node that cannot serve its cluster, or has none.
+pub(crate) fn is_out_of_cluster(failure: &Failure) -> bool {
     use ErrorCode::*;
     const OUT: [ErrorCode; 8] = [
         ClusterUninitialized,
@@ -247,8 +256,5 @@ fn classify(failure: Failure) -> Error {
         StorageFailed,
         UpgradeRequired,
     ];
-    match failure {
-        Failure::Fault(body) if OUT.contains(&body.error.code) => Error::Server(body.error),
-        failure => Error::Request(failure),
-    }
+    OUT.into_iter().any(|code| failure.is(code))
 }

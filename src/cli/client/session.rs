@@ -65,6 +65,10 @@ impl Session {
         !matches!(self.server(), Server::Socket(_))
     }
 
+    pub(super) fn has_had_answer(&self) -> bool {
+        matches!(*self.first_contact.borrow(), Some(Ok(())))
+    }
+
     pub(super) fn exchange(&self, server: usize, limit: Duration) -> Exchange<'_> {
         Exchange { pool: &self.pool, server, limit, cluster: &self.cluster }
     }

@@ -2,12 +2,17 @@
 
 use super::*;
 use crate::access::Target;
+use crate::wait::{Pace, Waiter};
 use jaco_endpoints::view::ContentRequest;
 use jaco_endpoints::{AddContent, GetHealth, RaiseLevel};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, channel};
 use tempfile::TempDir;
+
+/// Held by a test that sends or catches Ctrl-C, which reaches the whole process.
+pub(crate) static CTRL_C: Mutex<()> = Mutex::new(());
 
 /// The next action of a scripted server.
 #[derive(Clone, Copy)]
@@ -50,17 +55,31 @@ fn play(listener: &UnixListener, script: &[Step], report: impl Fn(String)) {
         let mut stream = BufReader::new(listener.accept().unwrap().0);
         for step in steps {
             if let Respond(status, body) = step {
-                let head = format!("HTTP/1.1 {status} X\r\nContent-Length: {}", body.len());
-                write!(stream.get_mut(), "{head}\r\n\r\n{body}").unwrap();
+                respond(stream.get_mut(), *status, body);
                 continue;
             }
-            let lines = stream.by_ref().lines().map(Result::unwrap);
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let header = |name| head.iter().find_map(|line| line.strip_prefix(name)).unwrap();
-            stream.read_exact(&mut vec![0; header("Content-Length: ").parse().unwrap()]).unwrap();
-            report(header("Idempotency-Key: ").to_owned());
+            let head = receive(&mut stream).unwrap();
+            report(header(&head, "Idempotency-Key: ").unwrap().to_owned());
         }
     }
+}
+
+/// Reads a request, and returns the lines of its head. Returns `None` once the client has gone.
+pub(crate) fn receive(stream: &mut BufReader<UnixStream>) -> Option<Vec<String>> {
+    let lines = stream.by_ref().lines().map_while(Result::ok);
+    let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+    let length = header(&head, "Content-Length: ")?.parse().unwrap();
+    stream.read_exact(&mut vec![0; length]).unwrap();
+    Some(head)
+}
+
+pub(crate) fn respond(stream: &mut UnixStream, status: u16, body: &str) {
+    let head = format!("HTTP/1.1 {status} X\r\nContent-Length: {}", body.len());
+    write!(stream, "{head}\r\n\r\n{body}").unwrap();
+}
+
+fn header<'a>(head: &'a [String], name: &str) -> Option<&'a str> {
+    head.iter().find_map(|line| line.strip_prefix(name))
 }
 
 fn upload() -> AddContent {
@@ -129,12 +148,15 @@ fn the_error_for_several_servers_names_each() {
 
 #[test]
 fn ctrl_c_between_two_waits_ends_the_second() {
+    let _alone = CTRL_C.lock();
     let client = Client::new(&Globals::plain()).unwrap();
     let wait = |limit| client.block_on(async { timeout(limit, client.interrupted()).await });
     assert!(wait(Duration::ZERO).is_err());
     rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT).unwrap();
-    client.pause(Duration::from_millis(1));
-    assert!(wait(Duration::from_secs(10)).is_ok());
+    client.block_on(tokio::task::yield_now());
+    let waiter = Waiter::new(Pace::every_ms(1), jaco_model::Millis::secs(10));
+    let second = waiter.until(&client, || Ok(None::<()>));
+    assert!(matches!(second, Err(Failure::Silent(130))), "{second:?}");
 }
 
 #[test]

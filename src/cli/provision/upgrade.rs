@@ -11,16 +11,17 @@ use crate::cluster_view::{confirm_loss_of_majority, restart_costs_majority, way_
 use crate::output::{Table, notice};
 use crate::prompt::{has_terminal, require_yes};
 use crate::release::Binary;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};
 use jaco_endpoints::view::{ClusterView, NodeState, NodeView, Suffrage};
-use jaco_model::{ErrorCode, Fault};
+use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_release::Version;
 use members::Member;
 use serde::Serialize;
-use std::time::Duration;
 
-/// The cluster gets this many seconds to count a restarted voter again.
-const SETTLE_SECONDS: u32 = 30;
+/// The cluster gets this time to count a restarted voter again.
+const SETTLE_MAX: Millis = Millis::secs(30);
+const PACE: Pace = Pace::every_ms(1_000);
 
 /// The work that the restart of a daemon interrupts. Daemons of older versions cannot list theirs.
 const ENDED_WORK: &str = "Containers keep running. Each restart ends the exec, debug, cp and \
@@ -147,28 +148,28 @@ fn upgrade(
     may_pause: bool,
     report: &mut Report,
 ) -> Outcome {
-    let mut waited = 0;
+    let mut settling = None;
     while !waiting.is_empty() {
         // Leadership may have moved, and a voter may have failed.
         let view = members::best_view(waiting).unwrap_or_default();
         waiting.sort_by_key(|member| rank(&view, &member.name));
         let next = &waiting[0];
         if !may_pause && !next.is_current() && costs_majority(&view, &next.name) {
-            if waited == SETTLE_SECONDS {
+            let waiter = settling.get_or_insert_with(|| {
+                notice(globals, "Waiting for the other voters");
+                Waiter::new(PACE, SETTLE_MAX)
+            });
+            if waiter.is_late() {
                 let message = format!("a voter is down now, so {} was not restarted", next.name);
                 let fault = Fault::new(ErrorCode::WouldLoseQuorum, message);
                 return Err(fault
                     .with("hint", "look at `jaco node list`, then run this again")
                     .into());
             }
-            if waited == 0 {
-                notice(globals, "Waiting for the other voters");
-            }
-            waited += 1;
-            client.pause(Duration::from_secs(1));
+            waiter.pause_blocking(client)?;
             continue;
         }
-        waited = 0;
+        settling = None;
         let member = waiting.remove(0);
         let installed = member.install(globals);
         let (state, version) = match &installed {

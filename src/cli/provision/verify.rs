@@ -4,16 +4,15 @@ use super::OPEN_PORTS;
 use super::host::{self, Host, HostReport};
 use crate::check::Check;
 use crate::client::Client;
+use crate::wait::{self, Pace, Waiter};
 use crate::{Failure, Outcome};
 use jaco_endpoints::CheckPorts;
 use jaco_endpoints::view::{
     ClusterView, MeshPath, NodeCondition, NodeState, NodeView, PortCheckView,
 };
-use jaco_kit::Clock;
 use jaco_model::ErrorCode;
-use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const PACE: Pace = Pace::every_ms(500);
 
 /// A new node needs a few seconds, so failures are announced only after this time.
 const QUIET_MS: u64 = 10_000;
@@ -33,14 +32,21 @@ pub(super) fn until_passed(
     checks: &mut Vec<Check>,
 ) -> Outcome {
     host.say("checking the node and its connections");
-    let clock = Clock::new();
+    let mut waiter = Waiter::new(PACE, host.timeout);
     let mut announced = String::new();
     loop {
-        *checks = run(host, report, client, ports)?;
+        *checks = match run(host, report, client, ports) {
+            Err(failure) if wait::is_away(&failure) && !waiter.is_late() => {
+                waiter.outlast(failure)?;
+                waiter.pause_thread();
+                continue;
+            }
+            outcome => outcome?,
+        };
+        waiter.end_outage();
         let failed: Vec<&Check> = checks.iter().filter(|check| check.has_failed()).collect();
         let Some(first) = failed.first() else { return Ok(()) };
-        let waited = clock.mono().0;
-        if host.timeout.0 > 0 && waited >= host.timeout.0 {
+        if waiter.is_late() {
             host.say(
                 "the host is a member; correct the errors below, then run the same command again",
             );
@@ -49,15 +55,14 @@ pub(super) fn until_passed(
                 failed.iter().map(|check| host::fault(name, check)).collect(),
             ));
         }
-        if waited >= QUIET_MS && announced != first.message {
+        if waiter.waited().0 >= QUIET_MS && announced != first.message {
             announced.clone_from(&first.message);
             host.say(&format!(
                 "waiting: {announced} ({})",
                 first.hint.as_deref().unwrap_or_default()
             ));
         }
-        #[expect(clippy::disallowed_methods, reason = "this command runs on one thread")]
-        std::thread::sleep(POLL_INTERVAL);
+        waiter.pause_thread();
     }
 }
 

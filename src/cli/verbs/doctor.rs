@@ -14,15 +14,15 @@ mod summary;
 use crate::check::{self, Check, Grade};
 use crate::client::Client;
 use crate::output::{notice, one_line, show, wrap_message};
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, host};
 use answers::{Answer, Answers, answer};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{ClusterView, NodeState, NodeView, VersionView};
 use jaco_endpoints::{GetCluster, GetVersion};
-use jaco_model::ErrorCode;
+use jaco_model::{ErrorCode, Millis};
 use production::Production;
 use serde::Serialize;
-use std::time::Duration;
 
 /// check the cluster, and say what production still needs
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -147,19 +147,21 @@ fn daemon(client: &Client, view: &ClusterView) -> Vec<Check> {
 }
 
 /// A new node reports its engine at once, or its absence after 10 s.
-const FIRST_REPORT_POLLS: u32 = 48;
-const FIRST_REPORT_EVERY: Duration = Duration::from_millis(250);
+const FIRST_REPORT_MAX: Millis = Millis::secs(12);
+const PACE: Pace = Pace::every_ms(250);
 
 /// Fetches the cluster once every new node has reported its engine, or has had the time to.
 fn settled_cluster(client: &Client) -> Result<ClusterView, Failure> {
-    for _ in 0..FIRST_REPORT_POLLS {
+    let look = || -> Result<Option<ClusterView>, Failure> {
         let view = client.call(GetCluster {})?;
-        if !view.nodes.iter().any(is_unreported) {
-            return Ok(view);
-        }
-        client.pause(FIRST_REPORT_EVERY);
+        Ok((!view.nodes.iter().any(is_unreported)).then_some(view))
+    };
+    // A daemon that is away from the start is a finding, and is not waited for.
+    if let Some(view) = look()? {
+        return Ok(view);
     }
-    client.call(GetCluster {})
+    let settled = Waiter::new(PACE, FIRST_REPORT_MAX).until(client, look)?;
+    settled.map_or_else(|| client.call(GetCluster {}), Ok)
 }
 
 /// Returns true if a new node has reported neither its engine nor the lack of one.

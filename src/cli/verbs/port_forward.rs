@@ -9,6 +9,7 @@ use crate::client::{Client, Duplex};
 use crate::output::show_item;
 use crate::ssh::printable;
 use crate::stdio::QUEUED;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, eprint_line, notice, project};
 use argh::{ArgsInfo, FromArgs};
 use futures_util::StreamExt;
@@ -24,9 +25,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-const RETRY_EVERY: Duration = Duration::from_millis(250);
+const PACE: Pace = Pace::every_ms(250);
 /// After this time without a ready replica, a running one will do.
 const AWAIT_READY: Duration = Duration::from_secs(30);
 
@@ -101,11 +102,11 @@ async fn reopen<'a>(
     client: &'a Client,
     query: &SessionQuery,
 ) -> Result<Duplex<'a>, Failure> {
-    let since = Instant::now();
+    let mut waiter = Waiter::without_deadline(PACE);
     let mut told = String::new();
     loop {
-        sleep(RETRY_EVERY).await;
-        let query = SessionQuery { ready: since.elapsed() < AWAIT_READY, ..query.clone() };
+        waiter.pause().await;
+        let query = SessionQuery { ready: waiter.waited().std() < AWAIT_READY, ..query.clone() };
         let failure = match client.duplex(ForwardPorts { query, body: ForwardRequest {} }).await {
             Ok(session) => return Ok(session),
             Err(failure) => failure,

@@ -8,6 +8,7 @@ use crate::progress::parse_timeout;
 use crate::project::Project;
 use crate::reconnect::{or_too_old, warn};
 use crate::stdio::Input;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, runs, upload};
 use argh::{ArgsInfo, FromArgs};
 use futures_util::future::maybe_done;
@@ -246,11 +247,12 @@ async fn attached(
 
 /// Waits for the node's report on a run that SIGKILL has ended, and returns its words for that exit.
 async fn cause_of_kill(client: &Client, id: &str) -> Option<String> {
+    let mut waiter = Waiter::without_deadline(Pace::every_ms(100));
     loop {
         let run = client.request(GetRun { id: id.to_owned() }).await.ok()?;
         match run.code.as_deref() {
             Some(code) if code == ErrorCode::ContainerExited.as_str() => return run.message,
-            None if !run.ended => tokio::time::sleep(RESULT_WAIT / 20).await,
+            None if !run.ended => waiter.pause().await,
             Some(_) | None => return None,
         }
     }

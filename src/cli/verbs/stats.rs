@@ -4,13 +4,13 @@ use crate::client::Client;
 use crate::output::{Table, eprint_line, screen, show};
 use crate::reconnect::too_old;
 use crate::transfer::is_unknown_endpoint;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, project};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{GetStats, ReplicaStats, StatsQuery, StatsView};
-use std::time::Duration;
 
 /// The pause between two readings, each of which takes half a second.
-const PAUSE: Duration = Duration::from_secs(1);
+const PACE: Pace = Pace::every_ms(1_000);
 
 /// show the CPU, memory, network and disk use of replicas
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -46,9 +46,10 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Stats) -> Outcome {
         warnings.chain([table(&view.replicas, globals.width())]).collect()
     };
     screen::watch(client, render, async |show| {
+        let mut waiter = Waiter::without_deadline(PACE);
         loop {
             show(measure(client, &query).await?);
-            tokio::time::sleep(PAUSE).await;
+            waiter.pause().await;
         }
     })
 }

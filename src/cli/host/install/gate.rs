@@ -7,18 +7,18 @@ use super::{Error, Target, configure, proxies};
 use crate::client::Client;
 use crate::cluster_view::{own_node, restart_costs_majority};
 use crate::server::Server;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals};
 use jaco_daemon::Installation;
 use jaco_endpoints::GetCluster;
 use jaco_endpoints::view::ClusterView;
-use jaco_kit::Clock;
 use jaco_membership::node_name;
 use jaco_model::{ErrorCode, Millis};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const PACE: Pace = Pace::every_ms(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A starting daemon that shows no activity for this long hangs. Singletons stop after 10 s.
@@ -96,13 +96,13 @@ impl Gate {
                 return None;
             }
         };
-        let clock = Clock::new();
+        let mut waiter = Waiter::new(PACE, WITHDRAWAL_MAX);
         while self.has_responded() && installation.has_leases() {
-            if clock.mono().0 > WITHDRAWAL_MAX.0 {
+            if waiter.is_late() {
                 warnings.push(format!("the cluster has not suspended automatic failover; {risk}"));
                 break;
             }
-            self.client.pause(POLL_INTERVAL);
+            waiter.pause_thread();
         }
         Some(installation)
     }
@@ -110,7 +110,7 @@ impl Gate {
     /// Restarts the service, and waits until the daemon does what the old one did.
     pub(super) fn pass(&self) -> Result<Option<ClusterView>, Unmet> {
         let process = self.start()?;
-        let clock = Clock::new();
+        let mut waiter = Waiter::new(PACE, RECOVERY_MAX);
         let mut healthy_at = None;
         loop {
             let health = self.health();
@@ -118,12 +118,12 @@ impl Gate {
                 return Err(Unmet::new("start", "has ended soon after its start"));
             }
             health.has_kept_proxy(&self.before)?;
-            let now = clock.mono().0;
+            let now = waiter.waited().0;
             match health.matches(&self.before, &self.node, jaco_release::VERSION) {
                 Ok(()) if now >= *healthy_at.get_or_insert(now) + PROBATION.0 => {
                     return Ok(health.view().cloned());
                 }
-                Err(unmet) if now > RECOVERY_MAX.0 => {
+                Err(unmet) if waiter.is_late() => {
                     if matches!(health, Health::Silent) {
                         process.kill();
                     }
@@ -132,7 +132,7 @@ impl Gate {
                 Err(_) => healthy_at = None,
                 Ok(()) => {}
             }
-            self.client.pause(POLL_INTERVAL);
+            waiter.pause_thread();
         }
     }
 
@@ -142,7 +142,7 @@ impl Gate {
         forget_failures();
         let mut job = spawn_systemctl(&["restart", "jaco.service"])
             .map_err(|error| Unmet::new("start", format!("cannot be started ({error})")))?;
-        let clock = Clock::new();
+        let mut waiter = Waiter::without_deadline(PACE);
         let mut process = None;
         let mut last = Activity::default();
         let mut active_at = 0;
@@ -153,7 +153,7 @@ impl Gate {
             if let Some(status) = status {
                 break if status.success() { process.ok_or_else(ended) } else { Err(ended()) };
             }
-            let now = clock.mono().0;
+            let now = waiter.waited().0;
             match process.map(|process| (process, process.activity())) {
                 None => active_at = now,
                 Some((_, None)) => break Err(ended()),
@@ -168,7 +168,7 @@ impl Gate {
                 }
                 Some(_) => {}
             }
-            self.client.pause(POLL_INTERVAL);
+            waiter.pause_thread();
         };
         // This ends only the wait for the job, which the next job replaces.
         let _ = job.kill().and_then(|()| job.wait());
@@ -184,12 +184,10 @@ impl Gate {
         if let Ok(version) = version_of(&target.binary()) {
             self.retire_proxies_for(&version);
         }
-        let clock = Clock::new();
+        let mut waiter = Waiter::new(PACE, RECOVERY_MAX);
         let has_leader = |health: &Health| health.view().map(|view| view.leader.is_some());
-        while has_leader(&self.health()) < has_leader(&self.before)
-            && clock.mono().0 < RECOVERY_MAX.0
-        {
-            self.client.pause(POLL_INTERVAL);
+        while has_leader(&self.health()) < has_leader(&self.before) && !waiter.is_late() {
+            waiter.pause_thread();
         }
         Ok(())
     }

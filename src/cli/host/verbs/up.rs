@@ -11,6 +11,7 @@ use crate::notices::Notices;
 use crate::output::{notice, print};
 use crate::progress::{parse_timeout, reach, wait_for};
 use crate::server::Server;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};
 use crate::{addresses, build, log_stream, origin, upload};
 use argh::{ArgsInfo, FromArgs};
@@ -21,7 +22,6 @@ use jaco_model::{ErrorCode, Fault, Millis};
 use sha2::{Digest, Sha256};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// run a project on this machine in the foreground
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -239,11 +239,12 @@ async fn follow_logs(globals: &Globals, client: &Client, name: &str) -> Outcome 
 
 /// Waits up to 10 s for the node to be ready. The API is up before the engine is connected.
 fn wait_for_engine(client: &Client) -> Result<(), Failure> {
-    for _ in 0..100 {
-        if client.call(GetCluster {})?.nodes.iter().any(|node| node.status == NodeState::Ready) {
-            return Ok(());
-        }
-        client.pause(Duration::from_millis(100));
+    let ready = Waiter::new(Pace::every_ms(100), Millis::secs(10)).until(client, || {
+        let nodes = client.call(GetCluster {})?.nodes;
+        Ok(nodes.into_iter().find(|node| node.status == NodeState::Ready))
+    })?;
+    if ready.is_some() {
+        return Ok(());
     }
     Err(Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
         .with("op", "connect")

@@ -2,14 +2,12 @@
 
 use crate::client::Client;
 use crate::output::notice;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::time::Duration;
 
 /// The pauses grow, because each attempt may ask the registries.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(4);
+const PACE: Pace = Pace::doubling_ms(250, 4_000);
 
 /// Returns true for an apply that is refused only until a deletion has finished.
 pub(super) fn meets_deletion(failure: &Failure) -> bool {
@@ -19,21 +17,13 @@ pub(super) fn meets_deletion(failure: &Failure) -> bool {
 
 /// The wait for a deletion.
 pub(super) struct Deletion {
-    clock: Clock,
-    /// 0 waits forever.
-    limit: Millis,
-    next_pause: Duration,
+    waiter: Waiter,
     last_printed: String,
 }
 
 impl Deletion {
     pub(super) fn new(limit: Millis) -> Deletion {
-        Deletion {
-            clock: Clock::new(),
-            limit,
-            next_pause: FIRST_PAUSE,
-            last_printed: String::new(),
-        }
+        Deletion { waiter: Waiter::new(PACE, limit), last_printed: String::new() }
     }
 
     /// Waits for the next attempt, or returns `refusal` once the time is up.
@@ -43,7 +33,8 @@ impl Deletion {
         client: &Client,
         refusal: Failure,
     ) -> Outcome {
-        if self.limit.0 > 0 && self.clock.mono().0 >= self.limit.0 {
+        self.waiter.end_outage();
+        if self.waiter.is_late() {
             return Err(refusal);
         }
         let line = refusal.fault().map(waiting_line).unwrap_or_default();
@@ -51,9 +42,16 @@ impl Deletion {
             notice(globals, &line);
             self.last_printed = line;
         }
-        client.pause(self.next_pause);
-        self.next_pause = PAUSE_MAX.min(self.next_pause * 2);
-        Ok(())
+        self.waiter.pause_blocking(client)
+    }
+
+    /// Waits for the next attempt after one that has found no daemon or no leader.
+    pub(super) fn outlast(&mut self, client: &Client, failure: Failure) -> Outcome {
+        if self.waiter.is_late() {
+            return Err(failure);
+        }
+        self.waiter.outlast(failure)?;
+        self.waiter.pause_blocking(client)
     }
 }
 

@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::docker::{Docker, missing_image};
 use crate::manifest::{Checked, warn_from_server};
 use crate::notices::Notices;
-use crate::{Failure, Globals, guards, upload, work};
+use crate::{Failure, Globals, guards, upload, wait, work};
 use jaco_endpoints::Apply;
 use jaco_endpoints::view::{AppliedView, ApplyRequest};
 use jaco_model::Millis;
@@ -24,7 +24,7 @@ pub(crate) fn send(
     limit: Millis,
     notices: &mut Notices,
 ) -> Result<(AppliedView, String), Failure> {
-    let mut deletion = None;
+    let mut deletion: Option<Deletion> = None;
     let applied = loop {
         let answer = client.call(Apply { body: request.clone() });
         match answer.map_err(|failure| place_in_files(checked, failure)) {
@@ -33,6 +33,10 @@ pub(crate) fn send(
                 let deletion = deletion.get_or_insert_with(|| Deletion::new(limit));
                 deletion.pause(globals, client, failure)?;
             }
+            Err(failure) if wait::is_away(&failure) => match &mut deletion {
+                Some(deletion) => deletion.outlast(client, failure)?,
+                None => return Err(failure),
+            },
             Err(failure) if when_missing == WhenMissing::Report => {
                 complete(globals, client, checked, &mut request, failure)?;
             }

@@ -4,13 +4,12 @@ use crate::client::Client;
 use crate::output::{Table, eprint_line, list, notice, show};
 use crate::prompt::{has_terminal, require_yes};
 use crate::verbs::node::join;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, host};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RecoverRequest, RecoveryView};
 use jaco_endpoints::{DiscardLog, GetCluster, RecoverCluster};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::time::Duration;
 
 /// rescue a cluster that has lost its majority for good
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -32,7 +31,7 @@ pub(super) struct Recover {
 }
 
 const RESTART_TIMEOUT: Millis = Millis::secs(120);
-const POLL_EVERY: Duration = Duration::from_millis(200);
+const PACE: Pace = Pace::every_ms(200);
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: Recover) -> Outcome {
     let Recover { inspect, confirm, force, discard } = verb;
@@ -116,15 +115,12 @@ fn ask(globals: &Globals, question: &str) -> Outcome {
 }
 
 fn wait_for_epoch(client: &Client, epoch: u64) -> Outcome {
-    let clock = Clock::new();
-    while clock.mono().0 < RESTART_TIMEOUT.0 {
-        if client
-            .call_once(GetCluster {})
-            .is_ok_and(|cluster| cluster.epoch == Some(epoch) && cluster.leader.is_some())
-        {
-            return Ok(());
-        }
-        client.pause(POLL_EVERY);
+    let rescued = Waiter::new(PACE, RESTART_TIMEOUT).until(client, || {
+        let cluster = join::cluster_once_served(client)?;
+        Ok(cluster.filter(|cluster| cluster.epoch == Some(epoch) && cluster.leader.is_some()))
+    })?;
+    if rescued.is_some() {
+        return Ok(());
     }
     let message = "the rescue takes effect when the daemon starts again, which it has not yet";
     Err(Fault::new(ErrorCode::WaitTimeout, message).with("hint", "systemctl restart jaco").into())

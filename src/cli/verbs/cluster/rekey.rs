@@ -10,13 +10,12 @@ use crate::server::Server;
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
 use crate::verbs::node::remove::await_removal;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, work};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{RekeyPlanView, RekeyRequest, RekeyView, RemoveNodeRequest};
 use jaco_endpoints::{GetRekey, PlanRekey, RekeyCluster, RemoveNode};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::time::Duration;
 
 /// replace the cluster's keys after a theft or a leak
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -43,7 +42,7 @@ pub(super) struct Rekey {
     deadline: Option<String>,
 }
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PACE: Pace = Pace::every_ms(250);
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: Rekey) -> Outcome {
     if verb.status {
@@ -59,7 +58,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Rekey) -> Outcome {
     }
     confirm(globals, &plan)?;
 
-    let clock = Clock::new();
+    let waiter = Waiter::new(PACE, limit);
     for removal in &plan.removed {
         remove(globals, client, &removal.host, limit).inspect_err(|_| {
             notice(globals, "No key was replaced yet. Run the command again.");
@@ -72,7 +71,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: Rekey) -> Outcome {
             globals,
             "The CA is replaced and the tokens are revoked. Waiting for the other keys.",
         );
-        view = wait(client, view, || limit.0 > 0 && clock.mono().0 >= limit.0);
+        view = wait(client, view, waiter)?;
     }
     show(globals, &view, || text::status(globals, &view));
     if view.settled || verb.detach {
@@ -154,13 +153,12 @@ fn remove(globals: &Globals, client: &Client, host: &str, limit: Millis) -> Outc
 }
 
 /// Returns the last view once nothing is left to wait for, or at the deadline.
-fn wait(client: &Client, mut view: RekeyView, is_late: impl Fn() -> bool) -> RekeyView {
-    while !view.settled && !is_late() {
-        client.pause(POLL_INTERVAL);
-        // The work goes on through an election or the loss of this server.
-        if let Ok(newer) = without_tls(client, || client.call_once(GetRekey {})) {
-            view = newer;
-        }
+fn wait(client: &Client, mut view: RekeyView, waiter: Waiter) -> Result<RekeyView, Failure> {
+    if !view.settled {
+        waiter.until(client, || {
+            view = without_tls(client, || client.call_once(GetRekey {}))?;
+            Ok(view.settled.then_some(()))
+        })?;
     }
-    view
+    Ok(view)
 }

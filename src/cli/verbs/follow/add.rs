@@ -4,7 +4,7 @@
 mod request;
 
 use super::checkout::Checkout;
-use super::wait::{Waiter, current_revision, removed, require_applied};
+use super::wait::{Waits, current_revision, removed, require_applied};
 use crate::build::WhenMissing;
 use crate::client::Client;
 use crate::commit::Commit;
@@ -73,7 +73,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
     let name = deployment_name(globals, client, &local, given.name.as_deref(), &body)?;
     body.deploys_all = request::deploys_all(verb.scope.as_deref(), &name)?;
 
-    let waiter = Waiter::new(globals, client, limit);
+    let waits = Waits::new(globals, client, limit);
     let branch = client.call(PlanFollow { name: name.clone(), body: body.clone() })?;
     if let (None, Some(key)) = (&body.host_key, branch.host_key) {
         notice(globals, &format!("Host key: {key}"));
@@ -83,14 +83,14 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Add) -> Outcome {
     let flags = commit.into_flags(Some(&name), &body.project, &body.values);
     check_key_fits(&flags)?;
     if current_revision(client, &name)?.is_none() {
-        deploy(globals, client, &waiter, &flags)
+        deploy(globals, client, &waits, &flags)
             .inspect_err(|failure| note_failed_apply(globals, failure))?;
     }
     note_unfollowed_directories(globals, &checkout, &flags);
     let headline = format!("{name} follows the branch {} of {}\n", body.branch, body.url);
     client.call(AddFollow { name: name.clone(), body })?;
 
-    let follows = waiter.check(&name)?;
+    let follows = waits.check(&name)?;
     let follow =
         follows.iter().find(|follow| follow.git.is_some()).ok_or_else(|| removed(&name))?;
     show(globals, follow, || headline);
@@ -148,7 +148,7 @@ fn note_unfollowed_directories(globals: &Globals, checkout: &Checkout, flags: &I
 }
 
 /// Applies the checkout with the caller's rights, which gives the deployment its domains and ports.
-fn deploy(globals: &Globals, client: &Client, waiter: &Waiter<'_>, flags: &InputFlags) -> Outcome {
+fn deploy(globals: &Globals, client: &Client, waits: &Waits<'_>, flags: &InputFlags) -> Outcome {
     let checked = load_valid(globals, flags)?;
     confirm_routes(globals, client, &checked)?;
     let request = ApplyRequest {
@@ -159,8 +159,8 @@ fn deploy(globals: &Globals, client: &Client, waiter: &Waiter<'_>, flags: &Input
     };
     let notices = &mut Notices::default();
     let (applied, headline) =
-        send(globals, client, &checked, request, WhenMissing::Report, waiter.time_left(), notices)?;
-    waiter.rollout(&applied.deployment, applied.revision, &headline)?;
+        send(globals, client, &checked, request, WhenMissing::Report, waits.time_left(), notices)?;
+    waits.rollout(&applied.deployment, applied.revision, &headline)?;
     addresses::print(globals, client, &applied.deployment);
     Ok(())
 }

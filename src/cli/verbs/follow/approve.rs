@@ -1,6 +1,6 @@
 //! `jaco follow approve`: lets one commit or image go on, and waits like `apply`.
 
-use super::wait::{Waiter, current_revision};
+use super::wait::{Waits, current_revision};
 use crate::client::Client;
 use crate::output::{notice, show};
 use crate::progress::parse_timeout;
@@ -45,7 +45,7 @@ pub(super) struct Approve {
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Approve) -> Outcome {
     let Approve { deployment: name, id, .. } = verb;
     let body = ApproveRequest { id: id.clone(), choice: choice(verb)? };
-    let waiter = Waiter::new(globals, client, parse_timeout(&verb.timeout)?);
+    let waits = Waits::new(globals, client, parse_timeout(&verb.timeout)?);
     let revision_before = current_revision(client, name)?;
     let call = ApproveFollow { name: name.clone(), body };
     let mut approved =
@@ -57,7 +57,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Approve) -> Outcome
 
     let mut outcome = Ok(());
     if !verb.detach {
-        let mut follows = waiter.check(name)?;
+        let mut follows = waits.check(name)?;
         follows.retain(|follow| approved.iter().any(|own| own.source == follow.source));
         if globals.output == Format::Table && !follows.iter().any(|follow| follow.has_head(id)) {
             notice(
@@ -65,7 +65,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Approve) -> Outcome
                 "A newer version has come meanwhile, and the follow goes on with that.",
             );
         }
-        outcome = waiter.update(name, &follows, revision_before);
+        outcome = waits.update(name, &follows, revision_before);
     }
     if globals.output != Format::Table {
         let mut follows = client.call(ListFollows {})?;

@@ -1,6 +1,6 @@
 //! `jaco follow resume`: has the head applied now, and waits like `apply`.
 
-use super::wait::{Waiter, current_revision};
+use super::wait::{Waits, current_revision};
 use crate::client::Client;
 use crate::output::{notice, show};
 use crate::progress::parse_timeout;
@@ -30,7 +30,7 @@ pub(super) struct Resume {
 }
 
 pub(super) fn run(globals: &Globals, client: &Client, verb: &Resume) -> Outcome {
-    let waiter = Waiter::new(globals, client, parse_timeout(&verb.timeout)?);
+    let waits = Waits::new(globals, client, parse_timeout(&verb.timeout)?);
     let names = deployments(globals, client, verb)?;
     // All are resumed before the first wait, so that a slow or failing one holds up no other.
     let starts = Vec::from_iter(names.iter().map(|name| start(client, name)));
@@ -44,7 +44,7 @@ pub(super) fn run(globals: &Globals, client: &Client, verb: &Resume) -> Outcome 
             if globals.output == Format::Table {
                 notice(globals, &format!("Resumed the follow of {name}"));
             }
-            if verb.detach { Ok(()) } else { finish(globals, &waiter, name, revision_before) }
+            if verb.detach { Ok(()) } else { finish(globals, &waits, name, revision_before) }
         });
         match ended {
             Ok(()) => {}
@@ -88,11 +88,11 @@ fn start(client: &Client, name: &str) -> Result<Option<u64>, Failure> {
 /// An image that a person has rolled back stays away as they wish, which is no failure.
 fn finish(
     globals: &Globals,
-    waiter: &Waiter<'_>,
+    waits: &Waits<'_>,
     name: &str,
     revision_before: Option<u64>,
 ) -> Outcome {
-    let follows = waiter.check(name)?.into_iter();
+    let follows = waits.check(name)?.into_iter();
     let (skipped, others): (Vec<_>, Vec<_>) = follows.partition(is_undone_image);
     if globals.output == Format::Table {
         for reason in skipped.iter().filter_map(|follow| follow.reason.as_ref()) {
@@ -100,7 +100,7 @@ fn finish(
             notice(globals, &format!("{name}: {}; {next}", reason.message));
         }
     }
-    waiter.update(name, &others, revision_before)
+    waits.update(name, &others, revision_before)
 }
 
 fn is_undone_image(follow: &FollowView) -> bool {

@@ -1,58 +1,55 @@
 //! Waits for the check that a command has caused, and for its rollout.
 
 use crate::client::Client;
-use crate::output::{eprint_line, notice, print};
+use crate::output::{notice, print};
 use crate::progress::{self, is_target_stopped, wait_for};
+use crate::wait::{self, Pace, Waiter};
 use crate::{Failure, Format, Globals, Outcome};
 use jaco_endpoints::view::{FollowState, FollowView, WaitFor};
 use jaco_endpoints::{GetDeployment, ListFollows};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::time::Duration;
 
-const POLL_EVERY: Duration = Duration::from_millis(200);
+const PACE: Pace = Pace::every_ms(200);
 
 const GOES_ON: &str = "the check continues; `jaco follow ls` shows its result";
 
 /// The waits of one command, which share its `--timeout`.
-pub(super) struct Waiter<'a> {
+pub(super) struct Waits<'a> {
     globals: &'a Globals,
     client: &'a Client,
-    clock: Clock,
-    /// 0 waits forever.
-    limit: Millis,
+    waiter: Waiter,
 }
 
-impl<'a> Waiter<'a> {
-    pub(super) fn new(globals: &'a Globals, client: &'a Client, limit: Millis) -> Waiter<'a> {
-        Waiter { globals, client, clock: Clock::new(), limit }
+impl<'a> Waits<'a> {
+    pub(super) fn new(globals: &'a Globals, client: &'a Client, limit: Millis) -> Waits<'a> {
+        Waits { globals, client, waiter: Waiter::new(PACE, limit) }
     }
 
     /// Returns the follows of a deployment once none of them owes a check.
     pub(super) fn check(&self, name: &str) -> Result<Vec<FollowView>, Failure> {
-        self.client.until_interrupted(self.poll(name)).unwrap_or_else(|| {
-            eprint_line(&format!("Interrupted; {GOES_ON}"));
-            Err(Failure::Silent(ErrorCode::Canceled.exit_code()))
-        })
+        wait::or_leave(self.client, self.poll(name), &format!("Interrupted; {GOES_ON}"))
     }
 
     async fn poll(&self, name: &str) -> Result<Vec<FollowView>, Failure> {
+        let mut waiter = self.waiter.clone();
         loop {
-            let mut follows = self.client.request(ListFollows {}).await?;
-            follows.retain(|follow| follow.deployment == name);
-            if follows.is_empty() {
-                return Err(removed(name));
+            let outcome = self.client.request(ListFollows {}).await;
+            if let Some(mut follows) = waiter.answer(outcome)? {
+                follows.retain(|follow| follow.deployment == name);
+                if follows.is_empty() {
+                    return Err(removed(name));
+                }
+                if !follows.iter().any(|follow| follow.pending) {
+                    return Ok(follows);
+                }
             }
-            if !follows.iter().any(|follow| follow.pending) {
-                return Ok(follows);
-            }
-            if self.limit.0 > 0 && self.clock.mono().0 >= self.limit.0 {
+            if waiter.is_late() {
                 let message = format!("the follow of {name} has not finished its check yet");
                 return Err(Fault::new(ErrorCode::WaitTimeout, message)
                     .with("now", GOES_ON)
                     .into());
             }
-            tokio::time::sleep(POLL_EVERY).await;
+            waiter.pause().await;
         }
     }
 
@@ -91,10 +88,7 @@ impl<'a> Waiter<'a> {
     }
 
     pub(super) fn time_left(&self) -> Millis {
-        if self.limit.0 == 0 {
-            return self.limit;
-        }
-        Millis(self.limit.0.saturating_sub(self.clock.mono().0).max(1))
+        self.waiter.time_left()
     }
 }
 

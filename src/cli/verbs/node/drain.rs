@@ -5,11 +5,12 @@ mod deadline;
 use super::list::find;
 use crate::client::Client;
 use crate::moves::{self, Move, parse_max_downtime};
-use crate::operations::{self, OUTAGE_MAX, Observation};
+use crate::operations::{self, Observation};
 use crate::output::{eprint_line, notice, show};
-use crate::reconnect::{or_too_old, passing};
+use crate::reconnect::or_too_old;
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
+use crate::wait::{Pace, Waiter, canceled};
 use crate::work::{self, Remaining};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
@@ -19,10 +20,9 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{DrainNode, ListNodes, ListReplicas, PlanDrain, ReplicasQuery};
 use jaco_model::{ErrorCode, Fault};
-use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const PACE: Pace = Pace::every_ms(200);
 
 /// move everything off a node, as before a reboot
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -178,13 +178,12 @@ impl Wait<'_> {
     async fn poll_node(&self) -> Result<NodeView, Failure> {
         let host = &self.verb.host;
         let mut remaining = Remaining::default();
-        let mut answered_at = Instant::now();
+        let mut waiter = Waiter::new(PACE, self.deadline.left(Instant::now()));
         loop {
-            let is_late = self.deadline.has_passed(Instant::now());
-            let may_wait = !is_late && answered_at.elapsed() < OUTAGE_MAX;
+            let is_late = waiter.is_late();
             match self.client.request(ListNodes {}).await {
                 Ok(list) => {
-                    answered_at = Instant::now();
+                    waiter.end_outage();
                     let node = find(list.nodes, host)?;
                     if self.verb.detach || is_drained(&node) {
                         return Ok(node);
@@ -197,10 +196,10 @@ impl Wait<'_> {
                         return Ok(node);
                     }
                 }
-                Err(failure) if may_wait && passing(&failure).is_some() => {}
-                Err(failure) => return Err(failure),
+                Err(failure) if is_late => return Err(failure),
+                Err(failure) => waiter.outlast(failure)?,
             }
-            sleep(POLL_INTERVAL).await;
+            waiter.pause().await;
         }
     }
 }
@@ -215,7 +214,7 @@ fn interrupted(verb: &Drain) -> Failure {
     if verb.with_data {
         eprint_line("Each move goes on until you cancel it with: jaco move SERVICE --cancel");
     }
-    Failure::Silent(ErrorCode::Canceled.exit_code())
+    canceled()
 }
 
 fn way_on(host: &str) -> String {

@@ -1,19 +1,19 @@
 //! `jaco node issue-join-token`, `join` and `rejoin`.
 
-use crate::client::Client;
+use crate::client::{Client, is_out_of_cluster};
 use crate::cluster_view::own_node;
 use crate::contexts::io_fault;
 use crate::host::warn_about_firewall;
 use crate::output::{eprint_line, notice, show};
 use crate::progress::parse_timeout;
 use crate::user_file::{self, find_token};
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Format, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     ClusterView, JoinRequest, JoinTokenRequest, JoinView, NodeState, NodeView, Suffrage,
 };
 use jaco_endpoints::{GetCluster, JoinCluster, RejoinCluster};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_pki::JoinToken;
 use jaco_text::Form;
@@ -128,26 +128,32 @@ pub(in crate::verbs) fn finish(
     if globals.output == Format::Table {
         notice(globals, "Joined; waiting until this node is ready.");
     }
-    let clock = Clock::new();
-    loop {
+    let ready = Waiter::new(PACE, limit).until(&client, || {
         // Until the daemon has restarted, it shows this node in its old cluster.
         let is_current = |cluster: &ClusterView| {
             view.restarts_in.is_none()
                 || (cluster.epoch == view.restarts_in && cluster.leader.is_some())
         };
-        let cluster = client.call_once(GetCluster {}).ok().filter(is_current);
+        let cluster = cluster_once_served(&client)?.filter(is_current);
         let me = cluster.as_ref().and_then(|cluster| joined_node(cluster, &view.hostname));
-        if let Some(me) = me.filter(|me| me.status == NodeState::Ready) {
-            show_joined(globals, view.cluster_id, me);
-            return Ok(());
-        }
-        if limit.0 > 0 && clock.mono().0 >= limit.0 {
-            break;
-        }
-        client.pause(Duration::from_millis((clock.mono().0 / 20).clamp(POLL_MS.0, POLL_MS.1)));
+        Ok(me.filter(|me| me.status == NodeState::Ready).cloned())
+    })?;
+    if let Some(me) = ready {
+        show_joined(globals, view.cluster_id, &me);
+        return Ok(());
     }
     let message = "this node joined, but is not ready yet; see `jaco cluster status`";
     Err(Fault::new(ErrorCode::WaitTimeout, message).with("waiting_for", "ready").into())
+}
+
+/// Returns `None` while the daemon still reports the condition that a join or a rescue ends.
+pub(in crate::verbs) fn cluster_once_served(
+    client: &Client,
+) -> Result<Option<ClusterView>, Failure> {
+    match client.call_once(GetCluster {}) {
+        Err(failure) if is_out_of_cluster(&failure) => Ok(None),
+        outcome => outcome.map(Some),
+    }
 }
 
 /// Returns the node that has joined. `name` is its hostname if no newer leader has told its name in
@@ -156,8 +162,8 @@ fn joined_node<'a>(cluster: &'a ClusterView, name: &str) -> Option<&'a NodeView>
     cluster.nodes.iter().find(|node| node.hostname == name).or_else(|| own_node(cluster, name))
 }
 
-/// The shortest and the longest pause between two polls. Most joins take a few round trips.
-const POLL_MS: (u64, u64) = (5, 100);
+/// Most joins take a few round trips.
+const PACE: Pace = Pace::growing_ms(5, 100);
 
 /// JSON output of `join` and `rejoin`. `hostname` and `status` are older names of `host` and
 /// `state`.

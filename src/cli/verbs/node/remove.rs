@@ -7,15 +7,14 @@ use crate::output::{list, notice, show};
 use crate::prompt::{ask_to_remove, has_terminal};
 use crate::time::parse_duration_flag;
 use crate::verbs::apply::print_warning;
+use crate::wait::{Pace, Waiter};
 use crate::work::{self, Remaining};
 use crate::{Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{CopyRole, NodeView, RemoveNodeRequest, VolumeView};
 use jaco_endpoints::{ListVolumes, PlanNodeRemoval, RemoveNode};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Millis};
 use std::io::IsTerminal;
-use std::time::Duration;
 
 /// remove a node from the cluster
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -35,7 +34,7 @@ pub(crate) struct Remove {
     deadline: String,
 }
 
-const POLL_INTERVAL_MS: u64 = 200;
+const PACE: Pace = Pace::every_ms(200);
 
 pub(super) fn remove(globals: &Globals, client: &Client, verb: &Remove) -> Outcome {
     let limit = parse_duration_flag("--deadline", &verb.deadline)?;
@@ -116,30 +115,27 @@ pub(crate) fn await_removal(
     host: &str,
     limit: Millis,
 ) -> Outcome {
-    let clock = Clock::new();
     let mut remaining = Remaining::default();
     let mut last_seen = NodeView::default();
-    loop {
+    let removed = Waiter::new(PACE, limit).until(client, || {
         match members(client) {
             Ok(nodes) => match nodes.into_iter().find(|node| node.hostname == host) {
                 Some(node) => last_seen = node,
-                None => return Ok(()),
+                None => return Ok(Some(())),
             },
             // If the local node is being removed, its error code signals completion.
             Err(failure)
                 if failure.is(ErrorCode::NodeFenced)
                     || failure.is(ErrorCode::ClusterUninitialized) =>
             {
-                return Ok(());
+                return Ok(Some(()));
             }
-            Err(_) => {}
+            Err(failure) => return Err(failure),
         }
         remaining.show(globals, &last_seen);
-        if limit.0 > 0 && clock.mono().0 >= limit.0 {
-            return Err(work::not_removed_yet(host, &last_seen).into());
-        }
-        client.pause(Duration::from_millis(POLL_INTERVAL_MS));
-    }
+        Ok(None)
+    })?;
+    removed.ok_or_else(|| work::not_removed_yet(host, &last_seen).into())
 }
 
 #[cfg(test)]

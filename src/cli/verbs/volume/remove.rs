@@ -5,15 +5,14 @@ use crate::cluster_view::cannot_remove;
 use crate::output::{notice, show};
 use crate::progress::parse_timeout;
 use crate::prompt::{confirm_removal, has_terminal};
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{CopyRole, NodeView, RemovedVolumeView, VolumeView};
 use jaco_endpoints::{ListNodes, ListVolumes, RemoveVolume, VolumeQuery};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::time::Duration;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PACE: Pace = Pace::every_ms(100);
 
 /// delete a volume and its data
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -89,17 +88,11 @@ fn await_node(
     removed: &RemovedVolumeView,
     limit: Millis,
 ) -> Result<Removal, Failure> {
-    let clock = Clock::new();
-    loop {
+    let ended = Waiter::new(PACE, limit).until(client, || {
         let removal = look(client, removed)?;
-        if removal != Removal::Running {
-            return Ok(removal);
-        }
-        if limit.0 > 0 && clock.mono().0 >= limit.0 {
-            return Err(still_there(removed).into());
-        }
-        client.pause(POLL_INTERVAL);
-    }
+        Ok((removal != Removal::Running).then_some(removal))
+    })?;
+    ended.ok_or_else(|| still_there(removed).into())
 }
 
 fn look(client: &Client, removed: &RemovedVolumeView) -> Result<Removal, Failure> {

@@ -1,17 +1,17 @@
 //! Executes a purge plan: leaves the cluster or, as the last member, deletes its deployments.
 
 use super::Uninstall;
-use super::purge_plan::{Kind, POLL_INTERVAL, PurgePlan};
+use super::purge_plan::{Kind, PACE, PurgePlan};
 use crate::client::Client;
 use crate::host::install;
 use crate::output::notice;
 use crate::progress::{reach, wait_for};
+use crate::wait::Waiter;
 use crate::{Failure, Globals, work};
 use jaco_endpoints::view::{RemoveNodeRequest, WaitFor, WorkView};
 use jaco_endpoints::{
     DeleteDeployment, DeleteQuery, GetCluster, ListNodes, PlanDelete, PlanNodeRemoval, RemoveNode,
 };
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Millis};
 use std::path::Path;
 
@@ -96,20 +96,19 @@ impl PurgePlan {
                     || failure.is(ErrorCode::ClusterUninitialized) => {}
             outcome => outcome?,
         }
-        let clock = Clock::new();
+        let mut waiter = Waiter::new(PACE, DRAIN_TIMEOUT);
         while !has_left(client, data_dir) {
-            let waited = clock.mono().0;
-            if force && !is_forced && waited > FORCE_AFTER.0 {
+            if force && !is_forced && waiter.waited().0 > FORCE_AFTER.0 {
                 // Errors are ignored, because a daemon that is exiting rejects the request.
                 is_forced = self.request_removal(globals, client, true).is_ok();
             }
-            if waited > DRAIN_TIMEOUT.0 {
+            if waiter.is_late() {
                 let nodes = client.call_once(ListNodes {}).unwrap_or_default().nodes;
                 let own = nodes.into_iter().find(|node| node.hostname == self.host);
                 let fault = work::not_removed_yet(&self.host, &own.unwrap_or_default());
                 return Err(fault.with("hint", "run the same command again").into());
             }
-            client.pause(POLL_INTERVAL);
+            waiter.pause_blocking(client)?;
         }
         Ok(())
     }

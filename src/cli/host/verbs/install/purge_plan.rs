@@ -6,13 +6,12 @@
 use crate::client::Client;
 use crate::cluster_view::own_node;
 use crate::host::install;
+use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals};
 use jaco_daemon::config::Config;
 use jaco_endpoints::view::{ClusterView, NodeCondition, NodeState, NodeView, VolumeView};
 use jaco_endpoints::{GetCluster, ListDeployments, ListVolumes};
-use jaco_kit::Clock;
 use jaco_model::{ErrorCode, Fault, Millis};
-use std::time::Duration;
 
 /// The plan for taking this host out of its cluster.
 #[derive(Debug)]
@@ -48,7 +47,7 @@ pub(super) enum Kind {
 const SETTLE_TIMEOUT: Millis = Millis::secs(60);
 /// Maximum wait for a leader; an election takes a few seconds.
 const ELECTION_TIMEOUT: Millis = Millis::secs(15);
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const PACE: Pace = Pace::every_ms(200);
 
 /// Polls the daemon until its state is stable, and builds the plan.
 pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Failure> {
@@ -59,14 +58,14 @@ pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Fail
         has_others: jaco_membership::NodeDir::of(&config.data_dir).has_peers(),
         is_running: fault.code != ErrorCode::Unreachable,
     };
-    let clock = Clock::new();
+    let mut waiter = Waiter::new(PACE, SETTLE_TIMEOUT);
     let kind = loop {
         if !install::is_member(&config.data_dir) {
             break Kind::NoCluster;
         }
         match client.call_once(GetCluster {}) {
             Ok(view) if !view.initialized => break Kind::NoCluster,
-            Ok(view) if view.leader.is_some() || clock.mono().0 > ELECTION_TIMEOUT.0 => {
+            Ok(view) if view.leader.is_some() || waiter.waited().0 > ELECTION_TIMEOUT.0 => {
                 host = own_node(&view, &host).map_or(host, |node| node.hostname.clone());
                 break kind_of(&view, &host);
             }
@@ -80,12 +79,12 @@ pub(super) fn plan(globals: &Globals, config: &Config) -> Result<PurgePlan, Fail
                     ErrorCode::Unreachable if install::is_member(&config.data_dir) => {
                         break cannot_leave(fault);
                     }
-                    _ if is_transient && clock.mono().0 < SETTLE_TIMEOUT.0 => {}
+                    _ if is_transient && !waiter.is_late() => {}
                     _ => break cannot_leave(fault),
                 }
             }
         }
-        client.pause(POLL_INTERVAL);
+        waiter.pause_blocking(&client)?;
     };
     let mut purge_plan = PurgePlan { host, kind, volumes: Vec::new() };
     match &mut purge_plan.kind {

@@ -1,0 +1,17 @@
+//! The rules of every wait: its pauses, its deadline, an outage of the server, and Ctrl-C.
+//!
+//! A verb says what it waits for, and a [`Waiter`] decides when to look again and when to give up.
+//! `cargo xtask tidy` refuses a sleep in a verb, and `tests` has the table of the verbs that wait.
+
+mod interrupt;
+mod outage;
+mod pace;
+#[cfg(test)]
+#[cfg(all(feature = "host", target_os = "linux"))]
+mod tests;
+mod waiter;
+
+pub(crate) use interrupt::{canceled, or_leave};
+pub(crate) use outage::{is_away, passing};
+pub(crate) use pace::Pace;
+pub(crate) use waiter::{Waiter, within};

@@ -1,0 +1,163 @@
+//! The verbs that wait, each with the answers that lead it to its wait.
+
+use super::daemon::Answer;
+use crate::client::Reply;
+use jaco_endpoints::reply::Whole;
+use jaco_endpoints::view::{ClusterView, EntryState, EntryView, OperationView};
+use jaco_endpoints::{self as api, Endpoint, Route};
+use serde::Serialize;
+use serde_json::json;
+
+pub(super) const VERBS_WITHOUT_ROW: &[&str] = &[
+    // They need Docker, git, an upload, a session or the host, and then wait as a row does.
+    "apply",
+    "config rotate",
+    "follow add",
+    "node join",
+    "run",
+    "secret rotate",
+    // They wait through `ssh`.
+    "cluster init",
+    "node add",
+    // Their streams end with the connection.
+    "audit",
+    "status",
+];
+
+pub(super) const FILES_WITHOUT_ROW: &[&str] = &[
+    // They need a host, Docker or `ssh`.
+    "apply/deletion.rs",
+    "doctor.rs",
+    "install/gate.rs",
+    "install/leave_cluster.rs",
+    "install/purge_plan.rs",
+    "provision/upgrade.rs",
+    "provision/verify.rs",
+    "up.rs",
+    // They need a session or a terminal.
+    "port_forward.rs",
+    "run.rs",
+    "stats.rs",
+];
+
+/// One command line.
+pub(super) struct Row {
+    pub(super) verb: &'static str,
+    pub(super) arguments: &'static str,
+    pub(super) wait: Wait,
+    pub(super) answers: Vec<Answer>,
+}
+
+/// A loop that waits.
+pub(super) struct Wait {
+    /// The end of its file's path.
+    pub(super) file: &'static str,
+    /// The request that it repeats.
+    pub(super) route: Route,
+}
+
+const CHECK: Wait = wait::<api::ListFollows>("follow/wait.rs");
+const DRAIN: Wait = wait::<api::ListNodes>("node/drain.rs");
+const ENTRY: Wait = wait::<api::GetCluster>("entry.rs");
+const EVENTS: Wait = wait::<api::ListEvents>("reconnect.rs");
+const JOIN: Wait = wait::<api::GetCluster>("node/join.rs");
+const LOGS: Wait = wait::<api::StreamLogs>("reconnect.rs");
+const NODE_REMOVAL: Wait = wait::<api::ListNodes>("node/remove.rs");
+const OPERATION: Wait = wait::<api::GetOperation>("operations.rs");
+const REKEY: Wait = wait::<api::GetRekey>("rekey.rs");
+const RESCUE: Wait = wait::<api::GetCluster>("recover.rs");
+const ROLLOUT: Wait = wait::<api::Wait>("progress.rs");
+const RUN: Wait = wait::<api::GetRun>("runs.rs");
+const VOLUME_REMOVAL: Wait = wait::<api::ListVolumes>("volume/remove.rs");
+
+pub(super) fn rows() -> Vec<Row> {
+    [of_deployments(), of_data(), of_the_cluster()].into_iter().flatten().collect()
+}
+
+fn of_deployments() -> Vec<Row> {
+    let step = json!({ "progress": "step", "status": "active", "services": [] });
+    let deployment = plain::<api::GetDeployment>;
+    vec![
+        row("wait", "shop/web", ROLLOUT, &[with::<api::Wait>(&step)]),
+        row("scale", "shop/web=2", ROLLOUT, &[plain::<api::Scale>()]),
+        row("restart", "shop/web", ROLLOUT, &[plain::<api::Restart>()]),
+        row("stop", "shop/web", ROLLOUT, &[plain::<api::StopServices>()]),
+        row("start", "shop/web", ROLLOUT, &[plain::<api::StartServices>()]),
+        row("rollback", "shop", ROLLOUT, &[plain::<api::Rollback>()]),
+        row("delete", "shop", ROLLOUT, &[plain::<api::DeleteDeployment>()]),
+        row("down", "shop", ROLLOUT, &[plain::<api::DeleteDeployment>()]),
+        row("rm", "shop", ROLLOUT, &[plain::<api::DeleteDeployment>()]),
+        row("follow resume", "shop", CHECK, &[deployment(), plain::<api::ResumeFollow>()]),
+        row(
+            "follow approve",
+            "shop 1234567",
+            CHECK,
+            &[deployment(), plain::<api::ApproveFollow>()],
+        ),
+        row("wait", "job/shop-web.run7", RUN, &[plain::<api::GetRun>()]),
+        row("cron run", "shop/web/daily --wait", RUN, &[plain::<api::RunSchedule>()]),
+        row("job cancel", "shop-web.run7", RUN, &[plain::<api::CancelRun>()]),
+        row(
+            "job logs",
+            "shop-web.run7 --follow",
+            LOGS,
+            &[plain::<api::GetRun>(), empty::<api::StreamLogs>()],
+        ),
+        row("logs", "shop/web --follow", LOGS, &[empty::<api::StreamLogs>()]),
+        row("events", "--follow", EVENTS, &[empty::<api::ListEvents>()]),
+    ]
+}
+
+fn of_data() -> Vec<Row> {
+    let begun = OperationView { id: 1, ..OperationView::default() };
+    let restore = [plain::<api::PlanRestore>(), with::<api::RestoreVolumes>(&begun)];
+    let promotion = [plain::<api::PlanPromotion>(), with::<api::Promote>(&begun)];
+    vec![
+        row("volume backup", "shop/db", OPERATION, &[with::<api::BackUpVolumes>(&begun)]),
+        row("volume restore", "shop/db", OPERATION, &restore),
+        row("promote", "shop/db", OPERATION, &promotion),
+        row("move", "shop/db", OPERATION, &[with::<api::MoveService>(&begun)]),
+        row("volume rm", "data", VOLUME_REMOVAL, &[plain::<api::RemoveVolume>()]),
+    ]
+}
+
+fn of_the_cluster() -> Vec<Row> {
+    let joined = json!({ "host": "a", "hostname": "a", "cluster_id": "c", "discarded": [] });
+    let entry = EntryView { state: EntryState::from("pending"), ..EntryView::default() };
+    let cluster = ClusterView { entry: Some(entry), ..ClusterView::default() };
+    let setting = [with::<api::GetCluster>(&cluster), plain::<api::ChangeSettings>()];
+    let rescue = plain::<api::RecoverCluster>;
+    vec![
+        row("node drain", "a", DRAIN, &[plain::<api::DrainNode>()]),
+        row("node remove", "a", NODE_REMOVAL, &[plain::<api::RemoveNode>()]),
+        row("node rejoin", "", JOIN, &[with::<api::RejoinCluster>(&joined)]),
+        row("cluster set", "entry.names=a.test", ENTRY, &setting),
+        row("cluster rekey", "", REKEY, &[plain::<api::PlanRekey>(), plain::<api::RekeyCluster>()]),
+        row("cluster recover", "--confirm main", RESCUE, &[rescue(), rescue()]),
+    ]
+}
+
+fn row(verb: &'static str, arguments: &'static str, wait: Wait, answers: &[Answer]) -> Row {
+    Row { verb, arguments, wait, answers: answers.to_vec() }
+}
+
+const fn wait<E: Endpoint>(file: &'static str) -> Wait {
+    Wait { file, route: E::ROUTE }
+}
+
+/// Answers with the default of the endpoint's reply.
+fn plain<E: Endpoint<Reply: Whole>>() -> Answer
+where
+    Reply<E>: Default + Serialize,
+{
+    with::<E>(&<Reply<E>>::default())
+}
+
+fn with<E: Endpoint>(reply: &impl Serialize) -> Answer {
+    (E::ROUTE, serde_json::to_string(reply).unwrap())
+}
+
+/// Answers with a stream that ends after a keep-alive.
+fn empty<E: Endpoint>() -> Answer {
+    (E::ROUTE, "\n".to_owned())
+}
