@@ -6,6 +6,7 @@ mod layers;
 mod links;
 mod logs;
 mod manifests;
+mod pauses;
 mod plain;
 mod readers;
 mod sources;
@@ -64,6 +65,7 @@ pub(crate) fn check() -> Result<()> {
 fn check_rust(path: &str, text: &str) -> Vec<String> {
     let checks = [sources::violations, doc_comments::violations, logs::violations];
     let mut found: Vec<_> = checks.into_iter().flat_map(|check| check(text)).collect();
+    found.extend(pauses::violation(path, text));
     if plain::applies_to(path) {
         found.extend(plain::violations(text));
     }
