@@ -2,6 +2,7 @@
 
 use super::{DeploymentStatus, deployment_status};
 use crate::State;
+use jaco_kit_core::shell_quote;
 use jaco_model::access::Rights;
 use jaco_model::command::FollowBasis;
 use jaco_model::entity::{
@@ -284,13 +285,6 @@ fn apply_advice(follow: &Follow) -> String {
         "review commit {}, and apply it from the root of a checkout, with any --env of the follow: \
          jaco apply {} --resolve-image changed --env JACO_COMMIT={commit}",
         Follow::short_commit(commit),
-        Vec::from_iter(words.into_iter().map(quoted)).join(" ")
+        Vec::from_iter(words.into_iter().map(shell_quote)).join(" ")
     )
-}
-
-fn quoted(word: &str) -> String {
-    if word.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter)) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
