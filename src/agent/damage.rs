@@ -19,9 +19,6 @@ const DIRECTORY: &str = "jaco-damage";
 
 const TEXT: &[u8] = b"JACO has found the file with this name lost or damaged.\n";
 
-/// The detail of a fault that has the id of a damaged pack.
-pub(crate) const PACK_DETAIL: &str = "pack";
-
 /// Returns the ids in all notes.
 pub(crate) fn noted(files: &Files) -> Result<BTreeSet<Id>, Fault> {
     let entries = files.list_directory(DIRECTORY)?;
@@ -43,13 +40,13 @@ pub(crate) fn withdraw<'a>(files: &Files, ids: impl IntoIterator<Item = &'a Id>)
 /// Notes the damage that has ended a restore or an export, which then fails with `backup_invalid`.
 /// Any other fault is returned as it is.
 pub(crate) fn note_cause(daemon: &Daemon, repository: &Repository, fault: Fault) -> Fault {
-    let is_cut = fault.detail("reason") == Some("damaged");
+    let is_cut = fault.has_damaged_file();
     if fault.code != ErrorCode::BackupInvalid && !is_cut {
         return fault;
     }
     if repository.is_owned {
         // A survey finds a missing or cut file and a damaged index, so any note will do for them.
-        let pack = fault.detail(PACK_DETAIL).and_then(|id| id.parse().ok());
+        let pack = fault.damaged_pack().and_then(|id| id.parse().ok());
         note(&Files::new(daemon), [&pack.unwrap_or_default()]);
     }
     Fault { code: ErrorCode::BackupInvalid, ..fault }

@@ -5,7 +5,6 @@ mod walk;
 
 use crate::backend::locked;
 use crate::daemon::Daemon;
-use crate::damage::PACK_DETAIL;
 use crate::parallel::in_parallel;
 use crate::repository::{self, Description, fault};
 use bytes::Bytes;
@@ -259,7 +258,7 @@ fn no_entry(path: &str) -> Fault {
 
 fn damaged(pack: PackId) -> Fault {
     let pack = pack.to_hex();
-    invalid(format_args!("the pack {} is damaged", pack.as_str())).with(PACK_DETAIL, pack.as_str())
+    invalid(format_args!("the pack {} is damaged", pack.as_str())).with_damaged_pack(pack.as_str())
 }
 
 fn invalid(cause: impl Display) -> Fault {

@@ -352,7 +352,7 @@ impl<'a> Rewriter<'a> {
         let all = own.chain(OPTIONS.iter().chain(SWITCHES).map(|(long, _)| *long));
         let fault = usage(format!("unknown flag {flag}"), flag);
         Err(match closest(flag, all) {
-            Some(near) => fault.with("suggestion", near).into(),
+            Some(near) => fault.with_suggestion(near).into(),
             None => with_help(fault, &self.command_name()),
         })
     }

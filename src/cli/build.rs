@@ -242,7 +242,9 @@ fn inspect(
 fn build_failed(step: &BuildStep, error: &dyn Display) -> Fault {
     let message =
         format!("docker build for service {}: {error}; nothing was applied", step.service);
-    Fault::new(ErrorCode::DockerError, message).with("op", "build").with("service", &step.service)
+    Fault::new(ErrorCode::DockerError, message)
+        .with_engine_operation("build")
+        .with_service(&step.service)
 }
 
 fn cross_build_hint(platform: &str) -> String {

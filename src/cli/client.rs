@@ -330,7 +330,7 @@ impl Client {
 }
 
 fn has_unknown_outcome(fault: &Fault) -> bool {
-    fault.detail("outcome") == Some("unknown")
+    fault.has_unknown_outcome()
 }
 
 /// Marks the failure of a retry whose first attempt may have been committed. Only the state machine
@@ -340,7 +340,7 @@ fn in_doubt(mut failure: Failure) -> Failure {
         && (body.error.code.is_retryable() || body.error.code == ErrorCode::StorageFailed)
         && !has_unknown_outcome(&body.error)
     {
-        body.error = body.error.clone().with("outcome", "unknown");
+        body.error = body.error.clone().with_unknown_outcome();
         body.error
             .message
             .push_str("; an earlier attempt may still take effect, see `jaco status`");
@@ -387,12 +387,12 @@ impl<T: DeserializeOwned> Lines<'_, T> {
 
 fn undecodable(error: serde_json::Error) -> Failure {
     let message = format!("cannot decode the daemon's response: {error}");
-    Fault::new(ErrorCode::Internal, message).with("reason", "undecodable").into()
+    Fault::new(ErrorCode::Internal, message).with_undecodable_response().into()
 }
 
 /// Returns true for a response that this CLI cannot decode, and would get again if it asked again.
 pub(crate) fn is_undecodable(failure: &Failure) -> bool {
-    failure.fault().is_some_and(|fault| fault.detail("reason") == Some("undecodable"))
+    failure.fault().is_some_and(|fault| fault.has_undecodable_response())
 }
 
 /// Parses one line, which holds either a value or the error that ends the stream.

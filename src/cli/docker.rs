@@ -151,7 +151,7 @@ impl Drop for Save {
 
 fn save_failed(name: &str, reason: &dyn Display) -> Failure {
     let message = format!("docker save {name}: {reason}");
-    Fault::new(ErrorCode::DockerError, message).with("op", "save").into()
+    Fault::new(ErrorCode::DockerError, message).with_engine_operation("save").into()
 }
 
 /// Checks that the `docker` command exists and reaches its engine. The error is the cause.
@@ -175,5 +175,5 @@ pub(crate) fn not_started(error: io::Error) -> io::Error {
 
 /// The image that a call failed for because the node does not have it.
 pub(crate) fn missing_image(failure: &Failure) -> Option<&str> {
-    failure.fault().filter(|fault| fault.code == ErrorCode::NotFound)?.detail("image")
+    failure.fault().filter(|fault| fault.code == ErrorCode::NotFound)?.image()
 }

@@ -21,9 +21,6 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// The detail that overrides the exit code of an error's code.
-    pub(crate) const EXIT_CODE: &str = "exit_status";
-
     /// Returns the failure of a command that the client form lacks.
     pub(crate) fn needs_linux(command: &str) -> Failure {
         let message = format!("`{command}` needs Linux, and this jaco is only a client");
@@ -65,7 +62,7 @@ impl Failure {
 
     /// Returns true for a failed installation after which the previous daemon runs again.
     pub(crate) fn is_rolled_back(&self) -> bool {
-        self.fault().is_some_and(|fault| fault.detail("rolled_back") == Some("true"))
+        self.fault().is_some_and(Fault::is_rolled_back)
     }
 
     /// Prints the failure to standard error and returns the exit code.
@@ -79,7 +76,7 @@ impl Failure {
             Failure::Silent(code) => return code,
             Failure::Fault(body) => body,
         };
-        let code = body.error.details.remove(Failure::EXIT_CODE).and_then(|code| code.parse().ok());
+        let code = body.error.take_exit_status();
         let text = match format {
             Format::Json => serde_json::to_string(&body).unwrap_or_default(),
             Format::Yaml => output::yaml(&*body).trim_end().to_owned(),

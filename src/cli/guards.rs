@@ -39,12 +39,12 @@ pub(crate) fn print_warning_line(globals: &Globals, warning: &Warning, line: &st
 }
 
 fn is_loss(fault: &Fault) -> bool {
-    fault.detail("reason") == Some("guard_lost")
+    fault.has_lost_guard()
 }
 
 fn refused_by_strict(message: &str) -> Failure {
     Fault::new(ErrorCode::ValidationFailed, message)
-        .with("reason", "guard_lost")
+        .with_lost_guard()
         .with("hint", "keep the access rule, or apply once with --yes and without --strict")
         .into()
 }

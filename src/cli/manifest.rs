@@ -455,7 +455,7 @@ pub(crate) fn warn_from_server(globals: &Globals, checked: &Checked, warnings: &
     let values = &checked.loaded.decryption.values;
     let is_printed = |warning: &Warning| {
         checked.outcome.problems.warnings.iter().any(|problem| {
-            warning.detail("path").unwrap_or_default() == problem.path
+            warning.path().unwrap_or_default() == problem.path
                 && values.hide_in_message(&warning.message, problem.at).ends_with(&problem.message)
         })
     };

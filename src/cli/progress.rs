@@ -96,7 +96,7 @@ pub(crate) fn reach_service(
 
 /// Returns true if a wait has ended because its target is stopped, rather than a dependency.
 pub(crate) fn is_target_stopped(fault: &Fault) -> bool {
-    fault.code == ErrorCode::Stopped && fault.detail("depends_on").is_none()
+    fault.code == ErrorCode::Stopped && fault.dependency().is_none()
 }
 
 /// Returns true for the error or warning of a wait about a port that nodes cannot open.

@@ -114,7 +114,7 @@ pub(crate) fn too_old(client: &Client, action: &str) -> Failure {
 
 /// Replaces the error for an unknown endpoint by [`too_old`].
 pub(crate) fn or_too_old(client: &Client, action: &str, failure: Failure) -> Failure {
-    let is_unknown = failure.fault().is_some_and(|fault| fault.detail("kind") == Some("call"));
+    let is_unknown = failure.fault().is_some_and(|fault| fault.is_about_endpoint());
     if is_unknown { too_old(client, action) } else { failure }
 }
 

@@ -200,7 +200,7 @@ pub(crate) fn packaged_fault(host: &str, manager: &str) -> Fault {
 /// Returns the error for a verified binary that fails before anything is installed.
 pub(crate) fn does_not_run(name: &str, host: &str, reason: &str) -> Fault {
     let message = format!("{name} does not run on {host}: {reason}; nothing was changed");
-    Fault::new(ErrorCode::UpgradeFailed, message).with("gate", "start").with("host", host)
+    Fault::new(ErrorCode::UpgradeFailed, message).with("gate", "start").with_host(host)
 }
 
 fn explain(name: &str, error: &Error) -> Fault {

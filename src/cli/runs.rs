@@ -111,7 +111,7 @@ pub(crate) fn fault(run: &RunView) -> Fault {
     };
     let mut fault = Fault::new(code, format!("run {id} has {result}{reason}")).with("next", next);
     if let Some(host) = &run.host {
-        fault = fault.with("host", host);
+        fault = fault.with_host(host);
     }
     match run.exit_code {
         Some(exit_code) => fault.with("exit_code", exit_code.to_string()),

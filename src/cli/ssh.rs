@@ -63,7 +63,7 @@ impl Destination {
     /// Explains why `ssh` could not be started.
     pub(crate) fn not_started(&self, error: &io::Error) -> Fault {
         Fault::new(ErrorCode::Unreachable, format!("cannot run ssh to reach {self}: {error}"))
-            .with("server", self)
+            .with_server(self)
             .with("hint", "install the OpenSSH client")
     }
 
@@ -74,7 +74,7 @@ impl Destination {
             Some(code) => self.remote_failure(code, stderr),
         };
         Fault::new(code, format!("cannot use {self}: {reason}"))
-            .with("server", self)
+            .with_server(self)
             .with("hint", hint)
     }
 

@@ -180,7 +180,7 @@ async fn find_missing(
 /// Returns true if a call has failed because the daemon is too old for it.
 pub(crate) fn is_unknown_endpoint(failure: &Failure) -> bool {
     failure.is(ErrorCode::VersionSkew)
-        || failure.fault().is_some_and(|fault| fault.detail("kind") == Some("call"))
+        || failure.fault().is_some_and(|fault| fault.is_about_endpoint())
 }
 
 #[cfg(test)]

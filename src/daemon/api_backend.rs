@@ -165,7 +165,7 @@ pub(crate) fn stopping() -> Fault {
         ErrorCode::NoLeader,
         "the daemon is stopping or cannot write; the change may or may not be committed",
     )
-    .with("outcome", "unknown")
+    .with_unknown_outcome()
 }
 
 fn progress_view(progress: MoveProgress) -> MoveProgressView {

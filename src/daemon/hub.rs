@@ -430,5 +430,6 @@ impl Hub {
 
 /// Returns the error for a request that found the main thread's queue full.
 pub(crate) fn overloaded() -> Fault {
-    Fault::new(ErrorCode::TooManyRequests, "too many changes are queued").with("retry_after", 1)
+    Fault::new(ErrorCode::TooManyRequests, "too many changes are queued")
+        .with_retry_after_seconds(1)
 }

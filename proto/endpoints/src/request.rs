@@ -141,7 +141,7 @@ pub fn bad_request(part: &str, error: &dyn Display) -> Fault {
 
 /// Returns the error for an unknown object.
 pub fn not_found(kind: &str, name: &str, message: String) -> Fault {
-    Fault::new(ErrorCode::NotFound, message).with("kind", kind).with("name", name)
+    Fault::new(ErrorCode::NotFound, message).with("kind", kind).with_name(name)
 }
 
 /// Returns the error for a field of a request.

@@ -150,13 +150,13 @@ impl Problem {
             fault = fault.with("line", self.at.line).with("column", self.at.column);
         }
         if !self.path.is_empty() {
-            fault = fault.with("path", &self.path).with("field", field);
+            fault = fault.with_path(&self.path).with("field", field);
         }
         if let Some(reason) = self.reason {
             fault = fault.with("reason", reason.as_str());
         }
         if let Some(suggestion) = &self.suggestion {
-            fault = fault.with("suggestion", suggestion);
+            fault = fault.with_suggestion(suggestion);
         }
         self.details.iter().fold(fault, |fault, (key, value)| fault.with(key, value))
     }

@@ -1,4 +1,19 @@
 //! The table of error codes, and [`Fault`], the error type that users see.
+//!
+//! The modules have a constructor and an accessor for each detail on which code acts, by topic.
+//! Other versions read these details too, so their keys and values never change.
+
+#[macro_use]
+mod declare;
+
+mod data;
+mod engine;
+mod image;
+mod request;
+mod subject;
+mod wait;
+
+pub use image::PullReason;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -196,7 +211,7 @@ impl Fault {
         Fault { code, message: message.into(), details: BTreeMap::new() }
     }
 
-    /// Adds a detail.
+    /// Adds a detail that is only shown.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl fmt::Display) -> Fault {
         self.details.insert(key.to_owned(), value.to_string());
@@ -211,11 +226,12 @@ impl Fault {
         candidates: impl IntoIterator<Item = &'a str>,
     ) -> Fault {
         match crate::suggest::closest(text, candidates) {
-            Some(near) => self.with("suggestion", near),
+            Some(near) => self.with_suggestion(near),
             None => self,
         }
     }
 
+    /// Returns a detail by its key. Product code uses it only for the advice in `hint` and `next`.
     pub fn detail(&self, key: &str) -> Option<&str> {
         self.details.get(key).map(String::as_str)
     }

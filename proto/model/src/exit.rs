@@ -11,6 +11,7 @@ use std::fmt;
 /// The detail of a fault that is `true` if a kill for lack of memory has caused it.
 const OOM_KILLED: &str = "oom_killed";
 const EXIT_CODE: &str = "exit_code";
+const SIGNAL: &str = "signal";
 const UNCLEAN_STOP: &str = "unclean_stop";
 
 /// The end of a process. Displayed as a predicate: `ended with code 3`.
@@ -55,7 +56,7 @@ impl Exit {
     pub fn fault(self, code: ErrorCode, subject: &str) -> Fault {
         let mut fault = Fault::new(code, format!("{subject} {self}")).with(EXIT_CODE, self.code);
         if let Some(signal) = self.signal() {
-            fault = fault.with("signal", signal);
+            fault = fault.with(SIGNAL, signal);
         }
         match self.memory_kill {
             Some(MemoryKill::Fatal(limit) | MemoryKill::Earlier(limit)) => limit.blame(fault),
@@ -94,6 +95,11 @@ impl Exit {
         };
         Some(meaning.to_owned())
     }
+}
+
+/// Returns true for the error of a process that SIGKILL has ended.
+pub fn is_kill(fault: &Fault) -> bool {
+    fault.detail(SIGNAL) == Some("9")
 }
 
 /// Marks the error as one of a requested stop: a failed hook, or a kill after the grace period. It

@@ -29,7 +29,7 @@ impl Rewriter<'_> {
         let mut line = self.translation.typed.to_vec();
         let last_read = line.len().saturating_sub(self.args.len() + 1);
         let position = line.iter().take(last_read + 1).rposition(|typed| typed == word);
-        let fault = fault.with("suggestion", intended);
+        let fault = fault.with_suggestion(intended);
         let Some(position) = position else { return fault.into() };
         intended.clone_into(&mut line[position]);
         let refusal = habits::translate(&line, &mut self.globals.clone()).err();

@@ -11,6 +11,7 @@ use crate::output::notice;
 use crate::{Failure, Globals};
 use jaco_endpoints::view::DocumentsRequest;
 use jaco_manifest::BuildStep;
+use jaco_model::error::PullReason;
 use jaco_model::{ErrorCode, Fault};
 
 /// The treatment of an image that exists nowhere and that the project can build.
@@ -132,11 +133,11 @@ impl MissingImage {
     /// Says why the image counts as missing. A registry that has not answered may well have it.
     fn finding(&self) -> String {
         let MissingImage { service, image, .. } = self;
-        let outcome = match self.fault.detail("reason") {
+        let outcome = match self.fault.pull_reason() {
             // The user has named no registry, so its answer would only confuse.
             _ if self.has_default_name => "does not exist yet",
-            Some("network" | "rate_limited") => "is not here and its registry does not answer",
-            Some("auth") => "is not here and its registry lacks it or denies access",
+            Some(reason) if reason.is_outage() => "is not here and its registry does not answer",
+            Some(PullReason::Auth) => "is not here and its registry lacks it or denies access",
             _ => "does not exist yet",
         };
         format!("{service}: the image {image} {outcome}")
@@ -146,10 +147,12 @@ impl MissingImage {
 /// Returns true if the daemon has looked for an image in vain. As in Compose, a registry that
 /// denies access or does not answer counts, because Docker Hub denies each name that it lacks.
 fn is_failed_lookup(fault: &Fault) -> bool {
-    match (fault.code, fault.detail("reason")) {
-        (ErrorCode::ImagePullFailed, Some(reason)) => reason != "no_platform",
+    match fault.code {
+        ErrorCode::ImagePullFailed => {
+            fault.reason().is_some() && fault.pull_reason() != Some(PullReason::NoPlatform)
+        }
         // A token for one deployment is refused each image that is not its own.
-        (ErrorCode::Forbidden, Some("reach")) => true,
+        ErrorCode::Forbidden => fault.is_beyond_reach(),
         _ => false,
     }
 }
@@ -161,7 +164,7 @@ fn absent_image<'a>(
     documents: &DocumentsRequest,
     fault: &Fault,
 ) -> Option<(&'a str, &'a str)> {
-    let service = checked.outcome.spec.as_ref()?.services.get(fault.detail("service")?)?;
+    let service = checked.outcome.spec.as_ref()?.services.get(fault.service()?)?;
     let image = service.container.image.as_str();
     if documents.project.as_ref()?.images.contains_key(image) {
         return None;

@@ -209,13 +209,13 @@ impl<'a> Exchange<'a> {
 
     pub(super) fn lost(self, error: &io::Error) -> Fault {
         let message = format!("lost the connection to the daemon: {error}");
-        Fault::new(ErrorCode::Unreachable, message).with("server", self.address())
+        Fault::new(ErrorCode::Unreachable, message).with_server(self.address())
     }
 
     fn timed_out(self) -> Fault {
         let message = format!("the daemon did not respond within {} ms", self.limit.as_millis());
         Fault::new(ErrorCode::Unreachable, message)
-            .with("server", self.address())
+            .with_server(self.address())
             .with("hint", "--request-timeout raises the limit")
     }
 }

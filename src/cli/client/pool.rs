@@ -187,12 +187,12 @@ pub(crate) fn socket_fault(path: &Path, error: &io::Error) -> Fault {
     let socket = path.display();
     if error.kind() == io::ErrorKind::PermissionDenied {
         return Fault::new(ErrorCode::PermissionDenied, format!("{socket}: {error}"))
-            .with("path", socket)
+            .with_path(socket)
             .with("hint", "run as root, or join the group that owns the socket");
     }
     let hint = "create a cluster with `jaco cluster init ssh://USER@HOST`, or select one with \
                 --context, --server or --socket; on a node, run `sudo systemctl start jaco`";
     Fault::new(ErrorCode::Unreachable, format!("cannot connect to the daemon at {socket}: {error}"))
-        .with("server", socket)
+        .with_server(socket)
         .with("hint", hint)
 }

@@ -42,7 +42,7 @@ pub(crate) fn unknown_ca(address: &Address) -> Fault {
          --ca-digest sha256:…` with the digest from `jaco ca show`"
     );
     Fault::new(ErrorCode::TlsUntrusted, format!("cannot verify {address}: its CA is not known"))
-        .with("server", address)
+        .with_server(address)
         .with("hint", hint)
 }
 
@@ -91,5 +91,5 @@ fn explain(address: &Address, error: &io::Error) -> Fault {
         Fault::new(ErrorCode::Unreachable, format!("cannot connect to {address}: {error}"))
             .with("hint", hint)
     };
-    fault.with("server", address)
+    fault.with_server(address)
 }

@@ -62,7 +62,7 @@ impl Tunnel {
                 let limit = login_limit.as_millis();
                 let message = format!("cannot use {destination}: no login within {limit} ms");
                 Err(Fault::new(ErrorCode::Unreachable, message)
-                    .with("server", destination)
+                    .with_server(destination)
                     .with("hint", "--request-timeout raises the limit"))
             }
         }

@@ -81,7 +81,7 @@ fn is_redundant(fault: &Fault, key: &str, value: &str) -> bool {
         // These words only repeat the message in the terms of programs.
         "reason" if matches!(value, "reach" | "missing") => true,
         "suggestion" if is_suggested_by_hint(fault, value) => true,
-        "replica" if fault.detail("instance").is_some() => true,
+        "replica" if fault.instance().is_some() => true,
         "revision" | "next_attempt_at" if fault.detail("now").is_some() => true,
         _ => fault.message.contains(value),
     }

@@ -144,5 +144,5 @@ pub(crate) fn file_fault(path: &str, error: &io::Error) -> Fault {
         io::ErrorKind::PermissionDenied => ErrorCode::PermissionDenied,
         _ => ErrorCode::StorageFailed,
     };
-    Fault::new(code, format!("{path}: {error}")).with("path", path)
+    Fault::new(code, format!("{path}: {error}")).with_path(path)
 }

@@ -139,7 +139,9 @@ pub(super) fn conclude(
 pub(crate) fn with_exit_code(failure: Failure) -> Failure {
     match failure {
         Failure::Fault(mut body) => {
-            body.error.details.entry(Failure::EXIT_CODE.to_owned()).or_insert(FAILED.to_string());
+            if body.error.exit_status().is_none() {
+                body.error = body.error.clone().with_exit_status(FAILED);
+            }
             Failure::Fault(body)
         }
         silent @ Failure::Silent(_) => silent,

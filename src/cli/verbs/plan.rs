@@ -176,7 +176,7 @@ pub(super) fn drop_questions(preview: &mut PreviewView) {
 }
 
 fn is_question(objection: &Fault) -> bool {
-    objection.detail("confirm").is_some()
+    objection.confirmation().is_some()
 }
 
 /// Prints the warnings and the overrides of a plan, on standard error.

@@ -131,7 +131,7 @@ fn report(ended: Outcome) -> Outcome {
 fn passing_cause(failure: &Failure) -> Option<String> {
     let fault = failure.fault()?;
     // An unknown name has one as a detail; a replica that does not run has none.
-    let is_absent = fault.code == ErrorCode::NotFound && fault.detail("name").is_none();
+    let is_absent = fault.code == ErrorCode::NotFound && fault.name().is_none();
     let passes =
         fault.code.is_retryable() || matches!(fault.code, ErrorCode::Canceled | ErrorCode::Stopped);
     (is_absent || passes).then(|| printable(&fault.message))

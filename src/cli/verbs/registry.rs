@@ -10,6 +10,7 @@ use jaco_endpoints::view;
 use jaco_endpoints::{ListCredentials, LoginQuery, RemoveCredential, StoreCredential};
 use jaco_model::Fault;
 use jaco_model::entity::CredentialKey;
+use jaco_model::error::PullReason;
 use jaco_model::spec::SecretText;
 use std::io::{self, IsTerminal};
 
@@ -121,7 +122,7 @@ fn passwords(from_stdin: bool) -> Result<Passwords, Failure> {
 }
 
 fn is_wrong_login(fault: &Fault) -> bool {
-    fault.detail("reason") == Some("auth")
+    fault.pull_reason() == Some(PullReason::Auth)
 }
 
 /// Keeps the spaces around a password that cannot be tried, as Docker does.

@@ -269,7 +269,7 @@ fn check_stop(run: &RunView, exit_code: u8) -> Result<u8, Failure> {
     let fault = Fault::new(cause, format!("run {} was stopped: {reason}", run.run));
     match exit_code {
         0 => Err(fault.into()),
-        code => Err(fault.with(Failure::EXIT_CODE, code.to_string()).into()),
+        code => Err(fault.with_exit_status(code).into()),
     }
 }
 
@@ -288,8 +288,8 @@ fn explain_cut(failure: Failure, id: &str, has_terminal: bool) -> Failure {
     use ErrorCode::{Canceled, NodeUnreachable, TokenExpired, TokenRevoked, Unreachable};
     let is_lost = |fault: &&Fault| {
         let lost = [Unreachable, NodeUnreachable, Canceled, TokenRevoked, TokenExpired];
-        (lost.contains(&fault.code) || fault.detail("op") == Some("wait"))
-            && fault.detail("outcome") != Some("not_started")
+        (lost.contains(&fault.code) || fault.engine_operation() == Some("wait"))
+            && !fault.is_before_start()
     };
     let Some(fault) = failure.fault().filter(is_lost) else { return failure };
     if has_terminal {
@@ -346,7 +346,7 @@ mod tests {
             let run = RunView { code: Some(cause.into()), ..RunView::default() };
             check_stop(&run, code).map_err(|failure| {
                 let failure = crate::verbs::exec::with_exit_code(failure);
-                failure.fault().unwrap().detail(Failure::EXIT_CODE).unwrap().to_owned()
+                failure.fault().unwrap().detail("exit_status").unwrap().to_owned()
             })
         };
         assert_eq!(exit("container_exited", 3), Ok(3));

@@ -159,12 +159,12 @@ fn routes(globals: &Globals, rows: &[RouteRow]) -> String {
 
 /// Formats the warnings about defects, ports and a rekey, and those of a node without a leader.
 pub(super) fn stale_text(warnings: &[Warning]) -> String {
-    let line = |warning: &Warning| match warning.detail("condition").and(warning.detail("hint")) {
+    let line = |warning: &Warning| match warning.condition().and(warning.detail("hint")) {
         Some(remedy) => format!("warning: {}; {remedy}\n", warning.message),
         None => format!("warning: {warning}; what it shows may be out of date\n"),
     };
     // The problem of a schedule is in its table.
-    warnings.iter().filter(|warning| warning.detail("schedule").is_none()).map(line).collect()
+    warnings.iter().filter(|warning| warning.schedule().is_none()).map(line).collect()
 }
 
 /// Lists the reason for the state of each deployment. A terminal gets only those that the replicas

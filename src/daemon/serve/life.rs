@@ -303,7 +303,7 @@ async fn rejoin_until_done(requests: mpsc::Sender<Request>) {
             _ => REJOIN_PAUSE,
         };
         if last.replace(fault.code) != Some(fault.code) {
-            tracing::warn!(%fault, commands = fault.detail("commands"), "this node could not rejoin yet");
+            tracing::warn!(%fault, commands = fault.lost_commands(), "this node could not rejoin yet");
         }
         tokio::time::sleep(pause).await;
     }

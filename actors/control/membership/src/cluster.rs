@@ -33,7 +33,7 @@ pub(crate) async fn propose_as_leader(
 }
 
 pub(crate) fn no_leader() -> Fault {
-    Fault::new(ErrorCode::NoLeader, "an election is under way").with("retry_after", 1)
+    Fault::new(ErrorCode::NoLeader, "an election is under way").with_retry_after_seconds(1)
 }
 
 /// Wraps a command in an envelope with the `system` identity.

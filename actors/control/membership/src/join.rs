@@ -189,7 +189,7 @@ fn join_fault(peer: &str, error: &JoinError) -> Fault {
                 .with("hint", "after `jaco cluster rekey`, issue a new join token")
         }
         _ => Fault::new(ErrorCode::Unreachable, format!("cannot join through {peer}: {text}"))
-            .with("server", peer)
+            .with_server(peer)
             .with("hint", "run the same command again: the token stays valid for 15 minutes"),
     }
 }

@@ -65,7 +65,7 @@ pub fn open(host: &Host) -> Result<Found, Error> {
         }
         _ => return Err(error.into()),
     };
-    Ok(Found::Unusable(fault.with("host", node_name(&host.config))))
+    Ok(Found::Unusable(fault.with_host(node_name(&host.config))))
 }
 
 /// Fails if the certificates or the key of a member cannot open its ports.

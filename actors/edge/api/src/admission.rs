@@ -48,7 +48,7 @@ impl Admission {
                     service.name
                 );
                 return Err(Fault::new(ErrorCode::Forbidden, message)
-                    .with("service", &service.name)
+                    .with_service(&service.name)
                     .with("hint", "mount another directory"));
             }
         }

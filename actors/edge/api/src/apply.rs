@@ -118,7 +118,7 @@ fn with_deletion_obstacle(
     name: &DeploymentName,
     mut error: ApiError,
 ) -> ApiError {
-    for fault in error.faults_mut().filter(|fault| fault.detail("operation") == Some("delete")) {
+    for fault in error.faults_mut().filter(|fault| fault.is_during_deletion()) {
         if let Some(obstacle) = cluster.states.current().deletion_obstacle(name) {
             fault.details.extend(obstacle.details);
             fault.details.insert("reason".to_owned(), obstacle.message);

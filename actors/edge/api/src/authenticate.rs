@@ -153,7 +153,7 @@ impl Authenticator {
             // The cause would tell a caller without a token about the members.
             timeout(READ_TIMEOUT, self.catch_up()).await.ok().flatten().ok_or_else(|| {
                 let message = "this node does not know the token, and has no leader to ask";
-                Fault::new(ErrorCode::NoLeader, message).with("retry_after", 1)
+                Fault::new(ErrorCode::NoLeader, message).with_retry_after_seconds(1)
             })?;
             token = self.stored(id)?;
         }
@@ -166,7 +166,7 @@ impl Authenticator {
     fn stored(&self, id: &TokenId) -> Result<Option<Arc<Token>>, Fault> {
         let state = self.cluster.state().map_err(|_| {
             let message = "this node cannot check tokens now; it is starting or has failed";
-            Fault::new(ErrorCode::NoLeader, message).with("retry_after", 1)
+            Fault::new(ErrorCode::NoLeader, message).with_retry_after_seconds(1)
         })?;
         Ok(state.tokens.get(id).cloned())
     }
@@ -287,7 +287,7 @@ fn offer_login(fault: Fault) -> Fault {
 }
 
 fn count_failure(fault: &Fault) {
-    let reason = match (fault.code, fault.detail("reason")) {
+    let reason = match (fault.code, fault.reason()) {
         (ErrorCode::TokenRevoked, _) => "revoked",
         (ErrorCode::TokenExpired, _) => "expired",
         (ErrorCode::TokenInvalid, Some(reason)) => reason,

@@ -86,13 +86,14 @@ fn confine_fault(rights: &Rights, fault: &mut Fault) {
 
 /// Removes the other party from a conflict. `owner` is a deployment or `deployment/service`.
 fn hide_owner(rights: &Rights, fault: &mut Fault) {
-    let Some(owner) = fault.detail("owner") else { return };
+    let Some(owner) = fault.owner() else { return };
     let deployment = owner.split_once('/').map_or(owner, |(deployment, _)| deployment);
     if !name::is_deployment_name(deployment) || rights.reads(&DeploymentName::from(deployment)) {
         return;
     }
-    let describe = |key| Some(format!("the {key} {}", fault.detail(key)?));
-    let what = ["name", "port", "domain"].into_iter().find_map(describe).unwrap_or_default();
+    let describe = |(noun, value): (&str, Option<&str>)| Some(format!("the {noun} {}", value?));
+    let subjects = [("name", fault.name()), ("port", fault.port()), ("domain", fault.domain())];
+    let what = subjects.into_iter().find_map(describe).unwrap_or_default();
     fault.message = format!("{what} is already used by another deployment");
-    fault.details.remove("owner");
+    fault.remove_owner();
 }

@@ -172,7 +172,7 @@ impl fmt::Debug for Cluster {
 /// before the restart.
 pub(crate) fn catching_up() -> ApiError {
     Fault::new(ErrorCode::NoLeader, "the daemon has just started and is replaying its log")
-        .with("retry_after", 1)
+        .with_retry_after_seconds(1)
         .into()
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn check(spec: &DeploymentSpec, now: WallMs) -> Result<(), Fault> {
             let message = format!("secret \"{secret}\" cannot serve {}: {reason}", route.domain);
             Fault::new(ErrorCode::CertInvalid, message)
                 .with("secret", secret)
-                .with("domain", &route.domain)
+                .with_domain(&route.domain)
                 .with("reason", reason)
         })?;
     }

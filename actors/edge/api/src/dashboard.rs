@@ -157,5 +157,5 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 fn too_many() -> ApiError {
     let message = "this request showed no valid token in time, or its address has too many such";
-    Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 1).into()
+    Fault::new(ErrorCode::TooManyRequests, message).with_retry_after_seconds(1).into()
 }

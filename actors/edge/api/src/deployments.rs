@@ -104,7 +104,7 @@ impl Handle for Scale {
                 let message =
                     format!("replicas must be between 0 and {REPLICAS_MAX}, got {replicas}");
                 let fault = invalid_field("replicas", "range", message);
-                return Err(fault.with("service", service).into());
+                return Err(fault.with_service(service).into());
             }
             let services = self.body.services.iter().map(|(name, n)| (ServiceName::new(name), *n));
             let services = BTreeMap::from_iter(services);

@@ -26,7 +26,7 @@ impl Handle for GetMetrics {
         })?;
         let text = text.ok_or_else(|| {
             Fault::new(ErrorCode::NotFound, "metrics are switched off (`metrics.enabled`)")
-                .with("kind", "call")
+                .about_endpoint()
         })?;
         Ok(if request.caller.rights.reads_all() {
             text.into()

@@ -40,7 +40,7 @@ impl Handle for TestChannels {
         let mut warnings = Vec::new();
         for (other, reply) in others().zip(replies) {
             let host = other.name.as_str();
-            let about = |code, what| Fault::new(code, format!("{host} {what}")).with("host", host);
+            let about = |code, what| Fault::new(code, format!("{host} {what}")).with_host(host);
             match reply {
                 Ok(mut theirs) => {
                     // A node that is a moment behind gets the cluster's channels by itself.

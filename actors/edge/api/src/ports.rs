@@ -71,7 +71,7 @@ pub(crate) fn mark_row(row: &mut DeploymentRow, name: &DeploymentName, ports: &P
 
 /// Returns the warning of a problem. With the detail `condition`, clients print the hint.
 pub(crate) fn warning(problem: &PortProblem) -> Warning {
-    problem.fault.clone().with("condition", NodeCondition::PortInUse)
+    problem.fault.clone().with_condition(NodeCondition::PortInUse)
 }
 
 /// Returns one row for each port that has a problem.

@@ -135,7 +135,7 @@ fn dependencies(state: &State, replica: &Replica) -> Vec<DependencyView> {
     let dependencies = service.map(|service| service.depends_on.as_slice()).unwrap_or_default();
     let views = dependencies.iter().map(|dependency| {
         let met = jaco_state::dependency_met(state, &replica.deployment, dependency);
-        let unmet_state = met.as_ref().err().and_then(|fault| fault.detail("state"));
+        let unmet_state = met.as_ref().err().and_then(|fault| fault.dependency_state());
         let unmet_state = unmet_state.map(ReplicaState::from);
         DependencyView {
             service: dependency.service.to_string(),

@@ -66,7 +66,7 @@ impl ResponseError for ApiError {
 
     fn error_response(&self) -> HttpResponse {
         let mut response = HttpResponse::build(self.status_code());
-        if let Some(seconds) = self.body.error.detail("retry_after") {
+        if let Some(seconds) = self.body.error.retry_after_seconds() {
             response.insert_header(("Retry-After", seconds));
         }
         if self.status_code() == StatusCode::UNAUTHORIZED {
@@ -142,7 +142,7 @@ pub(crate) fn unexpected_reply() -> ApiError {
 /// Fallback for an unknown path or method.
 pub(crate) async fn unknown_endpoint(request: HttpRequest) -> ApiResult<HttpResponse> {
     let message = format!("there is no endpoint {} {}", request.method(), request.path());
-    Err(Fault::new(ErrorCode::NotFound, message).with("kind", "call").into())
+    Err(Fault::new(ErrorCode::NotFound, message).about_endpoint().into())
 }
 
 /// Formats a time as RFC 3339.

@@ -106,7 +106,7 @@ async fn check_pool(api: &Api, value: Option<&str>) -> ApiResult<()> {
         if let Some(other) = response.map_err(|fault| fault.with("hint", hint))?.pool_conflict {
             let message = format!("the pool {} overlaps {other} of {}", new.pool, node.name);
             let fault = Fault::new(ErrorCode::PoolConflict, message);
-            return Err(fault.with("pool", new.pool).with("host", &node.name).into());
+            return Err(fault.with("pool", new.pool).with_host(&node.name).into());
         }
     }
     Ok(())

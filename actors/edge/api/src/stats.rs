@@ -79,5 +79,5 @@ fn explain(fault: &Fault, host: &str, replicas: usize) -> Fault {
     };
     let noun = if replicas == 1 { "replica" } else { "replicas" };
     let message = format!("no reading of {replicas} {noun} on {host}: {reason}");
-    Fault::new(fault.code, message).with("host", host)
+    Fault::new(fault.code, message).with_host(host)
 }

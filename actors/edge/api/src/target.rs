@@ -99,7 +99,7 @@ pub(crate) fn find_deployment(state: &State, name: &str) -> Result<DeploymentNam
     let message = format!("there is no deployment named \"{name}\"");
     let fault = Fault::new(ErrorCode::DeploymentNotFound, message);
     let names = state.deployments.keys().map(DeploymentName::as_str);
-    Err(fault.suggesting(name, names).with("deployment", name))
+    Err(fault.suggesting(name, names).with_deployment(name))
 }
 
 /// A service of the deployment's current revision, or one that still has replicas.
@@ -119,7 +119,7 @@ pub(crate) fn find_service(
         ErrorCode::UnknownService,
         format!("deployment \"{deployment}\" has no service named \"{name}\""),
     );
-    Err(fault.suggesting(name, services.iter().map(ServiceName::as_str)).with("service", name))
+    Err(fault.suggesting(name, services.iter().map(ServiceName::as_str)).with_service(name))
 }
 
 /// The fault for a name that is no deployment, replica or run.
@@ -131,5 +131,5 @@ fn unknown(state: &State, text: &str) -> Fault {
     let names = state.deployments.keys().map(DeploymentName::as_str).chain(replicas);
     let code = if text.contains('-') { ErrorCode::NotFound } else { ErrorCode::DeploymentNotFound };
     let fault = Fault::new(code, format!("there is no deployment or replica named \"{text}\""));
-    fault.suggesting(text, names).with("name", text)
+    fault.suggesting(text, names).with_name(text)
 }

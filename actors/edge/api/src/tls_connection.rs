@@ -124,7 +124,7 @@ impl Connection {
             let message = format!(
                 "this node accepts {PER_TOKEN} connections per token and {AUTHENTICATED_MAX} in total"
             );
-            return Err(Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 1));
+            return Err(Fault::new(ErrorCode::TooManyRequests, message).with_retry_after_seconds(1));
         }
         self.token.replace(Some(token));
         if let Some(reader) = self.reader.take() {

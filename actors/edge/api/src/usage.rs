@@ -76,7 +76,7 @@ fn missing(host: &str, fault: &Fault) -> Fault {
         ErrorCode::VersionSkew => "its daemon is too old to keep any; upgrade it",
         _ => fault.message.as_str(),
     };
-    Fault::new(fault.code, format!("no figures from {host}: {reason}")).with("host", host)
+    Fault::new(fault.code, format!("no figures from {host}: {reason}")).with_host(host)
 }
 
 fn over_limit(host: &str, kind: UsageKind) -> Fault {
@@ -85,5 +85,5 @@ fn over_limit(host: &str, kind: UsageKind) -> Fault {
         UsageKind::Nodes | UsageKind::Services => (SERVICES_MAX, "services"),
     };
     let message = format!("{host} keeps the figures of {limit} {subjects}, and has had more");
-    Fault::new(ErrorCode::Unsupported, message).with("host", host)
+    Fault::new(ErrorCode::Unsupported, message).with_host(host)
 }

@@ -241,8 +241,7 @@ impl Watcher {
             };
         }
         let message = format!("deployment \"{}\" was deleted meanwhile", self.name);
-        let error =
-            Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", &self.name);
+        let error = Fault::new(ErrorCode::DeploymentNotFound, message).with_deployment(&self.name);
         self.ended_without_deployment(error, DeploymentState::Deleted)
     }
 
@@ -310,7 +309,7 @@ impl Watcher {
         let mut warnings = self.rollback_warnings(state);
         warnings.extend(state.unawaited_notices(&self.name));
         let service = self.service.as_ref().map(ServiceName::as_str);
-        warnings.retain(|warning| service.is_none() || warning.detail("service") == service);
+        warnings.retain(|warning| service.is_none() || warning.service() == service);
         warnings
     }
 
@@ -321,7 +320,7 @@ impl Watcher {
         }
         if deployment.deleting.is_some() {
             let message = format!("deployment \"{}\" is being deleted", self.name);
-            return Some(Fault::new(ErrorCode::Conflict, message).with("operation", "delete"));
+            return Some(Fault::new(ErrorCode::Conflict, message).during_deletion());
         }
         if self.query.goal == WaitFor::Stopped {
             return None;

@@ -15,11 +15,6 @@ use jaco_runtime::{DriverHandle, LogError, LogQuery, LogSource};
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
 
-/// The `reason` of a read that has waited for its engine in vain.
-const STALLED: &str = "stalled";
-/// The `reason` of a read that ends before the kept lines of a removed container.
-const NOT_KEPT: &str = "not_kept";
-
 /// Selects lines of an instance's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
@@ -112,7 +107,7 @@ impl ReadLogs {
             let container = status.container_id.unwrap_or_else(|| id.to_string());
             let engine = driver.connected_engine().await.ok_or_else(|| {
                 Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
-                    .with("op", "logs")
+                    .with_engine_operation("logs")
             })?;
             if let Some(EndedRun { until }) = ended_run {
                 let narrowed = driver.ended_run(&engine, &container, LogQuery { until, ..query });
@@ -159,13 +154,13 @@ fn rfc3339(ns: u64) -> String {
 }
 
 fn fault(error: &LogError) -> Fault {
-    let fault = |code| Fault::new(code, error.to_string()).with("op", "logs");
+    let fault = |code| Fault::new(code, error.to_string()).with_engine_operation("logs");
     match error {
         LogError::Missing(_) => fault(ErrorCode::NotFound),
-        LogError::NotKept => fault(ErrorCode::NotFound).with("reason", NOT_KEPT),
+        LogError::NotKept => fault(ErrorCode::NotFound).before_kept_log(),
         LogError::Unreadable { .. } => fault(ErrorCode::Unsupported),
         LogError::Engine { .. } => fault(ErrorCode::DockerError),
-        LogError::Stalled => fault(ErrorCode::DockerError).with("reason", STALLED),
+        LogError::Stalled => fault(ErrorCode::DockerError).with_stalled_log(),
     }
 }
 

@@ -61,7 +61,7 @@ fn custom_certificate_expiry(state: &State, host: &str) -> Option<Result<WallMs,
 async fn facts_of(rpc: &Rpc, node: NodeId, look: FactsRequest) -> (NodeId, Result<Facts, String>) {
     // The explanation names the host itself.
     let reason = |fault: Fault| {
-        let host = format!("{}: ", fault.detail("host").unwrap_or_default());
+        let host = format!("{}: ", fault.host().unwrap_or_default());
         fault.message.trim_start_matches(&host).to_owned()
     };
     // This node's own engine may hang too.

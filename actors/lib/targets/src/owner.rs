@@ -169,7 +169,7 @@ fn not_owned(owner: &Owner, writer: &Owner) -> Fault {
 fn unreadable() -> Fault {
     let message = format!("{FILE} in the target is damaged, or from a newer release");
     let hint = "if it is damaged, delete it and add the target again with --password-file";
-    Fault::new(ErrorCode::TargetUnavailable, message).with("reason", "damaged").with("hint", hint)
+    Fault::new(ErrorCode::TargetUnavailable, message).with_damaged_file().with("hint", hint)
 }
 
 fn missing() -> Fault {

@@ -25,5 +25,5 @@ pub async fn probe(store: &dyn Store, may_delete: bool) -> Result<(), Fault> {
 
 fn not_listed(path: &str) -> Fault {
     let message = format!("the target does not list {path}, which was just written");
-    Fault::new(ErrorCode::TargetUnavailable, message).with("reason", "damaged")
+    Fault::new(ErrorCode::TargetUnavailable, message).with_damaged_file()
 }

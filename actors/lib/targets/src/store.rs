@@ -81,7 +81,7 @@ impl dyn Store + '_ {
             return Ok(());
         }
         let message = format!("the target does not return {path} as it was written");
-        Err(Fault::new(ErrorCode::TargetUnavailable, message).with("reason", "damaged"))
+        Err(Fault::new(ErrorCode::TargetUnavailable, message).with_damaged_file())
     }
 
     /// Returns the files at any depth below a directory, in no order.

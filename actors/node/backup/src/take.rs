@@ -129,7 +129,7 @@ impl Backups {
     fn permit(&self) -> Result<OwnedSemaphorePermit, Fault> {
         self.permits.clone().try_acquire_owned().map_err(|_| {
             let message = format!("this node is writing {RUNNING_MAX} backups already");
-            Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
+            Fault::new(ErrorCode::TooManyRequests, message).with_retry_after_seconds(5)
         })
     }
 

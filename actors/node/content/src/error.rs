@@ -37,7 +37,7 @@ impl From<Error> for Fault {
                             --extract` takes the content from a backup, and `jaco cluster \
                             reset-keys` gives it up";
                 let fault = Fault::new(ErrorCode::StorageFailed, error.to_string());
-                return fault.with("path", path.display()).with("hint", hint);
+                return fault.with_path(path.display()).with("hint", hint);
             }
             Error::Io(error) if error.kind() == io::ErrorKind::StorageFull => ErrorCode::StorageLow,
             Error::Io(_) | Error::NoKey => ErrorCode::StorageFailed,

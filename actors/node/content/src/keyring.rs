@@ -127,7 +127,7 @@ impl Store {
             let fault = match reply.map_err(Fault::from) {
                 Ok(()) => intact(node),
                 // A member that is still starting fails too, but does not name its seal key.
-                Err(fault) if fault.detail("path").is_some() => continue,
+                Err(fault) if fault.path().is_some() => continue,
                 Err(_) => {
                     let host = host_of(&state, node);
                     let message = format!("{host} may have the data keys, and does not respond");

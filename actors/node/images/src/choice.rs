@@ -1,6 +1,7 @@
 //! Chooses among the images that share a name, before and after a registry is queried.
 
 use jaco_model::entity::{ImagePin, StoredImage};
+use jaco_model::error::PullReason;
 use jaco_model::image::is_under;
 use jaco_model::spec::PullPolicy;
 use jaco_model::view::EngineImage;
@@ -107,9 +108,9 @@ pub(crate) fn fall_back(
     stored: Option<&StoredImage>,
 ) -> Result<ResolvedImage, Fault> {
     let hint = "check the name; a private image needs `docker login` or `jaco registry login`";
-    match (fault.detail("reason"), stored) {
-        (Some("auth"), None) => Err(fault.with("hint", hint)),
-        (Some("no_platform"), _) | (_, None) => Err(fault),
+    match (fault.pull_reason(), stored) {
+        (Some(PullReason::Auth), None) => Err(fault.with("hint", hint)),
+        (Some(PullReason::NoPlatform), _) | (_, None) => Err(fault),
         (_, Some(image)) => {
             let warning = format!("{}; the cluster's copy is used", fault.message);
             Ok(from_store(reference, image, Some(warning)))

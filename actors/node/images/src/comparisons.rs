@@ -4,6 +4,7 @@ use crate::calls::Compare;
 use crate::{Images, failed};
 use jaco_image_follow_core::{Candidate, TagLookup};
 use jaco_model::entity::ImagePin;
+use jaco_model::error::PullReason;
 use jaco_model::image::familiar;
 use jaco_model::spec::PullPolicy;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId};
@@ -118,5 +119,5 @@ impl Images {
 
 fn is_registry_outage(fault: &Fault) -> bool {
     fault.code == ErrorCode::ImagePullFailed
-        && matches!(fault.detail("reason"), Some("network" | "rate_limited"))
+        && fault.pull_reason().is_some_and(PullReason::is_outage)
 }

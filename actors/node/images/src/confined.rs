@@ -9,6 +9,7 @@ use crate::choice::{self, Candidates, Choice};
 use crate::stored::missing_image;
 use crate::{Images, failed, nameless};
 use jaco_model::entity::{ImagePin, StoredImage};
+use jaco_model::error::PullReason;
 use jaco_model::image::is_under;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
 use jaco_model::view::{EngineImage, ProjectFiles};
@@ -178,13 +179,15 @@ fn fall_back(
     own: Option<&ImagePin>,
     withheld: Option<ReachItem>,
 ) -> Result<ResolvedImage, Fault> {
-    match (fault.detail("reason"), own, withheld) {
-        (Some("no_platform"), ..) => Err(fault),
+    match (fault.pull_reason(), own, withheld) {
+        (Some(PullReason::NoPlatform), ..) => Err(fault),
         (_, Some(own), _) => {
             let warning = format!("{}; the deployment's image is kept", fault.message);
             Ok(ResolvedImage { warning: Some(warning), ..own.clone().into() })
         }
-        (Some("auth"), None, Some(withheld)) => Err(beyond_reach(deployment, &[withheld])),
+        (Some(PullReason::Auth), None, Some(withheld)) => {
+            Err(beyond_reach(deployment, &[withheld]))
+        }
         _ => Err(fault.with("hint", SOURCES)),
     }
 }

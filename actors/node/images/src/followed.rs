@@ -26,7 +26,7 @@ impl Images {
         if tag.is_confined && self.is_other_image(&self.state(), &tag.deployment, &pin).await? {
             let message =
                 format!("{reference}: the registry names an image that was built on a node");
-            return Err(Fault::new(ErrorCode::Forbidden, message).with("image", reference));
+            return Err(Fault::new(ErrorCode::Forbidden, message).with_image(reference));
         }
         let equal_digests = self.find_equal_digests(tag, &pin.digest).await?;
         let mut found = FoundTag { digest: pin.digest, equal_digests, ..FoundTag::default() };
@@ -47,7 +47,7 @@ impl Images {
         let layout = self.read_config(&tag.deployment, image, &caller, true, |image| image.layout);
         layout.await?.ok_or_else(|| {
             let message = format!("{reference}: the image was removed before it could be read");
-            Fault::new(ErrorCode::ImagePullFailed, message).with("image", reference)
+            Fault::new(ErrorCode::ImagePullFailed, message).with_image(reference)
         })
     }
 }

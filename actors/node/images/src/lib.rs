@@ -105,10 +105,10 @@ impl fmt::Debug for Images {
 fn failed(image: &str) -> impl FnOnce(PullFault) -> Fault {
     move |fault| {
         let failure = Fault::new(ErrorCode::ImagePullFailed, format!("{image}: {}", fault.message))
-            .with("image", image)
-            .with("reason", fault.reason.as_str());
+            .with_image(image)
+            .with_pull_reason(fault.reason);
         match fault.retry_after_ms {
-            Some(delay) => failure.with("retry_after_ms", delay),
+            Some(delay) => failure.with_retry_after_ms(delay),
             None => failure,
         }
     }

@@ -203,5 +203,5 @@ fn load_failed(fault: &PullFault) -> Fault {
 pub(crate) fn missing_image(reference: &str) -> Fault {
     let fault =
         Fault::new(ErrorCode::NotFound, format!("Docker on the node has no image {reference}"));
-    fault.with("kind", "image").with("image", reference)
+    fault.with("kind", "image").with_image(reference)
 }

@@ -179,7 +179,7 @@ async fn pass_output(process: &Process, sender: &mpsc::Sender<Item>) -> Result<(
             let exit = process.explain_exit(code).await;
             let fault =
                 Fault { message: exit.to_string(), ..exit.fault(ErrorCode::BackupFailed, "") };
-            Err(if text.is_empty() { fault } else { fault.with(jaco_state::OUTPUT_DETAIL, text) })
+            Err(if text.is_empty() { fault } else { fault.with_output(text) })
         }
     }
 }

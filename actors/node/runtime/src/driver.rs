@@ -433,7 +433,7 @@ impl Inner {
 /// The fault of a request while [`DriverHandle::engine`] is `None`.
 pub fn engine_unavailable() -> Fault {
     Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
-        .with("op", EngineFault::CONNECT)
+        .with_engine_operation(EngineFault::CONNECT)
 }
 
 fn misrouted() -> Fault {

@@ -27,8 +27,7 @@ pub(crate) async fn run(
 ) -> Result<u8, Fault> {
     let terminal = request.terminal.map(|size| (size.columns, size.rows));
     let started = await_start(&session, terminal, progress).await;
-    let attached =
-        Attached(Arc::new(started.map_err(|fault| fault.with("outcome", "not_started"))?));
+    let attached = Attached(Arc::new(started.map_err(|fault| fault.before_start())?));
     let process = &*attached.0;
     let has_terminal = process.is_terminal_run();
     // The first data tells the client that its keys now go to the program.

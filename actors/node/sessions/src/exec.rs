@@ -145,7 +145,9 @@ async fn start(session: &Session, id: &str, request: &ExecRequest) -> Result<Pro
             }
             Err(NotStarted::Refused(reason)) => {
                 let message = format!("{}: {reason}", session.container.instance);
-                return Err(Fault::new(ErrorCode::DockerError, message).with("op", "exec"));
+                return Err(
+                    Fault::new(ErrorCode::DockerError, message).with_engine_operation("exec")
+                );
             }
             Err(NotStarted::Engine(fault)) => return Err(engine_fault(&session.container, &fault)),
         }

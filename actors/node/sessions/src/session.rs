@@ -163,7 +163,7 @@ impl Output {
 /// Converts an error of the engine.
 pub(crate) fn engine_fault(container: &Container, fault: &EngineFault) -> Fault {
     Fault::new(ErrorCode::DockerError, format!("{}: {}", container.instance, fault.reason))
-        .with("op", fault.op)
+        .with_engine_operation(fault.op)
 }
 
 /// Returns the frames as they are sent, with pings in between.

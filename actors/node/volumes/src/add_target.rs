@@ -169,7 +169,7 @@ impl Volumes {
         probed.map_err(|fault| {
             let host = host_of(&self.state(), node);
             let message = format!("the probe from {host} has failed: {}", fault.message);
-            Fault { message, ..fault }.with("host", host)
+            Fault { message, ..fault }.with_host(host)
         })
     }
 }
@@ -266,7 +266,7 @@ fn not_moved(BackupTarget { name, url, .. }: &BackupTarget) -> Fault {
     let hint =
         "to move the target, copy all its files there first; a new target needs another name";
     let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "target");
-    fault.with("name", name).with("hint", hint)
+    fault.with_name(name).with("hint", hint)
 }
 
 /// Tries what the cluster will do with a target. It writes nothing into that of another cluster.

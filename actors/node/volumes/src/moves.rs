@@ -132,19 +132,19 @@ fn from_this_node(volumes: &Volumes, mut fault: Fault) -> Fault {
 
 /// Names this node in an error, unless the error names one.
 pub(crate) fn naming_this_node(volumes: &Volumes, mut fault: Fault) -> Fault {
-    if fault.detail("host").is_some() {
+    if fault.host().is_some() {
         return fault;
     }
     if volumes.cluster.me().is_none() {
         // It does not know its name yet, and the message is read on other nodes.
         fault.message = format!("one of the two nodes is not ready: {}", fault.message);
-        return fault.with("host", volumes.host());
+        return fault.with_host(volumes.host());
     }
     let host = volumes.host();
     if !fault.message.starts_with(&format!("{host} ")) {
         fault.message = format!("{host}: {}", fault.message);
     }
-    fault.with("host", host)
+    fault.with_host(host)
 }
 
 fn code_in_move(code: ErrorCode) -> ErrorCode {

@@ -96,7 +96,7 @@ impl Volumes {
 
 fn too_many_readers(host: &str) -> Fault {
     let message = format!("{host} reads {READERS_MAX} backups already");
-    Fault::new(ErrorCode::TooManyRequests, message).with("retry_after", 5)
+    Fault::new(ErrorCode::TooManyRequests, message).with_retry_after_seconds(5)
 }
 
 struct Export(mpsc::Sender<Vec<u8>>);

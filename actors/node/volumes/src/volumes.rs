@@ -173,7 +173,7 @@ pub(crate) fn cluster_id(state: &State) -> String {
 pub(crate) fn engine_fault(fault: EngineFault) -> Fault {
     let code = fault.code_or(ErrorCode::DockerError);
     let EngineFault { op, reason, .. } = fault;
-    Fault::new(code, format!("{op}: {reason}")).with("op", op)
+    Fault::new(code, format!("{op}: {reason}")).with_engine_operation(op)
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ impl BuildStep {
 
     fn invalid(&self, field: &str, problem: &str) -> Fault {
         let path = format!("services.{}.build{field}", self.service);
-        Fault::new(ErrorCode::ValidationFailed, format!("{path}: {problem}")).with("path", path)
+        Fault::new(ErrorCode::ValidationFailed, format!("{path}: {problem}")).with_path(path)
     }
 }
 

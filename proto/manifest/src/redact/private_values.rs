@@ -16,9 +16,6 @@ use jaco_model::spec::{DeploymentSpec, ObjectKind, ServiceSpec};
 use std::collections::BTreeSet;
 use std::fmt;
 
-/// The details of a fault that have the text of the engine or a program.
-const FOREIGN_DETAILS: [&str; 2] = ["output", "reason"];
-
 /// The values to hide, in each of their spellings. `Debug` shows none.
 pub struct PrivateValues(BTreeSet<String>);
 
@@ -58,17 +55,13 @@ impl PrivateValues {
     /// Hides the values in the fault of an engine's operation, a hook or a check. Returns any other
     /// fault unchanged.
     pub fn hide_in_fault(&self, mut fault: Fault) -> Fault {
-        let has_foreign_text =
-            ["op", "hook", "output"].iter().any(|key| fault.detail(key).is_some());
-        if !has_foreign_text {
+        if !fault.has_foreign_text() {
             return fault;
         }
         let (own, foreign) = fault.message.split_at(start_of_foreign_text(&fault));
         fault.message = format!("{own}{}", self.hide_in_text(foreign));
-        for key in FOREIGN_DETAILS {
-            if let Some(text) = fault.details.get_mut(key) {
-                *text = self.hide_in_text(text);
-            }
+        for text in fault.foreign_texts_mut() {
+            *text = self.hide_in_text(text);
         }
         fault
     }
@@ -83,7 +76,7 @@ impl fmt::Debug for PrivateValues {
 /// Returns the place at which the message repeats the foreign detail, or else its start. The words
 /// before it are JACO's, and a gap in them would give a value such as `healthcheck` away.
 fn start_of_foreign_text(fault: &Fault) -> usize {
-    let Some(text) = FOREIGN_DETAILS.iter().find_map(|key| fault.detail(key)) else { return 0 };
+    let Some(text) = fault.foreign_text() else { return 0 };
     match text.replace(char::is_control, " ").trim() {
         "" => fault.message.len(),
         line => fault.message.find(line).unwrap_or(0),

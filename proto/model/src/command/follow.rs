@@ -126,7 +126,7 @@ impl FollowFinding {
 
 fn passes(fault: &Fault) -> bool {
     use ErrorCode::{NodeFenced, NotFound, RevisionConflict, StorageCorrupt, StorageFailed};
-    let lacks_image = fault.code == NotFound && fault.detail("image").is_some();
+    let lacks_image = fault.code == NotFound && fault.image().is_some();
     fault.code.is_retryable()
         || lacks_image
         || matches!(fault.code, RevisionConflict | StorageFailed | StorageCorrupt | NodeFenced)
@@ -134,7 +134,7 @@ fn passes(fault: &Fault) -> bool {
 
 fn needs_person(fault: &Fault) -> bool {
     use ErrorCode::{AlreadyExists, Forbidden, InUse, PrivilegedRequired};
-    fault.detail("confirm").is_some()
+    fault.confirmation().is_some()
         || matches!(fault.code, Forbidden | PrivilegedRequired | AlreadyExists | InUse)
 }
 

@@ -52,7 +52,7 @@ impl Approval {
 impl Consent {
     /// Returns the consent that would overcome a refusal, if there is one.
     pub fn asked_by(refusal: &Fault) -> Option<Consent> {
-        match (refusal.detail("confirm"), refusal.code) {
+        match (refusal.confirmation(), refusal.code) {
             (Some("change_data"), _) => Some(Consent::ChangeData),
             (Some("drop_guards"), _) => Some(Consent::DropGuards),
             (Some("share_data"), _) => Some(Consent::ShareData),
@@ -65,7 +65,7 @@ impl Consent {
 
     /// Builds the refusal that asks for [`Consent::PublishRoutes`].
     pub fn ask_about_routes(risks: &[String]) -> Fault {
-        Fault::new(ErrorCode::Usage, risks.join("; ")).with("confirm", "publish_routes")
+        Fault::new(ErrorCode::Usage, risks.join("; ")).with_confirmation("publish_routes")
     }
 
     /// Builds the refusal that asks for [`Consent::ChangeData`]. The count comes first, because a
@@ -76,6 +76,6 @@ impl Consent {
             count => format!(" in {count} ways"),
         };
         let message = format!("{subject} puts data at risk{count}: {}", changes.join("; "));
-        Fault::new(ErrorCode::InUse, message).with("confirm", "change_data")
+        Fault::new(ErrorCode::InUse, message).with_confirmation("change_data")
     }
 }

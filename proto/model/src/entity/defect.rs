@@ -72,8 +72,8 @@ impl Defect {
             Defect::ClockSkew => (ErrorCode::ClockSkew, "has a wrong clock"),
         };
         Fault::new(code, format!("{host} {inability}: {cause}"))
-            .with("host", host)
-            .with("condition", self.as_str())
+            .with_host(host)
+            .with_condition(self.as_str())
             .with("hint", self.remedy(host, &cause.to_lowercase()))
     }
 

@@ -210,7 +210,9 @@ impl InstanceStatus {
 
     /// Returns true if the instance is not running because its node's engine does not respond.
     pub fn awaits_engine(&self) -> bool {
-        self.fault.as_ref().is_some_and(|fault| fault.detail("op") == Some(InstanceStatus::CONNECT))
+        self.fault
+            .as_ref()
+            .is_some_and(|fault| fault.engine_operation() == Some(InstanceStatus::CONNECT))
     }
 
     /// Returns true if the leader may count on the instance's [`DataLease`].

@@ -120,7 +120,7 @@ impl EntrySettings {
             format!("set {} to {}", EntrySettings::DNS, prose::alternatives(usable))
         };
         let fault = EntrySettings::invalid(EntrySettings::DNS, "unknown", &cause);
-        Err(fault.with("host", host).with("hint", hint))
+        Err(fault.with_host(host).with("hint", hint))
     }
 
     /// Builds the `validation_failed` error for one of the keys.

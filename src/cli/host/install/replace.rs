@@ -86,9 +86,9 @@ fn roll_back(globals: &Globals, target: &Target, gate: &Gate, undo: &Undo, unmet
     };
     let message = format!("the new daemon {}; {outcome}", unmet.reason);
     Fault::new(ErrorCode::UpgradeFailed, message)
-        .with("host", &gate.node)
+        .with_host(&gate.node)
         .with("gate", unmet.gate)
-        .with("rolled_back", restored.is_ok())
+        .with_rolled_back(restored.is_ok())
         .with("hint", "`journalctl --unit jaco` there shows the cause")
         .into()
 }

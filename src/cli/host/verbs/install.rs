@@ -206,7 +206,7 @@ pub(super) fn failure(error: Error) -> Failure {
             Fault::new(ErrorCode::PermissionDenied, message).with("hint", "run it with sudo")
         }
         Error::File { path, source } if source.kind() == std::io::ErrorKind::PermissionDenied => {
-            Fault::new(ErrorCode::PermissionDenied, message).with("path", path)
+            Fault::new(ErrorCode::PermissionDenied, message).with_path(path)
         }
         Error::File { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => {
             let hint =
@@ -218,7 +218,7 @@ pub(super) fn failure(error: Error) -> Failure {
         Error::Data(_) => Fault::new(ErrorCode::VersionSkew, message)
             .with("have", jaco_release::VERSION)
             .with("hint", "install the version that runs here, or a newer one"),
-        Error::Member(_) => Fault::new(ErrorCode::InUse, message).with("kind", "node").with(
+        Error::Member(_) => Fault::new(ErrorCode::InUse, message).about_node().with(
             "hint",
             "--force removes only the program; --purge takes this host out of its cluster first",
         ),

@@ -129,7 +129,7 @@ impl Session<'_> {
             if !ownership.is(&applied_at) {
                 let message = format!("{name} runs in this host's cluster already");
                 return Err(Fault::new(ErrorCode::AlreadyExists, message)
-                    .with("deployment", name)
+                    .with_deployment(name)
                     .with("hint", "`jaco apply` changes it; `jaco up` would remove it at the end")
                     .into());
             }
@@ -247,7 +247,7 @@ fn wait_for_engine(client: &Client) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Fault::new(ErrorCode::DockerError, "the Docker Engine does not answer")
-        .with("op", "connect")
+        .with_engine_operation("connect")
         .with("hint", "is Docker running, and may this user use its socket?")
         .into())
 }

@@ -184,7 +184,7 @@ impl<'a, 'b> Login<'a, 'b> {
             .unwrap_or_default();
         let opened = self.open(Destination { user, host, port });
         opened.map(|(member, _)| member).map_err(|failure| match failure.fault() {
-            Some(fault) if fault.detail("server").is_some() => {
+            Some(fault) if fault.server().is_some() => {
                 fault.clone().with("node", &node.hostname).with("hint", NAME_LOGINS).into()
             }
             _ => failure,

@@ -12,7 +12,7 @@ const PACE: Pace = Pace::doubling_ms(250, 4_000);
 /// Returns true for an apply that is refused only until a deletion has finished.
 pub(super) fn meets_deletion(failure: &Failure) -> bool {
     failure.is(ErrorCode::Conflict)
-        && failure.fault().is_some_and(|fault| fault.detail("operation") == Some("delete"))
+        && failure.fault().is_some_and(|fault| fault.is_during_deletion())
 }
 
 /// The wait for a deletion.
@@ -58,5 +58,5 @@ impl Deletion {
 fn waiting_line(refusal: &Fault) -> String {
     // The message goes on with the advice to try again.
     let fact = refusal.message.split(';').next().unwrap_or_default();
-    format!("Waiting for a deletion: {}", refusal.detail("reason").unwrap_or(fact))
+    format!("Waiting for a deletion: {}", refusal.reason().unwrap_or(fact))
 }

@@ -17,7 +17,7 @@ pub(crate) fn all(client: &Client, checked: &Checked) -> Vec<Fault> {
     let other = other.map(|fact| name_taken(&checked.documents.name, &fact));
     let risks = route_risks(client, checked).into_iter();
     let risks = risks.map(|risk| Fault::new(ErrorCode::Usage, risk));
-    other.into_iter().chain(risks).map(|question| question.with("confirm", "yes")).collect()
+    other.into_iter().chain(risks).map(|question| question.with_confirmation("yes")).collect()
 }
 
 /// Asks for confirmation if a name derived from the directory would replace another project's
@@ -50,7 +50,7 @@ fn other_project(client: &Client, choice: &NameChoice, origin: &Origin) -> Optio
 
 fn name_taken(name: &str, fact: &str) -> Fault {
     Fault::new(ErrorCode::AlreadyExists, format!("deployment {fact}"))
-        .with("deployment", name)
+        .with_deployment(name)
         .with("hint", format!("{}; --yes applies these files to it", naming_advice(name)))
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn route_risks(client: &Client, checked: &Checked) -> Vec<String> {
 /// data, and the user agrees.
 pub(super) fn confirm_sharing(globals: &Globals, failure: &Failure) -> Result<bool, Failure> {
     let Some(fault) = failure.fault() else { return Ok(false) };
-    if fault.detail("confirm") != Some("share_data") {
+    if !fault.asks_to_share_data() {
         return Ok(false);
     }
     if globals.yes || !has_terminal() {

@@ -96,7 +96,7 @@ fn discard_log(globals: &Globals, client: &Client) -> Outcome {
         let message = "this node is in no conflict with a rescue, so there is nothing to discard";
         return Err(Fault::new(ErrorCode::Conflict, message).into());
     };
-    let commands = conflict.detail("commands").unwrap_or_default().lines();
+    let commands = conflict.lost_commands().unwrap_or_default().lines();
     eprint_line(
         format!("{}\n{}", conflict.message, list("Commands to give up", commands)).trim_end(),
     );

@@ -147,12 +147,12 @@ pub(super) fn check_output<E>(written: Result<io::Result<()>, E>) -> Result<(), 
 pub(super) fn explain_cut(failure: Failure) -> Failure {
     let Some(fault) = failure.fault().cloned() else { return failure };
     let fate = match fault.code {
-        _ if fault.detail("outcome") == Some("not_started") => return failure,
+        _ if fault.is_before_start() => return failure,
         ErrorCode::Canceled | ErrorCode::TokenRevoked | ErrorCode::TokenExpired => {
             "the command was killed"
         }
         ErrorCode::Unreachable | ErrorCode::NodeUnreachable => "the command may have gone on",
-        ErrorCode::DockerError if fault.detail("op") == Some("wait") => {
+        ErrorCode::DockerError if fault.engine_operation() == Some("wait") => {
             "the command may have gone on"
         }
         _ => return failure,

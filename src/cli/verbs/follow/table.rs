@@ -47,7 +47,7 @@ pub(crate) fn section(globals: &Globals, follows: &[FollowView]) -> String {
 
 fn advice(follow: &FollowView) -> Vec<String> {
     let Some(reason) = &follow.reason else { return Vec::new() };
-    let lines = ["hint", "next"].into_iter().filter_map(|key| reason.detail(key));
+    let lines = [reason.detail("hint"), reason.detail("next")].into_iter().flatten();
     lines.filter(|line| !reason.message.contains(line)).map(one_line).collect()
 }
 

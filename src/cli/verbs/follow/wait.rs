@@ -113,5 +113,5 @@ pub(super) fn require_applied(follow: &FollowView) -> Outcome {
     }
     let (None, Some(reason)) = (follow.revision, &follow.reason) else { return Ok(()) };
     let now = format!("the follow of {} is in the state {}", follow.deployment, follow.state);
-    Err(reason.clone().with("now", now).with(Failure::EXIT_CODE, 1).into())
+    Err(reason.clone().with("now", now).with_exit_status(1).into())
 }

@@ -227,7 +227,7 @@ fn timeout_in_move(host: &str, observation: Observation<'_>) -> Fault {
         message += &format!(", and waits for the move of {group}, which is {phase}");
     }
     let hint = "run the command again to follow the drain; `jaco status` shows the move";
-    Fault::new(ErrorCode::DrainTimeout, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::DrainTimeout, message).with_host(host).with("hint", hint)
 }
 
 fn is_drained(node: &NodeView) -> bool {
@@ -259,7 +259,7 @@ fn drain_timeout_error(
     } else {
         "`jaco status` shows why; --force ends runs, and stops replicas that cannot move"
     };
-    let fault = Fault::new(ErrorCode::DrainTimeout, message).with("host", host).with("hint", hint);
+    let fault = Fault::new(ErrorCode::DrainTimeout, message).with_host(host).with("hint", hint);
     if !node.remaining.is_empty() {
         return Ok(work::with_remaining(fault, node));
     }

@@ -221,7 +221,7 @@ fn read_wrapped(input: impl BufRead) -> std::io::Result<String> {
 
 fn from_file(path: &str) -> Result<String, Failure> {
     let text = user_file::read(path, Form::Document)
-        .map_err(|error| io_fault("read", Path::new(path), &error).with("path", path))?;
+        .map_err(|error| io_fault("read", Path::new(path), &error).with_path(path))?;
     Ok(find_token(&text).map_err(|fault| fault.with("source", path))?)
 }
 

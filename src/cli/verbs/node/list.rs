@@ -20,7 +20,7 @@ pub(super) fn find(nodes: Vec<NodeView>, host: &str) -> Result<NodeView, Failure
     let found = nodes.into_iter().find(|node| node.hostname == host);
     found.ok_or_else(|| {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no node named \"{host}\""));
-        fault.with("kind", "node").with("name", host).into()
+        fault.about_node().with_name(host).into()
     })
 }
 

@@ -8,14 +8,12 @@ use crate::watch::{Query, Watch, registry_of};
 use crate::{Effect, FoundTag, TagLookup};
 use jaco_kit_core::{OpId, OpIds};
 use jaco_model::command::{TagChange, TagStep};
+use jaco_model::error::PullReason;
 use jaco_model::image::HUB;
 use jaco_model::view::TagChecks;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::State;
 use std::collections::BTreeMap;
-
-/// The `reason` in the error for a 429.
-const RATE_LIMITED: &str = "rate_limited";
 
 /// A deployment, and a canonical reference that it follows.
 type TagKey = (DeploymentName, String);
@@ -157,7 +155,7 @@ impl Lookups {
                     TagStep::found(found.head_for(deployment).to_owned(), found.layouts.clone())
                 });
             }
-            Err(fault) if fault.detail("reason") == Some(RATE_LIMITED) => {
+            Err(fault) if fault.pull_reason() == Some(PullReason::RateLimited) => {
                 let until = now.after(rate_limit_delay(&fault, self.limited_for(&running, now)));
                 self.limited.insert(running.registry.clone(), until);
                 rate_limited(&running.registry, until)
@@ -189,14 +187,14 @@ impl Lookups {
 /// Returns the delay that a 429 asks for, within limits. GHCR asks for a millisecond or less.
 /// If it names none, waiting for as long as the limit has `lasted` doubles the delay.
 fn rate_limit_delay(fault: &Fault, lasted: Millis) -> Millis {
-    let asked = fault.detail("retry_after_ms").and_then(|delay| delay.parse().ok());
+    let asked = fault.retry_after_ms();
     asked.map_or(lasted.max(RATE_LIMIT_FIRST_DELAY), Millis).clamp(RETRY_MIN, RATE_LIMIT_DELAY)
 }
 
 fn rate_limited(registry: &str, until: WallMs) -> TagStep {
     let message = format!("{registry} has had too many requests, and is not asked before {until}");
     let fault = Fault::new(ErrorCode::ImagePullFailed, message)
-        .with("reason", RATE_LIMITED)
+        .with_pull_reason(PullReason::RateLimited)
         .with("next", "set a rarer schedule in follow_image, or log in with `jaco registry login`");
     TagStep::failed(&fault, Some(until))
 }

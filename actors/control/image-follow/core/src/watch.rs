@@ -3,6 +3,7 @@
 use crate::settings::{LONG_GAP, NEW_OUTAGE, RETRY_MAX, RETRY_MIN};
 use jaco_model::command::TagStep;
 use jaco_model::entity::{FollowDuty, FollowedTag};
+use jaco_model::error::PullReason;
 use jaco_model::image::{HUB, is_under};
 use jaco_model::spec::FollowImage;
 use jaco_model::timetable::Timetable;
@@ -64,7 +65,7 @@ impl Watch {
     /// Returns true if the look-ups have only just begun to fail, as after one slow answer.
     pub(crate) fn has_new_outage(&self) -> bool {
         let Some(outage) = &self.tag.outage else { return false };
-        let may_pass = matches!(outage.fault.detail("reason"), Some("network" | "rate_limited"));
+        let may_pass = outage.fault.pull_reason().is_some_and(PullReason::is_outage);
         may_pass && self.checked_at() < outage.since.after(NEW_OUTAGE)
     }
 
@@ -137,8 +138,7 @@ pub(crate) fn must_record(image: &FollowedImage<'_>, result: &TagStep, now: Wall
         }
         // The message may differ each time, as it does by the port of a connection.
         (TagStep::Failed { fault, limited_until }, Some(outage)) => {
-            fault.detail("reason") != outage.fault.detail("reason")
-                || *limited_until != tag.limited_until
+            fault.reason() != outage.fault.reason() || *limited_until != tag.limited_until
         }
         _ => true,
     }

@@ -128,7 +128,7 @@ impl Fence {
             Fence::Superseded(epoch) => {
                 let message = format!("the cluster was rescued and goes on in epoch {epoch}");
                 let hint = "wait: this node follows as soon as it reaches a member of that epoch";
-                let fault = Fault::new(ErrorCode::EpochSuperseded, message).with("host", host);
+                let fault = Fault::new(ErrorCode::EpochSuperseded, message).with_host(host);
                 return fault.with("current_epoch", epoch).with("hint", hint);
             }
             Fence::Duplicate(address) => return duplicate_fault(host, address),
@@ -146,7 +146,7 @@ impl Fence {
             ),
         };
         let fault = Fault::new(code, format!("{message} at index {index}"));
-        fault.with("host", host).with("index", index).with("hint", hint)
+        fault.with_host(host).with("index", index).with("hint", hint)
     }
 }
 
@@ -157,6 +157,6 @@ fn duplicate_fault(host: &NodeName, address: &str) -> Fault {
     let hint = "to use this host and its volumes instead, stop the daemon of the other and run \
                 `jaco node rejoin` here. To add this host as a new node, stop its daemon, empty \
                 its data directory, give it its own hostname and join it";
-    let fault = Fault::new(ErrorCode::NodeFenced, message).with("host", host);
+    let fault = Fault::new(ErrorCode::NodeFenced, message).with_host(host);
     fault.with("address", address).with("hint", hint)
 }

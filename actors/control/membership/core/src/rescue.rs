@@ -203,7 +203,7 @@ pub fn check_lineage_change(
         let mut listed = lacking.iter().take(LISTED_MAX).cloned().collect::<Vec<_>>();
         let more = lacking.len() - listed.len();
         listed.extend((more > 0).then(|| format!("and {more} more")));
-        Err(fault.with("commands", listed.join("\n")).with("hint", hint))
+        Err(fault.with_lost_commands(listed.join("\n")).with("hint", hint))
     };
     let hint = "`jaco cluster recover --discard` gives them up and follows";
     if report.standing != Standing::Member {

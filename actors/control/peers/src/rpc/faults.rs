@@ -20,7 +20,7 @@ pub(super) fn encode<T: Payload>(result: Result<T, Fault>) -> CallResult {
 /// Decodes a reply or an item from `host`.
 pub(super) fn decode<T: Payload>(host: &str, result: CallResult) -> Result<T, Fault> {
     decode_with(result, |code, reason| {
-        Fault::new(code, format!("{host}: {reason}")).with("host", host)
+        Fault::new(code, format!("{host}: {reason}")).with_host(host)
     })
 }
 
@@ -46,10 +46,10 @@ fn decode_with<T: Payload>(
         CallError::Refused(text) => decode_fault(&text),
         CallError::UnknownMethod => Fault { code: ErrorCode::VersionSkew, ..unreachable },
         CallError::TooMany => {
-            Fault { code: ErrorCode::TooManyRequests, ..unreachable }.with("retry_after", 1)
+            Fault { code: ErrorCode::TooManyRequests, ..unreachable }.with_retry_after_seconds(1)
         }
         CallError::Unreachable => unreachable,
-        CallError::Timeout | CallError::Closed => unreachable.with("outcome", "unknown"),
+        CallError::Timeout | CallError::Closed => unreachable.with_unknown_outcome(),
     })
 }
 

@@ -58,5 +58,5 @@ pub(crate) fn explain(service: &mut Service<'_>) {
 fn awaits_command(command: &Run) -> Fault {
     let id = &command.id;
     let fault = Fault::new(ErrorCode::InUse, format!("moves once its command {id} has ended"));
-    fault.with("by", id).with("hint", format!("`jaco job cancel {id}` stops that command"))
+    fault.with_user(id).with("hint", format!("`jaco job cancel {id}` stops that command"))
 }

@@ -203,5 +203,5 @@ fn timed_out(phase: DataPhase, limit: Millis) -> Fault {
 
 fn node_down(state: &State, node: &NodeId) -> Fault {
     let host = host_of(state, node);
-    Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with("host", host)
+    Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with_host(host)
 }

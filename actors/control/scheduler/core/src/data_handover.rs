@@ -125,7 +125,7 @@ fn restored_node(
 /// Returns the name of the container whose data the instance waits for.
 pub(crate) fn awaited_writer(status: &InstanceStatus) -> Option<&str> {
     let fault = status.fault.as_ref().filter(|fault| fault.code == ErrorCode::InUse)?;
-    Some(fault.detail("by").unwrap_or_default())
+    Some(fault.user().unwrap_or_default())
 }
 
 /// The policy of placement over the links of a group: a link counts only if all replicas of the

@@ -109,7 +109,7 @@ fn may_still_run(state: &State, instance: &Instance) -> Fault {
     let message = format!("{host} does not report, and the job may still run there");
     let run = state.run_of(instance).map_or("RUN", |run| run.id.as_str());
     let hint = format!("bring {host} back, or give the run up with `jaco job cancel {run}`");
-    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint)
 }
 
 /// Returns the number of instances that `max_concurrent` lets start now.
@@ -143,6 +143,6 @@ pub(crate) fn explain_running(service: &mut Service<'_>) {
 
 fn awaits_previous_run(previous: &Instance) -> Fault {
     let message = format!("waits for the previous run, {}, to end", previous.id);
-    let fault = Fault::new(ErrorCode::InUse, message).with("by", &previous.id);
+    let fault = Fault::new(ErrorCode::InUse, message).with_user(&previous.id);
     fault.with("hint", "`jaco job cancel` stops that run")
 }

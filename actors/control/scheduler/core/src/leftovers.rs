@@ -64,5 +64,5 @@ fn may_still_write(state: &State, instance: &Instance) -> Fault {
     let host = jaco_state::host_of(state, &instance.node);
     let message = format!("{host} is down, and the replica may still write its data there");
     let hint = format!("bring {host} back, or run `jaco node remove --force {host}`");
-    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint)
 }

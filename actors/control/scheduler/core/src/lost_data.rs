@@ -37,7 +37,7 @@ fn reason_to_wait(state: &State, service: &Service<'_>, slot: &SlotView<'_>) -> 
 /// Builds the waiting reason for a host directory on a removed node.
 pub(crate) fn lost_path(tombstone: &Tombstone, path: &str) -> Fault {
     let fault = Fault::new(ErrorCode::VolumeWaiting, advice(path));
-    fault.with("host", &tombstone.name).with("volume", path)
+    fault.with_host(&tombstone.name).with("volume", path)
 }
 
 /// Explains the wait for a volume or path. The ways that keep the data come first.

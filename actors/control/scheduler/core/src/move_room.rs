@@ -102,7 +102,7 @@ fn check_way_back(state: &State, group: &DataGroup) -> Result<(), Fault> {
                  the move fails",
                 group.key, service.name, source.name
             );
-            let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", &source.name);
+            let fault = Fault::new(ErrorCode::Unschedulable, message).with_host(&source.name);
             return Err(fault.with("reason", CONSTRAINT).with("hint", ALLOW_BOTH_NODES));
         }
     }
@@ -215,7 +215,7 @@ fn unschedulable(group: &DataGroup, node: &Node, reason: &Reason) -> Fault {
         }
         _ => format!("choose another node with --to, or see `jaco why node {host}`"),
     };
-    let fault = Fault::new(ErrorCode::Unschedulable, message).with("host", host);
+    let fault = Fault::new(ErrorCode::Unschedulable, message).with_host(host);
     fault.with("reason", reason.code).with("hint", hint)
 }
 

@@ -89,7 +89,7 @@ pub(crate) fn step_while_locked(
     if let Some(lost) = instances.find(|own| own.node == work.source && lock.is_lost(own)) {
         let host = host_of(state, &work.source);
         let message = format!("{host} does not report the stop of {}", lost.id.replica);
-        let fault = Fault::new(ErrorCode::NodeLost, message).with("host", host);
+        let fault = Fault::new(ErrorCode::NodeLost, message).with_host(host);
         return Some(DataStep::Fail { operation, fault });
     }
     if lock.operation.phase == DataPhase::Stopping && lock.has_source_stopped() {

@@ -264,30 +264,30 @@ fn is_pinned(state: &State, service: &Service<'_>) -> bool {
 
 fn data_unavailable(node: &Node, data: &str, why: &str) -> Fault {
     let message = format!("its data is on {}, {why}", node.name);
-    Fault::new(ErrorCode::VolumeWaiting, message).with("host", &node.name).with("volume", data)
+    Fault::new(ErrorCode::VolumeWaiting, message).with_host(&node.name).with("volume", data)
 }
 
 fn resumes_with_node(node: &Node) -> Fault {
     let message = format!("{}; the replica resumes when the node is back", outage(node));
-    Fault::new(ErrorCode::NodeLost, message).with("host", &node.name)
+    Fault::new(ErrorCode::NodeLost, message).with_host(&node.name)
 }
 
 fn rescheduling_prevented(node: &Node) -> Fault {
     let message = format!("{}, and on_node_loss prevents rescheduling", outage(node));
-    let fault = Fault::new(ErrorCode::NodeLost, message).with("host", &node.name);
+    let fault = Fault::new(ErrorCode::NodeLost, message).with_host(&node.name);
     fault.with("held_by", "on_node_loss")
 }
 
 fn no_listed_host_free(node: &Node) -> Fault {
     let message = format!("{}, and every other listed host already has a replica", outage(node));
     let fault = Fault::new(ErrorCode::CannotSatisfyHostPlacement, message);
-    fault.with("host", &node.name).with("missing", &node.name)
+    fault.with_host(&node.name).with("missing", &node.name)
 }
 
 fn rescheduling_delayed(node: &Node, cause: &str) -> Fault {
     let message =
         format!("{}; the replica will be rescheduled unless the node recovers", outage(node));
-    Fault::new(ErrorCode::NodeLost, message).with("host", &node.name).with("held_by", cause)
+    Fault::new(ErrorCode::NodeLost, message).with_host(&node.name).with("held_by", cause)
 }
 
 fn outage(node: &Node) -> String {

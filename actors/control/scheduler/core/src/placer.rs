@@ -228,7 +228,7 @@ fn required_node(
 }
 
 fn missing_namespace_owner(owner: &ServiceName, state: &str) -> Fault {
-    waiting_reasons::awaits_namespace_owner(owner).with("state", state)
+    waiting_reasons::awaits_namespace_owner(owner).with_dependency_state(state)
 }
 
 /// Returns the measured memory use of the slot's lost instance, so that failover does not overload

@@ -15,6 +15,7 @@
 use crate::timers::PhaseTimer;
 use jaco_kit_core::Mono;
 use jaco_model::entity::{Instance, InstanceState, InstanceStatus};
+use jaco_model::error::PullReason;
 use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, Millis};
 use jaco_state::State;
@@ -29,9 +30,6 @@ const ENGINE_LIMIT_MIN: Millis = Millis::secs(60);
 
 /// Number of exits after which an instance that was never ready has failed.
 const START_EXITS_MAX: u32 = 3;
-
-/// Pull errors that a retry does not fix.
-const FINAL_PULL_REASONS: [&str; 3] = ["auth", "not_found", "no_platform"];
 
 /// Health of a new instance, for the purposes of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -219,7 +217,7 @@ fn immediate_failure(status: &InstanceStatus, ignored_exits: u32) -> Option<Faul
     if let Some(fault) = &status.fault
         && fault.code == ErrorCode::ImagePullFailed
     {
-        let is_final = FINAL_PULL_REASONS.contains(&fault.detail("reason").unwrap_or_default());
+        let is_final = fault.pull_reason().is_some_and(PullReason::is_final);
         return if is_final { Some(fault.clone()) } else { None };
     }
     if status.state == InstanceState::Failed {
@@ -247,7 +245,7 @@ fn pull_timeout(instance: &Instance) -> Fault {
     let known = instance.status.fault.clone();
     known.unwrap_or_else(|| {
         Fault::new(ErrorCode::ImagePullFailed, "the image was not pulled within 10 minutes")
-            .with("image", &instance.image.reference)
+            .with_image(&instance.image.reference)
     })
 }
 

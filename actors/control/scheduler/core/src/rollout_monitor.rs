@@ -101,14 +101,14 @@ fn error_of(state: &State, service: &Service<'_>, slot: &SlotView<'_>) -> Fault 
             slot.last_ended().and_then(last_error).unwrap_or_else(never_ready)
         }
     };
-    let mut fault = cause.with("service", &service.spec.name).with("replica", &slot.id);
+    let mut fault = cause.with_service(&service.spec.name).with("replica", &slot.id);
     let Some(failed) = slot.current.or(slot.last_ended()) else { return fault };
     if slot.is_job
         && let Some(code) = failed.status.exit_code
     {
         fault = fault.with("exit_code", code);
     }
-    fault.with("instance", &failed.id).with("host", jaco_state::host_of(state, &failed.node))
+    fault.with_instance(&failed.id).with_host(jaco_state::host_of(state, &failed.node))
 }
 
 fn last_error(instance: &Instance) -> Option<Fault> {

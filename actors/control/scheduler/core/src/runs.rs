@@ -222,7 +222,7 @@ fn deployment_deleted() -> Fault {
 
 fn awaits_earlier(earlier: &Run) -> Fault {
     let message = format!("waits until {} has stopped", earlier.id);
-    Fault::new(ErrorCode::InUse, message).with("by", &earlier.id)
+    Fault::new(ErrorCode::InUse, message).with_user(&earlier.id)
 }
 
 fn drained_by_force(node: &Node) -> Fault {

@@ -71,12 +71,12 @@ fn may_run_unreported(state: &State, slot: &SlotView<'_>, old: &Instance) -> boo
 fn has_no_lease(state: &State, instance: &Instance) -> Fault {
     let host = host_of(state, &instance.node);
     let message = format!("{host} is down, and the singleton may still run there");
-    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("held_by", "singleton")
+    Fault::new(ErrorCode::NodeLost, message).with_host(host).with("held_by", "singleton")
 }
 
 fn lease_not_expired(state: &State, instance: &Instance) -> Fault {
     let host = host_of(state, &instance.node);
     let kind = if state.job_of(instance).is_some() { "job" } else { "singleton" };
     let message = format!("{host} is down; the {kind} starts elsewhere once its lease has expired");
-    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("held_by", "lease")
+    Fault::new(ErrorCode::NodeLost, message).with_host(host).with("held_by", "lease")
 }

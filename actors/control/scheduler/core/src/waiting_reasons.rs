@@ -52,7 +52,7 @@ pub(crate) fn unplaced(
 
 fn cluster_paused() -> Fault {
     let message = "the restored cluster is paused until `jaco cluster resume`";
-    Fault::new(ErrorCode::Unschedulable, message).with("reason", PAUSED)
+    Fault::new(ErrorCode::Unschedulable, message).during_pause()
 }
 
 fn awaits_data(rejections: &Rejections<'_>) -> Fault {
@@ -71,7 +71,7 @@ fn with_rejections(mut fault: Fault, rejections: &Rejections<'_>) -> Fault {
     let mut grouped: BTreeMap<&str, usize> = BTreeMap::new();
     for (index, (name, reason)) in rejections.iter().enumerate() {
         if index < NODES_NAMED {
-            fault = fault.with(name.as_str(), reason.text());
+            fault = fault.with_node_reason(name.as_str(), &reason.text());
         } else {
             *grouped.entry(reason.code).or_default() += 1;
         }
@@ -99,14 +99,14 @@ pub(crate) fn max_unavailable_reached(service: &Service<'_>, unavailable: u32) -
 pub(crate) fn awaits_sibling(sibling: &ServiceName) -> Fault {
     let message =
         format!("waits until {sibling}, which has the same image, serves its new version");
-    let fault = Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", sibling);
+    let fault = Fault::new(ErrorCode::DependsOnUnmet, message).with_dependency(sibling);
     fault.with("hint", "update_config.parallelism: 0 does not wait")
 }
 
 /// Builds the reason for a slot or run that joins a namespace which it cannot reach yet.
 pub(crate) fn awaits_namespace_owner(owner: &ServiceName) -> Fault {
     let message = format!("waits for {owner}, whose namespace it joins");
-    Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", owner)
+    Fault::new(ErrorCode::DependsOnUnmet, message).with_dependency(owner)
 }
 
 fn code(spec: &ServiceSpec, rejections: &Rejections<'_>) -> ErrorCode {

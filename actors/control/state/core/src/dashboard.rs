@@ -96,7 +96,7 @@ pub(crate) fn check_settings(
     let message = format!("{SETTING}: {domain} belongs to deployment \"{name}\"");
     let hint = format!("set another {SETTING}, or remove the route from {name} first");
     let fault = Fault::new(ErrorCode::HostClaimed, message);
-    Err(fault.with("domain", domain).with("owner", name).with("hint", hint))
+    Err(fault.with_domain(domain).with_owner(name).with("hint", hint))
 }
 
 /// Rejects a deployment that routes the dashboard's domain.
@@ -106,7 +106,7 @@ pub(crate) fn check_routes(state: &State, spec: &DeploymentSpec) -> Result<(), F
     };
     let hint = format!("use another domain, or free this one with `jaco cluster set {SETTING}-`");
     let fault = Fault::new(ErrorCode::HostClaimed, format!("{domain} belongs to the dashboard"));
-    Err(fault.with("domain", domain).with("hint", hint))
+    Err(fault.with_domain(domain).with("hint", hint))
 }
 
 fn routes(spec: &DeploymentSpec, domain: &str) -> bool {

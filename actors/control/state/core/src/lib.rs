@@ -46,11 +46,11 @@ pub use query::{
 };
 pub use query::{AcmeSettings, BackupSettings};
 pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
-pub use query::{AutoObstacle, DataGroup, FREE_COPY_DETAIL, MoveWait, Obstacle, RestoreLock};
+pub use query::{AutoObstacle, DataGroup, MoveWait, Obstacle, RestoreLock};
 pub use query::{EntryObstacle, EntryPlan, EntryWait};
 pub use query::{FollowedImage, UpdateBackups};
-pub use query::{ForeignPath, PathOwner, RESTORE_COMMAND_DETAIL, RetiredSet};
-pub use query::{NoLease, OUTPUT_DETAIL, Preference, missing_volume_fault, stopped_fault};
+pub use query::{ForeignPath, PathOwner, RetiredSet};
+pub use query::{NoLease, Preference, missing_volume_fault, stopped_fault};
 pub use query::{
     ReachItem, StandbyHindrance, beyond_reach, check_follow_rights, check_guards_kept,
 };

@@ -167,7 +167,7 @@ fn refuse_for(subject: &str, refused: &[Refusal], hint: &str) -> Result<(), Faul
     let changes: Vec<_> = refused.iter().take(NAMED_MAX).map(describe).collect();
     let message = format!("{subject} needs the privileged right to {}", changes.join("; to "));
     Err(Fault::new(ErrorCode::PrivilegedRequired, message)
-        .with("service", &first.service)
+        .with_service(&first.service)
         .with("fields", fields(first))
         .with("needs", "token")
         .with("hint", hint))

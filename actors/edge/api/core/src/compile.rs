@@ -242,7 +242,7 @@ fn client_address_warning(
             "services.{name}: clients of port {published} may appear with a private address, \
              because {reason}; `mode: host` keeps theirs"
         );
-        return Some(Fault::new(ErrorCode::Unsupported, message).with("service", name));
+        return Some(Fault::new(ErrorCode::Unsupported, message).with_service(name));
     }
     None
 }

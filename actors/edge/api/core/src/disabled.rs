@@ -25,6 +25,6 @@ pub(crate) fn drop_refused(
         let Err(fault) = check(&alone) else { continue };
         spec.remove_disabled(name.as_str());
         let message = format!("services.{name} is not stored for `jaco run`: {}", fault.message);
-        findings.warn(WarningKind::Manifest, [Fault { message, ..fault }.with("service", name)]);
+        findings.warn(WarningKind::Manifest, [Fault { message, ..fault }.with_service(name)]);
     }
 }

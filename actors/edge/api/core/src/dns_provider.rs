@@ -31,7 +31,7 @@ pub(crate) fn resolve(spec: &mut DeploymentSpec, known: &[String]) -> Result<(),
         };
         let message = format!("{} uses the DNS-01 challenge, but {message}", route.domain);
         let fault = Fault::new(ErrorCode::ValidationFailed, message);
-        return Err(fault.with("domain", &route.domain));
+        return Err(fault.with_domain(&route.domain));
     }
     Ok(())
 }

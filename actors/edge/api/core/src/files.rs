@@ -89,7 +89,7 @@ pub(crate) fn check_writes(state: &State, command: &ApplyDeployment, findings: &
         };
         let was_mounted = mounted_before.contains(&copy.name);
         let kind = if was_mounted { WarningKind::UnusedData } else { WarningKind::DataAdvice };
-        let mut warning = Fault::new(ErrorCode::InUse, message).with("name", &copy.key);
+        let mut warning = Fault::new(ErrorCode::InUse, message).with_name(&copy.key);
         if is_replaced {
             warning = DataChoice::offer(warning, &[DataChoice::DiscardWrites]);
         }

@@ -174,7 +174,7 @@ pub fn hold_warning(state: &State, name: &DeploymentName) -> Option<Warning> {
              files; `jaco follow ls` shows it",
             follow.settings.source.branch
         );
-        return Some(Fault::new(ErrorCode::RevisionConflict, message).with("deployment", name));
+        return Some(Fault::new(ErrorCode::RevisionConflict, message).with_deployment(name));
     }
     let mut message = format!(
         "{name} follows the branch {}, and the follow is now held: it applies no commit until the \
@@ -184,7 +184,7 @@ pub fn hold_warning(state: &State, name: &DeploymentName) -> Option<Warning> {
     if let Some(replacement) = replaced_commit(state, name) {
         message = format!("{replacement}. {message}");
     }
-    Some(Fault::new(ErrorCode::RevisionConflict, message).with("deployment", name))
+    Some(Fault::new(ErrorCode::RevisionConflict, message).with_deployment(name))
 }
 
 /// Says how an apply differs from the commit that ran, which a stale checkout may never have had.

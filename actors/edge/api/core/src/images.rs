@@ -33,7 +33,7 @@ pub(crate) fn pin_for_apply(
 }
 
 fn is_about_a_build(request: &Request, fault: &Fault) -> bool {
-    let Some(service) = fault.detail("service") else { return false };
+    let Some(service) = fault.service() else { return false };
     request.compiled.built.contains(&ServiceName::new(service))
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn check_followed(
             "services.{service}.image: only a tag in a registry can be followed, but {image} {origin}"
         );
         return Err(Fault::new(ErrorCode::ValidationFailed, message)
-            .with("service", &service)
+            .with_service(&service)
             .with("field", "follow_image")
             .with("reason", "conflict")
             .with("hint", format!("remove follow_image, or run `{command} {image}`")));
@@ -85,7 +85,7 @@ pub(crate) fn rolled_back(
             let id = short_digest(&pin.digest);
             let message =
                 format!("{service} gets image {id} of {}, which was rolled back", pin.reference);
-            warnings.push(Fault::new(ErrorCode::RolledBack, message).with("service", service));
+            warnings.push(Fault::new(ErrorCode::RolledBack, message).with_service(service));
         }
     }
     warnings

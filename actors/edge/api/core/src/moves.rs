@@ -90,7 +90,7 @@ fn standby_node<'a>(state: &'a State, group: &DataGroup) -> Option<&'a NodeId> {
 
 /// Adds the way to move a service to the error that it has no data. Returns any other unchanged.
 pub fn with_advice_without_data(fault: Fault) -> Fault {
-    let lacks_data = fault.code == ErrorCode::NotFound && fault.detail("kind") == Some("data");
+    let lacks_data = fault.code == ErrorCode::NotFound && fault.is_about_data();
     if !lacks_data || fault.detail("hint").is_some() {
         return fault;
     }

@@ -72,7 +72,7 @@ pub(crate) fn site<'a>(
         is_followed: project.followed,
         is_remote_client: false,
         adds_binds: true,
-        failed_service: record.and_then(|record| record.failure.as_ref()?.detail("service")),
+        failed_service: record.and_then(|record| record.failure.as_ref()?.service()),
         freed_ports: state.freed_ports(),
         rebinds: project.rebinds(),
     }
@@ -217,5 +217,5 @@ fn binding_warning(
              the files are copied to each node"
         )
     };
-    Some(Fault::new(ErrorCode::ValidationFailed, message).with("service", name).with("host", node))
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with_service(name).with_host(node))
 }

@@ -137,7 +137,7 @@ impl<'a> Rekeying<'a> {
         let hint = "name each with --remove if somebody else may have it, or with --keep if it is \
                     to get the new keys when it returns";
         let fault = Fault::new(ErrorCode::NodeUnreachable, message);
-        Err(fault.with("host", Vec::from_iter(hosts).join(",")).with("hint", hint))
+        Err(fault.with_host(Vec::from_iter(hosts).join(",")).with("hint", hint))
     }
 
     fn warnings(&self) -> Vec<Warning> {

@@ -112,7 +112,7 @@ pub(super) fn check_unchanged(
     let message =
         format!("deployment \"{name}\" is at revision {current}, not {expected}: it was changed");
     Err(Fault::new(ErrorCode::RevisionConflict, message)
-        .with("deployment", name)
+        .with_deployment(name)
         .with("revision", current)
         .with("expected", expected))
 }

@@ -208,7 +208,7 @@ fn removed(id: &InstanceId, position: &LogPosition) -> Fault {
         LogPosition::Tail | LogPosition::Start | LogPosition::End => None,
     };
     let gap = jaco_inspect::gap(&id.to_string(), from, None, "it was removed in the meantime");
-    gap.with("replica", &id.replica).with("instance", id)
+    gap.with("replica", &id.replica).with_instance(id)
 }
 
 /// Returns the present and the ended instances of the targets, and those of their runs.

@@ -143,7 +143,7 @@ pub(crate) async fn with_sizes(api: &Api, host: &str, mut error: ApiError) -> Ap
         return error;
     };
     let is_about_data =
-        |fault: &&mut Fault| fault.code == ErrorCode::InUse && fault.detail("kind") == Some("node");
+        |fault: &&mut Fault| fault.code == ErrorCode::InUse && fault.is_about_node();
     if let Some(fault) = error.faults_mut().find(is_about_data)
         && moves::check_level(&state).is_ok()
     {

@@ -78,7 +78,7 @@ fn dependency_down(
 ) -> Option<Warning> {
     let unmet = jaco_state::dependency_met(state, deployment, dependency).err()?;
     let service = &dependency.service;
-    let found = unmet.detail("state").unwrap_or("down");
+    let found = unmet.dependency_state().unwrap_or("down");
     let message = format!("the dependency {deployment}/{service} is {found}; a run starts none");
     Some(Fault { message, ..unmet })
 }
@@ -94,19 +94,19 @@ fn unknown_service(state: &State, record: &RevisionRecord, name: &str) -> Fault 
         let message = format!("deployment \"{}\" has no service named \"{name}\"", spec.name);
         let known = spec.services.keys().chain(spec.disabled.keys()).map(ServiceName::as_str);
         let fault = Fault::new(ErrorCode::UnknownService, message);
-        let fault = fault.suggesting(name, known).with("service", name);
+        let fault = fault.suggesting(name, known).with_service(name);
         let hint = format!(
             "a service of a disabled profile needs an apply at feature level {} or above",
             level::JOBS
         );
-        let is_explained = listed.is_some() || fault.detail("suggestion").is_some();
+        let is_explained = listed.is_some() || fault.suggestion().is_some();
         return if is_explained { fault } else { fault.with("hint", hint) };
     }
     let message = format!(
         "{name} is in a disabled profile and was not stored with revision {revision}: it has an \
          error, or needs a build, privileges or files of its own"
     );
-    let fault = Fault::new(ErrorCode::UnknownService, message).with("service", name);
+    let fault = Fault::new(ErrorCode::UnknownService, message).with_service(name);
     let hint = "apply with its profile enabled and `scale: 0`";
     fault.with("reason", "disabled_profile").with("hint", hint)
 }

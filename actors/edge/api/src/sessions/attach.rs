@@ -88,7 +88,7 @@ fn instance_of<'s>(state: &'s State, run: &Run) -> Result<Option<&'s Arc<Instanc
         fault.with("hint", format!("jaco job logs --follow {}", run.id))
     };
     if run.state.has_ended() {
-        return Err(run.fault.clone().unwrap_or_else(|| refusal("has ended")).with("run", &run.id));
+        return Err(run.fault.clone().unwrap_or_else(|| refusal("has ended")).with_run(&run.id));
     }
     let instance = state.instances.get(&log_id(run));
     let own = instance.and_then(|instance| instance.run.as_ref());

@@ -105,7 +105,7 @@ fn no_instance(state: &State, target: &Target, query: &SessionQuery) -> Fault {
     };
     if has_ended {
         // It does not come back, so a client must not wait for it.
-        return Fault::new(ErrorCode::NotFound, format!("{name} has ended")).with("name", name);
+        return Fault::new(ErrorCode::NotFound, format!("{name} has ended")).with_name(name);
     }
     let message = match query.index {
         Some(index) => format!("{name} has no running replica with the index {index}"),

@@ -103,7 +103,7 @@ async fn relay(
         Subject::Instance(instance) => instance,
         Subject::Run(id) => until_placed(api.states.clone(), &id, output)
             .await
-            .map_err(|fault| fault.with("outcome", "not_started"))?,
+            .map_err(|fault| fault.before_start())?,
     };
     let host = jaco_state::host_of(&api.states.unfiltered(), &instance.node);
     let is_forward = matches!(work, Work::ForwardPorts);
@@ -141,9 +141,8 @@ async fn downstream(
     output: &Sender<Vec<u8>>,
     host: &str,
 ) -> Result<(), Fault> {
-    let lost = |how: &str| {
-        Fault::new(ErrorCode::NodeUnreachable, format!("{host} {how}")).with("host", host)
-    };
+    let lost =
+        |how: &str| Fault::new(ErrorCode::NodeUnreachable, format!("{host} {how}")).with_host(host);
     let mut has_begun = false;
     loop {
         match unless_silent(SILENCE_MAX, frames.next())
@@ -157,11 +156,11 @@ async fn downstream(
             Some(Err(fault)) if fault.code == ErrorCode::VersionSkew => {
                 return Err(fault.with("hint", format!("{host} runs an older JACO; upgrade it")));
             }
-            Some(Err(fault)) if fault.detail("outcome").is_some() => {
+            Some(Err(fault)) if fault.has_unknown_outcome() || fault.is_before_start() => {
                 return Err(lost("or its daemon was lost"));
             }
             Some(Err(fault)) if has_begun => return Err(fault),
-            Some(Err(fault)) => return Err(fault.with("outcome", "not_started")),
+            Some(Err(fault)) => return Err(fault.before_start()),
             None => return Ok(()),
         }
     }

@@ -13,7 +13,7 @@ use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork, GroupKey, GroupRecord};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault};
-use jaco_state::{DataGroup, OUTPUT_DETAIL, State, host_of};
+use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
 
 impl Handle for GetOperation {
@@ -32,7 +32,7 @@ impl Handle for GetOperation {
         let mut view = live_view(&api, &state, operation).await;
         if !request.caller.rights.deploys(&operation.group.deployment) {
             for fault in view.error.iter_mut().chain(&mut view.warnings) {
-                fault.details.remove(OUTPUT_DETAIL);
+                fault.remove_output();
             }
         }
         Ok(view)

@@ -216,13 +216,13 @@ fn not_lost(group: &DataGroup, host: &str) -> Fault {
          the standby of a node that is up without any loss",
         group.promote_command()
     );
-    Fault::new(ErrorCode::Conflict, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::Conflict, message).with_host(host).with("hint", hint)
 }
 
 fn data_elsewhere(group: &DataGroup, host: &str) -> Fault {
     let message = format!("the data in use of {} is not on {host}", group.key);
     let hint = "its standby may have been promoted already; `jaco status` shows where it runs";
-    Fault::new(ErrorCode::Conflict, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::Conflict, message).with_host(host).with("hint", hint)
 }
 
 fn standby_elsewhere(state: &State, group: &DataGroup, actual: &NodeId, named: &NodeId) -> Fault {
@@ -233,7 +233,7 @@ fn standby_elsewhere(state: &State, group: &DataGroup, actual: &NodeId, named: &
         host_of(state, named)
     );
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "standby");
-    fault.with("name", &group.key).with("hint", "`jaco status` shows the standby")
+    fault.with_name(&group.key).with("hint", "`jaco status` shows the standby")
 }
 
 fn lost_view(state: &State, lost: &LostPrimary) -> LostPrimaryView {

@@ -15,7 +15,7 @@ pub(super) fn rolled_back(state: &State, deployment: &Deployment, failed: Revisi
     let mut rollouts = state.rollouts.values().filter(|rollout| rollout.deployment == *name);
     let kept = state.revision(name, failed).and_then(|record| record.failure.clone());
     let cause = kept.or_else(|| rollouts.find_map(|rollout| rollout.reason.clone()));
-    let service = cause.as_ref().and_then(|cause| cause.detail("service")).unwrap_or(name.as_str());
+    let service = cause.as_ref().and_then(|cause| cause.service()).unwrap_or(name.as_str());
     let mut message = headline(service, failed, cause.as_ref());
     for warning in jaco_api_core::rollback::earlier_version_warnings(state, name) {
         message += &format!("; {}", warning.message);
@@ -32,12 +32,8 @@ pub(super) fn rolled_back(state: &State, deployment: &Deployment, failed: Revisi
 
 /// Adds the details about the replica that caused a rollback.
 fn with_cause(fault: Fault, cause: &Fault) -> Fault {
-    let mut fault = fault.with("code", cause.code).with("reason", &cause.message);
-    for key in ["service", "replica", "instance", "host", "exit_code", "output"] {
-        if let Some(value) = cause.detail(key) {
-            fault = fault.with(key, value);
-        }
-    }
+    let fault =
+        fault.with("code", cause.code).with("reason", &cause.message).with_replica_of(cause);
     match cause.detail("hint") {
         Some(remedy) if is_for_memory(&cause.details) => fault.with("hint", remedy),
         _ => fault,
@@ -48,7 +44,7 @@ fn with_cause(fault: Fault, cause: &Fault) -> Fault {
 pub(super) fn paused(deployment: &Deployment, rollout: &Rollout) -> Fault {
     let Rollout { service, to, reason, .. } = rollout;
     let message = headline(service.as_str(), *to, reason.as_ref());
-    let mut fault = Fault::new(ErrorCode::RolloutFailed, message).with("service", service);
+    let mut fault = Fault::new(ErrorCode::RolloutFailed, message).with_service(service);
     if let Some(reason) = reason {
         fault.details.extend(reason.details.clone());
         fault = fault.with("code", reason.code);
@@ -89,13 +85,12 @@ pub(super) fn lost_track(stall: &Fault) -> Fault {
          another node: {}",
         stall.message
     );
-    Fault { message, ..stall.clone() }.with("outcome", "unknown")
+    Fault { message, ..stall.clone() }.with_unknown_outcome()
 }
 
 /// Adds what runs now to an error, and a next step if it has none.
 pub(super) fn with_outlook(state: &State, deployment: &Deployment, error: Fault) -> Fault {
-    let is_about_replicas =
-        error.detail("service").is_some() || error.code == ErrorCode::WaitTimeout;
+    let is_about_replicas = error.service().is_some() || error.code == ErrorCode::WaitTimeout;
     if !is_about_replicas && error.code != ErrorCode::RolledBack {
         return error;
     }
@@ -132,7 +127,7 @@ pub(super) fn mark_service(
     error: &Fault,
     failure: RolloutFailure,
 ) {
-    let Some(name) = error.detail("service") else { return };
+    let Some(name) = error.service() else { return };
     let failure = Some(failure);
     match services.iter_mut().find(|service| service.name == name) {
         Some(service) => service.failure = failure,

@@ -13,7 +13,7 @@ mod tests;
 
 use super::continuity::Continuity;
 use super::cursor::{Skip, Verdict, advance, is_anchor};
-use super::{LogEntries, LogEntry, NOT_KEPT, STALLED, Selection, rfc3339};
+use super::{LogEntries, LogEntry, Selection, rfc3339};
 use futures_util::StreamExt;
 use jaco_endpoints::view::LogLine;
 use jaco_endpoints::{LogCursor, LogEvent, LogPosition};
@@ -319,7 +319,7 @@ impl LogReader {
     async fn note_failure(&mut self, subject: &LogSubject, fault: Fault) -> Option<bool> {
         let is_followed = self.wanted.query.follow;
         let is_lost = fault.code == ErrorCode::NotFound || subject.reach == Reach::Removed;
-        if (is_followed && is_lost) || fault.detail("reason") == Some(NOT_KEPT) {
+        if (is_followed && is_lost) || fault.is_before_kept_log() {
             if self.wanted.query.until.is_none_or(|until| until >= subject.instance.created_at) {
                 self.report_gap(&fault.message, None).await;
             }
@@ -333,7 +333,7 @@ impl LogReader {
         }
         // One failure is not worth a warning, unless it has taken long.
         let earlier = self.failures;
-        let is_stalled = fault.detail("reason") == Some(STALLED);
+        let is_stalled = fault.has_stalled_log();
         self.failures = earlier.saturating_add(if is_stalled { 2 } else { 1 });
         self.is_delayed = true;
         if earlier < 2 && self.failures >= 2 {
@@ -368,7 +368,7 @@ impl LogReader {
     fn about(&self, fault: Fault) -> Fault {
         let subject = self.subject.borrow();
         let id = &subject.instance.id;
-        fault.with("replica", &id.replica).with("instance", id).with("host", &subject.host)
+        fault.with("replica", &id.replica).with_instance(id).with_host(&subject.host)
     }
 
     async fn send(&self, event: LogEvent) {

@@ -94,7 +94,7 @@ async fn prepare(driver: &DriverHandle, container: &str, run: &Run) -> Result<St
     let spec = ProcessSpec { command, user, ..ProcessSpec::default() };
     engine.create_exec(container, spec).await.map_err(|fault| {
         let message = format!("cannot start the command in the replica: {}", fault.reason);
-        Fault::new(ErrorCode::DockerError, message).with("op", fault.op)
+        Fault::new(ErrorCode::DockerError, message).with_engine_operation(fault.op)
     })
 }
 
@@ -134,7 +134,7 @@ async fn report_of(driver: &DriverHandle, container: &str, result: ExecResult) -
         }
         ExecEnd::Unknown(reason) => {
             let message = format!("the result of the command is not known: {reason}");
-            let fault = Fault::new(ErrorCode::DockerError, message).with("op", "exec");
+            let fault = Fault::new(ErrorCode::DockerError, message).with_engine_operation("exec");
             return ExecReport::Ended { exit_code: None, fault: Some(fault) };
         }
     };

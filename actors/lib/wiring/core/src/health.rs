@@ -227,10 +227,10 @@ pub(crate) fn reports_failed_start(command: &Command) -> bool {
     let Command::Report { instances, .. } = command else { return false };
     instances.iter().filter_map(|report| report.fault.as_ref()).any(|fault| match fault.code {
         ErrorCode::DockerError => {
-            fault.detail("op") != Some(jaco_runtime_core::EngineFault::CONNECT)
+            fault.engine_operation() != Some(jaco_runtime_core::EngineFault::CONNECT)
         }
         ErrorCode::ImagePullFailed => {
-            fault.detail("reason") == Some(jaco_runtime_core::PullReason::DiskFull.as_str())
+            fault.pull_reason() == Some(jaco_runtime_core::PullReason::DiskFull)
         }
         _ => false,
     })

@@ -171,7 +171,7 @@ impl EffectRouter {
             Rejection::NotLeader { .. } => self.no_leader(),
             Rejection::Overloaded => {
                 Fault::new(ErrorCode::TooManyRequests, "too many changes are waiting to be written")
-                    .with("retry_after", 1)
+                    .with_retry_after_seconds(1)
             }
             Rejection::Size => {
                 Fault::new(ErrorCode::LimitExceeded, "the change is larger than one log entry")
@@ -182,8 +182,8 @@ impl EffectRouter {
             }
             Rejection::Unknown => {
                 Fault::new(ErrorCode::NoLeader, "it is not known whether the change was written")
-                    .with("outcome", "unknown")
-                    .with("retry_after", 1)
+                    .with_unknown_outcome()
+                    .with_retry_after_seconds(1)
             }
         }
     }
@@ -191,7 +191,7 @@ impl EffectRouter {
     /// Builds the `NoLeader` error, with the leader's id if it is known.
     pub(crate) fn no_leader(&self) -> Fault {
         let fault =
-            Fault::new(ErrorCode::NoLeader, "an election is under way").with("retry_after", 1);
+            Fault::new(ErrorCode::NoLeader, "an election is under way").with_retry_after_seconds(1);
         match self.leader.and_then(|id| self.node_of(id)) {
             Some(node) => fault.with("leader", node),
             None => fault,

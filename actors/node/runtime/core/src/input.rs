@@ -3,6 +3,7 @@
 use crate::{Condition, ContainerPlan, HoldRequest, Writer};
 use jaco_kit_core::{OpId, Policy, Queued};
 use jaco_model::entity::{Capacity, InstanceStatus, MeshFacts, Platform};
+pub use jaco_model::error::PullReason;
 use jaco_model::spec::Probe;
 use jaco_model::{ErrorCode, Fault, InstanceId};
 use jaco_state::State;
@@ -411,42 +412,6 @@ pub struct PullFault {
 impl PullFault {
     pub fn new(reason: PullReason, message: impl Into<String>) -> PullFault {
         PullFault { reason, message: message.into(), retry_after_ms: None }
-    }
-}
-
-/// The cause of an `image_pull_failed` error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PullReason {
-    /// Credentials are missing or wrong.
-    Auth,
-    /// No such image.
-    NotFound,
-    /// The registry could not be reached.
-    Network,
-    /// The registry asked for fewer requests.
-    RateLimited,
-    /// The image does not exist for this platform.
-    NoPlatform,
-    /// No space left.
-    DiskFull,
-}
-
-impl PullReason {
-    /// The value of `details.reason`.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            PullReason::Auth => "auth",
-            PullReason::NotFound => "not_found",
-            PullReason::Network => "network",
-            PullReason::RateLimited => "rate_limited",
-            PullReason::NoPlatform => "no_platform",
-            PullReason::DiskFull => "disk_full",
-        }
-    }
-
-    /// Returns true if retrying the same pull is not expected to help.
-    pub const fn is_final(self) -> bool {
-        matches!(self, PullReason::Auth | PullReason::NotFound | PullReason::NoPlatform)
     }
 }
 

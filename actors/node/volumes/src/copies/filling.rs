@@ -7,7 +7,7 @@ use crate::volumes::{Volumes, engine_fault};
 use jaco_model::Fault;
 use jaco_model::entity::{CopyKey, VolumeCopy, numbered_copy};
 use jaco_runtime::{AgentSource, Engine, VolumeLayout};
-use jaco_state::{FREE_COPY_DETAIL, State};
+use jaco_state::State;
 use std::path::PathBuf;
 
 /// Returns the copies that no earlier attempt has left.
@@ -59,7 +59,7 @@ fn unrecorded_volume(host: &str, name: &str, free_number: u32, purpose: Purpose)
     } else {
         format!("repeat the {}, which then fills a copy with another number", purpose.noun())
     };
-    purpose.failure(message).with(FREE_COPY_DETAIL, free_number).with("hint", hint)
+    purpose.failure(message).with_free_copy(free_number).with("hint", hint)
 }
 
 /// Creates the volume of a copy, or claims the name of its directory, which the agent creates.

@@ -165,7 +165,7 @@ fn foreign_writer(container: &str, source: &str) -> Fault {
              primary in `jaco volume ls`"
         )
     };
-    Fault::new(ErrorCode::ForeignWriter, message).with("by", container).with("hint", hint)
+    Fault::new(ErrorCode::ForeignWriter, message).with_user(container).with("hint", hint)
 }
 
 fn contains_foreign(source: &str, other: &ForeignPath) -> Fault {

@@ -76,6 +76,6 @@ fn not_pulled(reference: &str, fault: &PullFault) -> Fault {
     let is_full = fault.reason == PullReason::DiskFull;
     let code = if is_full { ErrorCode::NoSpace } else { ErrorCode::ImagePullFailed };
     Fault::new(code, format!("cannot get the image {reference}: {}", fault.message))
-        .with("image", reference)
-        .with("reason", fault.reason.as_str())
+        .with_image(reference)
+        .with_pull_reason(fault.reason)
 }

@@ -187,5 +187,5 @@ fn missing_path(group: &DataGroup, path: &str) -> Fault {
     let message = format!("{path} is missing, and {} mounts it", group.key);
     let hint = "only volumes and the directories that a service writes to move with it; put this \
                 path on the new node first";
-    Fault::new(ErrorCode::BindMountInvalid, message).with("path", path).with("hint", hint)
+    Fault::new(ErrorCode::BindMountInvalid, message).with_path(path).with("hint", hint)
 }

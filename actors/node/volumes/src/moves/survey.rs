@@ -165,7 +165,7 @@ pub(super) fn breached(breach: Breach) -> Fault {
             );
             let hint =
                 format!("run `docker stop {container}` first, or mount the data read-only in it");
-            Fault::new(ErrorCode::InUse, message).with("by", container).with("hint", hint)
+            Fault::new(ErrorCode::InUse, message).with_user(container).with("hint", hint)
         }
         Breach::Other(reason) => {
             Fault::new(ErrorCode::DockerError, format!("cannot watch the data: {reason}"))

@@ -13,7 +13,7 @@ use jaco_kit_core::Mono;
 use jaco_model::Fault;
 use jaco_model::command::{DataReport, StandbyReport};
 use jaco_model::entity::{CopyKey, StandbyPlace};
-use jaco_state::{FREE_COPY_DETAIL, State};
+use jaco_state::State;
 use jaco_volumes_core::{should_maintain, standby_at};
 use jaco_wire::agent::{Answer, Outcome, PassProgress, Request, StandbyNews, StandbyState, Task};
 use std::collections::BTreeSet;
@@ -117,7 +117,7 @@ impl Maintenance<'_> {
         let copies = Copies::of_standby(self.volumes, &state, self.id).await?;
         match copies.create().await {
             // The state answers with copies of another number.
-            Err(taken) if taken.detail(FREE_COPY_DETAIL).is_some() => {
+            Err(taken) if taken.free_copy().is_some() => {
                 return Ok(Prepared::Transition(StandbyReport::Hindered { cause: Some(taken) }));
             }
             created => created?,

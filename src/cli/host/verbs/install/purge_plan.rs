@@ -129,8 +129,8 @@ impl PurgePlan {
     /// running member that cannot leave and cannot be stopped (`can_stop`) is always rejected.
     pub(super) fn check(&self, force: bool, can_stop: bool) -> Result<(), Failure> {
         let reject = |message: String, hint: String| {
-            let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
-            Err(fault.with("name", &self.host).with("hint", hint).into())
+            let fault = Fault::new(ErrorCode::InUse, message).about_node();
+            Err(fault.with_name(&self.host).with("hint", hint).into())
         };
         match &self.kind {
             Kind::CannotLeave { is_running: true, .. } if force && !can_stop => {
@@ -155,8 +155,8 @@ impl PurgePlan {
     /// Returns the error for a daemon that has not left and would recreate its containers.
     pub(super) fn still_member_error(&self) -> Failure {
         let message = "jacod is still a member and would start its containers again";
-        let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
-        fault.with("name", &self.host).with("hint", "stop it, then run this again").into()
+        let fault = Fault::new(ErrorCode::InUse, message).about_node();
+        fault.with_name(&self.host).with("hint", "stop it, then run this again").into()
     }
 
     /// Describes the consequences for the confirmation prompt, in full sentences.

@@ -19,7 +19,7 @@ use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 use jaco_refresh::Step;
 use jaco_refresh::memory::Messages;
 use jaco_runtime_core::copy_plan;
-use jaco_state::{FREE_COPY_DETAIL, State};
+use jaco_state::State;
 use jaco_volumes_core::{Tracker, may_feed, primary_lost_since, should_maintain, standby_at};
 use jaco_wire::agent::{StandbyNews, StandbyState};
 
@@ -382,7 +382,7 @@ fn create(engine: &mut Engine, state: &State, copy: &VolumeCopy) -> Result<Optio
         free += 1;
     }
     let taken = Fault::new(ErrorCode::Conflict, format!("{volume} has no record"));
-    Ok(Some(taken.with(FREE_COPY_DETAIL, free)))
+    Ok(Some(taken.with_free_copy(free)))
 }
 
 fn silent_source() -> Fault {

@@ -55,7 +55,7 @@ fn has_successor(state: &State, instance: &Instance) -> bool {
 fn replica_leaves(state: &State, instance: &Instance) -> Fault {
     let host = host_of(state, &instance.node);
     let message = format!("waits until {} has left {host}, which is drained", instance.id.replica);
-    Fault::new(ErrorCode::Unschedulable, message).with("host", host)
+    Fault::new(ErrorCode::Unschedulable, message).with_host(host)
 }
 
 fn no_ready_replica(run: &Run) -> Fault {

@@ -101,7 +101,7 @@ pub(super) fn check_mesh_key(
     let message = format!("{} has this mesh key already; every member has its own", owner.name);
     Err(Fault::new(ErrorCode::AlreadyExists, message)
         .with("kind", "mesh_key")
-        .with("owner", &owner.name)
+        .with_owner(&owner.name)
         .with("hint", "a data directory was copied; remove keys/wg.key on one of the nodes"))
 }
 
@@ -143,7 +143,7 @@ fn block_full(tx: &Tx<'_>, scope: &Scope, node: &NodeId, capacity: u32) -> Fault
     let message = format!("all {capacity} addresses of {scope} on {host} are taken");
     Fault::new(ErrorCode::NetworkBlockFull, message)
         .with("network", scope)
-        .with("host", host)
+        .with_host(host)
         .with("capacity", capacity)
 }
 

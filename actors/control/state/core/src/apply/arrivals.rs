@@ -42,8 +42,8 @@ pub(super) fn check(
             None => continue,
         };
         let message = format!("{cause} on {}, and its replicas will need that node", node.name);
-        let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
-        return Err(fault.with("name", &node.name).with("by", key).with("hint", hint));
+        let fault = Fault::new(ErrorCode::InUse, message).about_node();
+        return Err(fault.with_name(&node.name).with_user(key).with("hint", hint));
     }
     Ok(())
 }

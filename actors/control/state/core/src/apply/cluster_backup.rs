@@ -47,9 +47,9 @@ pub(super) fn check_target_unused(state: &State, name: &str) -> Result<(), Fault
         return Ok(());
     }
     let message = format!("backup target \"{name}\" is used by the cluster's backup schedule");
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target").with("name", name);
+    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target").with_name(name);
     let hint = "set another `backup.to`, or run `jaco cluster set backup.schedule- backup.to-`";
-    Err(fault.with("by", ClusterBackup::SUBJECT).with("hint", hint))
+    Err(fault.with_user(ClusterBackup::SUBJECT).with("hint", hint))
 }
 
 /// Lets a new schedule begin now, and repeats a failed backup at once with new settings.

@@ -67,7 +67,7 @@ fn check_retired_ids(state: &State, spec: &DeploymentSpec) -> Result<(), Fault> 
 
 fn collision(name: &str, owner: impl std::fmt::Display) -> Fault {
     let message = format!("the name \"{name}\" is already used by {owner}");
-    Fault::new(ErrorCode::NameCollision, message).with("name", name).with("owner", owner)
+    Fault::new(ErrorCode::NameCollision, message).with_name(name).with_owner(owner)
 }
 
 fn check_networks(spec: &DeploymentSpec, other: &DeploymentSpec) -> Result<(), Fault> {
@@ -140,7 +140,7 @@ fn check_existing_volume(
     if existing.removing {
         let message =
             format!("volume \"{}\" is being removed; try again when it is gone", existing.name);
-        return Err(Fault::new(ErrorCode::Conflict, message).with("operation", "delete"));
+        return Err(Fault::new(ErrorCode::Conflict, message).during_deletion());
     }
     if existing.deployment == spec.name && existing.key == key {
         return check_volume_unchanged(state, spec, (key, volume), existing);
@@ -295,7 +295,7 @@ fn port_conflict(port: &PortSpec, (deployment, service): &ServiceKey) -> Fault {
     let owner = format!("{deployment}/{service}");
     let message = format!("port {number}/{protocol} is already published by {owner}");
     Fault::new(ErrorCode::PortConflict, message)
-        .with("port", number)
+        .with_port(number)
         .with("protocol", protocol)
-        .with("owner", owner)
+        .with_owner(owner)
 }

@@ -120,7 +120,7 @@ pub(super) fn remove_node(tx: &mut Tx<'_>, node: &NodeId) {
     for operation in state.open_operations().filter(needs_node) {
         let host = host_of(&state, node);
         let fault = Fault::new(ErrorCode::NodeLost, format!("{host} was removed"));
-        fail(tx, operation, fault.with("host", host));
+        fail(tx, operation, fault.with_host(host));
     }
     copies::remove_node(tx, node);
 }
@@ -172,7 +172,7 @@ fn find(tx: &Tx<'_>, key: &GroupKey) -> Result<DataGroup, Fault> {
     tx.live_deployment(&key.deployment)?;
     tx.state.group(key).ok_or_else(|| {
         let fault = Fault::new(ErrorCode::NotFound, format!("{key} has no data"));
-        fault.with("kind", "data").with("name", key)
+        fault.about_data().with_name(key)
     })
 }
 

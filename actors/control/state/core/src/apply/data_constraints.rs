@@ -27,7 +27,7 @@ pub(super) fn check_adoption(state: &State, path: &str, to: &NodeId) -> Result<(
             let id = &replica.id;
             let host = &node.name;
             let message = format!("{id} stays with its project on {host}; copy {path} there");
-            return Err(Fault::new(ErrorCode::InUse, message).with("name", path).with("by", id));
+            return Err(Fault::new(ErrorCode::InUse, message).with_name(path).with_user(id));
         }
     }
     Ok(())

@@ -36,7 +36,7 @@ pub(super) fn check_not_outdated(state: &State, spec: &DeploymentSpec) -> Result
         if now.moved_from.contains(&at.node) && !at.moved_from.contains(&at.node) {
             let message = format!("./{path} was moved to {} during this apply", now.node);
             let fault = Fault::new(ErrorCode::RevisionConflict, message);
-            return Err(fault.with("deployment", &spec.name).with("hint", "apply again"));
+            return Err(fault.with_deployment(&spec.name).with("hint", "apply again"));
         }
     }
     Ok(())
@@ -102,8 +102,8 @@ pub(super) fn check_rollback(state: &State, target: &RevisionRecord) -> Result<(
         );
         let hint = "a rollback moves no data; move the service first with `jaco move`, or apply \
                     the earlier files with a placement that allows that node";
-        let fault = Fault::new(ErrorCode::Unschedulable, message).with("service", &service.name);
-        return Err(fault.with("host", host).with("hint", hint));
+        let fault = Fault::new(ErrorCode::Unschedulable, message).with_service(&service.name);
+        return Err(fault.with_host(host).with("hint", hint));
     }
     Ok(())
 }

@@ -139,7 +139,7 @@ fn expect_revision(
                 "deployment \"{name}\" is at revision {revision}, not {expected}: it was changed"
             );
             Err(Fault::new(ErrorCode::RevisionConflict, message)
-                .with("deployment", name.as_str())
+                .with_deployment(name.as_str())
                 .with("revision", revision)
                 .with("expected", expected))
         }
@@ -153,7 +153,7 @@ fn check_hosts(tx: &Tx<'_>, spec: &DeploymentSpec) -> Result<(), Fault> {
     for host in hosts {
         if !is_member(host) {
             let message = format!("\"{host}\" is not a member of the cluster");
-            let fault = Fault::new(ErrorCode::UnknownHost, message).with("host", host.as_str());
+            let fault = Fault::new(ErrorCode::UnknownHost, message).with_host(host.as_str());
             let members = tx.state.nodes.values().map(|node| node.name.as_str());
             return Err(fault.suggesting(host.as_str(), members));
         }
@@ -262,7 +262,7 @@ fn rollback_target(
     let Some(number) = to.or_else(|| Some(tx.state.revision_before(name)?.number)) else {
         let message = format!("deployment \"{name}\" has no earlier revision");
         return Err(
-            Fault::new(ErrorCode::NoPreviousRevision, message).with("deployment", name.as_str())
+            Fault::new(ErrorCode::NoPreviousRevision, message).with_deployment(name.as_str())
         );
     };
     tx.state.revision(name, number).cloned().ok_or_else(|| {

@@ -43,7 +43,7 @@ pub(super) fn adopt(tx: &mut Tx<'_>, path: &str, from: &NodeId, to: &NodeId) -> 
             let id = &replica.id;
             let host = host_of(state, node);
             let message = format!("{id} also writes to {}, which is on {host}", other.path);
-            return Err(Fault::new(ErrorCode::InUse, message).with("name", path).with("by", id));
+            return Err(Fault::new(ErrorCode::InUse, message).with_name(path).with_user(id));
         }
     }
     for directory in give_up(tx, path, from) {

@@ -53,7 +53,7 @@ fn check_route(
         format!("{} belongs to deployment \"{them}\"", ours.domain)
     };
     let fault = Fault::new(ErrorCode::HostClaimed, message);
-    Err(fault.with("domain", &ours.domain).with("owner", them))
+    Err(fault.with_domain(&ours.domain).with_owner(them))
 }
 
 /// Requires the same TLS mode on all routes of a domain, because they share one certificate.
@@ -66,7 +66,7 @@ fn check_same_tls_mode(
         return Ok(());
     }
     let message = format!("{} has another tls mode in deployment \"{them}\"", ours.domain);
-    Err(Fault::new(ErrorCode::RouteTlsMixed, message).with("domain", &ours.domain))
+    Err(Fault::new(ErrorCode::RouteTlsMixed, message).with_domain(&ours.domain))
 }
 
 #[cfg(test)]

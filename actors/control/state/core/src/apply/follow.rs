@@ -55,7 +55,7 @@ pub(super) fn change(
 fn no_follow(name: &DeploymentName) -> Fault {
     Fault::new(ErrorCode::NotFound, format!("deployment \"{name}\" follows no branch"))
         .with("kind", "follow")
-        .with("name", name)
+        .with_name(name)
         .with("hint", "`jaco follow ls` lists the follows")
 }
 

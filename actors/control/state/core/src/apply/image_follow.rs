@@ -7,6 +7,7 @@ use jaco_model::command::{Reply, TagChange, TagStep};
 use jaco_model::entity::{
     FollowDuty, FollowOutage, FollowedTag, ImageFollow, RevisionRecord, SkippedDigest,
 };
+use jaco_model::error::PullReason;
 use jaco_model::image::short_digest;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs, level};
 use std::collections::{BTreeMap, BTreeSet};
@@ -177,7 +178,7 @@ pub(super) fn note_rollback(tx: &mut Tx<'_>, name: &DeploymentName, cause: Optio
 /// taken too long has no `reason`.
 fn is_registry_outage(cause: &Fault) -> bool {
     cause.code == ErrorCode::ImagePullFailed
-        && matches!(cause.detail("reason"), None | Some("rate_limited" | "network"))
+        && (cause.reason().is_none() || cause.pull_reason().is_some_and(PullReason::is_outage))
 }
 
 /// Has the update repeated later, in the same way as one whose backup has failed.

@@ -28,7 +28,7 @@ pub(super) fn adopt(
         None => {
             let message = format!("no removed node had a volume \"{name}\"");
             let fault = Fault::new(ErrorCode::NotFound, message);
-            return Err(fault.with("kind", "volume").with("name", name));
+            return Err(fault.with("kind", "volume").with_name(name));
         }
     }
     super::data::copies::adopt(tx, name, from, to);
@@ -51,7 +51,7 @@ fn adopt_volume(tx: &mut Tx<'_>, name: &str, from: &NodeId, to: &NodeId) -> Resu
         let message = format!("{} has its own volume \"{name}\" already", host_of(tx.state, to));
         return Err(Fault::new(ErrorCode::AlreadyExists, message)
             .with("kind", "volume")
-            .with("name", name));
+            .with_name(name));
     }
     let slot = own.and_then(|own| own.slot.clone()).or_else(|| lost.slot.clone());
     // On another host, somebody has made the volume by hand.

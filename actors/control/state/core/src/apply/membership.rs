@@ -134,7 +134,7 @@ fn check_new_node(tx: &Tx<'_>, node: &Node) -> Result<(), Fault> {
     if let Some(member) = tx.state.nodes.values().find(|member| member.name == node.name) {
         let message = format!("a node called \"{}\" is a member already", node.name);
         return Err(Fault::new(ErrorCode::NodeAlreadyMember, message)
-            .with("host", &node.name)
+            .with_host(&node.name)
             .with("hint", format!("jaco node remove --force {}, if it is gone", member.name)));
     }
     let is_taken = tx.state.nodes.contains_key(&node.id)
@@ -284,7 +284,7 @@ pub(super) fn forget(tx: &mut Tx<'_>, id: &NodeId) -> Result<Reply, Fault> {
         instance.status.state = InstanceState::Lost;
         instance.status.fault = Some(
             Fault::new(ErrorCode::NodeLost, format!("node {} was removed", member.name))
-                .with("host", &member.name),
+                .with_host(&member.name),
         );
         end_instance(tx, instance, from);
     }

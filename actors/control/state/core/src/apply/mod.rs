@@ -328,7 +328,7 @@ impl<'a> Tx<'a> {
     fn unknown_deployment(&self, name: &DeploymentName) -> Fault {
         let message = format!("there is no deployment \"{name}\"");
         let fault =
-            Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", name.as_str());
+            Fault::new(ErrorCode::DeploymentNotFound, message).with_deployment(name.as_str());
         let known = self.state.deployments.keys().filter(|other| self.rights().reads(other));
         fault.suggesting(name.as_str(), known.map(DeploymentName::as_str))
     }

@@ -74,7 +74,7 @@ pub(super) fn record_node_event(
 
 pub(super) fn unknown_node(id: &NodeId) -> Fault {
     let message = format!("node {id} is not a member");
-    Fault::new(ErrorCode::NotFound, message).with("kind", "node").with("name", id)
+    Fault::new(ErrorCode::NotFound, message).about_node().with_name(id)
 }
 
 /// Builds a `validation_failed` error.

@@ -82,8 +82,8 @@ fn check_no_local_data(state: &State, node: &Node, staying: &[&Instance]) -> Res
     }
     let list = pinned.join(", ");
     let message = format!("node hosts pinned replicas: [{list}]");
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
-    Err(fault.with("name", &node.name).with("by", list))
+    let fault = Fault::new(ErrorCode::InUse, message).about_node();
+    Err(fault.with_name(&node.name).with_user(list))
 }
 
 fn mounts_local_data(state: &State, instance: &Instance) -> bool {

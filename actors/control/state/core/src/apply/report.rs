@@ -42,7 +42,7 @@ fn report_instance(tx: &mut Tx<'_>, node: &NodeId, report: &InstanceReport) -> R
             return Ok(());
         }
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no instance {id}"));
-        return Err(fault.with("kind", "instance").with("name", id));
+        return Err(fault.with("kind", "instance").with_name(id));
     };
     if instance.node != *node {
         let message = format!("{id} does not run on node {node}, which reported it");

@@ -52,7 +52,7 @@ pub(super) fn change(tx: &mut Tx<'_>, change: &ResourceChange) -> Result<Reply, 
             let Some(users) = tx.state.cluster_network_users().remove(name) else {
                 let fault =
                     Fault::new(ErrorCode::NotFound, format!("there is no network \"{name}\""));
-                return Err(fault.with("kind", "network").with("name", name));
+                return Err(fault.with("kind", "network").with_name(name));
             };
             check_unused("network", name, users)?;
             tx.state.take::<ClusterNetwork>(name);
@@ -263,7 +263,7 @@ fn check_new(kind: &str, name: &str, exists: bool) -> Result<(), Fault> {
     if exists {
         let fault =
             Fault::new(ErrorCode::AlreadyExists, format!("{kind} \"{name}\" exists already"));
-        return Err(fault.with("kind", kind).with("name", name));
+        return Err(fault.with("kind", kind).with_name(name));
     }
     Ok(())
 }
@@ -274,5 +274,5 @@ fn check_unused(kind: &str, name: &str, users: BTreeSet<&DeploymentName>) -> Res
     }
     let users = users.into_iter().map(DeploymentName::as_str).collect::<Vec<_>>().join(", ");
     let fault = Fault::new(ErrorCode::InUse, format!("{kind} \"{name}\" is used by {users}"));
-    Err(fault.with("kind", kind).with("name", name).with("by", users))
+    Err(fault.with("kind", kind).with_name(name).with_user(users))
 }

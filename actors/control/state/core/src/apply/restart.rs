@@ -199,6 +199,6 @@ pub(super) fn check_service(
 fn unknown_replica(tx: &Tx<'_>, replica: &ReplicaId) -> Fault {
     let fault = Fault::new(ErrorCode::NotFound, format!("there is no replica \"{replica}\""))
         .with("kind", "replica")
-        .with("name", replica.as_str());
+        .with_name(replica.as_str());
     fault.suggesting(replica.as_str(), tx.state.replicas.keys().map(ReplicaId::as_str))
 }

@@ -129,7 +129,7 @@ fn stop(tx: &mut Tx<'_>, run: &Run, cause: Fault) {
 fn end_lost(tx: &mut Tx<'_>, run: Run) {
     let host = run.host.as_ref().map_or("its node", NodeName::as_str);
     let message = format!("{host} was lost, and the run may still go on there");
-    let fault = Fault::new(ErrorCode::NodeLost, message).with("host", host);
+    let fault = Fault::new(ErrorCode::NodeLost, message).with_host(host);
     end(tx, run, RunState::Unknown, Some(fault));
 }
 

@@ -63,25 +63,25 @@ fn check_scalable(service: &ServiceSpec, replicas: u32) -> Result<u32, Fault> {
     let name = &service.name;
     if service.is_scheduled() {
         let message = format!("service \"{name}\" runs on a schedule, and has no replicas");
-        let fault = invalid(message, "replicas", "conflict").with("service", name.as_str());
+        let fault = invalid(message, "replicas", "conflict").with_service(name.as_str());
         return Err(
             fault.with("hint", "`jaco cron run` starts it now, and `jaco cron pause` pauses it")
         );
     }
     let ServiceMode::Replicated { replicas: file } = service.mode else {
         let message = format!("service \"{name}\" is global: it has one replica on each node");
-        return Err(invalid(message, "replicas", "conflict").with("service", name.as_str()));
+        return Err(invalid(message, "replicas", "conflict").with_service(name.as_str()));
     };
     if service.singleton && replicas > 1 {
         let message = format!("service \"{name}\" is a singleton and cannot have {replicas}");
-        return Err(invalid(message, "replicas", "conflict").with("service", name.as_str()));
+        return Err(invalid(message, "replicas", "conflict").with_service(name.as_str()));
     }
     let n_hosts = service.placement.hosts.len();
     if service.placement.policy == PlacementPolicy::Hosts && replicas as usize > n_hosts {
         let message = format!("service \"{name}\" is pinned to {n_hosts} hosts, one replica each");
         let hosts: Vec<&str> = service.placement.hosts.iter().map(AsRef::as_ref).collect();
         return Err(Fault::new(ErrorCode::ReplicasExceedPinnedHosts, message)
-            .with("service", name.as_str())
+            .with_service(name.as_str())
             .with("replicas", replicas)
             .with("hosts", hosts.join(", ")));
     }
@@ -90,7 +90,7 @@ fn check_scalable(service: &ServiceSpec, replicas: u32) -> Result<u32, Fault> {
 
 pub(crate) fn unknown_service(spec: Option<&DeploymentSpec>, name: &ServiceName) -> Fault {
     let message = format!("there is no service \"{name}\"");
-    let fault = Fault::new(ErrorCode::UnknownService, message).with("service", name.as_str());
+    let fault = Fault::new(ErrorCode::UnknownService, message).with_service(name.as_str());
     let known = spec.into_iter().flat_map(|spec| spec.services.keys());
     fault.suggesting(name.as_str(), known.map(ServiceName::as_str))
 }

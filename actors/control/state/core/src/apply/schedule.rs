@@ -73,7 +73,7 @@ pub(super) fn stale(message: String) -> Fault {
 pub(super) fn not_found(kind: &str, name: impl std::fmt::Display) -> Fault {
     Fault::new(ErrorCode::NotFound, format!("there is no {kind} {name}"))
         .with("kind", kind)
-        .with("name", name)
+        .with_name(name)
 }
 
 fn add_replica(

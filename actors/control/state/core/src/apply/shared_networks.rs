@@ -73,7 +73,7 @@ fn check_join(state: &State, spec: &DeploymentSpec, key: &str, name: &str) -> Re
             let message = format!("{} does not share its network with {}", scope, spec.name);
             Err(Fault::new(ErrorCode::Forbidden, message)
                 .with("network", name)
-                .with("owner", scope.deployment.as_str())
+                .with_owner(scope.deployment.as_str())
                 .with("hint", "in the owner's compose file: x-jaco: {shared: true} on the network"))
         }
         None => {
@@ -88,6 +88,6 @@ fn in_use(scope: &Scope, guest: &DeploymentSpec) -> Fault {
     let message = format!("{} is in the network {scope}", guest.name);
     Fault::new(ErrorCode::InUse, message)
         .with("network", scope)
-        .with("by", guest.name.as_str())
+        .with_user(guest.name.as_str())
         .with("hint", "take the network out of that deployment, or delete it, first")
 }

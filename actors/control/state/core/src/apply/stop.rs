@@ -70,8 +70,8 @@ pub(super) fn check_unused(state: &State, volume: &Volume) -> Result<(), Fault> 
     let message = format!("{} is stopped, and uses volume \"{}\"", user.id.replica, volume.name);
     Err(Fault::new(ErrorCode::InUse, message)
         .with("kind", "volume")
-        .with("name", &volume.name)
-        .with("by", &user.id.replica)
+        .with_name(&volume.name)
+        .with_user(&user.id.replica)
         .with("hint", format!("`jaco scale {}/{}=0` releases it", user.deployment, user.service)))
 }
 
@@ -92,8 +92,8 @@ pub(super) fn check_no_data_on(state: &State, node: &Node) -> Result<(), Fault> 
     }
     let list = Vec::from_iter(pinned).join(", ");
     let message = format!("{} has the data of stopped replicas: {list}", node.name);
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
-    Err(fault.with("name", &node.name).with("by", list))
+    let fault = Fault::new(ErrorCode::InUse, message).about_node();
+    Err(fault.with_name(&node.name).with_user(list))
 }
 
 fn validate(

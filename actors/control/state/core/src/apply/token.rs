@@ -107,7 +107,7 @@ pub(super) fn revoke(tx: &mut Tx<'_>, name: &Identity, with_issued: bool) -> Res
         let message = format!("there is no token named \"{name}\"");
         let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "token");
         let names = tx.state.tokens.values().map(|token| token.identity.as_str());
-        return Err(fault.with("name", name).suggesting(name.as_str(), names));
+        return Err(fault.with_name(name).suggesting(name.as_str(), names));
     };
     let family = with_descendants(tx.state, target.id());
     let is_in_family = |id: &Option<TokenId>| id.as_ref().is_some_and(|id| family.contains(id));

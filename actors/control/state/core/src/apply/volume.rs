@@ -119,7 +119,7 @@ fn take_over(tx: &mut Tx<'_>, existing: Volume, report: &VolumeReport) -> Result
         let message =
             format!("volume {} belongs to deployment {}", existing.name, existing.deployment);
         let fault = Fault::new(ErrorCode::NameCollision, message);
-        return Err(fault.with("name", existing.name).with("owner", existing.deployment));
+        return Err(fault.with_name(existing.name).with_owner(existing.deployment));
     }
     let deployment = report.deployment.clone();
     let key = report.key.clone();
@@ -279,7 +279,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
     let is_path = node.is_some_and(|node| !directories::give_up(tx, name, node).is_empty());
     if existing.is_empty() && !is_path {
         let fault = Fault::new(ErrorCode::NotFound, format!("there is no volume \"{name}\""));
-        return Err(fault.with("kind", "volume").with("name", name));
+        return Err(fault.with("kind", "volume").with_name(name));
     }
     if existing.len() > 1 {
         let name_of = |volume: &Arc<Volume>| host_of(tx.state, &volume.node);
@@ -293,7 +293,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str, node: Option<&NodeId>) -> Resu
         if let Some(user) = user.map(AsRef::as_ref).or(tx.state.users_of_file(volume).next()) {
             let message = format!("{} uses volume \"{name}\"", user.id.replica);
             let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
-            return Err(fault.with("name", name).with("by", &user.id.replica));
+            return Err(fault.with_name(name).with_user(&user.id.replica));
         }
         super::stop::check_unused(tx.state, volume)?;
     }
@@ -364,7 +364,7 @@ pub(super) fn check_service_scale_up(
                  deploy.placement.max_replicas_per_node: 1 gives each other node an empty one of its own"
             );
             let field = format!("volumes.{key}.x-jaco.shared");
-            let fault = invalid(message, &field, "required").with("service", name.as_str());
+            let fault = invalid(message, &field, "required").with_service(name.as_str());
             return Err(fault.with("hint", hint));
         }
     }

@@ -70,6 +70,6 @@ pub(super) fn check_movable(
         node.name,
         files.join(", ")
     );
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node");
-    Err(fault.with("name", &node.name).with("by", replicas.join(", ")))
+    let fault = Fault::new(ErrorCode::InUse, message).about_node();
+    Err(fault.with_name(&node.name).with_user(replicas.join(", ")))
 }

@@ -124,9 +124,9 @@ impl<'a> Claim<'a> {
             format!("container {name} on {host} writes to {kind} {source}"),
         )
         .with("kind", kind)
-        .with("name", source)
-        .with("by", name)
-        .with("host", host)
+        .with_name(source)
+        .with_user(name)
+        .with_host(host)
         .with("hint", hint)
     }
 

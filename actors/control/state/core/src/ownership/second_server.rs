@@ -91,8 +91,8 @@ impl State {
             "{by} on {host} runs the command of {} and writes to {kind} {source}; {consequence}",
             other.service
         );
-        let fault = Fault::new(ErrorCode::InUse, message).with("kind", kind).with("name", source);
-        fault.with("by", by).with("host", host)
+        let fault = Fault::new(ErrorCode::InUse, message).with("kind", kind).with_name(source);
+        fault.with_user(by).with_host(host)
     }
 }
 

@@ -106,7 +106,7 @@ pub fn budget_warnings(state: &State, spec: &DeploymentSpec, now: WallMs) -> Vec
              of these routes gets its certificate not before {last}; a route for *.{domain} needs \
              only one"
         );
-        Some(Fault::new(ErrorCode::TooManyRequests, message).with("domain", domain))
+        Some(Fault::new(ErrorCode::TooManyRequests, message).with_domain(domain))
     };
     wanted.into_iter().filter_map(warning).collect()
 }

@@ -64,7 +64,7 @@ impl State {
                 let message =
                     format!("the pool {pool} contains {address}, an address of {}", node.name);
                 let fault = Fault::new(ErrorCode::PoolConflict, message);
-                return Err(fault.with("pool", pool).with("host", &node.name));
+                return Err(fault.with("pool", pool).with_host(&node.name));
             }
         }
         Ok(grown)

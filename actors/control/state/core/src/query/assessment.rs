@@ -253,7 +253,7 @@ impl<'a> Assessor<'a> {
         };
         let replica = self.state.replicas.get(&instance.id.replica);
         let waiting = replica.and_then(|replica| self.stored_reason(replica));
-        Some(waiting.unwrap_or_else(|| Fault::new(code, message).with("host", &node.name)))
+        Some(waiting.unwrap_or_else(|| Fault::new(code, message).with_host(&node.name)))
     }
 
     /// Returns the scheduler's reason why a slot waits, completed for users.
@@ -319,14 +319,12 @@ impl<'a> Assessor<'a> {
 
     /// Judges a start that `fault` delays.
     fn delayed(self, replica: &Replica, fault: &Fault) -> Verdict {
-        match (fault.code, fault.detail("depends_on")) {
+        match (fault.code, fault.dependency()) {
             _ if is_injected(InjectedBug::AlwaysInProgress) => Verdict::Progressing(None),
             (ErrorCode::DependsOnUnmet, Some(other)) if self.depth < DEPTH_MAX => {
                 self.dependent(replica, ServiceName::new(other), fault)
             }
-            (ErrorCode::InUse, _)
-                if fault.detail("by").is_some_and(|user| self.is_leaving(user)) =>
-            {
+            (ErrorCode::InUse, _) if fault.user().is_some_and(|user| self.is_leaving(user)) => {
                 Verdict::Progressing(Some(fault.clone()))
             }
             _ => Verdict::Stuck(fault.clone()),
@@ -361,7 +359,7 @@ impl<'a> Assessor<'a> {
         };
         // Waits for a shared namespace or for a service with the same image have no condition.
         let declared = match spec_of(&replica.service) {
-            Some(own) if fault.detail("condition").is_some() => {
+            Some(own) if fault.condition().is_some() => {
                 own.depends_on.iter().find(|dependency| dependency.service == other)
             }
             _ => None,
@@ -374,7 +372,7 @@ impl<'a> Assessor<'a> {
             let Fault { message, details, .. } = stopped_fault(name, Some(&other));
             let mut fault = because(message);
             fault.details.extend(details);
-            return Verdict::Stuck(fault.with("stopped", &other));
+            return Verdict::Stuck(fault.with_stopped_service(&other));
         }
         if wanted_count(state, deployment, spec) == 0 {
             return Verdict::Stuck(because(format!("{other} has no replicas")));
@@ -400,8 +398,8 @@ impl<'a> Assessor<'a> {
             }
             (_, Some(cause)) => {
                 let mut fault = because(format!("{id}: {}", cause.message));
-                if let Some((service, hint)) = cause.detail("stopped").zip(cause.detail("hint")) {
-                    fault = fault.with("stopped", service).with("hint", hint);
+                if let Some((service, hint)) = cause.stopped_service().zip(cause.detail("hint")) {
+                    fault = fault.with_stopped_service(service).with("hint", hint);
                 }
                 Verdict::Stuck(fault)
             }
@@ -415,8 +413,10 @@ impl<'a> Assessor<'a> {
 pub(super) fn with_node_reasons(fault: &Fault) -> Fault {
     let counts_nodes =
         matches!(fault.code, ErrorCode::Unschedulable | ErrorCode::CannotSatisfyHostPlacement);
-    let is_node = |key: &str| !matches!(key, "hint" | "host" | "missing" | "others" | "reason");
-    let reasons = fault.details.iter().filter(|(key, _)| counts_nodes && is_node(key));
+    if !counts_nodes {
+        return fault.clone();
+    }
+    let reasons = fault.node_reasons();
     let reasons: String =
         reasons.take(NODES_NAMED).map(|(node, why)| format!("; {node}: {why}")).collect();
     Fault { message: format!("{}{reasons}", fault.message), ..fault.clone() }

@@ -107,7 +107,7 @@ impl State {
             let message = format!("there is no deployment \"{name}\"");
             let known =
                 self.deployments.keys().filter(|other| *other != name).map(DeploymentName::as_str);
-            let fault = Fault::new(ErrorCode::DeploymentNotFound, message).with("deployment", name);
+            let fault = Fault::new(ErrorCode::DeploymentNotFound, message).with_deployment(name);
             fault.suggesting(name.as_str(), known)
         })?;
         let unknown = || crate::apply::unknown_service(Some(spec), service);
@@ -286,7 +286,7 @@ fn distinct(all: &[(Part, DataSource)]) -> Vec<(Part, DataSource)> {
 }
 
 fn no_data(service: &str, message: String) -> Fault {
-    Fault::new(ErrorCode::NotFound, message).with("kind", "data").with("name", service)
+    Fault::new(ErrorCode::NotFound, message).about_data().with_name(service)
 }
 
 fn replica_required(service: &str, n_groups: usize) -> Fault {

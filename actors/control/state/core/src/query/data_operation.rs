@@ -10,10 +10,6 @@ use jaco_model::entity::{
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ReplicaId};
 
-/// The detail of a fault that has the standard error of a hook or dump. It may contain a secret, so
-/// it is never in the message, which logs, events and alerts repeat.
-pub const OUTPUT_DETAIL: &str = "output";
-
 /// A restore, promotion or move that keeps the users of its group's data from running.
 #[derive(Clone, Debug)]
 pub struct RestoreLock<'a> {
@@ -29,7 +25,7 @@ impl State {
             let message = format!("there is no backup target \"{name}\"");
             let hint = format!("an administrator adds it with `jaco volume target add {name} URL`");
             let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "target");
-            fault.with("name", name).with("hint", hint)
+            fault.with_name(name).with("hint", hint)
         })
     }
 
@@ -166,15 +162,9 @@ impl State {
 }
 
 impl<'a> RestoreLock<'a> {
-    /// The detail of a waiting reason that has the id of the restore.
-    const RESTORE_DETAIL: &'static str = "restore";
-
-    /// The detail of a waiting reason that has the id of the move.
-    const MOVE_DETAIL: &'static str = "move";
-
     /// Returns true for a fault that [`RestoreLock::reason`] has built.
     pub(super) fn is_reason(fault: &Fault) -> bool {
-        fault.detail(Self::RESTORE_DETAIL).or(fault.detail(Self::MOVE_DETAIL)).is_some()
+        fault.locking_restore().or(fault.locking_move()).is_some()
     }
 
     /// Returns true if it locks a slot of the current revision, which need not exist yet.
@@ -222,12 +212,12 @@ impl<'a> RestoreLock<'a> {
         if self.operation.as_move().is_some() {
             let message = format!("its data is being moved to {host}{down}");
             let reason = Fault::new(ErrorCode::VolumeWaiting, message);
-            return reason.with("host", host).with(Self::MOVE_DETAIL, id);
+            return reason.with_host(host).with_locking_move(id);
         }
         if self.operation.takes_standby() {
             let message = format!("it is being started from its standby on {host}{down}");
             let reason = Fault::new(ErrorCode::VolumeWaiting, message);
-            return reason.with("host", host).with(Self::RESTORE_DETAIL, id);
+            return reason.with_host(host).with_locking_restore(id);
         }
         let reason = match fault {
             Some(cause) => {
@@ -240,7 +230,7 @@ impl<'a> RestoreLock<'a> {
                 Fault::new(ErrorCode::VolumeWaiting, message)
             }
         };
-        reason.with("host", host).with(Self::RESTORE_DETAIL, id)
+        reason.with_host(host).with_locking_restore(id)
     }
 }
 

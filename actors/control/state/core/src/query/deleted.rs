@@ -62,7 +62,7 @@ impl State {
             let hint = format!("bring {host} back, or run `jaco node remove --force {host}`");
             Fault::new(ErrorCode::NodeLost, message).with("hint", hint)
         };
-        Some(fault.with("host", host))
+        Some(fault.with_host(host))
     }
 
     /// Returns each volume or copy of a deployment that is marked for removal, with its node.
@@ -87,5 +87,5 @@ impl State {
 /// Builds the error for a change to a deployment that is being deleted.
 pub fn being_deleted(name: &DeploymentName) -> Fault {
     let message = format!("deployment \"{name}\" is being deleted; try again when it is gone");
-    Fault::new(ErrorCode::Conflict, message).with("operation", "delete")
+    Fault::new(ErrorCode::Conflict, message).during_deletion()
 }

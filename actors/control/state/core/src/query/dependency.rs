@@ -96,7 +96,7 @@ fn unmet(dependency: &Dependency, state: &str) -> Fault {
         }
     };
     Fault::new(ErrorCode::DependsOnUnmet, format!("waits for \"{service}\" {goal} ({state})"))
-        .with("depends_on", service)
-        .with("condition", condition)
-        .with("state", state)
+        .with_dependency(service)
+        .with_condition(condition)
+        .with_dependency_state(state)
 }

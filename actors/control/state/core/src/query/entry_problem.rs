@@ -112,7 +112,7 @@ impl State {
                 Fault::new(ErrorCode::HookFailed, message).with("hint", hint)
             }
         };
-        Some(fault.with("host", host))
+        Some(fault.with_host(host))
     }
 
     /// Returns the previous holder, if it has not reported that it has dropped the address.

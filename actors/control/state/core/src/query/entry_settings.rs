@@ -161,7 +161,7 @@ fn check_public_address(hosts: &[(&Node, &EntryHost)]) -> Result<(), Fault> {
 
 fn taken_by(node: &Node, address: IpAddr) -> Fault {
     let fault = unusable(&format!("{address} is an address of {}", node.name));
-    fault.with("host", &node.name).with("hint", "the entry needs an address that no host has")
+    fault.with_host(&node.name).with("hint", "the entry needs an address that no host has")
 }
 
 fn unusable(message: &str) -> Fault {

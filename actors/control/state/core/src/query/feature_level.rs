@@ -57,7 +57,7 @@ impl State {
             unknown.join(", ")
         );
         Err(Fault::new(ErrorCode::NodeUnreachable, message)
-            .with("host", unknown.join(","))
+            .with_host(unknown.join(","))
             .with("hint", "start or remove each node that is down, then try again"))
     }
 

@@ -46,7 +46,7 @@ impl State {
             Some(follow) if self.follow_basis(name, now) == Some(basis) => Ok(follow),
             Some(_) | None => {
                 let message = format!("\"{name}\" or its follow has changed during the check");
-                Err(Fault::new(ErrorCode::RevisionConflict, message).with("deployment", name))
+                Err(Fault::new(ErrorCode::RevisionConflict, message).with_deployment(name))
             }
         }
     }

@@ -74,6 +74,6 @@ impl ForeignPath {
             self.restore_command
         );
         let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
-        fault.with("name", outer).with("hint", hint)
+        fault.with_name(outer).with("hint", hint)
     }
 }

@@ -37,7 +37,7 @@ impl State {
             "in the compose file of {deployment}: x-jaco: {{shared: [{guest}]}} on a network of \
              {name}"
         );
-        Err(Fault::new(ErrorCode::Forbidden, message).with("owner", deployment).with("hint", hint))
+        Err(Fault::new(ErrorCode::Forbidden, message).with_owner(deployment).with("hint", hint))
     }
 
     /// Returns true if this is a token's view, and the auth service is outside of it.

@@ -218,7 +218,7 @@ impl Goal<'_> {
 
 /// Returns the error for a replica that waits for a stopped service, directly or through others.
 fn blocked_by_stop(state: &State, assessed: &Assessment<'_>) -> Option<Fault> {
-    assessed.obstacle()?.detail("stopped")?;
+    assessed.obstacle()?.stopped_service()?;
     Some(Fault { code: ErrorCode::Stopped, ..described(state, assessed, "is stuck")? })
 }
 
@@ -234,12 +234,12 @@ fn described(state: &State, assessed: &Assessment<'_>, predicate: &str) -> Optio
     let replica = assessed.replica;
     let message = format!("{} {predicate}: {}", replica.id, cause.message);
     let mut fault = Fault { message, ..cause.clone() }
-        .with("service", &replica.service)
+        .with_service(&replica.service)
         .with("replica", &replica.id);
     if let Some(instance) = assessed.instance
         && !assessed.verdict.is_available()
     {
-        fault = fault.with("instance", &instance.id).with("host", host_of(state, &instance.node));
+        fault = fault.with_instance(&instance.id).with_host(host_of(state, &instance.node));
         fault.details.extend(
             instance.status.exit_code.map(|code| ("exit_code".to_owned(), code.to_string())),
         );

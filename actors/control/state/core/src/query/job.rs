@@ -107,7 +107,7 @@ impl State {
         let is_presumed = record.status == RevisionStatus::Superseded
             && (rollout.is_none() || rolled_out > Some(record.number))
             && runs().all(|run| run.revision != record.number);
-        let failed = record.failure.as_ref().and_then(|failure| failure.detail("service"));
+        let failed = record.failure.as_ref().and_then(|failure| failure.service());
         (has_succeeded || is_presumed) && failed != Some(service.as_str())
     }
 

@@ -46,7 +46,7 @@ impl State {
                 let message = format!(
                     "the rollback does not undo job {service}: any effects from revision {number} stay"
                 );
-                warnings.push(Fault::new(ErrorCode::RunSkipped, message).with("service", service));
+                warnings.push(Fault::new(ErrorCode::RunSkipped, message).with_service(service));
             }
         }
         warnings.extend(
@@ -95,7 +95,7 @@ impl State {
         let message =
             format!("job {service} failed in the rollback, which went on without it: {cause}");
         let hint = format!("`jaco job logs {name}/{service}` shows its output");
-        Some(Fault::new(code, message).with("service", service).with("hint", hint))
+        Some(Fault::new(code, message).with_service(service).with("hint", hint))
     }
 
     /// Returns a notice for each service that looks like a job but is none: it is never restarted,
@@ -121,7 +121,7 @@ impl State {
                 "{name} is still running, and its end is not awaited; `deploy: {{mode: \
                  replicated-job}}` makes it a job"
             );
-            Fault::new(ErrorCode::ValidationFailed, message).with("service", name)
+            Fault::new(ErrorCode::ValidationFailed, message).with_service(name)
         };
         current.spec.services.values().filter(is_unawaited).map(notice).collect()
     }

@@ -59,7 +59,7 @@ impl State {
     pub(crate) fn is_awaited(&self, name: &str, node: &NodeId) -> bool {
         let mut faults =
             self.instances_on(node).filter_map(|instance| instance.status.fault.as_ref());
-        faults.any(|fault| fault.detail("missing_volume") == Some(name))
+        faults.any(|fault| fault.missing_volume() == Some(name))
     }
 }
 
@@ -69,5 +69,5 @@ pub fn missing_volume_fault(name: &str) -> Fault {
         "volume {name} was removed from this node's Docker, as by a prune; stop the service and \
          restore the volume, or start empty with `jaco volume rm {name}`"
     );
-    Fault::new(ErrorCode::VolumeWaiting, message).with("missing_volume", name)
+    Fault::new(ErrorCode::VolumeWaiting, message).with_missing_volume(name)
 }

@@ -90,7 +90,7 @@ fn without_engine_texts(instance: &Instance) -> Instance {
 
 /// The error of a missed run keeps the text and the details of the error that held it up.
 fn quotes_engine(fault: &Fault) -> bool {
-    fault.code == ErrorCode::DockerError || fault.detail("op").is_some()
+    fault.code == ErrorCode::DockerError || fault.engine_operation().is_some()
 }
 
 fn withheld(fault: &Fault) -> Fault {

@@ -76,8 +76,8 @@ fn beyond_reach_at(feature_level: u32, deployment: &DeploymentName, added: &[Rea
     let listed = listed.join(", ");
     let (refusal, hint) = reach_words(feature_level, deployment);
     Fault::new(ErrorCode::Forbidden, format!("{refusal}: {listed}"))
-        .with("reason", "reach")
-        .with("deployment", deployment)
+        .beyond_reach()
+        .with_deployment(deployment)
         .with("additions", listed)
         .with("hint", hint)
 }

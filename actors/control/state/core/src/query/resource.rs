@@ -20,7 +20,7 @@ impl State {
         self.objects.get(key).map(AsRef::as_ref).ok_or_else(|| {
             let ObjectKey { kind, name, .. } = key;
             let fault = Fault::new(ErrorCode::NotFound, format!("there is no {kind} \"{name}\""));
-            fault.with("kind", kind).with("name", name)
+            fault.with("kind", kind).with_name(name)
         })
     }
 

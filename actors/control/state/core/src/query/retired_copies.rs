@@ -129,7 +129,7 @@ impl State {
         };
         let message = format!("{} has no copy {number}{place} to promote", group.key);
         let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
-        fault.with("name", &group.key).with("hint", hint)
+        fault.with_name(&group.key).with("hint", hint)
     }
 
     /// Returns the copies with the data that an operation has replaced, until a later switch.

@@ -8,18 +8,15 @@ use jaco_model::spec::{DeploymentSpec, RouteSpec};
 use jaco_model::view::{RouteAction, RouteChange, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 
-/// The `reason` of a warning or error about a lost guard.
-const GUARD_LOST: &str = "guard_lost";
-
 /// Refuses a change whose `warnings` name a lost guard. The caller can repeat it with `drop_guards`.
 pub fn check_guards_kept(warnings: &[Warning]) -> Result<(), Fault> {
-    let lost = warnings.iter().filter(|warning| warning.detail("reason") == Some(GUARD_LOST));
+    let lost = warnings.iter().filter(|warning| warning.has_lost_guard());
     let lost: Vec<&str> = lost.map(|warning| warning.message.as_str()).collect();
     if lost.is_empty() {
         return Ok(());
     }
     let hint = "keep the access rule, or confirm with --yes (jaco 0.7 or later; in the API, `drop_guards`)";
-    Err(warning(GUARD_LOST, lost.join("; ")).with("confirm", "drop_guards").with("hint", hint))
+    Err(lost_guard(lost.join("; ")).with_confirmation("drop_guards").with("hint", hint))
 }
 
 /// Lists the routes that `after` adds, changes and removes.
@@ -49,7 +46,7 @@ impl State {
     /// cannot learn of new ones.
     pub fn guard_warnings(&self, before: &DeploymentSpec, after: &DeploymentSpec) -> Vec<Warning> {
         let lost = lost_guards(before, after).into_iter();
-        let mut warnings: Vec<Warning> = lost.map(|message| warning(GUARD_LOST, message)).collect();
+        let mut warnings: Vec<Warning> = lost.map(lost_guard).collect();
         if !lost_guards(after, before).is_empty() {
             for node in self.nodes.values().filter(|node| node.status == NodeStatus::Down) {
                 let message = format!(
@@ -97,6 +94,10 @@ impl State {
         warnings.dedup();
         warnings
     }
+}
+
+fn lost_guard(message: String) -> Warning {
+    Fault::new(ErrorCode::ValidationFailed, message).with_lost_guard()
 }
 
 fn warning(reason: &str, message: String) -> Warning {

@@ -61,7 +61,7 @@ impl State {
         let message = format!("{host} does not report, and the run may still go on there");
         let hint =
             format!("bring {host} back, or give the run up with `jaco job cancel {}`", run.id);
-        let fault = Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint);
+        let fault = Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint);
         (RunState::Unknown, Some(fault))
     }
 

@@ -64,7 +64,7 @@ impl State {
         }
         let cause = cause?;
         let message = format!("run {} of {key} waits: {}", run.id, cause.message);
-        Some(Fault { message, ..cause }.with("schedule", key).with("run", &run.id))
+        Some(Fault { message, ..cause }.with_schedule(key).with_run(&run.id))
     }
 
     /// Returns an error if the latest result of a schedule is no success, or if its last two times
@@ -78,8 +78,7 @@ impl State {
             if is_canceled_by_stop(run) {
                 continue;
             }
-            let is_replaced =
-                run.stop_cause().and_then(|cause| cause.detail("reason")) == Some("replaced");
+            let is_replaced = run.stop_cause().is_some_and(Fault::is_replaced_by_next_run);
             if state == RunState::Failed && is_replaced {
                 if replaced.is_some() || self.keeps_one_run(key) {
                     return Some(never_ends(key, replaced.unwrap_or(run)));
@@ -101,7 +100,7 @@ impl State {
             let cause =
                 cause.unwrap_or_else(|| Fault::new(ErrorCode::ContainerExited, "no details"));
             let message = format!("run {} of {key} {result}: {}", run.id, cause.message);
-            return Some(Fault { message, ..cause }.with("schedule", key).with("run", &run.id));
+            return Some(Fault { message, ..cause }.with_schedule(key).with_run(&run.id));
         }
         None
     }
@@ -126,5 +125,5 @@ fn never_ends(key: &ScheduleKey, run: &Run) -> Fault {
          interval or `concurrency: forbid`"
     );
     let fault = Fault::new(ErrorCode::DeadlineExceeded, message).with("hint", hint);
-    fault.with("schedule", key).with("run", id)
+    fault.with_schedule(key).with_run(id)
 }

@@ -177,7 +177,7 @@ impl State {
         let lost = self.lost_primary(&group).filter(|lost| !self.can_act(&lost.node))?;
         let host = host_of(self, &lost.node);
         let message = format!("its data is on {host}, which is lost");
-        Some(Fault::new(ErrorCode::VolumeWaiting, message).with("host", host))
+        Some(Fault::new(ErrorCode::VolumeWaiting, message).with_host(host))
     }
 
     fn without_primary(&self, group: &DataGroup, node: &NodeId) -> Fault {
@@ -187,7 +187,7 @@ impl State {
             "`jaco volume ls` lists the copies, and `{} --copy N` starts it on one",
             group.promote_command()
         );
-        Fault::new(ErrorCode::VolumeWaiting, message).with("host", host).with("hint", hint)
+        Fault::new(ErrorCode::VolumeWaiting, message).with_host(host).with("hint", hint)
     }
 
     /// Returns a time that the data of a whole standby is no older than. Only its node knows the exact

@@ -139,8 +139,8 @@ impl State {
             return None;
         }
         let message = format!("{} may still run: {} is down", run.id, node.name);
-        let fault = Fault::new(ErrorCode::NodeLost, message).with("run", &run.id);
-        Some(fault.with("host", &node.name).with("hint", "a run stops when its node is back"))
+        let fault = Fault::new(ErrorCode::NodeLost, message).with_run(&run.id);
+        Some(fault.with_host(&node.name).with("hint", "a run stops when its node is back"))
     }
 
     /// Returns true for a one-shot that has done its work, or is waived. It stays, so that a start

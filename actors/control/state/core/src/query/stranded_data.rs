@@ -10,9 +10,6 @@ use crate::location::Location;
 use jaco_model::entity::{Node, NodeStatus, Replica, Slot};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
 
-/// The detail of a fault that has the command which restores the replica's data.
-pub const RESTORE_COMMAND_DETAIL: &str = "restore_command";
-
 /// A backup that can take the place of data which is out of reach.
 struct Offer {
     command: String,
@@ -55,7 +52,7 @@ impl State {
 
     /// Returns the node that a fault names, if only a drain keeps replicas from it.
     fn drained_host(&self, fault: &Fault) -> Option<&Node> {
-        let host = fault.detail("host")?;
+        let host = fault.host()?;
         let node = self.nodes.values().find(|node| node.name.as_str() == host)?;
         let is_usable =
             node.status != NodeStatus::Down && node.leaving.is_none() && !node.lacks_engine();
@@ -76,7 +73,7 @@ impl State {
             "bring {host} back, which has the newest data; or go on from the backup with \
              `{command}`"
         );
-        Fault { message, ..fault }.with("hint", hint).with(RESTORE_COMMAND_DETAIL, command)
+        Fault { message, ..fault }.with("hint", hint).with_restore_command(command)
     }
 
     fn on_removed_node(&self, group: &DataGroup, node: &NodeId, fault: Fault) -> Fault {
@@ -99,10 +96,10 @@ impl State {
         let message =
             format!("{name} was on a removed node, {host}; `{command}` brings back {backup}");
         Fault::new(fault.code, message)
-            .with("host", host)
+            .with_host(host)
             .with("volume", name)
             .with("hint", format!("{keep}; `{command}` goes on from the backup; {give_up}"))
-            .with(RESTORE_COMMAND_DETAIL, command)
+            .with_restore_command(command)
     }
 
     /// Returns the group's last backup. Its age is counted up to the `loss` at `lost_at`, because

@@ -9,9 +9,6 @@ use jaco_model::{DeploymentName, Millis, NodeId, ReplicaId, ServiceName, WallMs,
 /// The least time for which a retired copy stays.
 const RETIRED_KEPT: Millis = Millis::secs(7 * 86_400);
 
-/// The detail of a failed restore that has the lowest number whose names its node has found free.
-pub const FREE_COPY_DETAIL: &str = "free_copy";
-
 impl State {
     /// Returns the copies of a volume or directory, sorted by node and number.
     pub fn copies_named<'a>(

@@ -67,7 +67,7 @@ impl State {
         let hint = "copy it into the project with `docker cp` on that host, then pass \
                     --discard-writes";
         let fault = Fault::new(ErrorCode::InUse, message).with("kind", "file");
-        Some(fault.with("name", &first.key).with("hint", hint))
+        Some(fault.with_name(&first.key).with("hint", hint))
     }
 
     /// Describes a written file, as in `./users.txt on node-2`.

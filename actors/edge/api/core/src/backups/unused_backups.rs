@@ -138,7 +138,7 @@ fn judge(
     let backups = format!("target {target} has its backups, the newest of {}", newest.time);
     let restore = restore_command(after, lacking, listing);
     let fault = |message: String| {
-        Fault::new(ErrorCode::AlreadyExists, message).with("kind", "backup").with("name", key)
+        Fault::new(ErrorCode::AlreadyExists, message).with("kind", "backup").with_name(key)
     };
     if let Some(missing) = missing {
         let saved = missing.iter().filter(|part| is_among(part, &newest.contents.parts));

@@ -192,7 +192,7 @@ fn check_unused(found: &Found<'_>, volume: &str) -> Result<(), Fault> {
     let message = format!("a running container on {} uses volume {volume}", node.name);
     Err(Fault::new(ErrorCode::InUse, message)
         .with("kind", "volume")
-        .with("name", volume)
+        .with_name(volume)
         .with("hint", "run `docker compose down`, without --volumes, or `docker stack rm`"))
 }
 

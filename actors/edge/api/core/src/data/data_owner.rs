@@ -71,7 +71,7 @@ impl Writers {
 
     fn add(&mut self, claim: &Claim<'_>, overlap: &Overlap<'_>, directory: &str) {
         let DataUser { spec, service, .. } = claim.user;
-        let mut fault = claim.in_use(overlap).with("service", &service.name);
+        let mut fault = claim.in_use(overlap).with_service(&service.name);
         let instance = overlap.writer.instance.as_ref().map(|id| claim.state.instances.get(id));
         let name = &service.name;
         if overlap.access == Access::Wait {
@@ -90,8 +90,7 @@ impl Writers {
             (Access::Shared, Some(Some(other))) if other.deployment != spec.name => {
                 fault.details.remove("hint");
                 if is_second_copy(claim, overlap.mount, other, directory) {
-                    fault =
-                        fault.with("deployment", &other.deployment).with("confirm", "share_data");
+                    fault = fault.with_deployment(&other.deployment).asking_to_share_data();
                     let remark = format!("{name} of the same project would write there too");
                     (&mut self.same_project, remark)
                 } else {
@@ -235,7 +234,7 @@ fn scattered_data(
                 `jaco volume rm`, and place the service there with `placement: hosts`";
     Fault::new(ErrorCode::ValidationFailed, message)
         .with("reason", "conflict")
-        .with("service", &service.name)
+        .with_service(&service.name)
         .with("hint", hint)
 }
 

@@ -114,6 +114,6 @@ fn refusal(volume: &str, copies: &[Current<'_>], advice: &str) -> Fault {
     );
     DataChoice::offer(Fault::new(ErrorCode::AlreadyExists, message), &[DataChoice::NewVolumes])
         .with("kind", "volume")
-        .with("name", volume)
+        .with_name(volume)
         .with("hint", format!("{advice}; --new-volumes starts without it and leaves it alone"))
 }

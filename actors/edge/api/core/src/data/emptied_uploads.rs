@@ -20,7 +20,7 @@ pub(super) fn warnings(
             if is_missing && before.is_some_and(|old| old.content != file.content) {
                 let message =
                     format!("{name} starts with an empty {target}, because ./{path} is missing");
-                warnings.push(Fault::new(ErrorCode::NotFound, message).with("service", name));
+                warnings.push(Fault::new(ErrorCode::NotFound, message).with_service(name));
             }
         }
     }

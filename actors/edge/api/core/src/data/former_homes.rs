@@ -104,8 +104,8 @@ fn missed_volumes(
     let message = format!(
         "{replica} {event} without the anonymous volumes that it has left on {host}{cause}"
     );
-    let warning = Fault::new(ErrorCode::AlreadyExists, message).with("service", &last.service);
-    Some(warning.with("host", host).with("hint", "to use them, place it there and restart it"))
+    let warning = Fault::new(ErrorCode::AlreadyExists, message).with_service(&last.service);
+    Some(warning.with_host(host).with("hint", "to use them, place it there and restart it"))
 }
 
 /// Warns of the data that a replica has written while it was away from the home to which it returns.
@@ -117,5 +117,5 @@ fn newer_volumes(plan: &PlanView, replica: &ReplicaId) -> Option<Warning> {
         "{replica} returns to its anonymous volumes on {to}, and leaves those on {from} unused"
     );
     let warning = Fault::new(ErrorCode::AlreadyExists, message);
-    Some(warning.with("service", &change.service).with("host", from))
+    Some(warning.with_service(&change.service).with_host(from))
 }

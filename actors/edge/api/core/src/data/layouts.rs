@@ -117,7 +117,5 @@ fn unread(service: &ServiceName, pin: &ImagePin, cause: &Fault) -> Warning {
         "cannot tell where {} keeps the data of {service}: {}",
         pin.reference, cause.message
     );
-    Fault::new(ErrorCode::ImagePullFailed, message)
-        .with("service", service)
-        .with("image", &pin.reference)
+    Fault::new(ErrorCode::ImagePullFailed, message).with_service(service).with_image(&pin.reference)
 }

@@ -224,5 +224,5 @@ fn warning(
         return None;
     }
     let message = format!("{service} {event} {}; {advice}", Vec::from_iter(places).join(", "));
-    Some(Fault::new(ErrorCode::AlreadyExists, message).with("service", service))
+    Some(Fault::new(ErrorCode::AlreadyExists, message).with_service(service))
 }

@@ -32,7 +32,7 @@ pub(super) fn check(
             continue;
         }
         let host = &node.name;
-        let warning = |message| Fault::new(ErrorCode::AlreadyExists, message).with("host", host);
+        let warning = |message| Fault::new(ErrorCode::AlreadyExists, message).with_host(host);
         if is_scaled_away(&group, &members) {
             let message =
                 format!("with fewer replicas, the data of {} on {host} is unused", group.key);
@@ -81,5 +81,5 @@ fn stranded(state: &State, group: &DataGroup, service: &ServiceSpec, node: &Node
         message = format!("{message}; {}", way_to_other_node(state, group));
     }
     let warning = Fault::new(ErrorCode::Unschedulable, message);
-    warning.with("service", &service.name).with("host", &node.name)
+    warning.with_service(&service.name).with_host(&node.name)
 }

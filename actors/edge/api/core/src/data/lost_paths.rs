@@ -26,7 +26,7 @@ pub(super) fn describe(
     if kind == WarningKind::DeletedData {
         message += &deletion(state);
     }
-    (kind, Fault::new(ErrorCode::AlreadyExists, message).with("service", &change.service))
+    (kind, Fault::new(ErrorCode::AlreadyExists, message).with_service(&change.service))
 }
 
 fn hosts_of(state: &State, deployment: &DeploymentName, change: &PathChange) -> BTreeSet<String> {

@@ -117,5 +117,5 @@ fn would_start_empty(
     if at.node != *host {
         fault = DataChoice::offer(fault, &[DataChoice::NewVolumes]);
     }
-    fault.with("service", name).with("host", host).with("hint", hint)
+    fault.with_service(name).with_host(host).with("hint", hint)
 }

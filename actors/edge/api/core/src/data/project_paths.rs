@@ -64,7 +64,7 @@ pub(super) fn gone(
         if !is_here && home.is_some() {
             message += ", or switch to this checkout with --rebind";
         }
-        warnings.push(Fault::new(ErrorCode::NotFound, message).with("host", &at.node));
+        warnings.push(Fault::new(ErrorCode::NotFound, message).with_host(&at.node));
     }
     warnings
 }
@@ -166,5 +166,5 @@ fn written_before(state: &State, data: &EarlierData<'_>, result: &str) -> Fault 
     let EarlierData { path, absolute, .. } = data;
     let host = host_of(state, data.node);
     let message = format!("./{path} was written at {host}:{absolute} before, and {result}");
-    Fault::new(ErrorCode::AlreadyExists, message).with("kind", "path").with("host", &host)
+    Fault::new(ErrorCode::AlreadyExists, message).with("kind", "path").with_host(&host)
 }

@@ -55,8 +55,7 @@ pub(super) fn warnings(
         let service = &group[0].name;
         for loss in losses {
             let message = format!("this revision {loss} of {}/{service}", spec.name);
-            warnings
-                .push(Fault::new(ErrorCode::ValidationFailed, message).with("service", service));
+            warnings.push(Fault::new(ErrorCode::ValidationFailed, message).with_service(service));
         }
     }
     warnings

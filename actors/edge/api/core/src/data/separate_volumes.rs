@@ -38,5 +38,5 @@ fn warning(service: &ServiceSpec, key: &str) -> Warning {
          `x-jaco: {{shared: true}}` on the volume keeps the replicas on one node with one volume",
         service.name
     );
-    Fault::new(ErrorCode::ValidationFailed, message).with("service", &service.name)
+    Fault::new(ErrorCode::ValidationFailed, message).with_service(&service.name)
 }

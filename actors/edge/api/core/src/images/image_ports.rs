@@ -63,7 +63,7 @@ fn deployed_port(
 
 fn unreadable_image(fault: Fault, open: &ImagePort, service: &ServiceName) -> Fault {
     let hint = format!("the route {} needs its EXPOSE, or {}", open.domain, open.default.setting());
-    fault.with("service", service).with("hint", hint)
+    fault.with_service(service).with("hint", hint)
 }
 
 /// Sets the port of one route. `exposed` is `None` if the image could not be read.
@@ -102,7 +102,7 @@ fn settle(
     let ImagePort { domain, path, default } = open;
     let setting = default.setting();
     let message = format!("services.{service}: the route {domain}{path} {problem}; set {setting}");
-    Some(Fault::new(ErrorCode::ValidationFailed, message).with("service", service))
+    Some(Fault::new(ErrorCode::ValidationFailed, message).with_service(service))
 }
 
 #[cfg(test)]

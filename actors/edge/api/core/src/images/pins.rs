@@ -36,7 +36,7 @@ pub fn pin(
             let open = lookups[index..].iter().map(|(_, query)| query.clone());
             return Err(Need::Images(open.collect()).into());
         };
-        let image = answer.clone().map_err(|fault| fault.with("service", service))?;
+        let image = answer.clone().map_err(|fault| fault.with_service(service))?;
         answers.push((query.clone(), image));
     }
     let pins = Pins::new(state, spec, when, answers, caller.clone());
@@ -286,7 +286,7 @@ fn availability_warning(state: &State, service: &ServiceSpec, pin: &ImagePin) ->
 
 fn warning(service: &ServiceName, pin: &ImagePin, text: &str) -> Warning {
     Fault::new(ErrorCode::ImagePullFailed, format!("services.{service}.image: {text}"))
-        .with("image", &pin.reference)
+        .with_image(&pin.reference)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use jaco_endpoints::view::ProjectFiles;
 use jaco_model::entity::ImagePin;
+use jaco_model::error::PullReason;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, ServiceName};
 use jaco_state::State;
@@ -52,9 +53,9 @@ fn wrong_architecture(service: &ServiceName, image: &str, arch: &str, nodes: &[&
         nodes[0]
     );
     Fault::new(ErrorCode::ImagePullFailed, message)
-        .with("reason", "no_platform")
-        .with("service", service)
-        .with("image", image)
+        .with_pull_reason(PullReason::NoPlatform)
+        .with_service(service)
+        .with_image(image)
         .with("hint", hint)
 }
 

@@ -161,7 +161,7 @@ fn no_room_beside_others(measured: &Measurement, node: &Node, lacking: u64) -> F
         ByteSize(measured.size())
     );
     let hint = format!("free space on {host}, or add a node");
-    Fault::new(ErrorCode::NoSpace, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::NoSpace, message).with_host(host).with("hint", hint)
 }
 
 /// Returns the refusal of the only node, or else one that lists those of all.

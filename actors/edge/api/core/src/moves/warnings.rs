@@ -44,7 +44,7 @@ pub(super) fn path_in_the_way(group: &DataGroup, host: &str, path: &str) -> Warn
         group.key
     );
     let hint = "the renamed files stay until you remove them by hand";
-    Fault::new(ErrorCode::AlreadyExists, message).with("path", path).with("hint", hint)
+    Fault::new(ErrorCode::AlreadyExists, message).with_path(path).with("hint", hint)
 }
 
 fn other_architecture(group: &DataGroup, old: &Node, new: &Node) -> Option<Warning> {

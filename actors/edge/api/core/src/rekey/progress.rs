@@ -14,7 +14,7 @@ pub fn unfinished(state: &State) -> Option<Warning> {
     }
     let at = state.last_rekey()?.at;
     let message = format!("the rekey of {at} is not finished, so some old keys are still valid");
-    let fault = Fault::new(ErrorCode::RekeyUnfinished, message).with("condition", "rekey");
+    let fault = Fault::new(ErrorCode::RekeyUnfinished, message).with_condition("rekey");
     Some(fault.with("hint", "`jaco cluster rekey --status` shows what is open"))
 }
 

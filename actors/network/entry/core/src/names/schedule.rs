@@ -92,7 +92,7 @@ fn failure(name: &str, error: &str) -> Fault {
     let message = format!("the records of {name} cannot be kept: {error}");
     let hint = "check the provider in acme_dns and the permissions of its credential; JACO tries \
                 again within 5 minutes";
-    Fault::new(ErrorCode::DnsProviderFailed, message).with("name", name).with("hint", hint)
+    Fault::new(ErrorCode::DnsProviderFailed, message).with_name(name).with("hint", hint)
 }
 
 fn quote(name: &str, foreign: &[String]) -> String {

@@ -129,7 +129,7 @@ impl Attempts {
         let Some(fault) = self.fault() else { return false };
         fault.code == ErrorCode::RestartExhausted
             && !assignment.is_job()
-            && (faults::is_interrupted(fault) || fault.detail("op").is_some())
+            && (fault.is_interrupted() || fault.engine_operation().is_some())
     }
 
     pub(super) fn set_fault(&mut self, fault: Fault) {
@@ -229,8 +229,8 @@ impl Attempts {
         let until = self.retries.retry_at(now.mono, failure.retry_after_ms);
         let message = format!("cannot pull: {}", failure.message);
         let fault = Fault::new(ErrorCode::ImagePullFailed, message)
-            .with("image", &assignment.instance().image.reference)
-            .with("reason", failure.reason.as_str())
+            .with_image(&assignment.instance().image.reference)
+            .with_pull_reason(failure.reason)
             .with("attempt", self.retries.engine_failures());
         self.set_fault(faults::with_retry(fault, now, until.since(now.mono)));
         Phase::Provisioning(Provisioning::Waiting { until })

@@ -81,7 +81,7 @@ impl DataCheck {
         };
         let is_foreign = writers
             .iter()
-            .any(|writer| writer.instance.is_none() && fault.detail("by") == Some(&writer.name));
+            .any(|writer| writer.instance.is_none() && fault.user() == Some(&writer.name));
         attempts.set_fault(fault);
         blocked_for(if is_foreign { SLOW_POLL_INTERVAL } else { POLL_INTERVAL })
     }

@@ -9,11 +9,6 @@ use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_state::missing_volume_fault;
 use std::time::Duration;
 
-const NEXT_ATTEMPT_AT: &str = "next_attempt_at";
-
-/// The detail of a fault that [`interrupted`] sets.
-const INTERRUPTED: &str = "interrupted";
-
 /// The reasons for which an exit code proves nothing.
 pub(super) const SIGNALLED: &str = "when it was stopped by a signal, Docker or the host";
 pub(super) const INPUT_CUT: &str = "after it lost its client, so its input may have been cut";
@@ -34,19 +29,19 @@ pub(super) fn engine_fault(fault: &EngineFault) -> Fault {
         ErrorCode::DockerError
     };
     Fault::new(code, format!("{} failed: {}", fault.op, fault.reason))
-        .with("op", fault.op)
+        .with_engine_operation(fault.op)
         .with("reason", &fault.reason)
 }
 
 pub(super) fn engine_silent() -> Fault {
     Fault::new(ErrorCode::DockerError, "the Docker Engine of its node does not answer")
-        .with("op", EngineFault::CONNECT)
+        .with_engine_operation(EngineFault::CONNECT)
         .with("hint", "run `systemctl status docker` on that node")
 }
 
 pub(super) fn host_missing(host: ServiceName) -> Fault {
     let message = "the service it shares a namespace with is not running here";
-    Fault::new(ErrorCode::DependsOnUnmet, message).with("depends_on", host)
+    Fault::new(ErrorCode::DependsOnUnmet, message).with_dependency(host)
 }
 
 pub(super) fn host_restarted() -> Fault {
@@ -92,8 +87,8 @@ pub(super) fn post_start_failed(result: Result<ExecOutcome, EngineFault>) -> Fau
     match result {
         Ok(outcome) => Exit::with_code(outcome.exit_code)
             .fault(ErrorCode::HookFailed, "a post_start hook")
-            .with("hook", "post_start"),
-        Err(error) => Fault::new(ErrorCode::HookFailed, error.reason).with("hook", "post_start"),
+            .with_hook("post_start"),
+        Err(error) => Fault::new(ErrorCode::HookFailed, error.reason).with_hook("post_start"),
     }
 }
 
@@ -142,35 +137,31 @@ pub(super) fn amend_kill(mut fault: Fault, exit: Exit) -> Fault {
 /// unless that has the cause already.
 pub(super) fn interrupted(fault: Fault, reason: &str) -> Fault {
     if is_for_memory(&fault.details) {
-        return fault.with(INTERRUPTED, true);
+        return fault.interrupted();
     }
     let message = format!("{} {reason}", fault.message);
-    Fault { message, ..fault }.with(INTERRUPTED, true)
-}
-
-pub(super) fn is_interrupted(fault: &Fault) -> bool {
-    fault.detail(INTERRUPTED).is_some()
+    Fault { message, ..fault }.interrupted()
 }
 
 /// Returns true for the fault of a process that exited by itself.
 pub(super) fn is_own_exit(fault: &Fault) -> bool {
-    fault.code == ErrorCode::ContainerExited && !is_interrupted(fault)
+    fault.code == ErrorCode::ContainerExited && !fault.is_interrupted()
 }
 
 /// Turns the fault of the last attempt into that of an instance which has no attempt left.
 pub(super) fn exhausted(fault: Fault, most: u32) -> Fault {
     let message = format!("gave up after {most} restarts: {}", fault.message);
-    Fault { code: ErrorCode::RestartExhausted, message, ..fault }.with("max_attempts", most)
+    Fault { code: ErrorCode::RestartExhausted, message, ..fault }.with_max_attempts(most)
 }
 
 /// Adds the time of the next attempt, which follows after `wait`.
 pub(super) fn with_retry(fault: Fault, now: Now, wait: Duration) -> Fault {
     let wait = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-    fault.with(NEXT_ATTEMPT_AT, WallMs(now.wall.0.saturating_add(wait)))
+    fault.with_next_attempt(WallMs(now.wall.0.saturating_add(wait)))
 }
 
 pub(super) fn without_retry(fault: &Fault) -> Fault {
     let mut fault = fault.clone();
-    fault.details.remove(NEXT_ATTEMPT_AT);
+    fault.remove_next_attempt();
     fault
 }

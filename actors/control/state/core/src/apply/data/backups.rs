@@ -3,7 +3,7 @@
 use super::{audit, begin, check_idle, find, store, targets};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, events};
-use crate::query::{DataGroup, OUTPUT_DETAIL, retry_at};
+use crate::query::{DataGroup, retry_at};
 use crate::{State, host_of};
 use jaco_model::command::{Maintenance, Reply};
 use jaco_model::entity::{
@@ -71,7 +71,7 @@ fn start(tx: &mut Tx<'_>, group: &DataGroup) -> Result<u64, Fault> {
 fn no_target(key: &GroupKey) -> Fault {
     let fault = Fault::new(ErrorCode::NotFound, format!("{key} has no backup target"));
     let hint = "add `x-jaco: {backup: {to: TARGET}}` to the service, and apply";
-    fault.with("kind", "backup").with("name", key).with("hint", hint)
+    fault.with("kind", "backup").with_name(key).with("hint", hint)
 }
 
 fn not_started(key: &GroupKey) -> Fault {
@@ -85,7 +85,7 @@ fn node_lost(state: &State, key: &GroupKey, node: &NodeId) -> Fault {
     let message = format!("the data of {key} is on {host}, which {fate}");
     let restore = state.stored_command_for_group("restore", key);
     let hint = format!("bring {host} back, or run `{restore} --node HOST`");
-    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint)
 }
 
 /// Makes one attempt count for all the times that have come.
@@ -147,7 +147,7 @@ pub(super) fn record_damage(tx: &mut Tx<'_>, target: &str, repository: &str, fau
 }
 
 pub(super) fn record_failure(tx: &mut Tx<'_>, key: &GroupKey, mut fault: Fault) {
-    fault.details.remove(OUTPUT_DETAIL);
+    fault.remove_output();
     let at = tx.now;
     update(tx, key, |record| {
         let count = record.failures.as_ref().map_or(1, |failures| failures.count.saturating_add(1));

@@ -6,7 +6,7 @@ use super::destinations::Destination;
 use super::{restores, switch};
 use crate::apply::schedule::stale;
 use crate::apply::{Tx, events};
-use crate::query::{FREE_COPY_DETAIL, kind_of};
+use crate::query::kind_of;
 use crate::{State, host_of};
 use jaco_model::command::Reply;
 use jaco_model::entity::{
@@ -18,17 +18,12 @@ use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs, level};
 pub(super) fn next_number(state: &State, name: &str) -> u32 {
     let free = |operation: &DataOperation| {
         operation.incoming().into_iter().find(|key| key.name == name)?;
-        free_number(operation.fault.as_ref()?)
+        operation.fault.as_ref()?.free_copy()
     };
     let recorded = state.copies_named(name).map(|copy| copy.key.number.saturating_add(1));
     let reported = state.data_operations.values().filter_map(|operation| free(operation));
     let hindrances = state.standbys.values().filter_map(|standby| standby.fault.as_ref());
     recorded.chain(reported).chain(hindrances.filter_map(free_number)).fold(1, u32::max)
-}
-
-/// Returns the number that a node has found free, after that of a new copy was taken.
-pub(super) fn free_number(fault: &Fault) -> Option<u32> {
-    fault.detail(FREE_COPY_DETAIL)?.parse().ok()
 }
 
 /// Adds a `filling` copy on `node` for each destination. Returns each with the part that fills it.
@@ -129,9 +124,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
     let host = host_of(tx.state, node);
     let Some(copy) = tx.state.volume_copies.get(key).cloned() else {
         let message = format!("{host} has no copy {number} of \"{name}\"");
-        return Err(Fault::new(ErrorCode::NotFound, message)
-            .with("kind", "copy")
-            .with("name", name));
+        return Err(Fault::new(ErrorCode::NotFound, message).with("kind", "copy").with_name(name));
     };
     if copy.role == Role::Removing {
         // The user does not want it kept, whatever its node finds.
@@ -140,7 +133,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, key: &CopyKey) -> Result<Reply, Fault> {
     }
     if let Some(obstacle) = obstacle_to_removal(tx.state, &copy) {
         let fault = Fault::new(ErrorCode::InUse, format!("copy {number} of \"{name}\" {obstacle}"));
-        return Err(fault.with("kind", "copy").with("name", name));
+        return Err(fault.with("kind", "copy").with_name(name));
     }
     if copy.role == Role::Primary {
         check_not_restoring(tx.state, name)?;
@@ -257,7 +250,7 @@ pub(in crate::apply) fn check_not_restoring(state: &State, name: &str) -> Result
     let Some(operation) = restoring else { return Ok(()) };
     let message = format!("a {} of {} uses volume \"{name}\"", kind_of(operation), operation.group);
     let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume");
-    Err(fault.with("name", name).with("by", &operation.group))
+    Err(fault.with_name(name).with_user(&operation.group))
 }
 
 /// Removes the copies on the node of a volume that is about to be discarded.

@@ -58,7 +58,7 @@ fn awaits_restore(state: &State, restore: &DataOperation) -> Fault {
         ("its first restore", format!("{keep}; `{command} --cancel` gives the restore up"))
     };
     let message = format!("{key} waits for {awaited}, and the files no longer have it");
-    Fault::new(ErrorCode::InUse, message).with("name", key).with("hint", hint)
+    Fault::new(ErrorCode::InUse, message).with_name(key).with("hint", hint)
 }
 
 fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
@@ -66,7 +66,7 @@ fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
     let Some(backup) = &first.backup else { return Ok(()) };
     state.find_target(&backup.to).map_err(|fault| {
         let message = format!("service \"{}\": {}", first.name, fault.message);
-        Fault { message, ..fault }.with("service", &first.name).with("field", "x-jaco.backup.to")
+        Fault { message, ..fault }.with_service(&first.name).with("field", "x-jaco.backup.to")
     })?;
     let Some(&second) = rivals_of_backup(services).first() else { return Ok(()) };
     let message = format!(
@@ -74,7 +74,7 @@ fn check_backup(state: &State, services: &[&ServiceSpec]) -> Result<(), Fault> {
          `backup` and `capture`",
         first.name, second.name
     );
-    Err(invalid(message, "x-jaco.backup", "conflict").with("service", &second.name))
+    Err(invalid(message, "x-jaco.backup", "conflict").with_service(&second.name))
 }
 
 fn has_backup(spec: &DeploymentSpec) -> bool {

@@ -40,11 +40,11 @@ impl State {
         let host = &member.name;
         if group.node.as_ref() == Some(node) {
             let fault = Fault::new(ErrorCode::AlreadyExists, format!("{key} is on {host} already"));
-            return Err(fault.with("kind", "data").with("name", key).with("host", host));
+            return Err(fault.about_data().with_name(key).with_host(host));
         }
         if member.status != NodeStatus::Ready {
             let message = format!("{key} cannot move to {host}: it is {}", member.status.as_str());
-            return Err(Fault::new(ErrorCode::Unschedulable, message).with("host", host));
+            return Err(Fault::new(ErrorCode::Unschedulable, message).with_host(host));
         }
         switch_checks::check(self, Work::Move, group, &destinations::declared(group), node)
     }
@@ -81,7 +81,7 @@ fn source_of<'a>(state: &State, group: &'a DataGroup) -> Result<&'a NodeId, Faul
     };
     let hint = format!("`jaco why {}/{}` shows what it waits for", key.deployment, key.service);
     let fault = Fault::new(code, format!("{key} cannot move: {reason}"));
-    Err(fault.with("kind", "data").with("name", key).with("hint", hint))
+    Err(fault.about_data().with_name(key).with("hint", hint))
 }
 
 /// Rejects a move from a node that is being removed. Nothing starts there any more, so a move that
@@ -96,7 +96,7 @@ fn check_source_stays(state: &State, group: &DataGroup, source: &NodeId) -> Resu
     let backup = state.command_for_group("backup", key);
     let restore = state.command_for_group("restore", key);
     let hint = format!("`{backup}` and then `{restore} --node HOST` bring the data elsewhere");
-    Err(Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint))
+    Err(Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint))
 }
 
 fn source_lost(state: &State, group: &DataGroup, node: &NodeId) -> Fault {
@@ -117,7 +117,7 @@ fn source_lost(state: &State, group: &DataGroup, node: &NodeId) -> Fault {
              `{restore} --node HOST` to a backup"
         )
     };
-    Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
+    Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint)
 }
 
 /// Rejects a group that has data which a move cannot bring along, or services that could not move.
@@ -228,7 +228,7 @@ fn check_written_files(
                 state.describe_file(file)
             );
             let fault = Fault::new(ErrorCode::InUse, message).with("kind", "file");
-            return Err(fault.with("name", &file.key).with("by", user));
+            return Err(fault.with_name(&file.key).with_user(user));
         }
     }
     Ok(())
@@ -242,7 +242,7 @@ fn describe(Destination { part, name, .. }: &Destination) -> String {
 
 pub(super) fn no_parts(group: &DataGroup) -> Fault {
     let message = format!("{} has no local volume and no writable host directory", group.key);
-    Fault::new(ErrorCode::NotFound, message).with("kind", "data").with("name", &group.key)
+    Fault::new(ErrorCode::NotFound, message).about_data().with_name(&group.key)
 }
 
 fn unmovable(group: &DataGroup, reason: &str) -> Fault {

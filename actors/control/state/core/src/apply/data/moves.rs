@@ -206,7 +206,7 @@ fn switch_to_copies(
         [&operation.node, &work.source].into_iter().find(|node| !before.is_alive(node))
     {
         let host = host_of(&before, lost);
-        return Err(Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with("host", host));
+        return Err(Fault::new(ErrorCode::NodeLost, format!("{host} is down")).with_host(host));
     }
     move_checks::check_again(&before, operation)?;
     let Some(lock) = stopped_lock(&before, operation) else {
@@ -297,7 +297,7 @@ pub(in crate::apply) fn on_forced_drain(tx: &mut Tx<'_>, node: &Node) {
     let state = tx.state.clone();
     for (operation, _) in state.unswitched_moves().filter(|(open, _)| open.node == node.id) {
         let fault = Fault::new(ErrorCode::Unschedulable, format!("{} was drained", node.name));
-        fail(tx, operation, fault.with("host", &node.name));
+        fail(tx, operation, fault.with_host(&node.name));
     }
 }
 
@@ -359,8 +359,8 @@ pub(in crate::apply) fn check_no_move_from(state: &State, node: &Node) -> Result
     };
     let key = &operation.group;
     let message = format!("a move of {key} has yet to take its data from {}", node.name);
-    let fault = Fault::new(ErrorCode::InUse, message).with("kind", "node").with("name", &node.name);
-    Err(fault.with("by", key).with("hint", "wait for the end of the move, and try again"))
+    let fault = Fault::new(ErrorCode::InUse, message).about_node().with_name(&node.name);
+    Err(fault.with_user(key).with("hint", "wait for the end of the move, and try again"))
 }
 
 fn with_work(operation: &DataOperation, work: MoveWork) -> DataOperation {

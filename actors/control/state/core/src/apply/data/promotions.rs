@@ -126,7 +126,7 @@ fn check_undamaged(state: &State, key: &GroupKey, set: &RetiredSet<'_>) -> Resul
         state.command_for_group("restore", key)
     );
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
-    Err(fault.with("name", key).with("hint", hint))
+    Err(fault.with_name(key).with("hint", hint))
 }
 
 /// Rejects copies that their node cannot switch to now.
@@ -156,7 +156,7 @@ fn check_available(state: &State, key: &GroupKey, set: &RetiredSet<'_>) -> Resul
         }
         Some(_) => return Ok(()),
     };
-    Err(Fault::new(code, format!("{copy}, which {obstacle}")).with("host", host).with("hint", hint))
+    Err(Fault::new(code, format!("{copy}, which {obstacle}")).with_host(host).with("hint", hint))
 }
 
 /// Rejects a set that lacks a part, because the services would start on data of two times. A part
@@ -184,7 +184,7 @@ fn check_whole(state: &State, group: &DataGroup, set: &RetiredSet<'_>) -> Result
         state.command_for_group("restore", &group.key)
     );
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
-    Err(fault.with("name", name).with("hint", hint))
+    Err(fault.with_name(name).with("hint", hint))
 }
 
 /// Checks the node of a promotion, as for a restore.

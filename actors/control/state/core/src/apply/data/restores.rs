@@ -53,8 +53,8 @@ fn check_no_data(state: &State, group: &DataGroup, onto: &NodeId) -> Result<(), 
     let message = format!("{key} has data on {} already", host_of(state, node));
     let restore = state.stored_command_for_group("restore", key);
     let hint = format!("apply without --restore-from; `{restore}` then replaces the data");
-    let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "data");
-    Err(fault.with("name", key).with("hint", hint))
+    let fault = Fault::new(ErrorCode::AlreadyExists, message).about_data();
+    Err(fault.with_name(key).with("hint", hint))
 }
 
 pub(super) fn start(tx: &mut Tx<'_>, new: &NewRestore, blocks_start: bool) -> Result<u64, Fault> {

@@ -52,7 +52,7 @@ fn check_one_standby(services: &[&ServiceSpec]) -> Result<(), Fault> {
          `standby`",
         first.name, second.name
     );
-    Err(invalid(message, FIELD, "conflict").with("service", &second.name))
+    Err(invalid(message, FIELD, "conflict").with_service(&second.name))
 }
 
 fn check_spec_of(state: &State, spec: &DeploymentSpec, group: &DataGroup) -> Result<(), Fault> {
@@ -89,5 +89,5 @@ fn several_groups(group: &DataGroup) -> Fault {
 fn refusal(group: &DataGroup, reason: &str, hint: &str) -> Fault {
     let key = &group.key;
     let message = format!("{}/{} cannot have a standby: {reason}", key.deployment, key.service);
-    invalid(message, FIELD, "conflict").with("service", &key.service).with("hint", hint)
+    invalid(message, FIELD, "conflict").with_service(&key.service).with("hint", hint)
 }

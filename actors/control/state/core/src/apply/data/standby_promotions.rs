@@ -48,7 +48,7 @@ fn no_whole_standby(state: &State, group: &DataGroup) -> Fault {
         state.command_for_group("restore", key)
     );
     let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "standby");
-    fault.with("name", key).with("hint", hint)
+    fault.with_name(key).with("hint", hint)
 }
 
 fn primary_is_up(state: &State, group: &DataGroup) -> Fault {
@@ -124,7 +124,7 @@ pub(super) fn check_still_lost(
     }
     let host = host_of(state, &lost.node);
     let message = format!("{host} has returned before the switch, and has the newer data");
-    Err(failure(operation, message).with("host", host))
+    Err(failure(operation, message).with_host(host))
 }
 
 fn has_returned(state: &State, group: &DataGroup, operation: &DataOperation, id: &NodeId) -> bool {

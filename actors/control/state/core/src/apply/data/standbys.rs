@@ -168,7 +168,7 @@ fn record_hindrance(
 }
 
 fn is_name_taken(place: &StandbyPlace, cause: &Fault) -> bool {
-    copies::free_number(cause).is_some_and(|free| place.copies.iter().any(|key| key.number < free))
+    cause.free_copy().is_some_and(|free| place.copies.iter().any(|key| key.number < free))
 }
 
 /// Adds the copies of a new standby, or gives up one that has other parts than its source.

@@ -123,7 +123,7 @@ fn end_lost(tx: &mut Tx<'_>, operation: &DataOperation, instance: &Instance) {
     let message = format!("{host} does not report, and {cause} has replaced the data");
     let mut ended = Instance { desired: Desired::Stop, ..instance.clone() };
     ended.status.state = InstanceState::Lost;
-    ended.status.fault = Some(Fault::new(ErrorCode::NodeLost, message).with("host", host));
+    ended.status.fault = Some(Fault::new(ErrorCode::NodeLost, message).with_host(host));
     end_instance(tx, ended, instance.status.state);
 }
 

@@ -249,7 +249,7 @@ impl Switch<'_> {
             Work::Move => "choose a node on which its services can run with --to",
         };
         let fault = self.refusal(ErrorCode::Unschedulable, reason);
-        fault.with("host", &self.node.name).with("hint", hint)
+        fault.with_host(&self.node.name).with("hint", hint)
     }
 
     /// Refuses a move to a node that the manifest excludes, by `constraint` or else by `hosts`.
@@ -264,7 +264,7 @@ impl Switch<'_> {
         let host = &self.node.name;
         let reason = format!("it is unfit ({})", defect.as_str());
         let hint = format!("`jaco why node {host}` shows the cause and the remedy");
-        self.refusal(ErrorCode::Unschedulable, &reason).with("host", host).with("hint", hint)
+        self.refusal(ErrorCode::Unschedulable, &reason).with_host(host).with("hint", hint)
     }
 
     /// Names `user` only if its `deployment` is the group's.
@@ -277,7 +277,7 @@ impl Switch<'_> {
         let is_own = *deployment == self.group.key.deployment;
         let user = if is_own { user.to_string() } else { OTHER_DEPLOYMENT.to_owned() };
         let fault = self.refusal(ErrorCode::InUse, &format!("{user} also uses {}", to.name));
-        fault.with("kind", "volume").with("name", &to.name).with("by", user)
+        fault.with("kind", "volume").with_name(&to.name).with_user(user)
     }
 
     fn singleton_may_run(&self, instance: &Instance) -> Fault {
@@ -288,17 +288,14 @@ impl Switch<'_> {
         );
         let hint =
             format!("bring {host} back, or turn it off and run `jaco node remove --force {host}`");
-        Fault::new(ErrorCode::NodeLost, message).with("host", host).with("hint", hint)
+        Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint)
     }
 
     fn left_behind(&self, old: &NodeId, name: &str) -> Fault {
         let host = host_of(self.state, old);
         if self.work == Work::Move {
             let reason = format!("{name} would stay on {host}");
-            return self
-                .refusal(ErrorCode::InUse, &reason)
-                .with("kind", "volume")
-                .with("name", name);
+            return self.refusal(ErrorCode::InUse, &reason).with("kind", "volume").with_name(name);
         }
         let (origin, way_out) = match self.work {
             Work::Promotion => ("copy", format!("promote a copy on {host}")),
@@ -308,8 +305,8 @@ impl Switch<'_> {
         let message = format!("{} cannot leave {host}: the {origin} lacks {name}", self.group.key);
         let hint =
             format!("{way_out}, or give that data up with `jaco node remove --force {host}`");
-        let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume").with("name", name);
-        fault.with("host", host).with("hint", hint)
+        let fault = Fault::new(ErrorCode::InUse, message).with("kind", "volume").with_name(name);
+        fault.with_host(host).with("hint", hint)
     }
 }
 

@@ -37,7 +37,7 @@ fn check_movable(state: &State, old: &BackupTarget) -> Result<(), Fault> {
         let message = format!("backup target \"{name}\" exists already, at {}", old.url);
         let hint = format!("choose another name, or run `jaco volume target rm {name}` first");
         let fault = Fault::new(ErrorCode::AlreadyExists, message).with("kind", "target");
-        return Err(fault.with("name", name).with("hint", hint));
+        return Err(fault.with_name(name).with("hint", hint));
     }
     let Some(open) = state.open_operations().find(|open| open.target == *name) else {
         return Ok(());
@@ -47,7 +47,7 @@ fn check_movable(state: &State, old: &BackupTarget) -> Result<(), Fault> {
     let message = format!("a {kind} of {group} uses backup target \"{name}\" at its present URL");
     let hint = state.advice_to_wait(open);
     let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target");
-    Err(fault.with("name", name).with("hint", hint))
+    Err(fault.with_name(name).with("hint", hint))
 }
 
 pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
@@ -57,9 +57,9 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
     if !users.is_empty() {
         let users = Vec::from_iter(users).join(", ");
         let message = format!("backup target \"{name}\" is used by {users}");
-        let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target").with("name", name);
+        let fault = Fault::new(ErrorCode::InUse, message).with("kind", "target").with_name(name);
         let hint = "change or remove `x-jaco.backup` there, and apply";
-        return Err(fault.with("by", users).with("hint", hint));
+        return Err(fault.with_user(users).with("hint", hint));
     }
     crate::apply::cluster_backup::check_target_unused(state, name)?;
     tx.state.take::<BackupTarget>(&name.to_owned());

@@ -63,7 +63,7 @@ pub(in crate::apply) fn cancel_unconfirmed(tx: &mut Tx<'_>, survivor: &NodeId) {
         if let Some(node) = run.node.as_ref().filter(|node| *node != survivor) {
             let host = host_of(&before, node);
             let message = format!("the cluster was rescued, and it may already have run on {host}");
-            stop(tx, run, Fault::new(ErrorCode::RunCanceled, message).with("host", host));
+            stop(tx, run, Fault::new(ErrorCode::RunCanceled, message).with_host(host));
         }
     }
 }

@@ -192,7 +192,7 @@ fn admit(tx: &mut Tx<'_>, key: &ScheduleKey) -> Result<(), Fault> {
     check_room(tx, &(key.deployment.clone(), key.service.clone()))?;
     for run in replaced {
         let cause = Fault::new(ErrorCode::RunCanceled, "replaced by the next run");
-        stop(tx, run, cause.with("reason", "replaced"));
+        stop(tx, run, cause.replaced_by_next_run());
     }
     Ok(())
 }
@@ -204,7 +204,7 @@ fn replaced_runs(concurrency: Concurrency, active: &[Arc<Run>]) -> Result<&[Arc<
             let id = &earlier.id;
             let hint = format!("wait for it, or stop it with `jaco job cancel {id}`");
             let fault = Fault::new(ErrorCode::RunSkipped, format!("{id} has not ended"));
-            Err(fault.with("by", id).with("hint", hint))
+            Err(fault.with_user(id).with("hint", hint))
         }
         (Concurrency::Replace, _) => Ok(active),
         (Concurrency::Forbid | Concurrency::Allow, _) => Ok(&[]),

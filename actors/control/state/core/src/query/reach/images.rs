@@ -60,7 +60,7 @@ impl State {
             return Ok(());
         }
         let message = "a token for one deployment stores only that deployment's unnamed images";
-        Err(Fault::new(ErrorCode::Forbidden, message).with("image", &image.digest))
+        Err(Fault::new(ErrorCode::Forbidden, message).with_image(&image.digest))
     }
 
     /// Returns true if the cluster has the image, but not from the repository of `pin`. Nodes take

@@ -360,7 +360,7 @@ impl Checks {
         };
         let message = self.failure().unwrap_or_else(|| "its healthcheck fails".to_owned());
         Fault::new(ErrorCode::Unhealthy, message)
-            .with("output", self.output())
+            .with_output(self.output())
             .with("failing_streak", streak)
     }
 
@@ -369,7 +369,7 @@ impl Checks {
         let cause = self.failure().map(|failure| format!(": {failure}")).unwrap_or_default();
         Fault::new(ErrorCode::StartTimeout, format!("not ready within the start limit{cause}"))
             .with("limit", limit)
-            .with("output", self.output())
+            .with_output(self.output())
     }
 
     /// The fault that tells users about a pause, also while the container stays in service.

@@ -1,0 +1,33 @@
+//! The details about volumes, their copies and their backups.
+
+use crate::Fault;
+
+texts! {
+    /// The name of a volume that its node has lost.
+    "missing_volume": with_missing_volume, missing_volume;
+    /// The id of the restore that locks the data.
+    "restore": with_locking_restore, locking_restore;
+    /// The id of the move that locks the data.
+    "move": with_locking_move, locking_move;
+    /// The command that restores the replica's data.
+    "restore_command": with_restore_command, restore_command;
+    /// The id of a damaged pack of a repository.
+    "pack": with_damaged_pack, damaged_pack;
+}
+
+marks! {
+    /// A file on a backup target is cut or altered.
+    "reason" = "damaged": with_damaged_file, has_damaged_file;
+}
+
+impl Fault {
+    /// Adds the lowest number of a copy whose names the node has found free.
+    #[must_use]
+    pub fn with_free_copy(self, value: u32) -> Fault {
+        self.with("free_copy", value)
+    }
+
+    pub fn free_copy(&self) -> Option<u32> {
+        self.detail("free_copy")?.parse().ok()
+    }
+}

@@ -1,0 +1,68 @@
+//! The details about the fate of a request, and the answers that it lacks.
+
+use crate::Fault;
+
+texts! {
+    /// The server that could not be reached or trusted.
+    "server": with_server, server;
+    /// The value of the header `Retry-After`.
+    "retry_after": with_retry_after_seconds, retry_after_seconds;
+    /// The name of the consent that overcomes a refusal.
+    "confirm": with_confirmation, confirmation;
+    /// The known word that is closest to a misspelt one.
+    "suggestion": with_suggestion, suggestion;
+    /// The commands that a node gives up if it rejoins, one on each line.
+    "commands": with_lost_commands, lost_commands;
+}
+
+marks! {
+    /// The request may have taken effect.
+    "outcome" = "unknown": with_unknown_outcome, has_unknown_outcome;
+    /// The command of a session has not started.
+    "outcome" = "not_started": before_start, is_before_start;
+    /// The server lacks the endpoint.
+    "kind" = "call": about_endpoint, is_about_endpoint;
+    /// A deletion is in the way.
+    "operation" = "delete": during_deletion, is_during_deletion;
+    /// The client cannot decode the response.
+    "reason" = "undecodable": with_undecodable_response, has_undecodable_response;
+    /// A token for one deployment has asked for something outside it.
+    "reason" = "reach": beyond_reach, is_beyond_reach;
+    /// A route would lose an access rule.
+    "reason" = "guard_lost": with_lost_guard, has_lost_guard;
+    /// Two deployments would write to the same data.
+    "confirm" = "share_data": asking_to_share_data, asks_to_share_data;
+}
+
+impl Fault {
+    /// Returns the detail `reason`, to be shown, counted or compared with an earlier one. Each value
+    /// that has a meaning for code has its own accessor.
+    pub fn reason(&self) -> Option<&str> {
+        self.detail("reason")
+    }
+
+    /// Says whether the previous daemon runs again after a failed installation.
+    #[must_use]
+    pub fn with_rolled_back(self, is_rolled_back: bool) -> Fault {
+        self.with("rolled_back", is_rolled_back)
+    }
+
+    pub fn is_rolled_back(&self) -> bool {
+        self.detail("rolled_back") == Some("true")
+    }
+
+    /// Overrides the status with which the command line exits.
+    #[must_use]
+    pub fn with_exit_status(self, status: impl std::fmt::Display) -> Fault {
+        self.with("exit_status", status)
+    }
+
+    pub fn exit_status(&self) -> Option<u8> {
+        self.detail("exit_status")?.parse().ok()
+    }
+
+    /// Removes the exit status, which is not printed, and returns it.
+    pub fn take_exit_status(&mut self) -> Option<u8> {
+        self.details.remove("exit_status")?.parse().ok()
+    }
+}

@@ -1,0 +1,37 @@
+//! The details about the reasons why a replica or run waits or has ended.
+
+use crate::Fault;
+
+texts! {
+    /// The service that is awaited.
+    "depends_on": with_dependency, dependency;
+    /// The state in which the awaited service is.
+    "state": with_dependency_state, dependency_state;
+    /// The condition of a declared dependency, or of a node.
+    "condition": with_condition, condition;
+    /// The stopped service at the end of a chain of dependencies.
+    "stopped": with_stopped_service, stopped_service;
+    /// The container, run or other user of the thing that is in use.
+    "by": with_user, user;
+}
+
+marks! {
+    /// The scheduler is paused.
+    "reason" = "paused": during_pause, is_during_pause;
+    /// The next run of the schedule has ended this one.
+    "reason" = "replaced": replaced_by_next_run, is_replaced_by_next_run;
+}
+
+impl Fault {
+    /// Adds the reason why a replica does not fit on a node.
+    #[must_use]
+    pub fn with_node_reason(self, node: &str, reason: &str) -> Fault {
+        self.with(node, reason)
+    }
+
+    /// Returns the names of the nodes with their reasons, given the fault of a failed placement.
+    pub fn node_reasons(&self) -> impl Iterator<Item = (&String, &String)> {
+        let is_node = |key: &str| !matches!(key, "hint" | "host" | "missing" | "others" | "reason");
+        self.details.iter().filter(move |(key, _)| is_node(key))
+    }
+}
