@@ -17,8 +17,8 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
             "choose the node with `placement: hosts`, or remove a copy with `jaco volume rm`"
                 .to_owned()
         }
-        _ if fault.detail("reason") == Some("paused") => "run `jaco cluster resume`".to_owned(),
-        ErrorCode::Unhealthy if fault.detail("output") == Some(PAUSED_OUTPUT) => {
+        _ if fault.is_during_pause() => "run `jaco cluster resume`".to_owned(),
+        ErrorCode::Unhealthy if fault.output() == Some(PAUSED_OUTPUT) => {
             "run `docker unpause` on its node".to_owned()
         }
         ErrorCode::ContainerExited if is_unexplained_kill(fault) => format!(
@@ -26,7 +26,7 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
              the process, and {}",
             fix_for(fault.code, replica)
         ),
-        ErrorCode::VolumeWaiting if fault.detail("missing_volume").is_some() => {
+        ErrorCode::VolumeWaiting if fault.missing_volume().is_some() => {
             "restore the volume on its node while the service is stopped".to_owned()
         }
         ErrorCode::Unschedulable if Defect::ALL.iter().any(|defect| mentions(defect.as_str())) => {
@@ -52,7 +52,7 @@ pub(crate) fn fix_of(fault: &Fault, replica: &ReplicaId) -> String {
 
 /// With cgroup v1, the engine has no event for a kill that the whole host's memory has caused.
 fn is_unexplained_kill(fault: &Fault) -> bool {
-    fault.detail("signal") == Some("9") && fault.detail("interrupted").is_none()
+    jaco_model::exit::is_kill(fault) && !fault.is_interrupted()
 }
 
 /// Returns the fix for an error that a kill for lack of memory has caused.

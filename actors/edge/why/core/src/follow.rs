@@ -29,7 +29,7 @@ pub(crate) fn link(follow: &FollowView) -> Link {
         return Ok(finding);
     }
     let mut advice =
-        Vec::from_iter(["hint", "next"].into_iter().filter_map(|key| reason.detail(key)));
+        Vec::from_iter([reason.detail("hint"), reason.detail("next")].into_iter().flatten());
     let retry = format!(
         "it is tried again by itself, or now with `jaco follow resume {}`",
         follow.deployment

@@ -71,7 +71,7 @@ pub(crate) fn schedule_link(cx: Context<'_>, key: &ScheduleKey, schedule: &Sched
         String::new()
     };
     if let Some(fault) = cx.state.schedule_problem(key) {
-        let fix = match fault.detail("run").and_then(|id| cx.state.runs.get(id)) {
+        let fix = match fault.run().and_then(|id| cx.state.runs.get(id)) {
             Some(run) => fix_for(cx, run),
             None => format!("`jaco cron ls {}` shows the schedules", key.deployment),
         };

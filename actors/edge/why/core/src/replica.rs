@@ -18,7 +18,7 @@ use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState
 use jaco_model::prose::list;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
-use jaco_state::{RESTORE_COMMAND_DETAIL, State, Verdict, assess, assess_instance};
+use jaco_state::{State, Verdict, assess, assess_instance};
 use std::collections::BTreeMap;
 
 /// A kill for lack of memory that the replica has survived is a failure for this long.
@@ -144,7 +144,7 @@ fn loss_link(
     let link = Err(broken_by(fault, fault.message.clone(), &replica.id));
     let has_standby =
         fault.code == ErrorCode::VolumeWaiting && standby::can_take_over(cx.state, replica);
-    if has_standby || fault.detail(RESTORE_COMMAND_DETAIL).is_some() {
+    if has_standby || fault.restore_command().is_some() {
         // It names the node too, and has the way out that needs none.
         chain.add_overriding("failover", "state", link);
     } else if fault.code != ErrorCode::DockerError {
@@ -217,7 +217,7 @@ fn waiting(replica: &Replica, verdict: &Verdict) -> BrokenLink {
             // The message names only the first few nodes.
             let is_new = |(key, why): &(&String, &String)| {
                 *key != "hint"
-                    && fault.detail(RESTORE_COMMAND_DETAIL).is_none()
+                    && fault.restore_command().is_none()
                     && fault.code != ErrorCode::DependsOnUnmet
                     && !fault.message.contains(&format!("{key}: {why}"))
                     && !(fault.code == ErrorCode::VolumeWaiting && why.contains(&fault.message))

@@ -26,7 +26,7 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
         _ => ("is paused", state.ways_after_paused_rollout(&deployment.name)),
     };
     let cause = record.failure.as_ref().map(|fault| {
-        let place = fault.detail("instance").zip(fault.detail("host"));
+        let place = fault.instance().zip(fault.host());
         let place = place.map(|(instance, host)| format!("{instance} on {host}: "));
         format!(": {}{}", place.unwrap_or_default(), fault.message)
     });

@@ -268,7 +268,7 @@ pub(crate) fn domains(state: &State) -> impl Iterator<Item = String> {
 }
 
 fn unknown(kind: &str, message: String, text: &str, names: impl Iterator<Item = String>) -> Fault {
-    let fault = Fault::new(ErrorCode::NotFound, message).with("kind", kind).with("name", text);
+    let fault = Fault::new(ErrorCode::NotFound, message).with("kind", kind).with_name(text);
     let names: Vec<String> = names.collect();
     fault.suggesting(text, names.iter().map(String::as_str))
 }

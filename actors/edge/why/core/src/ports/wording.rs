@@ -41,9 +41,9 @@ pub(super) fn fault(first: &Finding<'_>, count: usize) -> Fault {
             format!("turn on `ingress.enabled` on a node, or {alternative}")
         }
     };
-    let fault = Fault::new(ErrorCode::PortConflict, message).with("port", port).with("hint", hint);
+    let fault = Fault::new(ErrorCode::PortConflict, message).with_port(port).with("hint", hint);
     match purpose {
-        Purpose::Published { service, .. } => fault.with("service", service),
+        Purpose::Published { service, .. } => fault.with_service(service),
         Purpose::Routes | Purpose::Redirects => fault,
     }
 }

@@ -99,7 +99,7 @@ impl Search<'_> {
 
     /// Notes that an overdue job waits for another service, if `fault` says so.
     fn note_wait(&mut self, subject: &str, deployment: &DeploymentName, fault: Option<&Fault>) {
-        if let Some(other) = fault.and_then(|fault| fault.detail("depends_on")) {
+        if let Some(other) = fault.and_then(|fault| fault.dependency()) {
             self.waits.push((subject.to_owned(), format!("{deployment}/{other}")));
         }
     }
@@ -178,7 +178,7 @@ impl Search<'_> {
         let owner = Some(&key.deployment);
         let fault =
             cx.state.schedule_failure(key).filter(|fault| fault.code != ErrorCode::RunCanceled);
-        if let Some(run) = fault.and_then(|fault| cx.state.runs.get(fault.detail("run")?))
+        if let Some(run) = fault.and_then(|fault| cx.state.runs.get(fault.run()?))
             && !has_forgotten_result(run)
         {
             let kind = match run.state {
