@@ -92,8 +92,7 @@ pub(crate) fn missing_path(
     documents: &mut DocumentsRequest,
     failure: Failure,
 ) -> Result<(), Failure> {
-    let message = failure.fault().map(|fault| fault.message.as_str());
-    let name = message.and_then(|message| message.strip_suffix(" was not sent with the documents"));
+    let name = failure.fault().and_then(Fault::missing_upload);
     let Some((name, project)) = name.zip(documents.project.as_mut()) else { return Err(failure) };
     // Each path is uploaded at most once, which bounds the retries.
     if project.content.contains_key(name) {

@@ -1,6 +1,7 @@
 //! Manifest errors and warnings, with positions and suggestions.
 
 use crate::node::{FileId, Position};
+use jaco_model::error::FilePosition;
 use jaco_model::{ErrorCode, Fault};
 use std::{fmt, io};
 
@@ -126,7 +127,7 @@ impl Problem {
         let Position { line, column, .. } = self.at;
         let mut text = match line {
             0 => format!("{file}: "),
-            _ => format!("{file}:{line}:{column}: "),
+            _ => FilePosition { file, line, column }.to_string(),
         };
         if !self.path.is_empty() {
             text.push_str(&self.path);
@@ -147,7 +148,8 @@ impl Problem {
         let field = self.path.rsplit('.').next().unwrap_or_default();
         let mut fault = Fault::new(self.code, self.text(file)).with("file", file);
         if self.at.line > 0 {
-            fault = fault.with("line", self.at.line).with("column", self.at.column);
+            let Position { line, column, .. } = self.at;
+            fault = fault.with_position(FilePosition { file, line, column });
         }
         if !self.path.is_empty() {
             fault = fault.with_path(&self.path).with("field", field);

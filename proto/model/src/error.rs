@@ -7,12 +7,14 @@
 mod declare;
 
 mod data;
+mod document;
 mod engine;
 mod image;
 mod request;
 mod subject;
 mod wait;
 
+pub use document::FilePosition;
 pub use image::PullReason;
 
 use schemars::JsonSchema;

@@ -291,6 +291,10 @@ pub const RETIRED_SERVICES: u32 = 8;
 /// Enables [`crate::entity::Deployment::rolled_back_images`].
 pub const ROLLED_BACK_IMAGES: u32 = 8;
 
+/// The state hash has the details of stored errors by which the state decides, and a detail marks
+/// the run that a stop has canceled.
+pub const TYPED_FAULTS: u32 = 8;
+
 /// The first version that supports each level.
 const SINCE: [((u32, u32, u32), u32); 5] =
     [((0, 1, 0), 1), ((0, 5, 0), 5), ((0, 6, 0), 6), ((0, 7, 0), 7), ((0, 8, 0), 8)];

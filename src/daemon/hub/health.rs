@@ -4,6 +4,7 @@ use super::{Hub, Inner};
 use crate::sd_notify;
 use jaco_kit::task;
 use jaco_liveness_core::health::{Check, Outcome};
+use jaco_model::entity::Defect;
 use jaco_raft::{Disk, HostDisk};
 use jaco_wiring::HealthStatus;
 use std::io::{self, ErrorKind};
@@ -105,11 +106,11 @@ fn test_disk(data_dir: &Path) -> io::Result<()> {
     // This reaches the device even if nothing has changed.
     HostDisk.sync_dir(data_dir)?;
     if HostDisk.space(data_dir)?.is_full() {
-        return Err(io::Error::other("the disk is full"));
+        return Err(io::Error::other(Defect::DISK_FULL));
     }
     let counts = rustix::fs::statvfs(data_dir)?;
     if counts.f_files > 0 && counts.f_favail == 0 {
-        return Err(io::Error::other("the disk is full: it has no free inode"));
+        return Err(io::Error::other(format!("{}: it has no free inode", Defect::DISK_FULL)));
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use super::Hub;
 use crate::ping::Pinger;
 use futures_util::future::join_all;
 use jaco_liveness_core::health::Outcome;
-use jaco_model::entity::NodeStatus;
+use jaco_model::entity::{Defect, NodeStatus};
 use jaco_model::{Fault, NodeId};
 use jaco_netmesh_core::PathCondition;
 use jaco_peers::rpc::{Call, Method};
@@ -62,11 +62,11 @@ impl Hub {
             return Outcome::Unknown;
         }
         if tokio::fs::read(FORWARDING_SWITCH).await.is_ok_and(|value| value.starts_with(b"0")) {
-            return Outcome::Failed("net.ipv4.ip_forward is 0".to_owned());
+            return Outcome::Failed(Defect::NO_FORWARDING.to_owned());
         }
         let (connected, cut_off) = self.peers_by_mesh_path();
         if connected.is_empty() && cut_off.len() >= PEERS {
-            return Outcome::Failed("the mesh carries no packets to any other node".to_owned());
+            return Outcome::Failed(Defect::NO_MESH.to_owned());
         }
         let targets = if connected.is_empty() { Vec::new() } else { self.live_targets().await };
         if targets.is_empty() {

@@ -33,6 +33,12 @@ impl Defect {
         Defect::ClockSkew,
     ];
 
+    // Nodes of every version report and store these causes, and each selects a remedy. They are
+    // therefore fixed values, like error codes.
+    pub const DISK_FULL: &str = "the disk is full";
+    pub const NO_FORWARDING: &str = "net.ipv4.ip_forward is 0";
+    pub const NO_MESH: &str = "the mesh carries no packets to any other node";
+
     /// Returns the name of the condition.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -78,7 +84,8 @@ impl Defect {
     }
 
     fn remedy(self, host: &str, cause: &str) -> String {
-        let is_full = cause.contains("no space") || cause.contains("is full");
+        // The literal words here are those of the kernel and the engine.
+        let is_full = cause.contains("no space") || cause.contains(Defect::DISK_FULL);
         match self {
             Defect::DiskFailing if is_full => {
                 format!("free space on the disk of `data_dir` on {host}; it then returns by itself")
@@ -103,10 +110,10 @@ impl Defect {
             Defect::StartsFailing => format!(
                 "see `journalctl -u docker` on {host}; `systemctl restart docker` often helps"
             ),
-            Defect::PacketsDropped if cause.contains("ip_forward") => format!(
+            Defect::PacketsDropped if cause == Defect::NO_FORWARDING => format!(
                 "run `sysctl -w net.ipv4.ip_forward=1` on {host}, and correct /etc/sysctl.d"
             ),
-            Defect::PacketsDropped if cause.contains("mesh") => {
+            Defect::PacketsDropped if cause == Defect::NO_MESH => {
                 format!("allow the UDP port `wg_port` between {host} and the other nodes")
             }
             Defect::PacketsDropped => format!(

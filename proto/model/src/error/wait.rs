@@ -1,6 +1,9 @@
 //! The details about the reasons why a replica or run waits or has ended.
 
-use crate::Fault;
+use crate::{ErrorCode, Fault, level};
+
+/// The only mark of a run that a stop has canceled below [`level::TYPED_FAULTS`].
+const CANCELED_BY_STOP: &str = "its service was stopped";
 
 texts! {
     /// The service that is awaited.
@@ -23,6 +26,19 @@ marks! {
 }
 
 impl Fault {
+    /// Builds the cause of a run that `jaco stop` cancels.
+    pub fn canceled_by_stop(feature_level: u32) -> Fault {
+        let fault = Fault::new(ErrorCode::RunCanceled, CANCELED_BY_STOP);
+        if feature_level < level::TYPED_FAULTS {
+            return fault;
+        }
+        fault.with("reason", "stopped")
+    }
+
+    pub fn is_canceled_by_stop(&self) -> bool {
+        self.reason() == Some("stopped") || self.message == CANCELED_BY_STOP
+    }
+
     /// Adds the reason why a replica does not fit on a node.
     #[must_use]
     pub fn with_node_reason(self, node: &str, reason: &str) -> Fault {

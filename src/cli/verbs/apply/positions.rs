@@ -5,6 +5,7 @@ use crate::Failure;
 use crate::manifest::Checked;
 use jaco_manifest::node::{Node, Position};
 use jaco_model::Fault;
+use jaco_model::error::FilePosition;
 
 /// Takes the daemon's answer to the documents of `checked`.
 pub(crate) fn place_in_files(checked: &Checked, failure: Failure) -> Failure {
@@ -19,23 +20,18 @@ pub(crate) fn place_in_files(checked: &Checked, failure: Failure) -> Failure {
 
 fn place(checked: &Checked, fault: &Fault) -> Option<Fault> {
     let Checked { loaded, documents, .. } = checked;
-    let document = fault.detail("file")?;
+    let FilePosition { file: document, line, column } = fault.position()?;
     let (text, written) = match document {
         "compose.yaml" => (&documents.compose, &loaded.compose),
         "jaco.yaml" => (&documents.jaco, loaded.overlay.as_ref()?),
         _ => return None,
     };
-    let line: u32 = fault.detail("line")?.parse().ok()?;
-    let column: u32 = fault.detail("column")?.parse().ok()?;
-    let problem = fault.message.strip_prefix(&format!("{document}:{line}:{column}: "))?;
     let sent = jaco_manifest::parse_document(text, document).ok()?;
     let found = find(&sent, written, Position { line, column, ..sent.at });
     // A value that the loader has added is on no line.
     let at = found.filter(|at| at.line > 0).unwrap_or(written.at);
     let file = loaded.problems.file(at.file);
-    let message = format!("{file}:{}:{}: {problem}", at.line, at.column);
-    let placed = Fault { message, ..fault.clone() };
-    Some(placed.with("file", file).with("line", at.line).with("column", at.column))
+    fault.moved_to(FilePosition { file, line: at.line, column: at.column })
 }
 
 /// Returns the position in `written` of the innermost key or value that `sent` has at `wanted`.

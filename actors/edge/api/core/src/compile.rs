@@ -149,7 +149,7 @@ fn check_route_content(input: &Input<'_>, outcome: &Outcome) -> Result<(), Fault
 
 fn content_not_sent(code: ErrorCode, kind: &str, name: &str) -> Fault {
     let message = format!("the content of {kind} \"{name}\" was not sent with the documents");
-    Fault::new(code, message).with(kind, name)
+    Fault::new(code, message).with(kind, name).with_missing_content(name)
 }
 
 fn no_result() -> Fault {

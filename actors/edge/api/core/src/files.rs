@@ -9,10 +9,6 @@ use jaco_model::spec::{DeploymentSpec, ObjectKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::State;
 use std::collections::BTreeSet;
-use std::fmt::Display;
-
-/// Clients recognise this end of a message, and send the file.
-const NOT_SENT: &str = "was not sent with the documents";
 
 /// Pins each mounted file to the uploaded content, or to the newest version of an external object.
 pub(crate) fn pin(
@@ -29,7 +25,7 @@ pub(crate) fn pin(
                 .content
         } else {
             let upload = project.content.get(&file.source.to_string());
-            upload.ok_or_else(|| not_sent(&file.source))?
+            upload.ok_or_else(|| Fault::not_uploaded(&file.source.to_string()))?
         };
         file.content = content.clone();
     }
@@ -46,15 +42,9 @@ fn unknown_object(kind: ObjectKind, name: &str, deployment: &DeploymentName) -> 
         .with("hint", format!("jaco {kind} create {name} FILE --deployment {deployment}"))
 }
 
-/// The client recognises this message, and uploads the path.
-fn not_sent(source: &dyn Display) -> Fault {
-    Fault::new(ErrorCode::ValidationFailed, format!("{source} {NOT_SENT}"))
-        .with("reason", "required")
-}
-
 /// Returns true if an apply was refused for a file that the client has yet to send.
 pub fn asks_for_upload(fault: &Fault) -> bool {
-    fault.message.ends_with(NOT_SENT)
+    fault.missing_upload().or(fault.missing_content()).is_some()
 }
 
 /// Objects to the loss of written files, and warns of those that are replaced or no longer mounted.

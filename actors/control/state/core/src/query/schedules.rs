@@ -7,9 +7,6 @@ use jaco_model::{DeploymentName, ErrorCode, Fault};
 use std::sync::Arc;
 
 impl State {
-    /// The message of a run that `jaco stop` has canceled.
-    pub(crate) const CANCELED_BY_STOP: &'static str = "its service was stopped";
-
     /// Returns the schedules of a deployment's current revision.
     pub fn schedules_of<'a>(
         &'a self,
@@ -112,7 +109,7 @@ impl State {
 }
 
 fn is_canceled_by_stop(run: &Run) -> bool {
-    run.stop_cause().is_some_and(|cause| cause.message == State::CANCELED_BY_STOP)
+    run.stop_cause().is_some_and(Fault::is_canceled_by_stop)
 }
 
 fn never_ends(key: &ScheduleKey, run: &Run) -> Fault {

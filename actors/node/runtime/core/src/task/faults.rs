@@ -4,7 +4,7 @@ use crate::copies::not_primary_fault;
 use crate::{EngineFault, ExecOutcome};
 use jaco_kit_core::Now;
 use jaco_model::entity::{Block, Scope};
-use jaco_model::exit::{Exit, is_for_memory, unclean_stop};
+use jaco_model::exit::{Exit, is_for_memory, is_kill, unclean_stop};
 use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
 use jaco_state::missing_volume_fault;
 use std::time::Duration;
@@ -125,11 +125,16 @@ pub(super) fn exited(exit: Exit, restarts: u32) -> Fault {
 /// Rewrites the fault of an unexplained SIGKILL for `exit`, and keeps what was added to it since.
 /// Returns any other fault unchanged.
 pub(super) fn amend_kill(mut fault: Fault, exit: Exit) -> Fault {
-    let unexplained = Exit::with_code(Exit::KILLED).to_string();
-    if fault.message.ends_with(&unexplained) {
-        fault.message = fault.message.replace(&unexplained, &exit.to_string());
-        fault.details.extend(exit.fault(fault.code, "").details);
+    if !is_kill(&fault) || is_for_memory(&fault.details) || fault.is_interrupted() {
+        return fault;
     }
+    let subject = if fault.hook().is_some() { "a post_start hook" } else { "process" };
+    let mut amended = exit.fault(fault.code, subject);
+    if let Some(most) = fault.max_attempts() {
+        amended = exhausted(amended, most);
+    }
+    fault.message = amended.message;
+    fault.details.extend(amended.details);
     fault
 }
 

@@ -31,7 +31,8 @@ pub(in crate::apply) fn cancel_stopped(
             is_all_stopped
         };
         if is_meant && before.lost_instance(run).is_none() {
-            stop(tx, run, Fault::new(ErrorCode::RunCanceled, crate::State::CANCELED_BY_STOP));
+            let cause = Fault::canceled_by_stop(tx.state.feature_level());
+            stop(tx, run, cause);
         }
     }
 }

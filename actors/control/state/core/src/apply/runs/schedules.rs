@@ -66,7 +66,8 @@ pub(in crate::apply) fn sync_schedules(tx: &mut Tx<'_>, name: &DeploymentName) {
         if was_started.is_some_and(|schedule| !schedule.stopped)
             && deployment.stopped.contains(&run.service)
         {
-            stop(tx, run, Fault::new(ErrorCode::RunCanceled, crate::State::CANCELED_BY_STOP));
+            let cause = Fault::canceled_by_stop(tx.state.feature_level());
+            stop(tx, run, cause);
         }
     }
     history::prune_former(tx, name);
