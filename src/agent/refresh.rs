@@ -151,7 +151,7 @@ fn random<const LENGTH: usize>() -> Result<[u8; LENGTH], Fault> {
 /// Returns the fault for an error of `verb` on a copy or a work file, which `shown` names.
 fn unwritable(verb: &str, shown: &str, error: impl Into<io::Error>) -> Fault {
     let error = error.into();
-    let message = format!("cannot {verb} {shown} on the new node: {error}");
+    let message = format!("cannot {verb} {shown} on the receiving node: {error}");
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => no_space(message),
         // Somebody else has changed the copy, which the next receiver repairs.
@@ -170,11 +170,12 @@ fn check_room(file: &File, shown: &str, bytes: u64) -> Result<(), Fault> {
     let bytes = ByteSize(bytes);
     let room = ByteSize(room);
     Err(no_space(format!(
-        "{shown} needs {bytes} more on the new node, whose disk is 90 % full after {room}"
+        "{shown} needs {bytes} more on the receiving node, whose disk is 90 % full after {room}"
     )))
 }
 
 fn no_space(message: String) -> Fault {
     Fault::new(ErrorCode::NoSpace, message)
+        .on_receiving_node()
         .with("hint", "make room on the new node, or choose another node with `--to`")
 }

@@ -21,7 +21,8 @@ const MAKE_ROOM: &str = "make room on that node, or name another one in `standby
 
 /// Takes refreshes until the pipe closes, or returns the state of copies that take no refresh.
 pub(crate) fn maintain(daemon: &Daemon, task: MaintainTask) -> Result<StandbyState, Fault> {
-    peer::converse(daemon, move |daemon, peer| open_and_take(daemon, peer, &task)).map_err(reworded)
+    peer::converse(daemon, move |daemon, peer| open_and_take(daemon, peer, &task))
+        .map_err(with_standby_advice)
 }
 
 fn open_and_take(
@@ -106,7 +107,7 @@ fn lag_behind(state: &StandbyState, confirmed: WallMs) -> Millis {
 
 /// Makes the copies one whole point if they can be, lays their log in, and returns their state.
 pub(crate) fn settle(standby: &StandbyCopies) -> Result<StandbyState, Fault> {
-    open_and_lay(standby).map_err(reworded)
+    open_and_lay(standby).map_err(with_standby_advice)
 }
 
 fn open_and_lay(standby: &StandbyCopies) -> Result<StandbyState, Fault> {
@@ -131,14 +132,11 @@ fn lacks_directory(standby: &StandbyCopies) -> bool {
     examined.any(|result| result.is_err_and(|error| error.kind() == ErrorKind::NotFound))
 }
 
-/// Replaces the words and the advice of a fault, which are those for a move.
-fn reworded(mut fault: Fault) -> Fault {
+/// Replaces the advice of a fault, which is that for a move.
+fn with_standby_advice(fault: Fault) -> Fault {
     // The faults of the source arrive here too, and its disk may be the one that is full.
-    let is_of_this_node = fault.message.contains("the new node");
-    let message = fault.message.replace("the new node", "the standby's node");
-    fault.message = message.replace("can be moved", "a standby can have");
     let hint = match fault.code {
-        ErrorCode::NoSpace if is_of_this_node => MAKE_ROOM,
+        ErrorCode::NoSpace if fault.is_on_receiving_node() => MAKE_ROOM,
         ErrorCode::LimitExceeded => "remove `standby`, and use the database's own replication",
         _ => return fault,
     };
@@ -160,10 +158,10 @@ mod tests {
 
     #[test]
     fn only_the_full_disk_of_the_standby_gets_the_advice_to_name_another_node() {
-        let own = reworded(unwritable("write", "the journal", ErrorKind::StorageFull));
-        assert!(own.message.starts_with("cannot write the journal on the standby's node"));
+        let own = with_standby_advice(unwritable("write", "the journal", ErrorKind::StorageFull));
+        assert!(own.message.starts_with("cannot write the journal on the receiving node"));
         assert_eq!(own.detail("hint"), Some(MAKE_ROOM));
         let of_source = Fault::new(ErrorCode::NoSpace, "cannot store the count of the refreshes");
-        assert_eq!(reworded(of_source.clone()), of_source);
+        assert_eq!(with_standby_advice(of_source.clone()), of_source);
     }
 }

@@ -18,6 +18,8 @@ texts! {
 marks! {
     /// A file on a backup target is cut or altered.
     "reason" = "damaged": with_damaged_file, has_damaged_file;
+    /// The full disk is that of the node which receives a copy.
+    "side" = "receiving": on_receiving_node, is_on_receiving_node;
 }
 
 impl Fault {

@@ -157,12 +157,13 @@ fn promote_service(
     switch.follow(globals, client, operation, &promotion.result())
 }
 
-/// Adds the command to the hint of a refused move, because `promote` has no `--to`.
+/// Adds the command to the advice for a refused move, because `promote` has no `--to`.
 fn naming_move(mut failure: Failure) -> Failure {
     if let Failure::Fault(body) = &mut failure
-        && let Some(hint) = body.error.details.get_mut("hint")
+        && body.error.code == jaco_model::ErrorCode::Unschedulable
     {
-        *hint = hint.replace("with --to", "with `jaco move SERVICE --to NODE`");
+        let next = "`jaco move SERVICE --to NODE` moves it to another node";
+        body.error = body.error.clone().with("next", next);
     }
     failure
 }
@@ -258,8 +259,7 @@ mod tests {
         let fault = jaco_model::Fault::new(jaco_model::ErrorCode::Unschedulable, "b is drained");
         let refusal = Failure::from(fault.with("hint", "choose another node with --to"));
         let Failure::Fault(body) = naming_move(refusal) else { panic!("it has become silent") };
-        let hint = "choose another node with `jaco move SERVICE --to NODE`";
-        assert_eq!(body.error.detail("hint"), Some(hint));
+        assert!(body.error.detail("next").unwrap().contains("`jaco move SERVICE --to NODE`"));
     }
 
     fn parse(line: &str) -> Promote {

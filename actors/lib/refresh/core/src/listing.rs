@@ -112,7 +112,7 @@ pub fn check_limits(files: u64, data_bytes: u64) -> Result<(), Fault> {
 }
 
 fn too_large(limit: &str) -> Fault {
-    let message = format!("the data has more than {limit}, which is the most that can be moved");
+    let message = format!("the data has more than {limit}, which is the most that can be copied");
     let hint = "stop the service, make a backup, and restore it with `jaco volume restore --node`";
     Fault::new(ErrorCode::LimitExceeded, message).with("hint", hint)
 }

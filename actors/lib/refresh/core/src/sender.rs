@@ -253,6 +253,6 @@ fn describe(
 }
 
 fn other_parts(source: &[String], copies: &[String]) -> Fault {
-    let message = format!("the old node sends {source:?}, but the new node expects {copies:?}");
+    let message = format!("the source sends {source:?}, but the receiver expects {copies:?}");
     Fault::new(ErrorCode::Internal, message)
 }
