@@ -9,12 +9,14 @@ mod declare;
 mod data;
 mod document;
 mod engine;
+mod facts;
 mod image;
 mod request;
 mod subject;
 mod wait;
 
 pub use document::FilePosition;
+pub use facts::Facts;
 pub use image::PullReason;
 
 use schemars::JsonSchema;

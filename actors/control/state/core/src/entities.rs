@@ -10,7 +10,7 @@ mod rekey;
 mod settings;
 
 use crate::record::{AuditLine, Counter, RequestRecord};
-use crate::state_hash::{DigestSum, forget_text};
+use crate::state_hash::{DigestSum, forget_text, keep_facts};
 use crate::store::{Entity, Stored, Table, Visit, index_insert, index_remove};
 use crate::{ServiceKey, State};
 use imbl::OrdMap;
@@ -24,6 +24,7 @@ use jaco_model::entity::{
     ScheduleRecord, Scope, ScopeRecord, SecretSetting, Slot, SlotAddress, Standby, StoredImage,
     Token, Tombstone, Volume, VolumeCopy,
 };
+use jaco_model::error::Facts;
 use jaco_model::{
     DeploymentName, Generation, InstanceId, NodeId, ReplicaId, RequestId, Revision, RunId, TokenId,
 };
@@ -143,7 +144,7 @@ impl Entity for RevisionRecord {
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |record| {
-            record.failure.iter_mut().for_each(forget_text)
+            record.failure.iter_mut().for_each(keep_facts(Facts::Rollout, level))
         })
     }
 }
@@ -154,8 +155,8 @@ impl Entity for Replica {
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |replica| {
-            replica.waiting.iter_mut().for_each(forget_text);
-            replica.past.iter_mut().for_each(forget_texts_of_instance);
+            replica.waiting.iter_mut().for_each(keep_facts(Facts::Replica, level));
+            replica.past.iter_mut().for_each(|instance| forget_texts_of_instance(instance, level));
         })
     }
     fn index(&self, state: &mut State) {
@@ -178,7 +179,7 @@ impl Entity for Instance {
         status.history.iter_mut().for_each(|step| visit(&mut step.ts));
     }
     fn digest(&self, level: u32) -> DigestSum {
-        DigestSum::with_errors(self, level, forget_texts_of_instance)
+        DigestSum::with_errors(self, level, |instance| forget_texts_of_instance(instance, level))
     }
     fn index(&self, state: &mut State) {
         index_insert(&mut state.instances_by_node, self.node.clone(), self.id.clone());
@@ -192,9 +193,9 @@ impl Entity for Instance {
     }
 }
 
-fn forget_texts_of_instance(Instance { status, .. }: &mut Instance) {
+fn forget_texts_of_instance(Instance { status, .. }: &mut Instance, level: u32) {
     let earlier = status.history.iter_mut().filter_map(|step| step.fault.as_mut());
-    status.fault.iter_mut().chain(earlier).for_each(forget_text);
+    status.fault.iter_mut().chain(earlier).for_each(keep_facts(Facts::Replica, level));
 }
 
 // The times of a schedule are external, so they do not follow a clock that is set back.
@@ -251,7 +252,7 @@ impl Entity for Rollout {
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |rollout| {
-            rollout.reason.iter_mut().for_each(forget_text)
+            rollout.reason.iter_mut().for_each(keep_facts(Facts::Rollout, level))
         })
     }
 }

@@ -7,6 +7,7 @@
 use crate::State;
 use crate::entities::TABLES;
 use crate::store::Entity;
+use jaco_model::error::Facts;
 use jaco_model::{Fault, level};
 use serde::Serialize;
 
@@ -31,8 +32,13 @@ impl DigestSum {
         DigestSum(lanes)
     }
 
-    /// Hashes an entity that contains errors. `forget` applies [`forget_text`] to each of them.
-    pub(crate) fn with_errors<E: Entity>(entity: &E, level: u32, forget: fn(&mut E)) -> DigestSum {
+    /// Hashes an entity that contains errors. `forget` applies [`forget_text`] or [`keep_facts`]
+    /// to each of them.
+    pub(crate) fn with_errors<E: Entity>(
+        entity: &E,
+        level: u32,
+        forget: impl FnOnce(&mut E),
+    ) -> DigestSum {
         if level < level::HASHED_ERROR_CODES {
             return DigestSum::of(E::TAG, entity);
         }
@@ -65,6 +71,17 @@ impl std::iter::Sum for DigestSum {
 /// Reduces an error to its code. The details go too, because hints are sentences.
 pub(crate) fn forget_text(fault: &mut Fault) {
     *fault = Fault::new(fault.code, "");
+}
+
+/// Returns the function that reduces an error by whose details the state decides.
+pub(crate) fn keep_facts(facts: Facts, level: u32) -> impl Fn(&mut Fault) {
+    move |fault| {
+        if level >= level::TYPED_FAULTS {
+            facts.reduce(fault);
+        } else {
+            forget_text(fault);
+        }
+    }
 }
 
 /// Returns the canonical encoding: JSON with fields in declaration order and maps in key order.

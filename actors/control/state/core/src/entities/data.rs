@@ -1,10 +1,11 @@
 //! The timestamps and digests of backup targets, data groups, their operations, copies and standbys.
 
-use crate::state_hash::{DigestSum, forget_text};
+use crate::state_hash::{DigestSum, forget_text, keep_facts};
 use crate::store::{Entity, Visit};
 use jaco_model::entity::{
     BackupTarget, DataOperation, DataWork, Divergence, GroupRecord, Standby, VolumeCopy,
 };
+use jaco_model::error::Facts;
 
 impl Entity for BackupTarget {
     fn visit_times(&mut self, visit: Visit<'_>) {
@@ -42,7 +43,7 @@ impl Entity for DataOperation {
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |operation| {
-            operation.fault.iter_mut().for_each(forget_text)
+            operation.fault.iter_mut().for_each(keep_facts(Facts::Copies, level))
         })
     }
 }
@@ -69,7 +70,11 @@ impl Entity for Standby {
     }
     fn digest(&self, level: u32) -> DigestSum {
         DigestSum::with_errors(self, level, |standby| {
-            standby.fault.iter_mut().chain(&mut standby.auto_fault).for_each(forget_text);
+            standby
+                .fault
+                .iter_mut()
+                .chain(&mut standby.auto_fault)
+                .for_each(keep_facts(Facts::Copies, level));
         })
     }
 }

@@ -1,8 +1,9 @@
 //! The timestamps and errors of a follow.
 
-use crate::state_hash::{DigestSum, forget_text};
+use crate::state_hash::{DigestSum, forget_text, keep_facts};
 use crate::store::{Entity, Visit};
 use jaco_model::entity::{Follow, ImageFollow, Refusal};
+use jaco_model::error::Facts;
 
 impl Entity for Follow {
     fn visit_times(&mut self, visit: Visit<'_>) {
@@ -16,7 +17,7 @@ impl Entity for Follow {
             follow.pause.iter_mut().for_each(String::clear);
             follow.hold.iter_mut().for_each(|hold| hold.cause.clear());
             if let Some(Refusal::Failed(fault)) = &mut follow.refusal {
-                forget_text(fault);
+                keep_facts(Facts::Refusal, level)(fault);
             }
         })
     }
