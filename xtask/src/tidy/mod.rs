@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: checks the project's rules that no compiler lint covers.
 
 mod assertions;
+mod details;
 mod doc_comments;
 mod layers;
 mod links;
@@ -66,6 +67,9 @@ fn check_rust(path: &str, text: &str) -> Vec<String> {
     let checks = [sources::violations, doc_comments::violations, logs::violations];
     let mut found: Vec<_> = checks.into_iter().flat_map(|check| check(text)).collect();
     found.extend(pauses::violation(path, text));
+    if details::applies_to(path) {
+        found.extend(details::violations(text));
+    }
     if plain::applies_to(path) {
         found.extend(plain::violations(text));
     }
