@@ -316,7 +316,8 @@ impl Client {
                     return if may_be_committed { outcome.map_err(in_doubt) } else { outcome };
                 }
                 let fault = outcome.as_ref().err().and_then(Failure::fault);
-                may_be_committed |= !call.is_read() && fault.is_some_and(has_unknown_outcome);
+                may_be_committed |=
+                    !call.is_read() && fault.is_some_and(Fault::has_unknown_outcome);
                 retry += 1;
                 let cause = code.map_or("", ErrorCode::as_str);
                 crate::logging::info(format_args!("retry {retry} of {retries} after {cause}"));
@@ -329,16 +330,12 @@ impl Client {
     }
 }
 
-fn has_unknown_outcome(fault: &Fault) -> bool {
-    fault.has_unknown_outcome()
-}
-
 /// Marks the failure of a retry whose first attempt may have been committed. Only the state machine
 /// can deny that, and not a node that has become unable to ask it.
 fn in_doubt(mut failure: Failure) -> Failure {
     if let Failure::Fault(body) = &mut failure
         && (body.error.code.is_retryable() || body.error.code == ErrorCode::StorageFailed)
-        && !has_unknown_outcome(&body.error)
+        && !body.error.has_unknown_outcome()
     {
         body.error = body.error.clone().with_unknown_outcome();
         body.error

@@ -12,7 +12,9 @@ pub(crate) fn confirm_loss(
     failure: &Failure,
     is_strict: bool,
 ) -> Result<bool, Failure> {
-    let Some(fault) = failure.fault().filter(|fault| is_loss(fault)) else { return Ok(false) };
+    let Some(fault) = failure.fault().filter(|fault| fault.has_lost_guard()) else {
+        return Ok(false);
+    };
     if is_strict {
         return Err(refused_by_strict(&fault.message));
     }
@@ -24,22 +26,18 @@ pub(crate) fn confirm_loss(
 
 /// Fails a preview under `--strict`, as the apply would fail.
 pub(crate) fn check_strict(warnings: &[Warning]) -> Result<(), Failure> {
-    let lost = warnings.iter().filter(|warning| is_loss(warning));
+    let lost = warnings.iter().filter(|warning| warning.has_lost_guard());
     let lost: Vec<&str> = lost.map(|warning| warning.message.as_str()).collect();
     if lost.is_empty() { Ok(()) } else { Err(refused_by_strict(&lost.join("; "))) }
 }
 
 /// Prints the line for a daemon's warning. `--quiet` hides neither a lost guard nor a change to data.
 pub(crate) fn print_warning_line(globals: &Globals, warning: &Warning, line: &str) {
-    if is_loss(warning) || is_data_change(warning) {
+    if warning.has_lost_guard() || is_data_change(warning) {
         eprint_line(line);
     } else {
         notice(globals, line);
     }
-}
-
-fn is_loss(fault: &Fault) -> bool {
-    fault.has_lost_guard()
 }
 
 fn refused_by_strict(message: &str) -> Failure {

@@ -160,7 +160,7 @@ pub(crate) fn service_as_path(globals: &Globals, flags: &InputFlags) -> Option<F
 pub(crate) fn explain_names(mut failure: Failure) -> Failure {
     if let Failure::Fault(body) = &mut failure
         && body.error.code == ErrorCode::DeploymentNotFound
-        && body.error.deployment().is_some_and(|name| name.contains('_'))
+        && body.error.deployment().or(body.error.name()).is_some_and(|name| name.contains('_'))
     {
         let hint = "a service is DEPLOYMENT/SERVICE, and `jaco ps` lists the names of replicas";
         body.error.details.entry("hint".to_owned()).or_insert_with(|| hint.to_owned());

@@ -184,5 +184,5 @@ fn combine(mut faults: Vec<(&Server, Fault)>) -> Fault {
         reason(server, fault) + &hint
     };
     Fault::new(code, format!("none of the {} servers can be used", faults.len()))
-        .with("servers", faults.iter().map(line).collect::<Vec<_>>().join("\n"))
+        .with_server_failures(faults.iter().map(line).collect::<Vec<_>>().join("\n"))
 }

@@ -125,7 +125,7 @@ fn fit(line: &str, width: Option<usize>) -> String {
 fn unanswered(client: &Client, failure: &Failure) -> Check {
     let fault = failure.fault();
     let words = fault.map(|fault| fault.message.clone()).unwrap_or_default();
-    let hint = fault.and_then(|fault| fault.detail("hint").or(fault.detail("servers")));
+    let hint = fault.and_then(|fault| fault.detail("hint").or(fault.server_failures()));
     let is_down_here = !client.is_remote() && failure.is(ErrorCode::Unreachable);
     let hint = match hint {
         Some(hint) if !is_down_here => hint,

@@ -10,7 +10,8 @@ texts! {
     "op": with_engine_operation, engine_operation;
     /// The kind of the hook that has failed.
     "hook": with_hook, hook;
-    /// The output of a check, hook or dump, which may contain a secret.
+    /// The output of a check, hook or dump. That of a backup may contain a secret, so it is never
+    /// in the message, which logs, events and alerts repeat.
     "output": with_output, output;
 }
 

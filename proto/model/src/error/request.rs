@@ -5,6 +5,8 @@ use crate::Fault;
 texts! {
     /// The server that could not be reached or trusted.
     "server": with_server, server;
+    /// The failure of each server of a context, one on each line.
+    "servers": with_server_failures, server_failures;
     /// The value of the header `Retry-After`.
     "retry_after": with_retry_after_seconds, retry_after_seconds;
     /// The name of the consent that overcomes a refusal.
