@@ -30,7 +30,7 @@ pub fn encode(envelope: &Envelope, level: u32) -> Result<Vec<u8>, jaco_wire::Err
 }
 
 /// Like [`encode`], with the timestamp `at`.
-pub(crate) fn encode_at(
+pub fn encode_at(
     envelope: &Envelope,
     at: WallMs,
     mut level: u32,

@@ -259,13 +259,13 @@ impl Entity for Rollout {
 
 impl Entity for Counter<u32> {
     fn digest(&self, _level: u32) -> DigestSum {
-        DigestSum::of(Self::TAG, &(self.key(), self.value))
+        DigestSum::of_json(Self::TAG, &self.hashed_json())
     }
 }
 
 impl Entity for Counter<Generation> {
     fn digest(&self, _level: u32) -> DigestSum {
-        DigestSum::of(Self::TAG, &(self.key(), self.value))
+        DigestSum::of_json(Self::TAG, &self.hashed_json())
     }
 }
 

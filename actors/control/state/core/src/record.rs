@@ -2,9 +2,13 @@
 //! counters.
 
 use crate::ServiceKey;
+use crate::state_hash::canonical;
+use jaco_codec::impl_json;
 use jaco_model::command::{Receipt, Reply};
 use jaco_model::entity::AuditEvent;
-use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, RequestId, ServiceName, WallMs};
+use jaco_model::{
+    DeploymentName, ErrorCode, Fault, Generation, Millis, RequestId, ServiceName, WallMs,
+};
 use serde::{Deserialize, Serialize};
 
 /// The stored result of a user command, which is returned for retries with the same id.
@@ -82,3 +86,12 @@ impl<T> Counter<T> {
         (self.deployment.clone(), self.service.clone())
     }
 }
+
+impl<T: Serialize> Counter<T> {
+    /// Returns the form in the state hash, which differs from that in a snapshot.
+    pub(crate) fn hashed_json(&self) -> Vec<u8> {
+        canonical(&(self.service_key(), &self.value))
+    }
+}
+
+impl_json!(RequestRecord, AuditLine, Counter<u32>, Counter<Generation>);

@@ -7,9 +7,8 @@
 
 use crate::State;
 use crate::entities::TABLES;
-use crate::state_hash::canonical;
+use jaco_codec::{Json, impl_json};
 use jaco_model::level;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The format of the first release. Older ones are only read.
@@ -65,10 +64,12 @@ struct Header {
 }
 
 /// The part of the header that every format has, including future ones.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Versioned {
     format: u32,
 }
+
+impl_json!(Header, Versioned);
 
 impl State {
     /// Encodes the state. Below feature level 6 it uses the oldest format that can hold the state,
@@ -80,7 +81,8 @@ impl State {
         let used = tables.iter().filter(|(_, section)| section.count > 0).map(|(since, _)| *since);
         let format = used.fold(if is_sparse { SPARSE } else { OLDEST_WRITTEN }, u32::max);
         let header = Header { format, applied_index: self.applied_index };
-        let first = [Section::encode(HEADER, [header]), Section::encode(CLUSTER, &self.cluster)];
+        let first =
+            [Section::encode(HEADER, [&header]), Section::encode(CLUSTER, self.cluster.as_deref())];
         let kept = tables
             .into_iter()
             .filter(|(since, section)| section.count > 0 || is_required(*since, format));
@@ -128,22 +130,25 @@ const fn is_required(since: u32, format: u32) -> bool {
 }
 
 impl Section {
-    pub(crate) fn encode<T: Serialize>(name: &str, values: impl IntoIterator<Item = T>) -> Section {
+    pub(crate) fn encode<'a, T: Json + 'a>(
+        name: &str,
+        values: impl IntoIterator<Item = &'a T>,
+    ) -> Section {
         let mut section = Section { name: name.to_owned(), count: 0, bytes: Vec::new() };
         for value in values {
-            section.bytes.extend(canonical(&value));
+            section.bytes.extend(value.to_json());
             section.bytes.push(b'\n');
             section.count += 1;
         }
         section
     }
 
-    pub(crate) fn decode<T: DeserializeOwned>(&self) -> Result<Vec<T>, SnapshotError> {
+    pub(crate) fn decode<T: Json>(&self) -> Result<Vec<T>, SnapshotError> {
         let section = || self.name.clone();
         let mut values = Vec::new();
         for (text, line) in self.bytes.split_inclusive(|byte| *byte == b'\n').zip(1..) {
             let unreadable = |source| SnapshotError::Line { section: section(), line, source };
-            values.push(serde_json::from_slice(text).map_err(unreadable)?);
+            values.push(T::from_json(text).map_err(unreadable)?);
         }
         let found = values.len() as u64;
         if found != self.count {
@@ -152,7 +157,7 @@ impl Section {
         Ok(values)
     }
 
-    fn header<T: DeserializeOwned>(&self) -> Result<T, SnapshotError> {
+    fn header<T: Json>(&self) -> Result<T, SnapshotError> {
         self.decode()?.into_iter().next().ok_or(SnapshotError::MissingSection(HEADER))
     }
 }

@@ -7,6 +7,7 @@
 use crate::State;
 use crate::entities::TABLES;
 use crate::store::Entity;
+use jaco_codec::Json;
 use jaco_model::error::Facts;
 use jaco_model::{Fault, level};
 use serde::Serialize;
@@ -20,10 +21,15 @@ pub(crate) struct DigestSum([u64; 4]);
 
 impl DigestSum {
     /// Hashes one value with its type tag.
-    pub(crate) fn of(tag: u8, value: &impl Serialize) -> DigestSum {
+    pub(crate) fn of(tag: u8, value: &impl Json) -> DigestSum {
+        DigestSum::of_json(tag, &value.to_json())
+    }
+
+    /// Hashes the canonical encoding of one value with its type tag.
+    pub(crate) fn of_json(tag: u8, json: &[u8]) -> DigestSum {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&[tag]);
-        hasher.update(&canonical(value));
+        hasher.update(json);
         let bytes = hasher.finalize();
         let mut lanes = [0; 4];
         for (lane, chunk) in lanes.iter_mut().zip(bytes.as_bytes().chunks_exact(8)) {
@@ -103,7 +109,8 @@ impl State {
 
     /// Recomputes the sum from all entities.
     pub(crate) fn recomputed_sum(&self) -> DigestSum {
-        let cluster = self.cluster.iter().map(|cluster| DigestSum::of(CLUSTER_TAG, cluster));
+        let cluster =
+            self.cluster.iter().map(|cluster| DigestSum::of(CLUSTER_TAG, cluster.as_ref()));
         cluster.chain(TABLES.iter().map(|table| (table.digest)(self))).sum()
     }
 }

@@ -6,16 +6,15 @@ use crate::snapshot::{Section, SnapshotError};
 use crate::state_hash::{CLUSTER_TAG, DigestSum};
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
+use jaco_codec::Json;
 use jaco_model::WallMs;
 use jaco_model::entity::ClusterMeta;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&mut WallMs);
 
 /// The place of a type in the state. The list in `entities` implements it.
-pub(crate) trait Stored: Serialize + DeserializeOwned + PartialEq + Clone {
+pub(crate) trait Stored: Json + PartialEq + Clone {
     /// Identifies the type in the state hash. Must be unique and must never change.
     const TAG: u8;
     type Key: Ord + Clone;
@@ -63,7 +62,7 @@ impl Table {
             digest: |state| {
                 E::map(state).values().map(|entity| entity.digest(state.feature_level())).sum()
             },
-            write: |state, name| Section::encode(name, E::map(state).values()),
+            write: |state, name| Section::encode(name, E::map(state).values().map(Arc::as_ref)),
             read: |state, section| {
                 for entity in section.decode::<E>()? {
                     state.put(entity);
@@ -115,7 +114,7 @@ impl State {
     /// Stores the cluster metadata.
     pub(crate) fn put_cluster(&mut self, cluster: ClusterMeta) {
         if let Some(old) = &self.cluster {
-            self.sum.subtract(DigestSum::of(CLUSTER_TAG, old));
+            self.sum.subtract(DigestSum::of(CLUSTER_TAG, old.as_ref()));
         }
         self.sum.add(DigestSum::of(CLUSTER_TAG, &cluster));
         let is_same_ipam = self.cluster.as_ref().is_some_and(|old| old.ipam == cluster.ipam);

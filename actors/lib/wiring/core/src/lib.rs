@@ -9,7 +9,6 @@
 #![forbid(unsafe_code)]
 
 mod cores;
-mod entry;
 mod snapshot;
 mod step;
 
@@ -36,8 +35,8 @@ mod router;
 pub use applied_entry::AppliedEntry;
 pub use cluster_time::ClockSettings;
 pub use cores::{Delivery, Routed, Time};
-pub use entry::{decode, encode};
 pub use health::HealthStatus;
+pub use jaco_codec::entry::{decode, encode};
 pub use replay::Replayed;
 pub use router::{EffectRouter, LocalMember, RouterInit};
 pub use snapshot::{decode_state, encode_state, first_snapshot};

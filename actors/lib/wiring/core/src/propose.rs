@@ -1,9 +1,9 @@
 //! Proposes commands, locally or by forwarding to the leader, and delivers their results.
 
 use crate::authorize;
-use crate::entry::{decode, encode_at};
 use crate::router::{EffectRouter, deliver};
 use crate::step::{CallId, Delivery, Io, ProposalResult, Step};
+use jaco_codec::entry::{decode, encode_at};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs};

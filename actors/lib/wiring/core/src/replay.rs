@@ -1,8 +1,8 @@
 //! [`Replayed`]: a stored log, read without raft, to continue it or to compare it with another.
 
-use crate::entry::decode;
 use crate::snapshot::{decode_state, first_snapshot};
 use crate::step::Error;
+use jaco_codec::entry::decode;
 use jaco_membership_core::lineage::continuation;
 use jaco_membership_core::messages::LineageReport;
 use jaco_model::command::{Command, Envelope, Rescue};

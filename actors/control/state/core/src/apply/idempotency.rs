@@ -5,6 +5,7 @@
 
 use super::Tx;
 use crate::RequestRecord;
+use jaco_codec::Json;
 use jaco_model::command::{Envelope, Reply};
 use jaco_model::{Fault, level};
 
@@ -26,8 +27,7 @@ pub(super) fn lookup(tx: &mut Tx<'_>, envelope: &Envelope) -> DedupLookup {
         return DedupLookup::Untracked;
     }
     expire(tx);
-    let digest =
-        blake3::hash(&crate::state_hash::canonical(&envelope.command)).to_hex().to_string();
+    let digest = blake3::hash(&envelope.command.to_json()).to_hex().to_string();
     if crate::injected_bugs::is_injected(crate::InjectedBug::NoDeduplication) {
         return DedupLookup::New { digest };
     }
