@@ -107,7 +107,7 @@ fn restrict(path: &Path, group: &str) -> io::Result<()> {
 /// Runs an HTTP server as a child of the root supervisor.
 pub(crate) fn spawn_server(name: &'static str, server: Server) -> ServerHandle {
     let handle = server.handle();
-    actix::spawn(task::essential(Branch::Root, name, async move {
+    task::spawn_local(task::essential(Branch::Root, name, async move {
         if let Err(error) = server.await {
             tracing::error!(server = name, %error, "a server has stopped");
         }

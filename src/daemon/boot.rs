@@ -174,18 +174,18 @@ fn start_settings(hub: &Hub, options: &StartOptions<'_>, acme: AcmeSetup) {
     hub.announce_channels();
     let hub = hub.clone();
     let store = options.content.store.clone();
-    let follow = move || hub.clone().watch_secret_settings(store.clone(), acme.clone());
-    actix::spawn(task::restarting(Branch::Control, "settings", follow));
+    let watch = move || hub.clone().watch_secret_settings(store.clone(), acme.clone());
+    task::spawn_local(task::restarting(Branch::Control, "settings", watch));
 }
 
 /// Starts the tasks that notice a host or a runtime that cannot do its work.
 fn start_watches(hub: Hub, supervisor: &Supervisor) {
     let watched = hub.clone();
     let watch = move || watched.clone().watch_health();
-    actix::spawn(task::restarting(Branch::Node, "health-watch", watch));
+    task::spawn_local(task::restarting(Branch::Node, "health-watch", watch));
     let supervisor = Supervisor::clone(supervisor);
     let watch = move || hub.clone().watch_runtime(supervisor.clone());
-    actix::spawn(task::restarting(Branch::Node, "runtime-watch", watch));
+    task::spawn_local(task::restarting(Branch::Node, "runtime-watch", watch));
 }
 
 fn raft_config(host: &jaco_membership::Host, raft_id: u64) -> io::Result<jaco_raft_core::Config> {
@@ -202,13 +202,13 @@ fn start_samplers(hub: &Hub, config: &Config, cluster: ClusterId, addresses: Opt
     let sampler = hub.clone();
     let interval_ms = config.sample_interval_ms();
     let sample = move || sampler.clone().sample_load(cluster.clone(), interval_ms);
-    actix::spawn(task::restarting(Branch::Node, "load-sampler", sample));
+    task::spawn_local(task::restarting(Branch::Node, "load-sampler", sample));
     let Some(addresses) = addresses.filter(Addresses::are_advertised) else { return };
     let hub = hub.clone();
     let endpoint = config.wireguard.endpoint.clone();
     let port = config.wg_port;
     let watch = move || hub.clone().watch_addresses(addresses.clone(), endpoint.clone(), port);
-    actix::spawn(task::restarting(Branch::Node, "address-watch", watch));
+    task::spawn_local(task::restarting(Branch::Node, "address-watch", watch));
 }
 
 fn start_engine(

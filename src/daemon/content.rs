@@ -43,7 +43,7 @@ pub(crate) fn start(
     let config = &host.config;
     let store = Arc::new(Store::new(cluster.clone(), &config.data_dir, config.run_dir()));
     let background = store.clone();
-    actix::spawn(task::restarting(Branch::Node, "content-store", move || {
+    task::spawn_local(task::restarting(Branch::Node, "content-store", move || {
         let store = background.clone();
         async move { store.run().await }
     }));
@@ -51,20 +51,20 @@ pub(crate) fn start(
         Arc::new(Images::new(cluster.clone(), store.clone(), engine.clone(), &config.data_dir));
     cluster.channels.images.send_replace(Some(images.clone()));
     let background = images.clone();
-    actix::spawn(task::restarting(Branch::Node, "pulled-images", move || {
+    task::spawn_local(task::restarting(Branch::Node, "pulled-images", move || {
         let images = background.clone();
         async move { images.remove_unused().await }
     }));
     let volumes = Volumes::new(cluster.clone(), store.clone(), engine, &config.data_dir);
     cluster.channels.volumes.send_replace(Some(volumes.clone()));
     let background = volumes.clone();
-    actix::spawn(task::restarting(Branch::Node, "volumes", move || background.clone().run()));
+    task::spawn_local(task::restarting(Branch::Node, "volumes", move || background.clone().run()));
     let member = cluster.clone();
     let targets = Arc::new(volumes.clone());
     let backups =
         Arc::new(Backups::new(host.clone(), member, store.clone(), images.clone(), targets));
     let background = backups.clone();
-    actix::spawn(task::restarting(Branch::Node, "backups", move || {
+    task::spawn_local(task::restarting(Branch::Node, "backups", move || {
         let backups = background.clone();
         async move { backups.run().await }
     }));

@@ -46,7 +46,7 @@ pub(crate) fn start(config: &config::Metrics, data_dir: &Path) -> Result<(), Bui
     let handle = PrometheusBuilder::new().set_buckets(&BOUNDS)?.install_recorder()?;
     let (handle, _) = STARTED.get_or_init(|| (handle, data_dir.to_owned()));
     // The recorder keeps every sample of a histogram until the next scrape or upkeep.
-    actix::spawn(task::restarting(Branch::Root, "metrics-upkeep", move || async move {
+    task::spawn_local(task::restarting(Branch::Root, "metrics-upkeep", move || async move {
         loop {
             tokio::time::sleep(UPKEEP_EVERY).await;
             handle.run_upkeep();

@@ -59,8 +59,8 @@ impl NetworkSetup<'_> {
         }
         let hub = self.hub.clone();
         let watch = move || hub.clone().watch_host();
-        actix::spawn(task::restarting(Branch::Network, "host-watch", watch));
-        actix::spawn(task::restarting(Branch::Network, "drop-log", jaco_firewall::log_drops));
+        task::spawn_local(task::restarting(Branch::Network, "host-watch", watch));
+        task::spawn_local(task::restarting(Branch::Network, "drop-log", jaco_firewall::log_drops));
         let entry = self.entry(&acme.driver);
         let acme = self.certificates(acme);
         Ok(NetworkSettings { firewall: self.firewall(), ingress: self.ingress(), acme, entry })
@@ -158,7 +158,7 @@ impl NetworkSetup<'_> {
             seed,
         };
         let hub = self.hub.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             match jaco_netmesh::DriverHandle::spawn(config, hub.mailboxes().netmesh.sender()).await
             {
                 Ok(driver) => {

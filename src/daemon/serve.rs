@@ -184,7 +184,7 @@ async fn serve(
     let metrics_server = start_metrics_server(&daemon.host.config, cluster)?;
     announce_ready(&mut daemon);
     let watchdog = sd_notify::watchdog(supervisor, daemon.channels.health.subscribe());
-    let watchdog = actix::spawn(task::essential(Branch::Root, "watchdog", watchdog));
+    let watchdog = task::spawn_local(task::essential(Branch::Root, "watchdog", watchdog));
     let end = daemon.run_main_loop(inbox, peer_inbox, &mut signals, stop).await;
     sd_notify::stopping();
     daemon.stop_serving(end, &handle).await;
@@ -210,19 +210,19 @@ fn announce_ready(daemon: &mut Daemon) {
 
 fn start_volume_keeper(volumes: jaco_volumes::Volumes) {
     let keep = move || volumes.clone().keep_from_prunes();
-    actix::spawn(task::restarting(Branch::Node, "volume-keeper", keep));
+    task::spawn_local(task::restarting(Branch::Node, "volume-keeper", keep));
 }
 
 fn start_inspect_tasks(cluster: &ClusterHandle, engine: Arc<OnceLock<DriverHandle>>) {
     let handle = cluster.clone();
     let take_back = move || jaco_inspect::take_back_data(handle.clone());
-    actix::spawn(task::restarting(Branch::Node, "returned-data", take_back));
+    task::spawn_local(task::restarting(Branch::Node, "returned-data", take_back));
     let handle = cluster.clone();
     let serve_runs = move || jaco_inspect::serve_runs(handle.clone(), engine.clone());
-    actix::spawn(task::restarting(Branch::Node, "runs", serve_runs));
+    task::spawn_local(task::restarting(Branch::Node, "runs", serve_runs));
     let handle = cluster.clone();
     let sample = move || crate::usage::sample(handle.channels.clone(), handle.clock);
-    actix::spawn(task::restarting(Branch::Node, "usage-sampler", sample));
+    task::spawn_local(task::restarting(Branch::Node, "usage-sampler", sample));
 }
 
 /// Starts the metrics listener if one is configured.

@@ -44,7 +44,7 @@ impl Hub {
     pub(super) fn borrow_state(&self, peer: &NodeId) {
         let hub = self.clone();
         let pieces = self.rpc().stream(peer, LendState);
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let state = match tokio::time::timeout(TIMEOUT, receive(pieces)).await {
                 Ok(Ok(state)) => Some(Arc::new(state)),
                 Ok(Err(fault)) => {

@@ -34,7 +34,7 @@ impl Hub {
             (at, at.since(inner.clock.mono()))
         };
         let hub = self.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             tokio::time::sleep(wait).await;
             // Superseded timers are not cancelled; they expire here without effect.
             if hub.inner.borrow().timer != Some(at) {

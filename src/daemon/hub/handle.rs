@@ -33,7 +33,7 @@ impl HubHandle {
                 let result = work(hub.clone());
                 // The caller may have disconnected.
                 let reply = async move { drop(reply_tx.send(result.await)) };
-                actix::spawn(task::isolated("hub-request", reply));
+                task::spawn_local(task::isolated("hub-request", reply));
             })
         })
     }

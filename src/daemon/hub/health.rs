@@ -32,7 +32,7 @@ impl Hub {
 
     pub(super) fn run_check(&self, check: Check) {
         let hub = self.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let outcome = match check {
                 Check::Disk => hub.check_disk().await,
                 Check::Start => hub.check_start().await,

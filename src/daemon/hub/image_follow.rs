@@ -12,7 +12,7 @@ impl Hub {
         let inner = self.inner.borrow();
         let images = inner.channels.images.borrow().clone();
         let core = inner.shells.image_follow.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let result = match images {
                 Some(images) => images.look_up_tag(&lookup).await,
                 None => Err(engine_unavailable()),

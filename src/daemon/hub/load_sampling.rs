@@ -46,7 +46,7 @@ impl Hub {
     pub(super) fn probe_witness(&self) {
         let hub = self.clone();
         let addresses = self.inner.borrow().witness.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let is_reached = witness::probe(&addresses).await;
             let input = jaco_liveness_core::Input::WitnessProbed { is_reached };
             hub.inner.borrow().shells.liveness.send(input);

@@ -39,7 +39,7 @@ impl Hub {
         let status = inner.channels.clone();
         let message = Message::alert(inner.channels.origin(), alert);
         let core = inner.shells.notify.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let result = match status.alert_channels().await.remove(&name) {
                 Some(AlertChannel { channel, .. }) => {
                     jaco_notify::send(name, channel, message).await

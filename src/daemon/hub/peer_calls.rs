@@ -109,7 +109,7 @@ impl Hub {
     ) {
         let hub = self.clone();
         let reply = self.rpc().call(node, request);
-        actix::spawn(task::operation(async move { hub.run(then(&hub, reply.await)) }));
+        task::spawn_local(task::operation(async move { hub.run(then(&hub, reply.await)) }));
     }
 
     /// Forwards a command to the leader.

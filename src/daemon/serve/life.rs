@@ -51,7 +51,7 @@ impl Daemon {
                 self.fail(fault);
                 if matches!(fence, Fence::OldCopy(_) | Fence::Superseded(_)) {
                     let rejoin = rejoin_until_done(self.requests.clone());
-                    actix::spawn(task::essential(Branch::Control, "rejoin", rejoin));
+                    task::spawn_local(task::essential(Branch::Control, "rejoin", rejoin));
                 }
             }
             (Found::Unusable(fault), _) => {
@@ -76,7 +76,7 @@ impl Daemon {
         }
         let sockets = self.sockets.clone();
         let mut membership = self.channels.membership.subscribe();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             if membership.wait_for(|membership| *membership != Membership::CatchingUp).await.is_ok()
             {
                 tokio::time::sleep(SOCKETS_TIMEOUT).await;
@@ -125,7 +125,7 @@ impl Daemon {
         let hub = member.hub.clone();
         let requests = self.requests.clone();
         let mut membership = self.channels.membership.subscribe();
-        actix::spawn(task::essential(Branch::Control, "cluster-ca", async move {
+        task::spawn_local(task::essential(Branch::Control, "cluster-ca", async move {
             let is_leader = |membership: &Membership| match membership {
                 Membership::Member { node, leader } => leader.as_ref() == Some(node),
                 _ => false,
@@ -217,7 +217,7 @@ impl Daemon {
     ) {
         let host = self.host.clone();
         let requests = self.requests.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let joined = join(&host).await;
             // Sending fails only if the daemon is stopping.
             let _ = requests.send(Request::Begin(joined.map(Box::new), reply_tx)).await;

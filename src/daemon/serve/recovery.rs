@@ -26,7 +26,7 @@ impl Daemon {
     /// Queues a request again, because a fenced node tries to rejoin by itself most of the time.
     pub(super) fn postpone(&self, request: Request) {
         let requests = self.requests.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             tokio::time::sleep(POSTPONE_BY).await;
             // Sending fails only if the daemon is stopping.
             let _ = requests.send(request).await;
@@ -47,7 +47,7 @@ impl Daemon {
         let host = self.host.clone();
         let exit = self.channels.exit.clone();
         let requests = self.requests.clone();
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let outcome = match &hub {
                 Some(hub) => {
                     async {
@@ -78,7 +78,7 @@ impl Daemon {
         let host = self.host.clone();
         let exit = self.channels.exit.clone();
         let hub = self.member().map(|member| member.hub.clone());
-        actix::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             let has_leader = async {
                 let Some(hub) = hub else { return false };
                 hub.has_live_leader().await

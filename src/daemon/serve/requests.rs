@@ -15,7 +15,7 @@ impl Daemon {
                 Ok(hub) => {
                     let (sender, outcome) = oneshot::channel();
                     hub.submit(&envelope, sender);
-                    actix::spawn(task::operation(async move {
+                    task::spawn_local(task::operation(async move {
                         let result =
                             outcome.await.map_or_else(|_| Err(stopping()), |(_, result)| result);
                         drop(reply_tx.send(result));

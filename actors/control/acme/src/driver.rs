@@ -74,7 +74,7 @@ impl AcmeDriver {
                 }
                 let deliver = deliver.clone();
                 let client = client.clone();
-                tokio::task::spawn_local(task::operation(async move {
+                task::spawn_local(task::operation(async move {
                     let span = spans::start(&call);
                     let result = contain(client.perform(at, call)).await;
                     spans::end(span, &result);

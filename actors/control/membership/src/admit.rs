@@ -106,7 +106,7 @@ pub async fn list_members(
     if cluster.view().is_move(&node, &address, &api_address)
         && let Some(listed) = list.record_of(&node).cloned()
     {
-        actix::spawn(task::operation(record_move(cluster, listed, address, api_address)));
+        task::spawn_local(task::operation(record_move(cluster, listed, address, api_address)));
     }
     Ok(list)
 }

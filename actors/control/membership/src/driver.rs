@@ -167,7 +167,7 @@ impl Driver {
 
     fn start_operation(&self, result: impl Future<Output = Input> + 'static) {
         let mailbox = self.mailbox.clone();
-        actix::spawn(task::operation(async move { mailbox.send(result.await) }));
+        task::spawn_local(task::operation(async move { mailbox.send(result.await) }));
     }
 
     /// Obtains a certificate, stores it and switches to it. The key stays the same (ADR 0046).

@@ -81,7 +81,7 @@ impl Authenticator {
             recording: RefCell::default(),
         });
         let weak = Rc::downgrade(&authenticator);
-        actix_web::rt::spawn(task::operation(async move {
+        task::spawn_local(task::operation(async move {
             while weak.upgrade().map(|authenticator| authenticator.lasting_leader_loss()).is_some()
             {
                 sleep(Duration::from_secs(1)).await;
@@ -223,7 +223,7 @@ impl Authenticator {
         let this = self.clone();
         let id = token.id();
         let caller = Caller::of_token(token);
-        actix_web::rt::spawn(task::isolated("token-use", async move {
+        task::spawn_local(task::isolated("token-use", async move {
             if let Ok(request) = RequestContext::new(caller) {
                 // After a failure, a later request tries again.
                 let _ = this.cluster.propose_extra(&request, Command::RecordTokenUse).await;

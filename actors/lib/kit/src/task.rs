@@ -19,12 +19,26 @@ use crate::Supervisor;
 use crate::child::{Branch, Child};
 use crate::supervisor::EXIT_PANIC;
 use pin_project_lite::pin_project;
+use std::any::Any;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::thread::JoinHandle;
 use tokio::task::{AbortHandle, LocalSet};
+
+/// Starts a task, in one of the forms, on this thread. The task is boxed, because the runtime's
+/// code for a task is compiled again for each type of future.
+///
+/// # Panics
+/// Panics outside an actix system or an [`event_loop`].
+pub fn spawn_local(task: impl Future<Output = ()> + 'static) -> tokio::task::JoinHandle<()> {
+    spawn_boxed(Box::pin(task))
+}
+
+fn spawn_boxed(task: Pin<Box<dyn Future<Output = ()>>>) -> tokio::task::JoinHandle<()> {
+    tokio::task::spawn_local(task)
+}
 
 /// Wraps a long-lived task that the daemon cannot do without.
 pub fn essential(
@@ -173,12 +187,22 @@ impl Drop for AbortOnDrop {
 
 /// Runs blocking work on another thread. A panic in it becomes a panic of the calling task.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await.map_err(|error| error.try_into_panic()) {
-        Ok(value) => value,
+    let task = spawn_boxed_work(Box::new(move || -> AnyValue { Box::new(work()) }));
+    match task.await.map_err(|error| error.try_into_panic()) {
+        Ok(value) => *value.downcast::<T>().expect("the work returns this type"),
         Err(Ok(panic)) => resume_unwind(panic),
         // The runtime is shutting down, and is about to drop the caller.
         Err(Err(_)) => std::future::pending().await,
     }
+}
+
+type AnyValue = Box<dyn Any + Send>;
+
+/// Gives all blocking work one type, for the same reason as [`spawn_local`].
+fn spawn_boxed_work(
+    work: Box<dyn FnOnce() -> AnyValue + Send>,
+) -> tokio::task::JoinHandle<AnyValue> {
+    tokio::task::spawn_blocking(work)
 }
 
 /// Runs `work` and catches its panic. The caller must discard whatever `work` has changed.
@@ -186,10 +210,12 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 /// # Errors
 /// Returns the message of the panic.
 pub fn catch<T>(work: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned()
-    })
+    catch_unwind(AssertUnwindSafe(work)).map_err(message_of)
+}
+
+fn message_of(panic: AnyValue) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned()
 }
 
 fn catch_async<T>(task: impl Future<Output = T>) -> impl Future<Output = Result<T, String>> {

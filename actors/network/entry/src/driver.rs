@@ -147,14 +147,14 @@ impl Worker {
             Effect::CallProvider { op, call } => {
                 let deliver = self.deliver.clone();
                 let dns = self.dns.borrow().clone();
-                tokio::task::spawn_local(task::operation(async move {
+                task::spawn_local(task::operation(async move {
                     let result = dns.call(call).await;
                     deliver(Input::ProviderAnswered { op, result });
                 }));
             }
             Effect::RunCommand { op, command } => {
                 let deliver = self.deliver.clone();
-                tokio::task::spawn_local(task::operation(async move {
+                task::spawn_local(task::operation(async move {
                     let result = command::run(&command).await;
                     deliver(Input::Finished { op, result });
                 }));
@@ -230,7 +230,7 @@ impl Listener {
     fn start(socket: LinkSocket, deliver: Rc<dyn Fn(Input)>) -> Listener {
         let socket = Rc::new(socket);
         let packets = socket.clone();
-        let receiver = tokio::task::spawn_local(task::operation(async move {
+        let receiver = task::spawn_local(task::operation(async move {
             loop {
                 deliver(Input::Received(packets.receive().await));
             }

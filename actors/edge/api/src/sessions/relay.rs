@@ -70,7 +70,7 @@ impl Respond for Session {
         let token_ended = token_ended(http);
         let hangup = hangup(http);
         // A task of its own ends the session also while the client reads nothing.
-        actix_web::rt::spawn(task::isolated("session-relay", async move {
+        task::spawn_local(task::isolated("session-relay", async move {
             let session = async {
                 let ended = relay(admitted, &mut input, &output).await;
                 finish(ended, &mut input, &output).await;

@@ -110,12 +110,8 @@ impl ProxyHandle {
         let for_retired = shared.clone();
         let supervise = move || retired::supervise(for_retired.clone());
         let tasks = [
-            tokio::task::spawn_local(task::fallible(Branch::Network, "proxy", control)),
-            tokio::task::spawn_local(task::restarting(
-                Branch::Network,
-                "retired-proxies",
-                supervise,
-            )),
+            task::spawn_local(task::fallible(Branch::Network, "proxy", control)),
+            task::spawn_local(task::restarting(Branch::Network, "retired-proxies", supervise)),
         ];
         shared.exchange().tasks = tasks.iter().map(task::AbortOnDrop::of).collect();
         ProxyHandle(shared)
