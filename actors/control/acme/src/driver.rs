@@ -61,8 +61,12 @@ impl AcmeDriver {
         config: Config,
         deliver: impl Fn(OpId, Result<CallResponse, CallFailure>) + Send + Sync + 'static,
     ) -> std::io::Result<AcmeDriver> {
+        AcmeDriver::start(config, Arc::new(deliver))
+    }
+
+    /// Not generic, so that the driver is compiled in this crate.
+    fn start(config: Config, deliver: Deliver) -> std::io::Result<AcmeDriver> {
         let (calls, mut queue) = mpsc::channel(QUEUED_MAX);
-        let deliver: Deliver = Arc::new(deliver);
         let mut client = Arc::new(Client::new(config.clone()));
         let (config, mut configs) = watch::channel(config);
         let driver = AcmeDriver { calls, deliver: deliver.clone(), config };

@@ -40,6 +40,11 @@ impl EntryDriver {
         dns: DnsProviders,
         deliver: impl Fn(Input) + Send + 'static,
     ) -> io::Result<EntryDriver> {
+        EntryDriver::start(dns, Box::new(deliver))
+    }
+
+    /// Not generic, so that the driver is compiled in this crate.
+    fn start(dns: DnsProviders, deliver: Box<dyn Fn(Input) + Send>) -> io::Result<EntryDriver> {
         let (effects, mut inbox) = mpsc::unbounded_channel();
         let (end, ended) = oneshot::channel::<()>();
         let (providers, dns) = watch::channel(Arc::new(dns));

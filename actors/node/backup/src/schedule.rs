@@ -6,6 +6,7 @@ use crate::take::{Backups, PART, Parts, Prepared};
 use crate::{failed_at, internal};
 use age::x25519::Identity;
 use croner::Cron;
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use jaco_endpoints::view::BackupImages;
 use jaco_kit::task;
@@ -49,8 +50,11 @@ impl Backups {
     }
 
     /// Runs this node's schedule and the cluster's, and reports their states. It never returns.
-    pub async fn run(&self) {
-        tokio::join!(self.run_node_schedule(), self.report(), self.run_cluster_schedule());
+    pub fn run(&self) -> LocalBoxFuture<'_, ()> {
+        // Without the box, the schedules would be compiled in the caller's crate.
+        Box::pin(async move {
+            tokio::join!(self.run_node_schedule(), self.report(), self.run_cluster_schedule());
+        })
     }
 
     async fn run_node_schedule(&self) {

@@ -4,6 +4,7 @@ use crate::purpose::Purpose;
 use crate::volumes::Volumes;
 use crate::{backup, copies, moves, promote, recover, restore, standbys};
 use futures_util::StreamExt;
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use jaco_kit_core::doubled;
 use jaco_model::command::DataReport;
@@ -24,7 +25,12 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
 impl Volumes {
     /// Runs for the life of the daemon. While there is no work, only a new state wakes it.
-    pub async fn run(self) {
+    pub fn run(self) -> LocalBoxFuture<'static, ()> {
+        // Without the box, all work on volumes would be compiled in the caller's crate.
+        Box::pin(self.follow_and_clean_up())
+    }
+
+    async fn follow_and_clean_up(self) {
         tokio::select! {
             () = self.dispatch() => {}
             never = moves::remove_leftovers(&self) => match never {},

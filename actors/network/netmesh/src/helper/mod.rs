@@ -103,7 +103,11 @@ impl Arguments {
 /// Fails if the arguments are invalid, another helper is running, the key cannot be read, the
 /// interface or the socket cannot be created, or the interface is deleted.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<(), Error> {
-    let arguments = Arguments::parse(args)?;
+    run_with(&Arguments::parse(args)?)
+}
+
+/// Not generic, so that the tunnel is compiled in this crate.
+fn run_with(arguments: &Arguments) -> Result<(), Error> {
     abort_on_panic();
     // Detach from the daemon's terminal and its signals. This fails only for a process group
     // leader, which already has its own group.
@@ -115,7 +119,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<(), Error> {
         .enable_all()
         .build()
         .map_err(Error::io("start threads"))?;
-    let ended = runtime.block_on(serve::serve(&arguments, &files));
+    let ended = runtime.block_on(serve::serve(arguments, &files));
     // The tunnel's tasks hold the port and the interface until they are dropped. The next holder of
     // the lock needs both, so the lock is released last.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
