@@ -1,30 +1,38 @@
-//! Consumes streaming responses until the server ends them or the user presses Ctrl-C.
+//! Follows a stream that has no position to resume at, so that each connection begins it anew.
 
-use super::client::{Client, Line};
-use super::{Failure, Outcome};
+use crate::client::{Client, Line};
+use crate::reconnect::Reconnector;
+use crate::{Globals, Outcome};
 use jaco_endpoints::Endpoint;
 use jaco_endpoints::reply::Streamed;
-use jaco_model::ErrorCode;
+use jaco_model::{ErrorCode, Fault};
 
-/// Calls `take` for every item of the stream. Ctrl-C yields the exit code of `canceled`.
-pub(crate) fn for_each_item<E: Endpoint<Reply: Streamed>>(
+/// Calls `take` with each item and the number of its connection, until an error is final.
+pub(crate) async fn read_items<E: Endpoint<Reply: Streamed> + Clone>(
+    globals: &Globals,
     client: &Client,
+    subject: &'static str,
     call: E,
-    take: impl FnMut(Line<E>),
+    mut take: impl FnMut(Line<E>, u64),
 ) -> Outcome {
-    let outcome = client.until_interrupted(read_items(client, call, take));
-    outcome.unwrap_or(Err(Failure::Silent(ErrorCode::Canceled.exit_code())))
-}
-
-/// Like [`for_each_item`], for use inside [`Client::until_interrupted`].
-pub(crate) async fn read_items<E: Endpoint<Reply: Streamed>>(
-    client: &Client,
-    call: E,
-    mut take: impl FnMut(Line<E>),
-) -> Outcome {
-    let mut lines = client.lines(call).await?;
-    while let Some(item) = lines.next().await? {
-        take(item);
+    let mut lines = client.lines(call.clone()).await?;
+    let mut reconnector = Reconnector::new(globals, client, subject);
+    let mut connection = 0;
+    loop {
+        // These streams have no items while nothing changes, so that silence is no error.
+        let cause = match lines.next().await {
+            Ok(Some(item)) => {
+                take(item, connection);
+                continue;
+            }
+            Ok(None) => {
+                let message = format!("{} has ended the stream", client.server());
+                Fault::new(ErrorCode::Unreachable, message).into()
+            }
+            Err(failure) => failure,
+        };
+        drop(lines);
+        lines = reconnector.reopen(cause, call.clone()).await?;
+        connection += 1;
     }
-    Ok(())
 }

@@ -1,14 +1,17 @@
 //! `jaco audit`: lists and follows audit events.
 
+mod printed;
+
 use crate::client::Client;
 use crate::output::{Table, pairs, print, show, show_item};
-use crate::stream::for_each_item;
+use crate::stream::read_items;
 use crate::time::{now, parse_time_flag};
-use crate::{Failure, Format, Globals, Outcome};
+use crate::{Failure, Format, Globals, Outcome, wait};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::{AuditQuery, ListAudit};
 use jaco_model::entity::{AuditEvent, AuditType};
 use jaco_model::{ErrorCode, Fault};
+use printed::Printed;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -35,7 +38,7 @@ pub(crate) struct Audit {
 }
 
 /// The printed form of an audit event.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Hash, Serialize)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub(super) struct Row {
     #[serde(rename = "type")]
@@ -72,10 +75,16 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Audit) -> Outcome {
         if globals.output == Format::Table {
             print(&line("TYPE", "TS", "IDENTITY", "PAYLOAD"));
         }
-        return for_each_item(client, ListAudit { query }, |event: AuditEvent| {
+        let mut printed = Printed::default();
+        let take = |event: AuditEvent, connection| {
             let row = Row::from(event);
+            if !printed.insert(&row, connection) {
+                return;
+            }
             show_item(globals, &row, || line(&row.kind, &row.ts, &row.identity, &payload(&row)));
-        });
+        };
+        let read = read_items(globals, client, "audit", ListAudit { query }, take);
+        return client.until_interrupted(read).unwrap_or_else(|| Err(wait::canceled()));
     }
     let events = client.call(ListAudit { query })?;
     let rows: Vec<Row> = events.into_iter().map(Row::from).collect();

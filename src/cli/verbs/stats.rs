@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::output::{Table, eprint_line, screen, show};
-use crate::reconnect::too_old;
+use crate::reconnect::{too_old, warn};
 use crate::transfer::is_unknown_endpoint;
 use crate::wait::{Pace, Waiter};
 use crate::{Failure, Globals, Outcome, project};
@@ -46,10 +46,19 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Stats) -> Outcome {
         warnings.chain([table(&view.replicas, globals.width())]).collect()
     };
     screen::watch(client, render, async |show| {
+        show(measure(client, &query).await?);
         let mut waiter = Waiter::without_deadline(PACE);
+        let mut was_lost = false;
         loop {
-            show(measure(client, &query).await?);
             waiter.pause().await;
+            let reading = waiter.answer(measure(client, &query).await)?;
+            let is_lost = reading.is_none();
+            match reading {
+                Some(view) => show(view),
+                None if was_lost => {}
+                None => warn("these figures are out of date; reconnecting"),
+            }
+            was_lost = is_lost;
         }
     })
 }

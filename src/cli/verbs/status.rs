@@ -5,8 +5,8 @@ use crate::client::Client;
 use crate::output::{
     Table, notice, one_line, paragraphs, print, screen, short_id, short_time, show, state, yaml,
 };
-use crate::stream::{for_each_item, read_items};
-use crate::{Format, Globals, Outcome, failed_revision, project};
+use crate::stream::read_items;
+use crate::{Format, Globals, Outcome, failed_revision, project, wait};
 use argh::{ArgsInfo, FromArgs};
 use jaco_endpoints::view::{
     BackupRow, CertificateView, DeploymentRow, DeploymentState, Problem, ProblemRow, ReplicaRow,
@@ -52,13 +52,16 @@ pub(crate) fn run(globals: &Globals, client: &Client, verb: Status) -> Outcome {
     }
     if globals.redraws() {
         let render = |view: &StatusView| text(globals, view);
-        return screen::watch(client, render, async |show| read_items(client, call, show).await);
+        return screen::watch(client, render, async |show| {
+            read_items(globals, client, "status", call, |view, _| show(view)).await
+        });
     }
     let mut first = true;
-    for_each_item(client, call, |view: StatusView| {
+    let read = read_items(globals, client, "status", call, |view: StatusView, _| {
         snapshot(globals, &view, first);
         first = false;
-    })
+    });
+    client.until_interrupted(read).unwrap_or_else(|| Err(wait::canceled()))
 }
 
 /// Prints one update of `--watch`.
