@@ -7,12 +7,8 @@ use jaco_endpoints::view::ContentRequest;
 use jaco_endpoints::{AddContent, GetHealth, RaiseLevel};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, channel};
 use tempfile::TempDir;
-
-/// Held by a test that sends or catches Ctrl-C, which reaches the whole process.
-pub(crate) static CTRL_C: Mutex<()> = Mutex::new(());
 
 /// The next action of a scripted server.
 #[derive(Clone, Copy)]
@@ -148,7 +144,6 @@ fn the_error_for_several_servers_names_each() {
 
 #[test]
 fn ctrl_c_between_two_waits_ends_the_second() {
-    let _alone = CTRL_C.lock();
     let client = Client::new(&Globals::plain()).unwrap();
     let wait = |limit| client.block_on(async { timeout(limit, client.interrupted()).await });
     assert!(wait(Duration::ZERO).is_err());

@@ -1,10 +1,10 @@
 //! Runs each verb that waits against a daemon that restarts during the wait.
 
 mod daemon;
+mod home;
 mod table;
 
 use crate::args::{self, Parsed};
-use crate::client::tests::CTRL_C;
 use crate::help::entry::Entry;
 use crate::server::Server;
 use crate::{Outcome, verbs};
@@ -19,7 +19,10 @@ const FLAGS: [&str; 6] = ["--deadline", "--detach", "--follow", "--timeout", "--
 
 #[test]
 fn each_verb_that_waits_outlasts_a_restart_and_returns_a_final_error_at_once() {
-    let _alone = CTRL_C.lock();
+    if !home::is_entered() {
+        home::run_test_inside();
+        return;
+    }
     let mut wrong = Vec::new();
     for row in rows() {
         let line = format!("{} {}", row.verb, row.arguments);

@@ -3,25 +3,19 @@
 use super::daemon::Answer;
 use crate::client::Reply;
 use jaco_endpoints::reply::Whole;
-use jaco_endpoints::view::{ClusterView, EntryState, EntryView, OperationView};
+use jaco_endpoints::view::{ClusterView, ContentView, EntryState, EntryView, OperationView};
 use jaco_endpoints::{self as api, Endpoint, Route};
 use serde::Serialize;
 use serde_json::json;
 
 pub(super) const VERBS_WITHOUT_ROW: &[&str] = &[
-    // They need Docker, git, an upload, a session or the host, and then wait as a row does.
-    "apply",
-    "config rotate",
+    // They need git, the host's firewall or a session, and then wait as a row does.
     "follow add",
     "node join",
     "run",
-    "secret rotate",
     // They wait through `ssh`.
     "cluster init",
     "node add",
-    // Their streams end with the connection.
-    "audit",
-    "status",
 ];
 
 pub(super) const FILES_WITHOUT_ROW: &[&str] = &[
@@ -56,6 +50,7 @@ pub(super) struct Wait {
     pub(super) route: Route,
 }
 
+const AUDIT: Wait = wait::<api::ListAudit>("reconnect.rs");
 const CHECK: Wait = wait::<api::ListFollows>("follow/wait.rs");
 const DRAIN: Wait = wait::<api::ListNodes>("node/drain.rs");
 const ENTRY: Wait = wait::<api::GetCluster>("entry.rs");
@@ -68,10 +63,11 @@ const REKEY: Wait = wait::<api::GetRekey>("rekey.rs");
 const RESCUE: Wait = wait::<api::GetCluster>("recover.rs");
 const ROLLOUT: Wait = wait::<api::Wait>("progress.rs");
 const RUN: Wait = wait::<api::GetRun>("runs.rs");
+const STATUS: Wait = wait::<api::GetStatus>("reconnect.rs");
 const VOLUME_REMOVAL: Wait = wait::<api::ListVolumes>("volume/remove.rs");
 
 pub(super) fn rows() -> Vec<Row> {
-    [of_deployments(), of_data(), of_the_cluster()].into_iter().flatten().collect()
+    [of_deployments(), with_files(), of_data(), of_the_cluster()].into_iter().flatten().collect()
 }
 
 fn of_deployments() -> Vec<Row> {
@@ -105,6 +101,23 @@ fn of_deployments() -> Vec<Row> {
         ),
         row("logs", "shop/web --follow", LOGS, &[empty::<api::StreamLogs>()]),
         row("events", "--follow", EVENTS, &[empty::<api::ListEvents>()]),
+        row("audit", "--follow", AUDIT, &[empty::<api::ListAudit>()]),
+        row("status", "--watch", STATUS, &[empty::<api::GetStatus>()]),
+    ]
+}
+
+fn with_files() -> Vec<Row> {
+    let rotated = json!({
+        "name": "key", "version": 2, "created_at": "", "updated_at": "", "labels": {},
+        "used_by": ["shop"], "revisions": { "shop": 2 },
+    });
+    let content = ContentView { id: jaco_archive::chunk_id(b"text") };
+    let upload =
+        |last| [plain::<api::FindMissingChunks>(), with::<api::AddContent>(&content), last];
+    vec![
+        row("apply", "project", ROLLOUT, &[plain::<api::Apply>()]),
+        row("secret rotate", "key value", ROLLOUT, &upload(with::<api::RotateSecret>(&rotated))),
+        row("config rotate", "key value", ROLLOUT, &upload(with::<api::RotateConfig>(&rotated))),
     ]
 }
 
