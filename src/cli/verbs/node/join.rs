@@ -152,6 +152,8 @@ pub(in crate::verbs) fn cluster_once_served(
 ) -> Result<Option<ClusterView>, Failure> {
     match client.call_once(GetCluster {}) {
         Err(failure) if is_out_of_cluster(&failure) => Ok(None),
+        // A daemon that restarts binds its socket before it gives it to the group.
+        Err(failure) if failure.is(ErrorCode::PermissionDenied) => Ok(None),
         outcome => outcome.map(Some),
     }
 }

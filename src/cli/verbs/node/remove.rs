@@ -130,6 +130,8 @@ pub(crate) fn await_removal(
             {
                 return Ok(Some(()));
             }
+            // A daemon that restarts binds its socket before it gives it to the group.
+            Err(failure) if failure.is(ErrorCode::PermissionDenied) => {}
             Err(failure) => return Err(failure),
         }
         remaining.show(globals, &last_seen);
