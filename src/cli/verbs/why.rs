@@ -94,8 +94,7 @@ fn text(globals: &Globals, view: &WhyView) -> String {
         if globals.width().is_some() { short_summary(view) } else { view.summary.as_str() };
     let mut text = paragraphs(globals, &format!("{} {}: {summary}\n", view.kind, view.subject));
     let width = view.chain.iter().map(|link| link.step.len()).max().unwrap_or_default();
-    let verdict = view.summary.split(':').next();
-    let is_waiting = verdict.is_some_and(|verdict| verdict.contains("waiting at"));
+    let is_waiting = view.is_waiting();
     let mut is_first = true;
     for link in &view.chain {
         let mark = mark(globals, link, is_first, is_waiting);
@@ -220,6 +219,8 @@ mod tests {
             kind: SubjectKind::Path,
             ok: false,
             summary: "broken at source_mesh: as found".to_owned(),
+            finding: None,
+            waiting: Some(false),
             chain: vec![
                 link("source", None, "state"),
                 link("source_mesh", Some("mesh_dead"), "node-1"),

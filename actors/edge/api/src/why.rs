@@ -34,6 +34,8 @@ fn mark_entry_unknown(view: &mut WhyView, state: &State, cause: &Fault) {
 fn put_first(view: &mut WhyView, cause: &Fault) {
     let detail = format!("{}, so its state may be out of date", cause.message);
     view.ok = false;
+    view.waiting = Some(false);
+    view.finding = Some(detail.clone());
     view.summary = format!("unknown beyond leader: {detail}");
     let hint = cause.detail("hint").unwrap_or("try again in a few seconds, or on another node");
     view.hint = Some(hint.to_owned());

@@ -52,6 +52,12 @@ pub struct WhyView {
     pub ok: bool,
     /// The conclusion in one sentence.
     pub summary: String,
+    /// The summary without its verdict and step, if a step has not passed. It is not sent.
+    #[serde(skip)]
+    pub finding: Option<String>,
+    /// Set if a step has not passed: true if it needs only time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<bool>,
     /// The steps in causal order.
     pub chain: Vec<WhyStep>,
     /// For a replica, the failure of its deployment's last rollout, in the format of `history`.
@@ -60,6 +66,17 @@ pub struct WhyView {
     /// Advice for fixing the first failed step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
+}
+
+impl WhyView {
+    /// Returns true if the conclusion is that work is in progress.
+    pub fn is_waiting(&self) -> bool {
+        // Daemons up to 0.7.0 say so only in the summary.
+        self.waiting.unwrap_or_else(|| {
+            !self.ok
+                && self.summary.split(':').next().is_some_and(|start| start.contains("waiting at"))
+        })
+    }
 }
 
 open_enum! {

@@ -3,8 +3,6 @@
 use jaco_model::view::{SubjectKind, WhyStep, WhyView};
 use jaco_model::{Fault, WallMs};
 
-const WAITING: &str = "waiting at";
-
 /// An explanation under construction. Its first broken link becomes the summary.
 #[derive(Debug)]
 pub(crate) struct Chain {
@@ -41,6 +39,14 @@ impl BrokenLink {
         let fix = fault.detail("hint").map_or_else(|| fix.into(), str::to_owned);
         BrokenLink::new(fault.code, detail, fix)
     }
+
+    fn is_waiting(&self) -> bool {
+        self.is_in_progress
+            || matches!(
+                self.code.as_str(),
+                "pending" | "pulling" | "starting" | "updating" | "draining"
+            )
+    }
 }
 
 /// The result of one check, with its description.
@@ -67,7 +73,7 @@ impl Chain {
 
     /// Reopens an explanation whose only problem is work in progress.
     pub(crate) fn of_waiting(view: &WhyView) -> Option<Chain> {
-        view.summary.starts_with(WAITING).then(|| Chain { view: view.clone() })
+        view.is_waiting().then(|| Chain { view: view.clone() })
     }
 
     /// Adds a link and returns true if it is intact. `source` names the origin of the data.
@@ -91,6 +97,8 @@ impl Chain {
                     self.view.ok = false;
                     let verdict = verdict(&broken, source);
                     self.view.summary = format!("{verdict} {step}: {}", broken.detail);
+                    self.view.finding = Some(broken.detail.clone());
+                    self.view.waiting = Some(broken.is_waiting());
                     self.view.hint = Some(broken.fix).filter(|fix| !fix.is_empty());
                 }
                 (Some(broken.code), broken.detail)
@@ -116,11 +124,12 @@ impl Chain {
     /// and first in the hint. Does nothing without such a failure, or if the chain has the step.
     pub(crate) fn add_suspect(&mut self, step: &str, source: &str, link: Link) {
         let has_step = self.view.chain.iter().any(|known| known.step == step && !known.ok);
-        if self.view.ok || self.view.summary.starts_with(WAITING) || has_step {
+        if self.view.ok || self.view.is_waiting() || has_step {
             return;
         }
         if let Err(BrokenLink { detail, fix, .. }) = &link {
             self.view.summary = format!("{}; {detail}", self.view.summary);
+            self.view.finding = self.view.finding.take().map(|first| format!("{first}; {detail}"));
             let hints = [Some(fix.clone()), self.view.hint.take()];
             self.view.hint = Some(Vec::from_iter(hints.into_iter().flatten()).join("; "));
         }
@@ -145,10 +154,9 @@ impl Chain {
 /// state defines policy; a node that drops traffic which the state allows has failed.
 fn verdict(broken: &BrokenLink, source: &str) -> &'static str {
     match broken.code.as_str() {
-        _ if broken.is_in_progress => WAITING,
+        _ if broken.is_waiting() => "waiting at",
         "cross_scope" | "host" | "control" | "internal" if source == "state" => "denied at",
         "metadata" => "denied at",
-        "pending" | "pulling" | "starting" | "updating" | "draining" => WAITING,
         // The node's containers may still be running and reachable.
         "node_unreachable" => "unknown beyond",
         _ => "broken at",
@@ -167,6 +175,7 @@ mod tests {
         assert!(!chain.add("three", "n1", Err(BrokenLink::new("y", "nor this", "other"))));
         let view = chain.end("all is well");
         assert_eq!(view.summary, "broken at two: not so");
+        assert_eq!((view.finding.as_deref(), view.waiting), (Some("not so"), Some(false)));
         assert_eq!(view.hint.as_deref(), Some("mend it"));
         let codes: Vec<_> = view.chain.iter().map(|step| step.code.as_deref()).collect();
         assert_eq!(codes, [None, Some("x"), Some("y")]);

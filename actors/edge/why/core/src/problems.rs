@@ -261,10 +261,7 @@ fn conclude(lead: &str, link: Link) -> WhyView {
 /// Replaces the `broken at <step>: ` of a summary by `lead`, which names the subject if the finding
 /// does not. The reader of a problem has no chain before them.
 fn sentence(lead: &str, view: WhyView) -> WhyView {
-    let finding = match view.summary.split_once(": ") {
-        Some((_, finding)) if !view.ok => finding,
-        _ => view.summary.as_str(),
-    };
+    let finding = view.finding.as_ref().unwrap_or(&view.summary);
     let summary = format!("{lead}{finding}");
     WhyView { summary, ..view }
 }

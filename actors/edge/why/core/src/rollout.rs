@@ -40,7 +40,7 @@ pub(crate) fn failure(state: &State, deployment: &Deployment) -> Option<Failure>
 pub(crate) fn lead_with_failure(state: &State, name: &DeploymentName, view: &mut WhyView) {
     let failed = state.deployments.get(name).and_then(|deployment| failure(state, deployment));
     let Some(Failure { outcome, cause, hint }) = failed else { return };
-    // A broken link has a cause of its own, and the CLI reads its verdict before the first colon.
+    // A broken link has a cause of its own, and older CLIs read its verdict up to the first colon.
     let cause = if view.ok { cause.as_str() } else { "" };
     view.summary = format!("{outcome}{cause}; now {}", view.summary);
     view.hint.get_or_insert(hint);
