@@ -287,7 +287,7 @@ fn counts(service: &ServiceProgress) -> String {
         return with_activities(note.to_owned(), &doing[1..]);
     }
     // Old replicas keep serving until they are replaced, so "running" would be misleading.
-    let replaced = doing.iter().any(|what| what.contains("to be replaced"));
+    let replaced = service.is_replacing();
     let verb = if *completed {
         "completed"
     } else if replaced {
@@ -340,12 +340,15 @@ mod tests {
             running: 1,
             failed: 0,
             completed: false,
+            replacing: None,
             monitor_ms: None,
             failure: None,
             doing: doing.iter().map(|what| (*what).to_owned()).collect(),
         };
         assert_eq!(line(&service(&["2 to be replaced"])), "  web 1/3 updated, 2 to be replaced");
         assert_eq!(line(&service(&["2 starting node-1"])), "  web 1/3 running, 2 starting node-1");
+        let stated = ServiceProgress { replacing: Some(true), ..service(&["2 old"]) };
+        assert_eq!(line(&stated), "  web 1/3 updated, 2 old");
         let watched = ServiceProgress { running: 3, monitor_ms: Some(5_000), ..service(&[]) };
         assert_eq!(line(&watched), "  web: the new version serves; watching it for 5s");
         let job = ServiceProgress { wanted: 1, completed: true, ..service(&[]) };

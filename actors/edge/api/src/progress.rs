@@ -33,18 +33,29 @@ pub(crate) fn service_progress(
             && replicas
                 .iter()
                 .all(|replica| replica.is_done() && replica.verdict == Verdict::Finished);
+        let mut is_replacing = false;
+        let mut count = |replica: &Assessment<'_>| {
+            let next = awaited_replacement(state, replica);
+            is_replacing |= next.is_some();
+            let what = next.map_or_else(
+                || activity(api, state, replica),
+                |next| format!("to be replaced{}", because(next)),
+            );
+            *doing.entry(what).or_default() += 1;
+        };
         for replica in replicas {
             if waiver.is_some() && replica.is_done() && !replica.state.has_ended() {
-                *doing.entry(activity(api, state, &replica)).or_default() += 1;
+                count(&replica);
             }
             match replica.verdict {
                 _ if replica.is_done() => view.running += 1,
                 Verdict::Failed(_) if replica.instance.is_some() => view.failed += 1,
-                _ => *doing.entry(activity(api, state, &replica)).or_default() += 1,
+                _ => count(&replica),
             }
         }
         view.doing.extend(doing.into_iter().map(|(what, n)| format!("{n} {what}")));
         view.doing.extend(stale.map(|cause| format!("as last known ({})", cause.code)));
+        view.replacing = (!view.doing.is_empty()).then_some(is_replacing);
         let serves = wanted > 0 && view.running == wanted && !view.completed;
         if serves && view.doing.is_empty() {
             view.monitor_ms = awaited_monitor(state, goal, service).map(|monitor| monitor.0);
@@ -67,6 +78,18 @@ fn awaited_monitor(state: &State, goal: Goal<'_>, service: &ServiceSpec) -> Opti
     (goal.condition == WaitFor::Active && is_updating && !is_job).then_some(service.update.monitor)
 }
 
+/// Returns the verdict on the replacement of an old instance that has no successor yet.
+fn awaited_replacement<'a>(state: &State, assessed: &'a Assessment<'_>) -> Option<&'a Verdict> {
+    let old = assessed.instance?;
+    let next = assessed.replacement.as_ref()?;
+    let is_stopping = state.is_stopped(&assessed.replica.deployment, &assessed.replica.service)
+        && assessed.state != InstanceState::Lost;
+    let has_successor =
+        state.instances_of(&old.id.replica).last().is_some_and(|newest| newest.id > old.id);
+    let waits = assessed.verdict.is_available() || next.obstacle().is_some();
+    (waits && !is_stopping && !has_successor).then_some(next)
+}
+
 /// Describes the newest instance of a replica that is not done, or the wait for one.
 fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
     let is_stopped = state.is_stopped(&assessed.replica.deployment, &assessed.replica.service);
@@ -82,9 +105,6 @@ fn activity(api: &Api, state: &State, assessed: &Assessment<'_>) -> String {
         state.instances_of(&shown.id.replica).last().filter(|instance| instance.id > shown.id);
     let instance = match (successor, &assessed.replacement) {
         (Some(successor), Some(_)) => successor,
-        (None, Some(next)) if assessed.verdict.is_available() || next.obstacle().is_some() => {
-            return format!("to be replaced{}", because(next));
-        }
         _ => shown,
     };
     let (shown, verdict) = assess_for_users(state, instance);

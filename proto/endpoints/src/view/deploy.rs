@@ -233,6 +233,9 @@ pub struct ServiceProgress {
     /// All replicas are one-shots that have completed. They count as `running`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub completed: bool,
+    /// Set with `doing`: true if an old replica waits for its replacement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replacing: Option<bool>,
     /// Activity of the remaining replicas, such as `1 pulling node-1 (2/5 layers)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub doing: Vec<String>,
@@ -243,6 +246,15 @@ pub struct ServiceProgress {
     /// restored revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<RolloutFailure>,
+}
+
+impl ServiceProgress {
+    /// Returns true if an old replica waits for its replacement.
+    pub fn is_replacing(&self) -> bool {
+        // Daemons up to 0.7.0 say so only in an activity.
+        self.replacing
+            .unwrap_or_else(|| self.doing.iter().any(|what| what.contains("to be replaced")))
+    }
 }
 
 open_enum! {
