@@ -186,8 +186,6 @@ pub(crate) fn identify(globals: &Globals) -> Result<Identity, Failure> {
     jaco_manifest::identify(&load_options(&globals.project), &OsFiles).map_err(|problems| {
         let cause =
             problems.faults().into_iter().next().map(|fault| fault.message).unwrap_or_default();
-        // That advice is for the verbs that read the files.
-        let cause = cause.trim_end_matches("; pass --compose explicitly");
         let message = if is_selected(globals) {
             "the project was not found; run this in its directory, or name it with -p"
         } else {

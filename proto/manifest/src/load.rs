@@ -159,7 +159,7 @@ pub fn load(options: &LoadOptions, files: &dyn Files) -> Result<Loaded, Problems
 }
 
 fn load_into(session: &mut Session<'_>, options: &LoadOptions) -> Option<Loaded> {
-    let located = locate::locate(session, options)?;
+    let located = locate::locate(session, options, "; pass --compose explicitly")?;
     let compose_dir = located.directory(options)?;
     let Project { variables, inherited, name: project_name } =
         variables::read(session, options, &located, &compose_dir)?;

@@ -35,7 +35,7 @@ pub fn identify(options: &LoadOptions, files: &dyn Files) -> Result<Identity, Pr
 }
 
 fn identify_in(session: &mut Session<'_>, options: &LoadOptions) -> Option<Identity> {
-    let located = locate(session, options)?;
+    let located = locate(session, options, "")?;
     let directory = located.directory(options)?;
     let mut roots = Vec::new();
     for (path, at) in &located.compose {

@@ -44,8 +44,13 @@ enum PathArgument {
     Overlay(PathBuf),
 }
 
-/// Finds the files. Records an error and returns `None` if there is nothing to load.
-pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option<Located> {
+/// Finds the files. Records an error and returns `None` if there is nothing to load. `advice`
+/// ends the error about a missing compose file.
+pub(crate) fn locate(
+    session: &mut Session<'_>,
+    options: &LoadOptions,
+    advice: &str,
+) -> Option<Located> {
     let argument = classify_path(session, options)?;
     let from_flag = |path: &PathBuf| resolve(session.current_dir(), path);
     let flag_overlay = options.overlay.as_ref().map(from_flag);
@@ -80,7 +85,7 @@ pub(crate) fn locate(session: &mut Session<'_>, options: &LoadOptions) -> Option
         }
     };
     let compose = if paths.is_empty() {
-        default_compose_files(session, overlay.as_ref(), &directory, named.as_deref())?
+        default_compose_files(session, overlay.as_ref(), &directory, named.as_deref(), advice)?
     } else {
         paths.into_iter().map(|path| (path.clone(), session.file_position(&path))).collect()
     };
@@ -212,6 +217,7 @@ fn default_compose_files(
     overlay: Option<&Overlay>,
     directory: &Path,
     named: Option<&Path>,
+    advice: &str,
 ) -> Option<Vec<(PathBuf, Position)>> {
     if let Some(node) = overlay.and_then(|overlay| overlay.root.get("compose")) {
         return files(session, node, "compose").filter(|files| !files.is_empty());
@@ -222,10 +228,7 @@ fn default_compose_files(
     }
     let next_to = named.or(overlay.map(|overlay| overlay.path.as_path())).unwrap_or(directory);
     let at = session.file_position(next_to);
-    let message = format!(
-        "no compose file found next to {}; pass --compose explicitly",
-        session.display(next_to)
-    );
+    let message = format!("no compose file found next to {}{advice}", session.display(next_to));
     session.error(Problem::invalid(at, "", Reason::Required, message));
     None
 }
