@@ -31,4 +31,4 @@ pub use config::{
 pub use named_file::NamedFile;
 pub use secret_settings::{ReadFile, SecretValue, pack_setting, unpack_setting};
 pub use settings_file::SettingsFile;
-pub use sources::{Effective, Loaded, load_text, load_with};
+pub use sources::{Effective, Loaded, check_node_name, load_text, load_with};

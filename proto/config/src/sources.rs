@@ -130,6 +130,16 @@ fn require_both(effective: &[Effective], pair: [&'static str; 2]) -> Result<(), 
     }
 }
 
+/// Checks a value for `node_name` that comes from `origin`, such as a flag.
+///
+/// # Errors
+/// Returns one line: `origin: node_name: message`.
+pub fn check_node_name(origin: &str, name: &str) -> Result<(), String> {
+    parse::text(Kind::Name, name)
+        .map(drop)
+        .map_err(|message| format!("{origin}: node_name: {message}"))
+}
+
 /// The default path; may be missing.
 const DEFAULT_FILE: &str = "/etc/jaco/jacod.yaml";
 

@@ -154,20 +154,13 @@ fn host(name: Option<&str>) -> Result<Host, Failure> {
     }
     let mut variables = jaco_daemon::variables();
     variables.extend(name.map(|name| ("JACO_NODE_NAME".to_owned(), name.to_owned())));
-    let origin = if name.is_some() { "--name" } else { "JACO_NODE_NAME" };
-    let loaded = config::load(None, &variables).map_err(|faults| {
-        Failure::manifest(
-            faults
-                .into_iter()
-                .map(|message| {
-                    Fault::new(
-                        ErrorCode::ValidationFailed,
-                        message.replace("JACO_NODE_NAME", origin),
-                    )
-                })
-                .collect(),
-        )
-    })?;
+    let invalid = |message: String| Fault::new(ErrorCode::ValidationFailed, message);
+    if let Some(name) = name {
+        config::check_node_name("--name", name)
+            .map_err(|message| Failure::manifest(vec![invalid(message)]))?;
+    }
+    let loaded = config::load(None, &variables)
+        .map_err(|faults| Failure::manifest(faults.into_iter().map(invalid).collect()))?;
     let version = jaco_release::VERSION;
     let clock = jaco_kit::Clock::new();
     Ok(Host { config: loaded.config, version, opens_ports: true, clock })
