@@ -17,6 +17,10 @@ texts! {
     "schedule": with_schedule, schedule;
     /// The name that is unknown, taken or in use.
     "name": with_name, name;
+    /// The name of the deployment whose deletion is in the way.
+    "deleted_deployment": with_deleted_deployment, deleted_deployment;
+    /// The name of the volume whose removal is in the way.
+    "removed_volume": with_removed_volume, removed_volume;
     /// The published port.
     "port": with_port, port;
     /// The domain of a route.
@@ -35,6 +39,16 @@ marks! {
 }
 
 impl Fault {
+    /// Describes the deletion that is in the way, without advice.
+    pub fn deletion(&self) -> String {
+        match (self.deleted_deployment(), self.removed_volume()) {
+            (Some(name), _) => format!("deployment \"{name}\" is being deleted"),
+            (None, Some(name)) => format!("volume \"{name}\" is being removed"),
+            // Daemons up to 0.7.0 name it only in the message.
+            (None, None) => self.message.split(';').next().unwrap_or_default().to_owned(),
+        }
+    }
+
     /// Removes the other party of a conflict, for a caller who may not see it.
     pub fn remove_owner(&mut self) {
         self.details.remove("owner");

@@ -56,7 +56,6 @@ impl Deletion {
 }
 
 fn waiting_line(refusal: &Fault) -> String {
-    // The message goes on with the advice to try again.
-    let fact = refusal.message.split(';').next().unwrap_or_default();
-    format!("Waiting for a deletion: {}", refusal.reason().unwrap_or(fact))
+    let fact = refusal.deletion();
+    format!("Waiting for a deletion: {}", refusal.reason().unwrap_or(&fact))
 }

@@ -140,7 +140,9 @@ fn check_existing_volume(
     if existing.removing {
         let message =
             format!("volume \"{}\" is being removed; try again when it is gone", existing.name);
-        return Err(Fault::new(ErrorCode::Conflict, message).during_deletion());
+        return Err(Fault::new(ErrorCode::Conflict, message)
+            .during_deletion()
+            .with_removed_volume(&existing.name));
     }
     if existing.deployment == spec.name && existing.key == key {
         return check_volume_unchanged(state, spec, (key, volume), existing);
