@@ -292,7 +292,7 @@ pub const RETIRED_SERVICES: u32 = 8;
 pub const ROLLED_BACK_IMAGES: u32 = 8;
 
 /// The state hash has the details of stored errors by which the state decides, and a detail marks
-/// the run that a stop has canceled.
+/// the run that a stop has canceled. Enables [`crate::entity::ClusterEvent::run`].
 pub const TYPED_FAULTS: u32 = 8;
 
 /// The first version that supports each level.

@@ -1,6 +1,8 @@
 //! The events that `jaco events` shows: changes of the cluster, each with its cause.
 
-use crate::{DeploymentName, ErrorCode, InstanceId, NodeName, ReplicaId, ServiceName, WallMs};
+use crate::{
+    DeploymentName, ErrorCode, InstanceId, NodeName, ReplicaId, RunId, ServiceName, WallMs,
+};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -23,6 +25,8 @@ pub struct ClusterEvent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instance: Option<InstanceId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<NodeName>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
@@ -36,6 +40,16 @@ pub struct ClusterEvent {
     pub code: Option<ErrorCode>,
     /// One line without control characters.
     pub message: String,
+}
+
+impl ClusterEvent {
+    /// Returns the run in an event of that type. Below level 8, only the message names it.
+    pub fn run_id(&self) -> &str {
+        match &self.run {
+            Some(id) => id.as_str(),
+            None => self.message.split(' ').next().unwrap_or_default(),
+        }
+    }
 }
 
 /// The position of an event, which is the same on every node. Written as `1-4711-0`.

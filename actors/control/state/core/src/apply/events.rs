@@ -82,6 +82,11 @@ pub(super) fn run(tx: &mut Tx<'_>, new: &Run) {
         instance: new.instance.clone(),
         host: new.host.clone(),
         from: from.map(|state| state.as_str().to_owned()),
+        run: if tx.state.feature_level() >= level::TYPED_FAULTS {
+            Some(new.id.clone())
+        } else {
+            None
+        },
         ..event(tx, EventType::Run, to, format!("{} {to}", new.id))
     };
     record(tx, caused_by(event, new.fault.as_ref()));
@@ -106,6 +111,7 @@ fn event(tx: &Tx<'_>, kind: EventType, to: &str, message: String) -> ClusterEven
         service: None,
         replica: None,
         instance: None,
+        run: None,
         host: None,
         domain: None,
         from: None,

@@ -43,7 +43,7 @@ impl State {
             return shown;
         }
         // An event outlives its run, and then counts as that of a one-off run.
-        let id = event.message.split(' ').next().unwrap_or_default();
+        let id = event.run_id();
         if self.runs.get(id).is_none_or(|run| run.trigger == Trigger::Command) {
             shown.message = format!("{id} {}: {WITHHELD}", event.to);
         }
