@@ -3,7 +3,7 @@
 //!
 //! Every struct is destructured without `..`, so a new field does not compile until it is judged
 //! here. A field that is bound to `_` is safe with any value. Rules that depend on other services
-//! or on earlier revisions are in `actors/control/state/core/src/privilege.rs`.
+//! or on earlier revisions are in `actors/control/state/core/src/rules/access/privilege.rs`.
 
 use super::{
     ContainerSpec, DeviceRequest, FileMount, Hook, Isolation, Logging, Mount, MountKind,

@@ -10,7 +10,6 @@
 
 mod state;
 
-mod dashboard;
 mod entities;
 mod free_blocks;
 mod record;
@@ -20,41 +19,68 @@ mod store;
 mod apply;
 mod injected_bugs;
 mod invariants;
-pub mod location;
-pub mod ownership;
-mod privilege;
-mod query;
+mod rules;
 mod snapshot;
 
-pub use apply::spec_hash::spec_hash;
+pub use apply::deploy::spec_hash::spec_hash;
 pub use apply::{Applied, apply, apply_members, require_scope};
 pub use free_blocks::FreeBlocks;
 pub use injected_bugs::{InjectedBug, inject_bug};
 pub use invariants::Violation;
-pub use location::LostData;
-pub use privilege::Candidate;
-pub use query::{
-    AcmeBudget, CertificateAlarm, CertificateRow, CertificateStatus, DeploymentRoute,
-    DeploymentStatus, DeploymentStatusSummary, DesiredCertificate, LimitScope, LocalAddresses,
-    ReachProbe, ServiceCount, TicketSecret, Wildcard, Wildcards, acme_budget, acme_domains,
-    budget_warnings, certificate, certificates, custom_certificate_alarm, dependency_met,
-    deployment_dns_provider, deployment_status, domain_owner, eligible_nodes, host_of,
-    is_converged, is_up_to_date, last_apply_at, last_failure, misplaced_replicas, needs_acme_sweep,
-    next_preflight_at, order_allowed_at, reach_proof, route_changes, route_of_path, routed_specs,
-    routes_of_host, shown_instance, shown_state, target_hash, ticket_secret, token_expires_at,
-    wanted_count,
-};
-pub use query::{AcmeSettings, BackupSettings};
-pub use query::{Assessment, Goal, Verdict, assess, assess_instance};
-pub use query::{AutoObstacle, DataGroup, MoveWait, Obstacle, RestoreLock};
-pub use query::{EntryObstacle, EntryPlan, EntryWait};
-pub use query::{FollowedImage, UpdateBackups};
-pub use query::{ForeignPath, PathOwner, RetiredSet};
-pub use query::{NoLease, Preference, missing_volume_fault, stopped_fault};
-pub use query::{
-    ReachItem, StandbyHindrance, beyond_reach, check_follow_rights, check_guards_kept,
-};
-pub use query::{Work, WorkEntity, being_deleted, disruption_of};
 pub use record::{AuditLine, Counter, RequestRecord};
+pub use rules::access::privilege::Candidate;
+pub use rules::access::reach::{ReachItem, beyond_reach};
+pub use rules::cluster::cluster_backup::BackupSettings;
+pub use rules::cluster::secret_settings::AcmeSettings;
+pub use rules::cluster::work::{Work, WorkEntity, disruption_of};
+pub use rules::data::auto_promotion::AutoObstacle;
+pub use rules::data::data_group::DataGroup;
+pub use rules::data::data_lease::NoLease;
+pub use rules::data::data_operation::RestoreLock;
+pub use rules::data::foreign_paths::{ForeignPath, PathOwner};
+pub use rules::data::location::{self, LostData};
+pub use rules::data::missing_volume::missing_volume_fault;
+pub use rules::data::moves::MoveWait;
+pub use rules::data::ownership;
+pub use rules::data::retired_copies::RetiredSet;
+pub use rules::data::standby_hindrance::StandbyHindrance;
+pub use rules::data::switch_obstacles::Obstacle;
+pub use rules::deploy::assessment::{Assessment, Verdict, assess, assess_instance};
+pub use rules::deploy::converged::is_converged;
+pub use rules::deploy::deleted::being_deleted;
+pub use rules::deploy::dependency::dependency_met;
+pub use rules::deploy::deployment_status::{
+    DeploymentStatus, DeploymentStatusSummary, ServiceCount, deployment_status, last_failure,
+};
+pub use rules::deploy::eligible::{eligible_nodes, misplaced_replicas, wanted_count};
+pub use rules::deploy::goal::Goal;
+pub use rules::deploy::instances::{
+    host_of, is_up_to_date, shown_instance, shown_state, target_hash,
+};
+pub use rules::deploy::stopped::stopped_fault;
+pub use rules::follow::conditions::check_follow_rights;
+pub use rules::follow::image_follow::FollowedImage;
+pub use rules::follow::update_backups::UpdateBackups;
+pub use rules::traffic::acme::{
+    CertificateRow, DesiredCertificate, acme_domains, certificate, certificates,
+    deployment_dns_provider, last_apply_at, needs_acme_sweep, next_preflight_at, token_expires_at,
+};
+pub use rules::traffic::acme_budget::{AcmeBudget, acme_budget, budget_warnings, order_allowed_at};
+pub use rules::traffic::acme_rate_limit::LimitScope;
+pub use rules::traffic::certificate_status::{
+    CertificateAlarm, CertificateStatus, custom_certificate_alarm,
+};
+pub use rules::traffic::entry::EntryWait;
+pub use rules::traffic::entry_candidates::EntryObstacle;
+pub use rules::traffic::entry_plan::EntryPlan;
+pub use rules::traffic::preference::Preference;
+pub use rules::traffic::reachability::{ReachProbe, reach_proof};
+pub use rules::traffic::route::{
+    DeploymentRoute, domain_owner, route_of_path, routed_specs, routes_of_host,
+};
+pub use rules::traffic::route_changes::{check_guards_kept, route_changes};
+pub use rules::traffic::slot_address::LocalAddresses;
+pub use rules::traffic::ticket_secret::{TicketSecret, ticket_secret};
+pub use rules::traffic::wildcard::{Wildcard, Wildcards};
 pub use snapshot::{Section, SnapshotError};
 pub use state::{ServiceKey, State};

@@ -122,10 +122,11 @@ impl State {
         let has_new_settings =
             self.cluster.as_ref().is_none_or(|old| old.settings != cluster.settings);
         if has_new_settings {
-            self.dashboard = crate::dashboard::spec_of(&cluster.settings);
+            self.dashboard = crate::rules::traffic::dashboard::spec_of(&cluster.settings);
         }
         if has_new_settings || !is_same_level {
-            self.entry_settings = crate::query::entry_settings_of(&cluster);
+            self.entry_settings =
+                crate::rules::traffic::entry_settings::entry_settings_of(&cluster);
         }
         self.cluster = Some(Arc::new(cluster));
         if !is_same_level {

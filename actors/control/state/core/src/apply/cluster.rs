@@ -1,13 +1,26 @@
 //! Cluster-wide commands: initialisation, settings and the feature level.
+//!
+//! Its modules have the other handlers for nodes, settings, keys and recovery.
 
-use super::node::invalid;
-use super::{
-    Tx, address, cluster_backup, entry, membership, secret_settings, slot_address, volume,
-};
+pub(super) mod clock;
+pub(super) mod cluster_backup;
+pub(super) mod incidents;
+pub(super) mod keyring;
+pub(super) mod membership;
+pub(super) mod node;
+pub(super) mod node_maintenance;
+pub(super) mod recovery;
+pub(super) mod rekey;
+pub(super) mod secret_settings;
+
+use super::Tx;
+use super::data::volume;
+use super::traffic::{address, entry, slot_address};
 use jaco_model::command::{InitCluster, Reply};
 use jaco_model::entity::{AuditType, ClusterMeta, Ipam, Node, NodeStatus, SecretSetting};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
+use node::invalid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -83,7 +96,7 @@ pub(super) fn set_level(tx: &mut Tx<'_>, cluster: ClusterMeta, level: u32) {
     backfill_down_times(tx);
     volume::assign_all_owners(tx);
     slot_address::allocate_all(tx);
-    super::runs::record_open_jobs(tx);
+    super::jobs::runs::record_open_jobs(tx);
     tx.events.push(Event::ClusterChanged);
     tx.audit(AuditType::FeatureLevelRaised, &[("level", level.to_string())]);
 }
@@ -132,7 +145,7 @@ pub(super) fn change_settings(
     if let Some(pool) = next.settings.remove(Ipam::POOL_SETTING) {
         next.ipam = Some(tx.state.grown_ipam(&pool)?);
     }
-    crate::dashboard::check_settings(tx.state, &next.settings)?;
+    crate::rules::traffic::dashboard::check_settings(tx.state, &next.settings)?;
     tx.state.check_entry_settings(&next)?;
     cluster_backup::check_settings(tx.state, &next)?;
     let acme_before = tx.state.acme_settings();

@@ -25,18 +25,26 @@
 //! Tested by `tests/state/data.rs`, and with the scheduler by its scripts `70_backups.txt` to
 //! `87_drains_with_data.txt` and its `tests/data.rs`.
 
+pub(super) mod arrivals;
 mod backups;
 pub(super) mod copies;
+pub(super) mod data_constraints;
+pub(super) mod data_placement;
 mod destinations;
+pub(super) mod directories;
+pub(super) mod former_homes;
 mod found_copies;
 pub(super) mod groups;
+pub(super) mod lost_data;
 mod mounted_volumes;
 mod move_checks;
 mod moved_paths;
 pub(super) mod moves;
+pub(super) mod pinned;
 mod promotions;
 mod reports;
 mod restores;
+pub(super) mod retired_services;
 pub(super) mod standby_changes;
 pub(super) mod standby_checks;
 mod standby_promotions;
@@ -44,14 +52,17 @@ mod standbys;
 mod switch;
 mod switch_checks;
 mod targets;
+pub(super) mod volume;
+pub(super) mod written_file;
 
 pub(super) use backups::start_now as start_backup;
 pub(super) use reports::report;
 pub(super) use restores::start_first;
 
-use super::schedule::stale;
+use super::deploy::schedule::stale;
 use super::{Tx, events};
-use crate::query::{DataGroup, kind_of};
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::data_operation::kind_of;
 use crate::{State, host_of};
 use jaco_model::command::{DataChange, DataStep, Reply};
 use jaco_model::entity::{AuditType, DataOperation, DataPhase, DataWork, GroupKey};
@@ -92,7 +103,7 @@ pub(super) fn step(tx: &mut Tx<'_>, step: &DataStep) -> Result<(), Fault> {
         DataStep::Standby { group, step } => standbys::step(tx, group, step),
         DataStep::Expire(key) => copies::expire(tx, key),
         DataStep::ExpireService { deployment, service } => {
-            super::retired_services::expire(tx, deployment, service)
+            retired_services::expire(tx, deployment, service)
         }
         DataStep::Stop { operation } => moves::stop(tx, &unswitched(tx.state, *operation)?),
         DataStep::Finish { operation } => moves::finish(tx, &unswitched(tx.state, *operation)?),

@@ -1,11 +1,24 @@
 //! The `apply`, `rollback` and `delete` commands for deployments.
+//!
+//! Its modules have the other handlers for deployments, their replicas and their resources.
 
-use super::node::invalid;
-use super::revisions::{RevisionContent, create_revision, kept_revisions};
-use super::volume::release_volumes;
-use super::{
-    Tx, conflicts, data, data_placement, follow, jobs, restart, shared_networks, stop, volume,
-};
+pub(super) mod conflicts;
+pub(super) mod image;
+pub(super) mod leftovers;
+pub(super) mod report;
+pub(super) mod resource;
+pub(super) mod restart;
+pub(super) mod revisions;
+pub(super) mod scale;
+pub(super) mod schedule;
+pub(crate) mod spec_hash;
+pub(super) mod stop;
+
+use super::cluster::node::invalid;
+use super::data::volume::{self, release_volumes};
+use super::data::{self, data_placement};
+use super::traffic::shared_networks;
+use super::{Tx, follow, jobs};
 use crate::{Candidate, being_deleted};
 use jaco_model::command::{ApplyDeployment, Reply, Rollback};
 use jaco_model::entity::{
@@ -13,6 +26,7 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision, ServiceName, name};
+use revisions::{RevisionContent, create_revision, kept_revisions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -36,7 +50,7 @@ fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
         None => true,
     };
     let deployment = validate(tx, request)?;
-    super::written_file::replace(tx, &request.spec, request.discard_writes)?;
+    data::written_file::replace(tx, &request.spec, request.discard_writes)?;
     // Before the no-op check, so that the same files resume a rollout and start stopped services.
     restart::retry(tx, name);
     if request.followed.is_none() {
@@ -54,7 +68,7 @@ fn revise(tx: &mut Tx<'_>, request: &ApplyDeployment) -> Result<Reply, Fault> {
         if let Some(followed) = &request.followed {
             follow::record_applied(tx, name, followed);
         }
-        super::incidents::acknowledge_rollback(tx, name);
+        super::cluster::incidents::acknowledge_rollback(tx, name);
         let previous = deployment.and_then(|deployment| deployment.previous);
         let revision = current.number;
         return Ok(Reply::Revised { revision, previous, changed: false, restored: None });
@@ -208,7 +222,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
     // Nothing blocks the recovery from a failed rollout. The files that it wrote stay recorded.
     let spec = if rollback.cause.is_none() {
         data_placement::check_rollback(tx.state, &target)?;
-        super::written_file::replace(tx, &target.spec, rollback.discard_writes)?;
+        data::written_file::replace(tx, &target.spec, rollback.discard_writes)?;
         target.spec.clone()
     } else {
         data_placement::keep_with_data(tx.state, &target)
@@ -230,7 +244,7 @@ pub(super) fn roll_back(tx: &mut Tx<'_>, rollback: &Rollback) -> Result<Reply, F
         },
     );
     jobs::request_for_rollback(tx, name);
-    super::image_follow::note_rollback(tx, name, rollback.cause.as_ref());
+    follow::image_follow::note_rollback(tx, name, rollback.cause.as_ref());
     let mut facts = vec![
         ("deployment", name.to_string()),
         ("revision", revision.to_string()),

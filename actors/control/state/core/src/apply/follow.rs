@@ -1,8 +1,14 @@
 //! The commands for follows, and the effect of other commands on them.
 //!
 //! Every change gives the record a new version, which voids the check in progress.
+//!
+//! Its modules have the other handlers for followed branches and image tags.
 
-use super::{Tx, approvals, image_follow, image_update};
+pub(super) mod approvals;
+pub(super) mod image_follow;
+pub(super) mod image_update;
+
+use super::Tx;
 use jaco_model::command::{
     FollowChange, FollowFinding, FollowNews, FollowReport, FollowedCommit, Reply,
 };

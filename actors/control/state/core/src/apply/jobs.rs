@@ -11,9 +11,13 @@
 //! migration on the new schema. The rotation of a secret or config keeps every waiver.
 //!
 //! Tested by the scripts on jobs in `actors/control/scheduler/core/tests/testdata`.
+//!
+//! Its modules have the other handlers for jobs, runs and schedules.
+
+pub(super) mod runs;
 
 use super::Tx;
-use super::restart::{request_replacement, slots};
+use super::deploy::restart::{request_replacement, slots};
 use crate::{State, is_up_to_date};
 use jaco_model::entity::{
     Desired, Instance, InstanceState, Replica, RevisionRecord, Rollout, RunState,

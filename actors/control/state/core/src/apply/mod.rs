@@ -9,72 +9,38 @@
 //! of stored errors. Changing a text that those levels can produce makes nodes of different versions
 //! diverge. No handler may branch on the text of a stored error.
 
-mod acme;
-mod address;
-mod approvals;
-mod arrivals;
-mod audit;
-mod authorize;
-mod clock;
+mod access;
 mod cluster;
-mod cluster_backup;
-mod conflicts;
 mod data;
-mod data_constraints;
-mod data_placement;
-mod deploy;
-mod directories;
-mod domains;
-mod entry;
+pub(crate) mod deploy;
 mod events;
 mod follow;
-mod former_homes;
 mod idempotency;
-mod image;
-mod image_follow;
-mod image_update;
-mod incidents;
 mod jobs;
-mod keyring;
-mod leftovers;
-mod lost_data;
-mod membership;
-mod node;
-mod node_maintenance;
-mod pinned;
-mod recovery;
-mod rekey;
-mod report;
-mod resource;
-mod restart;
-mod retired_services;
-mod revisions;
-mod runs;
-mod scale;
-mod schedule;
-mod secret_settings;
-mod session;
-mod shared_networks;
-mod slot_address;
-pub(crate) mod spec_hash;
-mod stop;
-mod token;
-mod volume;
-mod written_file;
+mod traffic;
 
-pub(crate) use acme::UNUSED_KEPT;
-pub use authorize::require_scope;
-pub(crate) use scale::unknown_service;
+pub use access::authorize::require_scope;
+pub(crate) use deploy::scale::unknown_service;
+pub(crate) use traffic::acme::UNUSED_KEPT;
 
 use crate::State;
+use access::{authorize, session, token};
+use cluster::{
+    clock, cluster_backup, incidents, keyring, membership, node, node_maintenance, recovery, rekey,
+};
+use data::{lost_data, volume};
+use deploy::{report, resource, restart, scale, schedule, stop};
+use follow::image_follow;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope, Reply};
 use jaco_model::entity::{ClusterMeta, Deployment, Instance, InstanceState, Node};
 use jaco_model::event::Event;
 use jaco_model::lease::DataLease;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Generation, Identity, TokenId, WallMs};
+use jobs::runs;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use traffic::{acme, address, entry};
 
 /// The result of a command and the events that it caused.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use super::{INTERNAL, Violation, ensure};
 use crate::State;
-use crate::query::entry_settings_of;
+use crate::rules::traffic::entry_settings::entry_settings_of;
 use jaco_model::entity::Entry;
 use std::net::IpAddr;
 

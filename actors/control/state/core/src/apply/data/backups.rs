@@ -1,9 +1,10 @@
 //! Starts backups, and keeps their results in the records of their groups.
 
 use super::{audit, begin, check_idle, find, store, targets};
-use crate::apply::schedule::stale;
+use crate::apply::deploy::schedule::stale;
 use crate::apply::{Tx, events};
-use crate::query::{DataGroup, retry_at};
+use crate::rules::data::backup_times::retry_at;
+use crate::rules::data::data_group::DataGroup;
 use crate::{State, host_of};
 use jaco_model::command::{Maintenance, Reply};
 use jaco_model::entity::{

@@ -4,9 +4,9 @@
 
 use super::destinations::Destination;
 use super::{restores, switch};
-use crate::apply::schedule::stale;
+use crate::apply::deploy::schedule::stale;
 use crate::apply::{Tx, events};
-use crate::query::kind_of;
+use crate::rules::data::data_operation::kind_of;
 use crate::{State, host_of};
 use jaco_model::command::Reply;
 use jaco_model::entity::{

@@ -9,7 +9,7 @@
 
 use super::switch_checks::{self, Work};
 use crate::State;
-use crate::query::DataGroup;
+use crate::rules::data::data_group::DataGroup;
 use jaco_model::data::{CopyObstacle, DataSource};
 use jaco_model::entity::{Backup, Part, PartKind, RestoreWork};
 use jaco_model::name::replica_in;

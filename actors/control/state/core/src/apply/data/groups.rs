@@ -6,8 +6,8 @@
 use super::{abandon, copies, fail, failure, restores, standby_changes};
 use crate::State;
 use crate::apply::Tx;
-use crate::apply::node::invalid;
-use crate::query::DataGroup;
+use crate::apply::cluster::node::invalid;
+use crate::rules::data::data_group::DataGroup;
 use jaco_model::data::{linked_services, rivals_of_backup};
 use jaco_model::entity::{DataOperation, DataPhase, GroupKey, GroupRecord, Slot};
 use jaco_model::spec::{BackupSpec, DeploymentSpec, ServiceSpec};

@@ -8,11 +8,11 @@
 //! | has other files, on a member | refuses the switch |
 
 use super::copies;
+use super::volume::disown_others;
 use crate::State;
 use crate::apply::Tx;
-use crate::apply::volume::disown_others;
-use crate::location::Seeker;
-use crate::query::DataGroup;
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::location::Seeker;
 use jaco_model::data::{DataSource, DataUse, Declaration, Storage, data_of};
 use jaco_model::entity::{Slot, Volume};
 use jaco_model::spec::VolumeSpec;

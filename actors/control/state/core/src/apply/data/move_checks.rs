@@ -6,9 +6,9 @@
 use super::destinations::{self, Destination};
 use super::switch_checks::{self, Work};
 use super::{check_idle, moves, promotions, restores};
-use crate::apply::node::unknown_node;
-use crate::location::Location;
-use crate::query::DataGroup;
+use crate::apply::cluster::node::unknown_node;
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::location::Location;
 use crate::{State, host_of};
 use jaco_model::data::{CopyObstacle, data_of};
 use jaco_model::entity::{DataOperation, MoveOptions, NodeStatus, PartKind, Slot};

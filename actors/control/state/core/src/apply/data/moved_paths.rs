@@ -6,10 +6,11 @@
 //!
 //! Tested by `testdata/apply/moved_paths.txt` of the API.
 
+use super::data_placement;
 use crate::State;
-use crate::apply::{Tx, data_placement};
-use crate::query::DataGroup;
-use crate::query::pins::{is_brought, is_generated, pinned_with, pins_of};
+use crate::apply::Tx;
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::pins::{is_brought, is_generated, pinned_with, pins_of};
 use jaco_model::data::{DataSource, declared_data};
 use jaco_model::entity::{Node, RevisionRecord};
 use jaco_model::spec::{

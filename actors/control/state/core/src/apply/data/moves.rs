@@ -12,10 +12,13 @@
 use super::destinations::{self, Destination};
 use super::{
     advance, audit, begin, copies, fail, failure, find, move_checks, standbys, store, switch,
+    volume,
 };
-use crate::apply::schedule::stale;
-use crate::apply::{Tx, address, volume};
-use crate::query::{DataGroup, RestoreLock};
+use crate::apply::Tx;
+use crate::apply::deploy::schedule::stale;
+use crate::apply::traffic::address;
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::data_operation::RestoreLock;
 use crate::{State, host_of};
 use jaco_model::command::{MoveReport, NewMove};
 use jaco_model::data;

@@ -4,10 +4,11 @@
 //! the switch are those of a restore.
 
 use super::destinations::Destination;
-use super::switch_checks::Work;
-use super::{abandon, audit, begin, find, overtaken_operation, switch_checks};
+use super::switch_checks::{self, Work};
+use super::{abandon, audit, begin, find, overtaken_operation};
 use crate::apply::Tx;
-use crate::query::{DataGroup, RetiredSet};
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::retired_copies::RetiredSet;
 use crate::{State, host_of};
 use jaco_model::command::NewPromotion;
 use jaco_model::entity::{

@@ -7,8 +7,8 @@ use super::{
     store, targets,
 };
 use crate::apply::Tx;
-use crate::apply::node::unknown_node;
-use crate::apply::schedule::not_found;
+use crate::apply::cluster::node::unknown_node;
+use crate::apply::deploy::schedule::not_found;
 use jaco_model::command::{DataReport, Reply};
 use jaco_model::entity::{DataOperation, DataPhase};
 use jaco_model::{ErrorCode, Fault, NodeId};

@@ -6,8 +6,9 @@ use super::{
     standby_promotions, targets,
 };
 use crate::apply::Tx;
-use crate::apply::restart::request_replacement;
-use crate::query::{DataGroup, restore_of};
+use crate::apply::deploy::restart::request_replacement;
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::data_operation::restore_of;
 use crate::{State, host_of};
 use jaco_model::command::NewRestore;
 use jaco_model::data::DataSource;
@@ -28,7 +29,7 @@ pub(in crate::apply) fn start_first(
         let key = &new.group;
         if key.deployment != *name {
             let message = format!("an apply of \"{name}\" cannot restore {key}");
-            return Err(crate::apply::node::invalid(message, "restores", "conflict"));
+            return Err(crate::apply::cluster::node::invalid(message, "restores", "conflict"));
         }
         // The same command, run again while the restore goes on.
         if tx.state.open_operation(key).is_some_and(DataOperation::blocks_start) {

@@ -17,8 +17,9 @@ use super::standbys::{self, diverge, give_up, record, release, release_damaged, 
 use super::{copies, standby_promotions};
 use crate::State;
 use crate::apply::Tx;
-use crate::location::Location;
-use crate::query::{DataGroup, Verdict, assess_instance};
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::location::Location;
+use crate::rules::deploy::assessment::{Verdict, assess_instance};
 use jaco_model::entity::{
     DataOperation, MoveWork, Node, NodeStatus, Role, Standby, StandbyPhase, StandbyPlace,
     VolumeCopy,

@@ -2,8 +2,8 @@
 
 use super::move_checks;
 use crate::State;
-use crate::apply::node::invalid;
-use crate::query::DataGroup;
+use crate::apply::cluster::node::invalid;
+use crate::rules::data::data_group::DataGroup;
 use jaco_model::data::linked_services;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, Fault};

@@ -8,8 +8,8 @@
 use super::standbys::{record, set_time, store};
 use super::{fail, failure, find, promotions, restores};
 use crate::apply::Tx;
-use crate::apply::schedule::stale;
-use crate::query::DataGroup;
+use crate::apply::deploy::schedule::stale;
+use crate::rules::data::data_group::DataGroup;
 use crate::{State, host_of};
 use jaco_model::entity::{
     DataOperation, DataPhase, DataWork, GroupKey, NodeStatus, Part, PromoteWork, PromotionCause,

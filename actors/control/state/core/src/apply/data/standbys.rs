@@ -11,10 +11,10 @@
 
 use super::destinations::{self, Destination};
 use super::{audit, copies, find, move_checks, standby_promotions};
-use crate::apply::schedule::{not_found, stale};
+use crate::apply::deploy::schedule::{not_found, stale};
 use crate::apply::{Tx, events};
-use crate::location::Location;
-use crate::query::DataGroup;
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::location::Location;
 use crate::{State, host_of};
 use jaco_model::command::{StandbyReport, StandbyStep};
 use jaco_model::entity::{

@@ -5,15 +5,16 @@
 //! the state.
 
 use super::{
-    advance, audit, copies, fail, groups, mounted_volumes, moved_paths, moves, restores,
-    standby_changes,
+    advance, audit, copies, data_constraints, directories, fail, groups, mounted_volumes,
+    moved_paths, moves, restores, standby_changes, volume,
 };
-use crate::apply::report::end_instance;
-use crate::apply::restart::{request_replacement, resume};
-use crate::apply::schedule::stale;
-use crate::apply::{Tx, data_constraints, directories, events, volume};
+use crate::apply::deploy::report::end_instance;
+use crate::apply::deploy::restart::{request_replacement, resume};
+use crate::apply::deploy::schedule::stale;
+use crate::apply::{Tx, events};
 use crate::injected_bugs::{InjectedBug, is_injected};
-use crate::query::{DataGroup, RestoreLock};
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::data_operation::RestoreLock;
 use crate::{State, host_of};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{

@@ -3,8 +3,9 @@
 
 use super::destinations::Destination;
 use super::mounted_volumes;
-use crate::apply::node::unknown_node;
-use crate::query::{DataGroup, Obstacle};
+use crate::apply::cluster::node::unknown_node;
+use crate::rules::data::data_group::DataGroup;
+use crate::rules::data::switch_obstacles::Obstacle;
 use crate::{State, assess_instance, disruption_of, host_of};
 use jaco_model::data::data_of;
 use jaco_model::entity::{Defect, Instance, InstanceState, Node, NodeStatus, Volume};

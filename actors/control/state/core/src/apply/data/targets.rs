@@ -2,8 +2,8 @@
 
 use crate::State;
 use crate::apply::Tx;
-use crate::apply::node::invalid;
-use crate::query::kind_of;
+use crate::apply::cluster::node::invalid;
+use crate::rules::data::data_operation::kind_of;
 use jaco_model::command::Reply;
 use jaco_model::entity::{AuditType, BackupTarget};
 use jaco_model::{ErrorCode, Fault, level};
@@ -61,7 +61,7 @@ pub(super) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, Fault> {
         let hint = "change or remove `x-jaco.backup` there, and apply";
         return Err(fault.with_user(users).with("hint", hint));
     }
-    crate::apply::cluster_backup::check_target_unused(state, name)?;
+    crate::apply::cluster::cluster_backup::check_target_unused(state, name)?;
     tx.state.take::<BackupTarget>(&name.to_owned());
     tx.audit(AuditType::BackupTargetRemove, &[("target", name.to_owned())]);
     Ok(Reply::Done)

@@ -3,7 +3,7 @@
 use super::{caused_by, event, record};
 use crate::apply::Tx;
 use crate::host_of;
-use crate::query::kind_of;
+use crate::rules::data::data_operation::kind_of;
 use jaco_model::Fault;
 use jaco_model::catalog::enumerate;
 use jaco_model::entity::{

@@ -2,7 +2,7 @@
 
 use super::{caused_by, event, record};
 use crate::apply::Tx;
-use crate::query::{node_problem, why_retired};
+use crate::rules::deploy::retirement::{node_problem, why_retired};
 use crate::{State, host_of};
 use jaco_model::Fault;
 use jaco_model::entity::{ClusterEvent, Desired, EventType, Instance, InstanceState, Replica};

@@ -1,0 +1,61 @@
+//! `ChangeIncidents`: opens and ends incidents, and records the delivery of their alerts.
+
+use crate::apply::Tx;
+use jaco_model::command::{IncidentChange, Reply};
+use jaco_model::entity::{Deployment, Incident};
+use jaco_model::{DeploymentName, level};
+
+pub(in crate::apply) fn change(tx: &mut Tx<'_>, changes: &[IncidentChange]) -> Reply {
+    for (position, change) in changes.iter().enumerate() {
+        match change {
+            IncidentChange::Open { problem, since, causes } => {
+                let all = &tx.state.incidents;
+                if all.len() < Incident::KEPT
+                    && !all.values().any(|incident| incident.is_open_for(problem))
+                {
+                    // A rescue or restore can use a log index again, but in a new epoch.
+                    let id = format!("{}-{}-{position}", tx.state.lineage().epoch, tx.index);
+                    let mut incident = Incident::new(id, problem.clone(), tx.now.min(*since));
+                    if tx.state.feature_level() >= level::INCIDENT_CAUSES {
+                        incident.causes.clone_from(causes);
+                    }
+                    tx.state.put(incident);
+                }
+            }
+            IncidentChange::End { id, at, summary } => {
+                let at = tx.now.min(*at);
+                update(tx, id, &|incident| {
+                    _ = incident.end.get_or_insert((at.max(incident.since), summary.clone()))
+                });
+            }
+            IncidentChange::Record { id, channel, phase } => {
+                update(tx, id, &|incident| incident.record_delivery(channel, *phase));
+            }
+            IncidentChange::Remove { id } => {
+                if tx.state.incidents.get(id).is_some_and(|incident| incident.end.is_some()) {
+                    tx.state.take::<Incident>(id);
+                }
+            }
+        }
+    }
+    Reply::Done
+}
+
+/// Records that a user has applied the files that an automatic rollback restored. That creates no
+/// revision, but ends the problem of the failed rollout.
+pub(in crate::apply) fn acknowledge_rollback(tx: &mut Tx<'_>, name: &DeploymentName) {
+    if tx.state.feature_level() >= level::INCIDENTS
+        && let Some(deployment) = tx.state.deployments.get(name)
+        && tx.state.unacknowledged_rollback(deployment).is_some()
+    {
+        tx.state.put(Deployment { updated_at: tx.now, ..Deployment::clone(deployment) });
+    }
+}
+
+fn update(tx: &mut Tx<'_>, id: &str, change: &dyn Fn(&mut Incident)) {
+    if let Some(mut incident) = tx.state.incidents.get(id).map(|incident| Incident::clone(incident))
+    {
+        change(&mut incident);
+        tx.state.put(incident);
+    }
+}

@@ -1,0 +1,89 @@
+//! Reports about a node: its own status, facts and audit events, and the defects that the leader
+//! has found.
+
+use super::membership;
+use crate::apply::Tx;
+use crate::apply::traffic::address;
+use jaco_model::command::{NodeEvent, Reply};
+use jaco_model::entity::{Defect, Defects, NodeFacts, NodeStatus};
+use jaco_model::event::Event;
+use jaco_model::{ErrorCode, Fault, NodeId, level};
+use std::collections::BTreeMap;
+
+pub(in crate::apply) fn report_node(
+    tx: &mut Tx<'_>,
+    id: &NodeId,
+    status: NodeStatus,
+    facts: &NodeFacts,
+) -> Result<Reply, Fault> {
+    let Some(node) = tx.state.nodes.get(id) else {
+        tx.emit_dropped(unknown_node(id));
+        return Ok(Reply::Done);
+    };
+    address::check_mesh_key(tx.state, id, facts.mesh.as_ref())?;
+    let mut node = node.as_ref().clone();
+    // Only the leader marks a node as down or up. A node's own report can do neither.
+    if node.status != NodeStatus::Down && status != NodeStatus::Down {
+        node.status = status;
+    }
+    let lacked_engine = node.lacks_engine();
+    node.facts = facts.clone();
+    if node.lacks_engine() != lacked_engine && tx.state.feature_level() >= level::ENGINE_TIMES {
+        node.engine_since = Some(tx.now);
+    }
+    crate::apply::events::node(tx, &node);
+    if tx.state.put(node) {
+        tx.events.push(Event::NodeChanged(id.clone()));
+    }
+    Ok(Reply::Done)
+}
+
+/// Replaces the defects of a node. A node that applies no entry can neither report nor obey, so it
+/// goes down. The failure detector declares it up once it has applied that entry.
+pub(in crate::apply) fn set_defects(
+    tx: &mut Tx<'_>,
+    id: &NodeId,
+    defects: &Defects,
+) -> Result<Reply, Fault> {
+    let Some(node) = tx.state.nodes.get(id) else { return Err(unknown_node(id)) };
+    let mut node = node.as_ref().clone();
+    let was_stalled = node.has_defect(Defect::LogStalled);
+    node.defects.clone_from(defects);
+    let has_stalled = node.has_defect(Defect::LogStalled) && !was_stalled;
+    let next_epoch = node.liveness_epoch.saturating_add(1);
+    crate::apply::events::node(tx, &node);
+    if tx.state.put(node) {
+        tx.events.push(Event::NodeChanged(id.clone()));
+    }
+    if has_stalled {
+        return membership::set_liveness(tx, id, false, next_epoch, &[]);
+    }
+    Ok(Reply::Done)
+}
+
+/// Writes an audit entry for an event on a node. The facts are not verified.
+pub(in crate::apply) fn record_node_event(
+    tx: &mut Tx<'_>,
+    id: &NodeId,
+    sight: NodeEvent,
+    facts: &BTreeMap<String, String>,
+) -> Result<Reply, Fault> {
+    let Some(node) = tx.state.nodes.get(id) else { return Err(unknown_node(id)) };
+    let host = ("host", node.name.to_string());
+    let keeps_host = tx.state.feature_level() >= level::VERIFIED_AUDIT_HOST;
+    let facts = facts.iter().filter(|(key, _)| !(keeps_host && *key == "host"));
+    let facts = facts.map(|(key, value)| (key.as_str(), value.clone()));
+    let facts: Vec<_> = std::iter::once(host).chain(facts).collect();
+    tx.audit(sight.audit_type(), &facts);
+    Ok(Reply::Done)
+}
+
+pub(in crate::apply) fn unknown_node(id: &NodeId) -> Fault {
+    let message = format!("node {id} is not a member");
+    Fault::new(ErrorCode::NotFound, message).about_node().with_name(id)
+}
+
+/// Builds a `validation_failed` error.
+pub(in crate::apply) fn invalid(message: impl Into<String>, field: &str, reason: &str) -> Fault {
+    Fault::new(ErrorCode::ValidationFailed, message).with("field", field).with("reason", reason)
+}

@@ -1,0 +1,278 @@
+//! Creates the revisions of a deployment and prunes its history.
+
+use super::spec_hash::spec_hash;
+use crate::apply::Tx;
+use crate::apply::data::{former_homes, retired_services};
+use crate::apply::jobs::{self, runs};
+use crate::apply::traffic::address;
+use crate::{Counter, ServiceKey, State};
+use jaco_model::entity::{
+    Deployment, Documents, ImagePin, Origin, RevisionRecord, RevisionStatus, Rollout, ScaleOverride,
+};
+use jaco_model::name::repository;
+use jaco_model::spec::{DeploymentSpec, ServiceMode};
+use jaco_model::{DeploymentName, Revision, ServiceName, level};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Content of a new revision, from an apply, a rollback or the rotation of a secret or config.
+pub(in crate::apply) struct RevisionContent {
+    pub(in crate::apply) spec: Arc<DeploymentSpec>,
+    pub(in crate::apply) documents: Arc<Documents>,
+    pub(in crate::apply) images: BTreeMap<ServiceName, ImagePin>,
+    /// Set by an apply only. `None` keeps the deployment's origin.
+    pub(in crate::apply) origin: Option<Origin>,
+    pub(in crate::apply) restored_from: Option<Revision>,
+    /// Final status of the revision being replaced.
+    pub(in crate::apply) replaced: RevisionStatus,
+}
+
+/// Stores the next revision and makes it current. The caller must have validated the content.
+pub(in crate::apply) fn create_revision(tx: &mut Tx<'_>, content: RevisionContent) -> Revision {
+    let name = content.spec.name.clone();
+    let deployment = tx.state.deployments.get(&name).cloned();
+    let current = tx.state.current(&name).cloned();
+    let number = Revision(deployment.as_ref().map_or(1, |d| d.revision.0.saturating_add(1)));
+    crate::apply::data::groups::on_revision(tx, &content.spec);
+    crate::apply::data::moves::on_new_images(tx, &content.spec, &content.images);
+    let hashes = hashes(tx.state, &content.spec, &content.images);
+    let keeps_user = tx.state.feature_level() >= level::REVISION_USERS;
+    let mut record = RevisionRecord {
+        number,
+        summary: summary(tx.state.feature_level(), current.as_deref(), &content, &hashes),
+        with_anonymous_volumes: current
+            .as_ref()
+            .map(|current| kept_anonymous(current, &content.spec))
+            .unwrap_or_default(),
+        file_times: tx.state.next_file_times(&content.spec, tx.now),
+        commit: kept_commit(tx.state, &content),
+        spec: content.spec,
+        documents: content.documents,
+        images: content.images,
+        hashes,
+        applied_at: tx.now,
+        identity: tx.identity.clone(),
+        os_user: if keeps_user { tx.os_user.map(str::to_owned) } else { None },
+        status: RevisionStatus::Active,
+        restored_from: content.restored_from,
+        failure: None,
+        skipped_jobs: BTreeSet::new(),
+    };
+    record.with_anonymous_volumes.extend(retired_services::returning(tx.state, &record.spec));
+    record.skipped_jobs = jobs::skipped(tx.state, &record, content.origin.is_some());
+    let scale = deployment.as_ref().map(|d| kept_scale(&d.scale, &record.spec)).unwrap_or_default();
+    let stopped = kept_stopped(tx.state, &record.spec);
+    let retired = retired_services::after_revision(tx.state, &record.spec, tx.now);
+    let origin = content.origin.or_else(|| deployment.as_ref().map(|d| d.origin.clone()));
+    tx.state.put(Deployment {
+        name: name.clone(),
+        revision: number,
+        previous: current.as_ref().map(|record| record.number),
+        scale,
+        stopped,
+        deleting: None,
+        origin: origin.unwrap_or_default(),
+        updated_at: tx.now,
+        retired,
+        former_homes: deployment.as_ref().map(|old| old.former_homes.clone()).unwrap_or_default(),
+        rolled_back_images: deployment
+            .map(|old| old.rolled_back_images.clone())
+            .unwrap_or_default(),
+    });
+    if let Some(current) = &current {
+        end_revision(tx, current, content.replaced);
+        let returning = former_homes::on_rollback(tx, current, &record);
+        record.with_anonymous_volumes.extend(returning);
+    }
+    crate::apply::data::written_file::keep_mounted(tx, &record.spec);
+    inherit_counters(tx, &record.spec);
+    drop_rollouts(tx, &record.spec);
+    tx.state.put(record);
+    address::refresh(tx, &name);
+    runs::sync_schedules(tx, &name);
+    runs::record_new_jobs(tx, &name);
+    record_rolled_back_images(tx.state, &name);
+    prune_history(tx.state, &name);
+    crate::apply::follow::image_follow::on_revision(tx, &name, current.as_deref());
+    tx.mark_changed(&name);
+    number
+}
+
+/// Keeps what the history tells of rollbacks, since the history is short.
+fn record_rolled_back_images(state: &mut State, name: &DeploymentName) {
+    if state.feature_level() < level::ROLLED_BACK_IMAGES {
+        return;
+    }
+    let deployment = &state.deployments[name];
+    let rolled_back_images = Vec::from_iter(state.undone_digests(name).into_iter().cloned());
+    if rolled_back_images != deployment.rolled_back_images {
+        let deployment = Deployment { rolled_back_images, ..Deployment::clone(deployment) };
+        state.put(deployment);
+    }
+}
+
+/// Returns the commit of the revision whose files `content` takes over. An apply brings its own.
+fn kept_commit(state: &State, content: &RevisionContent) -> Option<String> {
+    let name = &content.spec.name;
+    let earlier = match content.restored_from {
+        Some(number) => state.revision(name, number),
+        None if content.origin.is_some() => None,
+        None => state.current(name),
+    };
+    earlier?.commit.clone()
+}
+
+/// Computes the spec hash of every service.
+pub(in crate::apply) fn hashes(
+    state: &State,
+    spec: &DeploymentSpec,
+    images: &BTreeMap<ServiceName, ImagePin>,
+) -> BTreeMap<ServiceName, String> {
+    let key = state.cluster.as_ref().map_or("", |cluster| &cluster.hash_key);
+    let services = spec.services.iter();
+    let hash = |service, image| spec_hash(key, spec, service, image);
+    services
+        .filter_map(|(name, service)| Some((name.clone(), hash(service, images.get(name)?))))
+        .collect()
+}
+
+/// Returns the services that are assumed to still have anonymous volumes, because their image
+/// repository is unchanged.
+fn kept_anonymous(current: &RevisionRecord, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
+    let is_kept = |name: &&ServiceName| {
+        current.spec.services.get(*name).zip(spec.services.get(*name)).is_some_and(|(old, new)| {
+            !new.has_explicit_start_first()
+                && repository(&old.container.image) == repository(&new.container.image)
+        })
+    };
+    current.with_anonymous_volumes.iter().filter(is_kept).cloned().collect()
+}
+
+/// Returns the scale overrides of services whose replica count in the manifest is unchanged. A
+/// scheduled service has no replicas.
+fn kept_scale(
+    scale: &BTreeMap<ServiceName, ScaleOverride>,
+    spec: &DeploymentSpec,
+) -> BTreeMap<ServiceName, ScaleOverride> {
+    let is_kept = |name: &ServiceName, over: &ScaleOverride| {
+        let mode = spec
+            .services
+            .get(name)
+            .filter(|service| !service.is_scheduled())
+            .map(|service| service.mode);
+        mode == Some(ServiceMode::Replicated { replicas: over.file })
+    };
+    scale.iter().filter(|(name, over)| is_kept(name, over)).map(|(n, o)| (n.clone(), *o)).collect()
+}
+
+/// Returns the services that stay stopped. A rollback adds no running service to a deployment that
+/// is stopped as a whole.
+fn kept_stopped(state: &State, spec: &DeploymentSpec) -> BTreeSet<ServiceName> {
+    let is_stopped = |service: &ServiceName| state.is_stopped(&spec.name, service);
+    let is_whole = state.current(&spec.name).is_some_and(|current| {
+        !current.spec.services.is_empty() && current.spec.services.keys().all(is_stopped)
+    });
+    spec.services.keys().filter(|service| is_whole || is_stopped(service)).cloned().collect()
+}
+
+fn end_revision(tx: &mut Tx<'_>, record: &RevisionRecord, status: RevisionStatus) {
+    let was_running = record.status == RevisionStatus::Active;
+    if was_running || status == RevisionStatus::RolledBack {
+        tx.state.put(RevisionRecord { status, ..record.clone() });
+    }
+}
+
+/// Continues the slot counter of a deleted service with the same replica ids, such as `a-b` + `c`
+/// and `a` + `b-c`, so that its ids are not reused.
+fn inherit_counters(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+    for service in spec.services.keys() {
+        let key = (spec.name.clone(), service.clone());
+        let prefix = format!("{}-{}", key.0, key.1);
+        let same_ids =
+            prefix.match_indices('-').map(|(at, _)| (prefix[..at].into(), prefix[at + 1..].into()));
+        let next = same_ids.map(|key: ServiceKey| tx.state.index_counter(&key)).max().unwrap_or(0);
+        if next > tx.state.index_counter(&key) {
+            tx.state.put(Counter::new(key, next));
+        }
+    }
+}
+
+/// Removes the rollouts of services that the new revision does not have.
+fn drop_rollouts(tx: &mut Tx<'_>, spec: &DeploymentSpec) {
+    let first = (spec.name.clone(), ServiceName::new(""));
+    let range = tx.state.rollouts.range(first..).take_while(|(key, _)| key.0 == spec.name);
+    let gone = range.filter(|(key, _)| !spec.services.contains_key(&key.1));
+    let gone: Vec<_> = gone.map(|(key, _)| key.clone()).collect();
+    for key in gone {
+        tx.state.take::<Rollout>(&key);
+    }
+}
+
+/// Removes revisions beyond the history limit, except the current one, the previous one, and any
+/// that an instance or a run still needs.
+pub(in crate::apply) fn prune_history(state: &mut State, name: &DeploymentName) {
+    let (Some(deployment), Some(cluster)) = (state.deployments.get(name), &state.cluster) else {
+        return;
+    };
+    let history = state.current(name).and_then(|record| record.spec.history);
+    let limit = history.unwrap_or(cluster.history_limit).max(1) as usize;
+    let numbers: Vec<Revision> = kept_revisions(state, name).collect();
+    let n_surplus = numbers.len().saturating_sub(limit);
+    if n_surplus == 0 {
+        return;
+    }
+    let mut needed: BTreeSet<Revision> = running_revisions(state, name);
+    needed.insert(deployment.revision);
+    needed.extend(deployment.previous);
+    needed.extend(state.active_runs_of(name).map(|run| run.revision));
+    for number in numbers.into_iter().take(n_surplus).filter(|number| !needed.contains(number)) {
+        state.take::<RevisionRecord>(&(name.clone(), number));
+    }
+}
+
+/// Returns the numbers of the retained revisions, oldest first.
+pub(in crate::apply) fn kept_revisions<'a>(
+    state: &'a State,
+    name: &'a DeploymentName,
+) -> impl Iterator<Item = Revision> + use<'a> {
+    let range = state.revisions.range((name.clone(), Revision(0))..);
+    range.map(|(key, _)| key).take_while(move |key| key.0 == *name).map(|key| key.1)
+}
+
+fn running_revisions(state: &State, name: &DeploymentName) -> BTreeSet<Revision> {
+    let all = (name.clone(), Revision(0))..=(name.clone(), Revision(u64::MAX));
+    state.instances_by_revision.range(all).map(|((_, revision), _)| *revision).collect()
+}
+
+/// Summarises the changes, as in `add db; change web; remove cache`.
+fn summary(
+    feature_level: u32,
+    current: Option<&RevisionRecord>,
+    content: &RevisionContent,
+    hashes: &BTreeMap<ServiceName, String>,
+) -> String {
+    if let Some(from) = content.restored_from {
+        return format!("restore revision {from}");
+    }
+    let Some(current) = current else { return "create".to_owned() };
+    let (old, new) = (&current.spec.services, &content.spec.services);
+    let names = |verb: &str, names: Vec<&ServiceName>| {
+        let names: Vec<&str> = names.into_iter().map(ServiceName::as_str).collect();
+        (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
+    };
+    let both = || new.keys().filter(|name| old.contains_key(*name));
+    let is_replaced = |name: &&ServiceName| current.hashes.get(*name) != hashes.get(*name);
+    let is_adjusted = |name: &&ServiceName| !is_replaced(name) && old.get(*name) != new.get(*name);
+    let adjust = if feature_level >= level::PLAIN_WORDS { "change settings of" } else { "adjust" };
+    let parts = [
+        names("add", new.keys().filter(|name| !old.contains_key(*name)).collect()),
+        names("change", both().filter(is_replaced).collect()),
+        names(adjust, both().filter(is_adjusted).collect()),
+        names("remove", old.keys().filter(|name| !new.contains_key(*name)).collect()),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    if parts.is_empty() {
+        return "no service changed".to_owned();
+    }
+    parts.join("; ")
+}

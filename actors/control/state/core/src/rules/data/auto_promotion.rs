@@ -1,0 +1,167 @@
+//! The conditions of `failover: auto`, and the reasons why it does not act.
+//!
+//! The scheduler also checks the room on the standby's node and awaits the leases. That node checks
+//! the exact age of the standby at the loss.
+//!
+//! Tested by the scheduler's `tests/standbys.rs`.
+
+use super::data_group::DataGroup;
+use super::data_lease::NoLease;
+use crate::State;
+use jaco_model::entity::{DataPhase, LostPrimary, NodeStatus, Standby};
+use jaco_model::spec::StandbySpec;
+use jaco_model::{ErrorCode, Fault, WallMs};
+use std::fmt;
+
+/// The reason why the leader does not promote a standby by itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AutoObstacle {
+    /// The group has no lease, for a reason that also rules out a promotion.
+    Unleased(NoLease),
+    Paused,
+    Stopped,
+    /// The primary's node is no member, so nothing tells whether it has stopped.
+    Removed,
+    /// The primary's node has not followed a rescue.
+    Rescued,
+    /// The primary's node is up, and has not reported that all processes have ended.
+    MayStillRun,
+    /// A switch was under way at the loss, so a retired copy may be newer than the standby.
+    Switching,
+    /// The services do not fit on the standby's node, or a promotion has failed since the loss.
+    Failed(Fault),
+}
+
+/// Formats a clause for users.
+impl fmt::Display for AutoObstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            AutoObstacle::Unleased(reason) => reason.describe(),
+            AutoObstacle::Paused => "the cluster is paused",
+            AutoObstacle::Stopped => "its services are stopped",
+            AutoObstacle::Removed => "its node was removed",
+            AutoObstacle::Rescued => "its node was lost before the cluster was rescued",
+            AutoObstacle::MayStillRun => "its node is up, and its containers may still run",
+            AutoObstacle::Switching => "its node was lost while it took over the data",
+            AutoObstacle::Failed(fault) => fault.message.as_str(),
+        })
+    }
+}
+
+impl State {
+    /// Returns the reason why `auto` does not answer the loss of a group's primary, or would not if it
+    /// happened now.
+    pub fn auto_obstacle(&self, group: &DataGroup) -> Option<AutoObstacle> {
+        if !group.standby.as_ref().is_some_and(StandbySpec::is_auto) {
+            return Some(AutoObstacle::Unleased(NoLease::Manual));
+        }
+        let Some(standby) = self.standbys.get(&group.key) else {
+            return Some(AutoObstacle::Unleased(NoLease::NoWholeStandby));
+        };
+        if self.is_paused() {
+            return Some(AutoObstacle::Paused);
+        }
+        if self.is_group_stopped(group) {
+            return Some(AutoObstacle::Stopped);
+        }
+        let Some(lost) = self.lost_primary(group) else {
+            let missing = self.why_no_lease_is_needed(group);
+            return missing.or(self.check_data_lease(group).err()).map(AutoObstacle::Unleased);
+        };
+        self.obstacle_after_loss(group, standby, &lost)
+            .or_else(|| standby.auto_fault.clone().map(AutoObstacle::Failed))
+    }
+
+    fn obstacle_after_loss(
+        &self,
+        group: &DataGroup,
+        standby: &Standby,
+        lost: &LostPrimary,
+    ) -> Option<AutoObstacle> {
+        let Some(node) = self.nodes.get(&lost.node) else { return Some(AutoObstacle::Removed) };
+        if self.is_absent(node) {
+            return Some(AutoObstacle::Rescued);
+        }
+        if let Some(reason) = self.why_no_promotion(group, standby) {
+            return Some(AutoObstacle::Unleased(reason));
+        }
+        if self.open_operation(&group.key).is_some_and(|open| open.phase == DataPhase::Switched) {
+            return Some(AutoObstacle::Switching);
+        }
+        if node.status == NodeStatus::Down {
+            return self.check_data_lease(group).err().map(AutoObstacle::Unleased);
+        }
+        if standby.halted_since.is_none() { Some(AutoObstacle::MayStillRun) } else { None }
+    }
+
+    /// Judges the standby and the voters after a loss.
+    fn why_no_promotion(&self, group: &DataGroup, standby: &Standby) -> Option<NoLease> {
+        if self.why_no_lease_is_needed(group) == Some(NoLease::FewVoters) {
+            return Some(NoLease::FewVoters);
+        }
+        let Some(place) = standby.whole() else { return Some(NoLease::NoWholeStandby) };
+        if self.has_stale_standby(group) {
+            return Some(NoLease::StaleStandby);
+        }
+        if !self.can_act(&place.node) {
+            return Some(NoLease::StandbyDown);
+        }
+        if self.is_being_drained(&place.node) {
+            return Some(NoLease::StandbyDrained);
+        }
+        None
+    }
+
+    /// Returns the time from which `auto` promotes a group's standby, if its primary is lost and there
+    /// is no lasting obstacle.
+    pub fn auto_promotion_at(&self, group: &DataGroup) -> Option<WallMs> {
+        let lost = self.lost_primary(group)?;
+        match self.auto_obstacle(group) {
+            None => {}
+            // Room and placement can change at any time, and are checked again.
+            Some(AutoObstacle::Failed(fault)) if fault.code == ErrorCode::Unschedulable => {}
+            Some(_) => return None,
+        }
+        let standby = self.standbys.get(&group.key)?;
+        let after = group.standby.as_ref()?.after;
+        let Some(down_since) = self.nodes.get(&lost.node)?.down_since() else {
+            return Some(standby.halted_since?.after(after));
+        };
+        let wait =
+            if standby.is_shut_down { after.max(StandbySpec::AFTER_SHUTDOWN) } else { after };
+        Some(down_since.after(wait))
+    }
+
+    /// Adds the standby to the reason why a replica of a group with a lost primary waits. Returns `None`
+    /// if the group has none to promote.
+    pub(crate) fn with_way_to_standby(&self, group: &DataGroup, fault: &Fault) -> Option<Fault> {
+        let place = self.whole_standby(&group.key)?;
+        self.lost_primary(group)?;
+        let host = crate::rules::deploy::instances::host_of(self, &place.node);
+        let open = self.open_operation(&group.key);
+        if open.is_some_and(|open| open.as_promotion().is_some_and(|work| work.takes_standby)) {
+            let message = format!("{}; its standby on {host} is being promoted", fault.message);
+            let hint = format!("`jaco why {}` shows the progress", group.key.deployment);
+            return Some(Fault { message, ..fault.clone() }.with("hint", hint));
+        }
+        let command = group.promote_command();
+        let outlook = match self.auto_obstacle(group) {
+            None => {
+                format!("its standby on {host} takes over at {}", self.auto_promotion_at(group)?)
+            }
+            Some(AutoObstacle::Unleased(NoLease::Manual)) => {
+                format!("`{command}` starts it from its standby on {host}")
+            }
+            Some(obstacle) => format!(
+                "its standby on {host} does not take over by itself, because {obstacle}; \
+                 `{command}` starts it there"
+            ),
+        };
+        let hint = format!(
+            "bring the node back, which has the newest data; or go on from the standby with \
+             `{command}`"
+        );
+        let message = format!("{}; {outlook}", fault.message);
+        Some(Fault { message, ..fault.clone() }.with("hint", hint))
+    }
+}

@@ -1,0 +1,128 @@
+//! Decides which data groups run under a lease, and whether the leader may count on it (ADR 0072).
+//!
+//! Tested together with the node's side, by `tests/runtime/data_leases.rs` of the runtime's core.
+
+use super::data_group::DataGroup;
+use crate::State;
+use crate::rules::deploy::lease::VOTERS_MIN;
+use jaco_model::entity::{Instance, NodeStatus, StandbyPhase};
+use jaco_model::spec::StandbySpec;
+use jaco_model::{NodeId, level};
+
+/// The reason why no automatic promotion could follow the loss of a group's node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoLease {
+    /// The group has no `standby: auto`.
+    Manual,
+    FewVoters,
+    /// The loss of one more voter would cost the majority.
+    ThinMajority,
+    NoWholeStandby,
+    StaleStandby,
+    StandbyDown,
+    StandbyDrained,
+    /// The group needs the lease, but a container does not hold it.
+    NotHeld,
+}
+
+impl NoLease {
+    /// Returns the reason as a clause for users.
+    pub const fn describe(self) -> &'static str {
+        match self {
+            NoLease::Manual => "its failover is manual",
+            NoLease::FewVoters => "the cluster has fewer than three voters",
+            NoLease::ThinMajority => "too few voters are up",
+            NoLease::NoWholeStandby => "it has no complete standby",
+            NoLease::StaleStandby => "its standby is stale",
+            NoLease::StandbyDown => "the node of its standby is down",
+            NoLease::StandbyDrained => "the node of its standby is drained",
+            NoLease::NotHeld => "its node has not promised to stop it when it is cut off",
+        }
+    }
+}
+
+impl State {
+    /// Returns `Ok` if the group stops by itself once its node is cut off, as `auto` requires. A
+    /// lease that was held at the loss of that node still counts while it is down.
+    ///
+    /// # Errors
+    /// Fails with the reason if a container on the group's node does not hold the lease.
+    pub fn check_data_lease(&self, group: &DataGroup) -> Result<(), NoLease> {
+        let was_unleased =
+            self.standbys.get(&group.key).is_some_and(|standby| standby.was_unleased);
+        if !was_unleased && !self.has_unleased_instance(group) {
+            return Ok(());
+        }
+        Err(self.why_no_lease_is_needed(group).unwrap_or(NoLease::NotHeld))
+    }
+
+    /// Returns false also for a group without an instance, as in the gap of a stop-first rollout. Its
+    /// node has reported the end of each container, and starts none without a new instance.
+    pub(crate) fn has_unleased_instance(&self, group: &DataGroup) -> bool {
+        self.group_instances(group).into_iter().any(|instance| {
+            Some(&instance.node) == group.node.as_ref() && !instance.status.holds_data_lease()
+        })
+    }
+
+    /// Returns `None` if a promotion could follow the loss of the group's node, so that the group's
+    /// containers need the lease.
+    pub fn why_no_lease_is_needed(&self, group: &DataGroup) -> Option<NoLease> {
+        if !group.standby.as_ref().is_some_and(StandbySpec::is_auto) {
+            return Some(NoLease::Manual);
+        }
+        if self.nodes.values().filter(|node| node.voter).count() < VOTERS_MIN {
+            return Some(NoLease::FewVoters);
+        }
+        if let Some(reason) = self.why_standby_is_unusable(group) {
+            return Some(reason);
+        }
+        if !self.can_spare_voter(group.node.as_ref()) {
+            return Some(NoLease::ThinMajority);
+        }
+        None
+    }
+
+    /// Returns true if the instance mounts a group that needs the lease. It may be a run, and need
+    /// not be in the state yet.
+    pub fn needs_data_lease(&self, instance: &Instance) -> bool {
+        let Some((spec, service)) = self.specs_of(instance) else { return false };
+        let node = Some(&instance.node);
+        let standbys = self.standbys_of(&instance.deployment);
+        standbys.filter_map(|standby| self.group(&standby.group)).any(|group| {
+            group.node.as_ref() == node
+                && self.uses_group(&group, spec, service, &instance.slot, node)
+                && self.why_no_lease_is_needed(&group).is_none()
+        })
+    }
+
+    /// Returns true if the reports of a node take up or withdraw leases. The reports of a node that
+    /// is down do not, because a promotion may count on the leases that it had at its loss.
+    pub fn may_change_data_leases(&self, node: &NodeId) -> bool {
+        self.feature_level() >= level::STANDBYS && self.is_alive(node)
+    }
+
+    fn why_standby_is_unusable(&self, group: &DataGroup) -> Option<NoLease> {
+        let Some(place) = self.whole_standby(&group.key) else {
+            return Some(NoLease::NoWholeStandby);
+        };
+        if place.phase == StandbyPhase::Stale {
+            return Some(NoLease::StaleStandby);
+        }
+        if !self.is_alive(&place.node) {
+            return Some(NoLease::StandbyDown);
+        }
+        if self.is_being_drained(&place.node) {
+            return Some(NoLease::StandbyDrained);
+        }
+        None
+    }
+
+    /// Returns true if the majority outlasts the loss of any one voter. The primary's node counts as
+    /// up, because its loss is the one in question.
+    fn can_spare_voter(&self, primary: Option<&NodeId>) -> bool {
+        let voters = || self.nodes.values().filter(|node| node.voter);
+        let up =
+            voters().filter(|node| node.status != NodeStatus::Down || Some(&node.id) == primary);
+        up.count() > voters().count() / 2 + 1
+    }
+}

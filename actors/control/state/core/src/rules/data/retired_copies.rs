@@ -1,0 +1,220 @@
+//! The retired copies of a data group: those that belong together, and those with files that no
+//! backup has.
+//!
+//! The copies that one switch has retired on one node form a set, and have the same `data_as_of`.
+//! Their numbers differ if a part has joined the group later, or if 0.6.0 has filled them.
+//!
+//! Tested by `76_promotions.txt` of the scheduler, and `tests/state/data_copies.rs`.
+
+use super::data_group::DataGroup;
+use super::data_operation::arguments_for;
+use crate::State;
+use crate::rules::deploy::instances::host_of;
+use jaco_model::data::DataSource;
+use jaco_model::entity::{DataOperation, DataPhase, Part, PartKind, Role, Unsaved, VolumeCopy};
+use jaco_model::name::replica_in;
+use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The copies of a group on one node that can be promoted together: a standby, those that one switch
+/// has retired, or those that have diverged at one time.
+#[derive(Clone, Debug)]
+pub struct RetiredSet<'a> {
+    pub node: &'a NodeId,
+    /// The `data_as_of` of the copies.
+    pub retired_at: WallMs,
+    pub copies: Vec<&'a VolumeCopy>,
+}
+
+impl RetiredSet<'_> {
+    /// Returns the number that names the set: the highest one of its copies.
+    pub fn number(&self) -> u32 {
+        self.copies.iter().map(|copy| copy.key.number).max().unwrap_or_default()
+    }
+
+    /// Returns true if its copies have this role.
+    pub fn has_role(&self, role: Role) -> bool {
+        self.copies.iter().all(|copy| copy.role == role)
+    }
+
+    fn has_number(&self, number: u32) -> bool {
+        self.copies.iter().any(|copy| copy.key.number == number)
+    }
+}
+
+impl DataGroup {
+    /// Returns the part of the current revision whose data the copy holds.
+    pub(crate) fn part_of(&self, copy: &VolumeCopy) -> Option<(Part, DataSource)> {
+        let is_named =
+            |(part, source): &(Part, DataSource)| source.copy_name(part) == copy.key.name;
+        if let Some(declared) = self.parts.iter().find(|part| is_named(part)) {
+            return Some(declared.clone());
+        }
+        // No spec has the anonymous volumes of an image.
+        let service = &copy.part.service;
+        if copy.part.kind != PartKind::Anonymous || !self.services.contains(service) {
+            return None;
+        }
+        let replica = replica_in(&self.key.deployment, service, &self.key.slot);
+        Some((copy.part.clone(), DataSource::Anonymous(replica))).filter(is_named)
+    }
+}
+
+impl State {
+    /// Returns the sets of a group's retired, diverged and standby copies, oldest first.
+    pub fn retired_sets(&self, group: &DataGroup) -> Vec<RetiredSet<'_>> {
+        let mut sets: BTreeMap<_, Vec<&VolumeCopy>> = BTreeMap::new();
+        let is_whole = |copy: &&VolumeCopy| copy.role.is_set_aside() || copy.role == Role::Standby;
+        for copy in self.copies_of_group(group).filter(is_whole) {
+            sets.entry((copy.data_as_of, &copy.key.node, copy.role.as_str()))
+                .or_default()
+                .push(copy);
+        }
+        let sets = sets.into_iter();
+        sets.map(|((retired_at, node, _), copies)| RetiredSet { node, retired_at, copies })
+            .collect()
+    }
+
+    /// Returns the copies of a group's parts, in any role and on any node.
+    pub(crate) fn copies_of_group<'a>(
+        &'a self,
+        group: &DataGroup,
+    ) -> impl Iterator<Item = &'a VolumeCopy> {
+        self.volume_copies.values().map(AsRef::as_ref).filter(|copy: &&VolumeCopy| {
+            copy.group.deployment == group.key.deployment
+                && copy.group.slot == group.key.slot
+                && group.part_of(copy).is_some()
+        })
+    }
+
+    /// Returns the newest set that `number` names, or else the newest one with such a copy.
+    pub fn find_retired_set(
+        &self,
+        group: &DataGroup,
+        number: u32,
+        node: Option<&NodeId>,
+    ) -> Result<RetiredSet<'_>, Fault> {
+        let mut sets = self.retired_sets(group);
+        sets.retain(|set| set.has_number(number) && node.is_none_or(|node| node == set.node));
+        if sets.iter().any(|set| set.number() == number) {
+            sets.retain(|set| set.number() == number);
+        }
+        let hosts = BTreeSet::from_iter(sets.iter().map(|set| host_of(self, set.node)));
+        if hosts.len() > 1 {
+            let hosts = Vec::from_iter(hosts).join(" and ");
+            let message = format!("{} has a copy {number} on {hosts}", group.key);
+            return Err(Fault::new(ErrorCode::ValidationFailed, message)
+                .with("field", "node")
+                .with("reason", "required")
+                .with("hint", "say which one is meant with --node"));
+        }
+        sets.pop().ok_or_else(|| self.no_retired_set(group, number, node))
+    }
+
+    fn no_retired_set(&self, group: &DataGroup, number: u32, node: Option<&NodeId>) -> Fault {
+        let place = node.map(|node| format!(" on {}", host_of(self, node))).unwrap_or_default();
+        let describe = |set: &RetiredSet<'_>| {
+            let copy = format!("{} on {}", set.number(), host_of(self, set.node));
+            // Only its node has the time of a standby.
+            if set.has_role(Role::Standby) {
+                return format!("{copy}, the standby");
+            }
+            format!("{copy}, of {}", set.retired_at)
+        };
+        let others = Vec::from_iter(self.retired_sets(group).iter().map(describe));
+        let hint = if others.is_empty() {
+            "only a standby, a move, a restore or a promotion leaves one; see `jaco volume ls`"
+                .to_owned()
+        } else {
+            format!("its other copies are {}", others.join("; "))
+        };
+        let message = format!("{} has no copy {number}{place} to promote", group.key);
+        let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
+        fault.with_name(&group.key).with("hint", hint)
+    }
+
+    /// Returns the copies with the data that an operation has replaced, until a later switch.
+    pub fn replaced_set(&self, operation: &DataOperation) -> Option<RetiredSet<'_>> {
+        if operation.phase != DataPhase::Succeeded || !operation.overwritten().is_empty() {
+            return None;
+        }
+        let group = self.group(&operation.group)?;
+        let incoming = self.volume_copies.get(*operation.incoming().first()?)?;
+        let mut sets = self.retired_sets(&group);
+        let lost = operation.as_promotion().and_then(|work| work.lost.as_ref());
+        let is_unrefreshed = self.whole_standby(&group.key).is_some_and(|place| place.awaits_ready);
+        let is_replaced = |set: &RetiredSet<'_>| match lost {
+            Some(lost) => {
+                *set.node == lost.node
+                    && set.copies.iter().all(|copy| copy.changed_at == incoming.changed_at)
+            }
+            None => {
+                set.retired_at == incoming.changed_at
+                    && (is_unrefreshed || !set.has_role(Role::Standby))
+            }
+        };
+        sets.retain(|set| incoming.role == Role::Primary && is_replaced(set));
+        // After a move, the new node may have retired some older data of its own.
+        sets.into_iter().max_by_key(|set| *set.node != operation.node)
+    }
+
+    /// Returns the command that promotes the data which an operation has replaced.
+    pub fn undo_command(&self, operation: &DataOperation) -> Option<String> {
+        let replaced = self.replaced_set(operation)?;
+        let group = self.group(&operation.group)?;
+        let arguments = arguments_for(&group.key);
+        let number = replaced.number();
+        let mut command = format!("jaco promote {arguments} --copy {number}");
+        let found = self.find_retired_set(&group, number, None);
+        let is_unambiguous = found.is_ok_and(|set| set.node == replaced.node);
+        if !is_unambiguous {
+            command += &format!(" --node {}", host_of(self, replaced.node));
+        }
+        Some(command)
+    }
+
+    /// Returns the reason why a retired copy never expires. The record of one that was retired below
+    /// feature level 7 has none, so the current revision counts too.
+    pub fn unsaved_files_of(&self, copy: &VolumeCopy) -> Option<Unsaved> {
+        if copy.role != Role::Retired {
+            return None;
+        }
+        copy.unsaved.or_else(|| {
+            let slot = Some(&copy.group.slot);
+            let group = self.find_group(&copy.group.deployment, &copy.part.service, slot).ok()?;
+            (!group.excluded_from(&copy.part).is_empty()).then_some(Unsaved::Excluded)
+        })
+    }
+}
+
+impl DataGroup {
+    /// Returns the patterns of `backup.exclude` that may match files of a part.
+    pub fn excluded_from(&self, part: &Part) -> Vec<&str> {
+        let patterns = self.backup.iter().flat_map(|backup| &backup.exclude).map(String::as_str);
+        patterns.filter(|pattern| may_match_below(pattern, &part.target)).collect()
+    }
+}
+
+/// Returns false only for an absolute pattern whose literal beginning leads away from `target`.
+fn may_match_below(pattern: &str, target: &str) -> bool {
+    let Some(absolute) = pattern.strip_prefix('/') else { return true };
+    let literal = absolute.split('/').take_while(|name| !name.contains(['*', '?', '[']));
+    let names = target.split('/').filter(|name| !name.is_empty());
+    literal.filter(|name| !name.is_empty()).zip(names).all(|(wanted, name)| wanted == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_absolute_pattern_can_miss_a_part() {
+        for pattern in ["*.log", "cache", "/data/db/tmp", "/data", "/*/db/x", "/data/d?/x", "/**/x"]
+        {
+            assert!(may_match_below(pattern, "/data/db"), "{pattern}");
+        }
+        for pattern in ["/logs", "/data/web/*", "/database"] {
+            assert!(!may_match_below(pattern, "/data/db"), "{pattern}");
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! The rules for deployments, their replicas and their resources.
+
+pub(crate) mod assessment;
+pub(crate) mod converged;
+pub(crate) mod deleted;
+pub(crate) mod dependency;
+pub(crate) mod deployment_status;
+pub(crate) mod eligible;
+pub(crate) mod file_time;
+pub(crate) mod given_up;
+pub(crate) mod goal;
+pub(crate) mod instances;
+pub(crate) mod lease;
+pub(crate) mod resource;
+pub(crate) mod retirement;
+pub(crate) mod stopped;
+pub(crate) mod template;

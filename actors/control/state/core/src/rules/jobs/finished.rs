@@ -1,0 +1,66 @@
+//! One-shots that have ended. Only a user's command runs them again.
+
+use crate::State;
+use crate::injected_bugs::{InjectedBug, is_injected};
+use jaco_model::entity::{Desired, Instance, InstanceState};
+use jaco_model::spec::{HealthcheckTest, RestartCondition};
+use jaco_model::{NodeId, level};
+use std::sync::Arc;
+
+impl State {
+    /// Returns true if the instance has completed, or has failed in the one attempt that
+    /// `restart: "no"` allows or in the last one of a job. It stays in its slot when its node is
+    /// drained, lost or removed.
+    pub fn is_finished(&self, instance: &Instance) -> bool {
+        let status = &instance.status;
+        let has_one_attempt = || {
+            self.spec_of(instance)
+                .is_some_and(|service| service.restart.condition == RestartCondition::None)
+        };
+        let has_ended = match status.state {
+            InstanceState::Completed => true,
+            InstanceState::Failed => {
+                (status.exit_code.is_some() && has_one_attempt()) || self.job_of(instance).is_some()
+            }
+            _ => false,
+        };
+        // The drain of an older member waits until the node has no instance at all.
+        let is_supported =
+            || self.feature_level().max(self.supported_level()) >= level::LASTING_COMPLETION;
+        has_ended
+            && instance.desired == Desired::Run
+            && status.in_place_done >= instance.in_place
+            && is_supported()
+    }
+
+    /// Returns true if the instance accepted connections, and is no job. A passed check or a
+    /// declared port also counts, because open ports are only reported for containers without a
+    /// check.
+    pub(crate) fn is_server(&self, instance: &Instance) -> bool {
+        let Some((spec, service)) = self.specs_of(instance) else { return false };
+        let healthcheck = service.container.healthcheck.as_ref();
+        let mut targets = spec.routes.iter().filter_map(|route| route.target.as_ref());
+        let is_declared = service.probe.is_some()
+            || healthcheck.is_some_and(|check| check.test != HealthcheckTest::Disabled)
+            || service.ports.iter().any(|port| port.published.is_some())
+            || targets.any(|target| target.service == service.name);
+        let status = &instance.status;
+        let has_served = !status.listening.is_empty() || (is_declared && status.was_ready());
+        has_served
+            && spec.job(service).or_else(|| self.job_of(instance)).is_none()
+            && !is_injected(InjectedBug::CompletedServers)
+    }
+
+    /// Returns the instances that keep a node from being drained.
+    pub fn unfinished_on<'a>(
+        &'a self,
+        node: &NodeId,
+    ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
+        self.instances_on(node).filter(|instance| !self.is_finished(instance))
+    }
+
+    /// Returns true if the instance stays in the state when its node is removed.
+    pub(crate) fn outlives_node(&self, instance: &Instance) -> bool {
+        self.feature_level() >= level::LASTING_COMPLETION && self.is_finished(instance)
+    }
+}
