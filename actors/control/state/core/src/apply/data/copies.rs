@@ -23,7 +23,7 @@ pub(super) fn next_number(state: &State, name: &str) -> u32 {
     let recorded = state.copies_named(name).map(|copy| copy.key.number.saturating_add(1));
     let reported = state.data_operations.values().filter_map(|operation| free(operation));
     let hindrances = state.standbys.values().filter_map(|standby| standby.fault.as_ref());
-    recorded.chain(reported).chain(hindrances.filter_map(free_number)).fold(1, u32::max)
+    recorded.chain(reported).chain(hindrances.filter_map(Fault::free_copy)).fold(1, u32::max)
 }
 
 /// Adds a `filling` copy on `node` for each destination. Returns each with the part that fills it.
