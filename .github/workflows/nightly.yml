@@ -52,4 +52,5 @@ jobs:
           PROPTEST_RNG_SEED: ${{ github.run_id }}
         run: >
           cargo test --no-fail-fast --package 'jaco-*-core' --package jaco-state
+          --package jaco-queries --package jaco-reports
           --package jaco-scheduler --package jaco-wire

@@ -9,6 +9,7 @@ use jaco_kit::Clock;
 use jaco_model::NodeId;
 use jaco_model::entity::SecretKey;
 use jaco_model::spec::{DnsProvider, SecretText};
+use jaco_reports::shown_settings;
 use jaco_state::State;
 
 /// The values that ACME has on this node.
@@ -37,7 +38,7 @@ impl AcmeSetup {
     /// Returns these values with those of the cluster in their place.
     pub(crate) fn overridden(&self, state: &State, opened: &OpenedSettings) -> AcmeSetup {
         let mut setup = self.clone();
-        setup.config.apply_acme_settings(&state.shown_settings());
+        setup.config.apply_acme_settings(&shown_settings(state));
         let driver = &mut setup.driver;
         for (key, record) in &state.secret_settings {
             match (SecretKey::parse(key), opened.value_of(record)) {

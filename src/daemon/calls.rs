@@ -73,8 +73,9 @@ pub(crate) fn table(
     let states = channels.state.subscribe();
     let progress = Arc::new(move |instance| jaco_inspect::await_start(states.clone(), instance));
     let states = channels.state.subscribe();
-    let explain_stop =
-        Arc::new(move |instance: &InstanceId| states.borrow().explain_stop(instance));
+    let explain_stop = Arc::new(move |instance: &InstanceId| {
+        jaco_reports::explain_stop(&states.borrow(), instance)
+    });
     channels.sessions.register(&mut handlers, engine, &content.images, progress, explain_stop);
     content.store.register(&mut handlers);
     content.images.register(&mut handlers);

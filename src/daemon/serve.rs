@@ -25,6 +25,7 @@ use jaco_kit::{Branch, Clock, Supervisor, task};
 use jaco_membership::{AddressWatcher, Cluster, Exit, Host};
 use jaco_membership_core::Life;
 use jaco_raft::{Disk, HostDisk, Space};
+use jaco_reports::shown_settings;
 use jaco_runtime::DriverHandle;
 use shutdown::End;
 use std::error::Error;
@@ -323,7 +324,7 @@ impl Daemon {
         let is_member = matches!(*self.channels.membership.borrow(), Membership::Member { .. });
         let (Life::Member(member), true) = (&self.life, is_member) else { return };
         let state = member.hub.state();
-        let settings = state.shown_settings();
+        let settings = shown_settings(&state);
         if state.cluster.is_none() || settings == self.settings {
             return;
         }

@@ -12,6 +12,7 @@ use jaco_model::{Fault, WallMs};
 use jaco_notify::{Message, Origin};
 use jaco_notify_core::{Alert, Input};
 use jaco_peers::rpc::{Call, DecodeError, Method, Payload};
+use jaco_queries::cluster_channels;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -83,7 +84,7 @@ impl StatusChannels {
                 .insert(name, AlertChannel { kind: channel.kind().into(), channel: Ok(channel) });
         }
         let state = self.state.borrow().clone();
-        for (name, record) in state.cluster_channels() {
+        for (name, record) in cluster_channels(&state) {
             let channel = updates.borrow().value_of(record).and_then(|value| match value {
                 SecretValue::Channel(channel) => Ok(channel),
                 _ => Err(format!("{} is not a channel", record.key)),

@@ -12,6 +12,7 @@ use jaco_model::entity::{Defect, NodeStatus};
 use jaco_model::{Fault, NodeId};
 use jaco_netmesh_core::PathCondition;
 use jaco_peers::rpc::{Call, Method};
+use jaco_queries::{forwarding_targets, is_container_address};
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddrV4;
@@ -48,7 +49,7 @@ impl ReachContainers {
         from: NodeId,
     ) -> Result<Option<bool>, Fault> {
         let mut targets = self.0;
-        targets.retain(|target| state.is_container_address(&from, *target.ip()));
+        targets.retain(|target| is_container_address(&state, &from, *target.ip()));
         targets.truncate(TARGETS_MAX);
         let answers = join_all(targets.into_iter().map(answers_from_afar)).await;
         Ok(answers.into_iter().flatten().max())
@@ -112,7 +113,7 @@ impl Hub {
         let state = self.state();
         let me = self.inner.borrow().me.clone();
         let mut targets = Vec::new();
-        for target in state.forwarding_targets(&me).take(TARGETS_MAX) {
+        for target in forwarding_targets(&state, &me).take(TARGETS_MAX) {
             if answers_ping(target).await == Some(true) {
                 targets.push(target);
             }

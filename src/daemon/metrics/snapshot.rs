@@ -6,6 +6,7 @@
 use jaco_ingress::{PortCounts, StatsSnapshot};
 use jaco_ingress_core::ListenKey;
 use jaco_proxy::RetiredProxy;
+use jaco_queries::serving_wildcard;
 use jaco_state::{State, Wildcards, acme_domains};
 use metrics::{counter, gauge};
 use std::collections::BTreeMap;
@@ -105,9 +106,9 @@ pub(super) fn record_certificates(state: &State) {
         {
             let domain = certificate.domain.as_str();
             // A certificate superseded by a wildcard is not renewed; report the wildcard's expiry.
-            let wildcard = wanted
-                .get(domain)
-                .and_then(|request| wildcards.serving(state, domain, &request.owner)?.validity);
+            let wildcard = wanted.get(domain).and_then(|request| {
+                serving_wildcard(&wildcards, state, domain, &request.owner)?.validity
+            });
             let end = wildcard.map_or(issued.not_after, |(_, end)| end);
             gauge!("jaco_cert_expiry_timestamp_seconds", "domain" => domain.to_owned())
                 .set((end.0 / 1_000) as f64);

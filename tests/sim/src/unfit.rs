@@ -169,7 +169,7 @@ fn deploy_next_revision(world: &mut World, state: &State) {
     let name = DeploymentName::from(DEPLOYMENT);
     let is_busy = world.requests.open().any(|request| request.owner == Owner::Operator);
     let revision = revision_of(state);
-    let is_rolling = revision.0 > 0 && !jaco_state::is_converged(state, &name, revision);
+    let is_rolling = revision.0 > 0 && !jaco_reports::is_converged(state, &name, revision);
     if !is_busy && !is_rolling {
         // More replicas than hosts, so that each host would get one.
         let command = Command::Apply(Box::new(apply(&name, 0, revision.0, 6, None)));

@@ -17,7 +17,7 @@ use jaco_kit_core::OpId;
 use jaco_model::WallMs;
 use jaco_model::entity::SecretKey;
 use jaco_model::spec::{Challenge, DnsProvider, SecretText};
-use jaco_state::ReachProbe;
+use jaco_queries::ReachProbe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex};

@@ -6,7 +6,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper::header::{CONNECTION, HOST, USER_AGENT};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use jaco_state::ReachProbe;
+use jaco_queries::ReachProbe;
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::io;

@@ -35,6 +35,7 @@ use jaco_model::command::{Command, RestartTarget};
 use jaco_model::entity::{DataOperation, ImagePin};
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeName, Revision};
+use jaco_reports::deletion_obstacle;
 use jaco_state::{State, being_deleted};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -119,7 +120,7 @@ fn with_deletion_obstacle(
     mut error: ApiError,
 ) -> ApiError {
     for fault in error.faults_mut().filter(|fault| fault.is_during_deletion()) {
-        if let Some(obstacle) = cluster.states.current().deletion_obstacle(name) {
+        if let Some(obstacle) = deletion_obstacle(&cluster.states.current(), name) {
             fault.details.extend(obstacle.details);
             fault.details.insert("reason".to_owned(), obstacle.message);
         }

@@ -9,10 +9,11 @@ use jaco_endpoints::{GetCertificate, ListCertificates};
 use jaco_model::pem_bundle::Leaf;
 use jaco_model::spec::{DeploymentSpec, TlsMode};
 use jaco_model::{DeploymentName, WallMs};
-use jaco_state::{
-    CertificateRow, CertificateStatus, DeploymentRoute, State, Wildcards,
-    certificates as certificates_of, custom_certificate_alarm, domain_owner, routed_specs,
+use jaco_reports::{
+    CertificateRow, CertificateStatus, certificates as certificates_of, custom_certificate_alarm,
+    serving_or_pending_wildcard,
 };
+use jaco_state::{DeploymentRoute, State, Wildcards, domain_owner, routed_specs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -104,7 +105,7 @@ fn wildcard(
     cache: &CertificateCache,
     now: WallMs,
 ) -> Option<CertificateView> {
-    let wildcard = wildcards.serving_or_pending(state, domain, &owner.name, now)?;
+    let wildcard = serving_or_pending_wildcard(wildcards, state, domain, &owner.name, now)?;
     let view = match wildcard.tls {
         TlsMode::Own(secret) => {
             let text = wildcard.owner.secrets.get(secret);

@@ -93,7 +93,7 @@ async fn cluster_view(api: &Api, leader: Option<&NodeId>, caller: &Caller) -> Cl
         }),
         free_bind_paths: api.config.admission.bind_paths.clone(),
         requires_label: api.config.admission.requires_label,
-        freed_ports: state.freed_ports(),
+        freed_ports: jaco_queries::freed_ports(&state),
         children: api.backend.children(),
         proxy: api.backend.proxy(),
         features: Some(features(&state, api.config.auto_feature_level)),

@@ -13,6 +13,8 @@ use jaco_kit::Clock;
 use jaco_model::access::Rights;
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_queries::{quorum_lost, reaches_majority};
+use jaco_reports::{with_defects, without_leader};
 use jaco_state::State;
 use std::fmt;
 use std::sync::Arc;
@@ -92,10 +94,10 @@ impl Cluster {
             return None;
         }
         let state = self.states.unfiltered();
-        if state.reaches_majority(&suspects) {
+        if reaches_majority(&state, &suspects) {
             return Some(Fault::new(ErrorCode::NoLeader, "this node has no contact with a leader"));
         }
-        Some(state.quorum_lost(&suspects))
+        Some(quorum_lost(&state, &suspects))
     }
 
     /// Returns `state` as it may be shown to users, and the reason if it may be out of date.
@@ -103,7 +105,7 @@ impl Cluster {
         let state = self.with_own_defects(state);
         let Some(cause) = self.missing_leader() else { return (state, None) };
         let suspects = self.backend.peer_reachability().suspects;
-        (Arc::new(state.without_leader(&cause, &suspects)), Some(cause))
+        (Arc::new(without_leader(&state, &cause, &suspects)), Some(cause))
     }
 
     /// Adds the defects that this node has found in itself, for display.
@@ -111,7 +113,7 @@ impl Cluster {
         let found = self.backend.peer_reachability().own_defects;
         match &*self.membership.borrow() {
             Membership::Member { node, .. } if !found.is_empty() => {
-                Arc::new(state.with_defects(node, &found))
+                Arc::new(with_defects(&state, node, &found))
             }
             _ => state,
         }

@@ -11,6 +11,8 @@ use jaco_endpoints::{DeleteDeployment, PlanDelete};
 use jaco_model::DeploymentName;
 use jaco_model::command::Command;
 use jaco_model::entity::Role;
+use jaco_queries::closed_routes;
+use jaco_reports::nodes_to_clear;
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,8 +50,8 @@ impl Handle for PlanDelete {
 /// Describes a removal that is about to begin.
 fn view(api: &Api, state: &State, deployment: &DeploymentName, with_volumes: bool) -> DeletedView {
     let current = state.current(deployment);
-    let closed = current.map(|record| state.closed_routes(&record.spec, None, &|_| true));
-    let nodes = state.nodes_to_clear(deployment, with_volumes);
+    let closed = current.map(|record| closed_routes(state, &record.spec, None, &|_| true));
+    let nodes = nodes_to_clear(state, deployment, with_volumes);
     let hosts: BTreeSet<String> = nodes.into_iter().map(|node| host_of(state, node)).collect();
     let mut view = DeletedView {
         deployment: deployment.to_string(),

@@ -19,6 +19,7 @@ use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{AuditEvent, AuditType, Deployment, RevisionRecord};
 use jaco_model::spec::REPLICAS_MAX;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, WallMs};
+use jaco_queries::scale_overrides;
 use jaco_state::{DeploymentStatus, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -152,7 +153,7 @@ pub(crate) fn applied(
         status,
         rollback: None,
         started: Vec::new(),
-        overrides: state.overrides(deployment),
+        overrides: scale_overrides(&state, deployment),
         restored_revision: restored.map(|revision| revision.0),
         services: Vec::new(),
         uploads: state
@@ -252,7 +253,7 @@ pub(crate) fn revision(state: &State, record: &RevisionRecord) -> RevisionView {
         images: digests,
         summary: record.summary.clone(),
         changes: changes(state, record),
-        earlier_versions: Vec::from_iter(state.earlier_versions(record)),
+        earlier_versions: Vec::from_iter(jaco_queries::earlier_versions(state, record)),
     }
 }
 

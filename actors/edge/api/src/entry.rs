@@ -9,6 +9,8 @@ use jaco_endpoints::view::EntryPortsView;
 use jaco_model::command::Command;
 use jaco_model::entity::EntryHost;
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, prose};
+use jaco_queries::{check_entry_hosts, entry_address};
+use jaco_reports::entry_interface;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +36,7 @@ pub(crate) async fn check_change(api: &Api, command: &Command) -> ApiResult<()> 
             Err(_) => _ = silent.insert(&node.name),
         }
     }
-    let Err(fault) = state.check_entry_hosts(set, &hosts) else {
+    let Err(fault) = check_entry_hosts(&state, set, &hosts) else {
         return check_new_address_is_free(api, &state, &hosts).await;
     };
     if silent.is_empty() {
@@ -51,11 +53,11 @@ async fn check_new_address_is_free(
     hosts: &BTreeMap<NodeId, EntryHost>,
 ) -> ApiResult<()> {
     let state = api.state()?;
-    let is_working = state.entry_interface().is_some();
+    let is_working = entry_interface(&state).is_some();
     if !is_working {
         return Ok(());
     }
-    let Some((old, new)) = state.entry_address().zip(preview.entry_address()) else {
+    let Some((old, new)) = entry_address(&state).zip(entry_address(preview)) else {
         return Ok(());
     };
     for address in new.all().filter(|address| !old.contains(*address)) {
@@ -73,7 +75,7 @@ async fn check_new_address_is_free(
 
 /// Returns the ports of all deployments or of one, while a node has the entry's address.
 pub(crate) fn ports(state: &State, deployment: Option<&DeploymentName>) -> Option<EntryPortsView> {
-    state.entry_interface()?;
+    entry_interface(state)?;
     let specs = jaco_state::routed_specs(state)
         .filter(|spec| deployment.is_none_or(|name| spec.name == *name));
     let ports = specs.flat_map(|spec| spec.services.values()).flat_map(|service| &service.ports);

@@ -16,6 +16,7 @@ use jaco_endpoints::{ApproveFollow, ListFollows, PauseFollow, RemoveFollow, Resu
 use jaco_model::command::{Command, FollowChange};
 use jaco_model::image::canonical_reference;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_queries::is_backing_up_for;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -60,7 +61,7 @@ fn add_poll(view: &mut FollowView, poll: &FollowPoll) {
 fn reason_for_wait(state: &State, view: &FollowView) -> Option<Fault> {
     let name = DeploymentName::new(&view.deployment);
     let branch = if view.git.is_some() { state.follows.get(&name) } else { None };
-    if branch.is_some_and(|follow| state.is_backing_up_for(follow)) {
+    if branch.is_some_and(|follow| is_backing_up_for(state, follow)) {
         return Some(Fault::new(ErrorCode::Conflict, "the head waits for a backup of the data"));
     }
     if !state.is_rolling_out(&name) {

@@ -10,6 +10,7 @@ use jaco_endpoints::{GetRoute, ListRoutes};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Desired, Instance, NodeStatus};
 use jaco_model::spec::{DeploymentSpec, RouteSpec, TlsMode};
+use jaco_reports::lacks_auth_service;
 use jaco_state::{DeploymentRoute, State, domain_owner};
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ fn row(state: &State, spec: &DeploymentSpec, route: &RouteSpec) -> RouteRow {
     let auth = route.options.forward_auth.as_deref();
     let (ready, total) = if spec.is_dashboard() {
         (dashboard_servers(state), state.nodes.len())
-    } else if auth.is_some_and(|auth| state.lacks_auth_service(spec, auth)) {
+    } else if auth.is_some_and(|auth| lacks_auth_service(state, spec, auth)) {
         (0, upstreams.len())
     } else {
         (upstreams.iter().filter(is_ready).count(), upstreams.len())

@@ -7,6 +7,7 @@ use jaco_endpoints::ResetKeys;
 use jaco_endpoints::view::ResetKeysView;
 use jaco_model::WallMs;
 use jaco_model::command::{Command, ResourceChange};
+use jaco_queries::content_names;
 use std::sync::Arc;
 
 impl Handle for ResetKeys {
@@ -15,7 +16,7 @@ impl Handle for ResetKeys {
         let store = &api.content;
         let view = ResetKeysView {
             reset: !self.body.dry_run,
-            lost: Vec::from_iter(state.content_names(|_| true)),
+            lost: Vec::from_iter(content_names(&state, |_| true)),
         };
         if self.body.dry_run {
             store.check_keys_lost().await?;

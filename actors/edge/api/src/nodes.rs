@@ -19,6 +19,7 @@ use jaco_endpoints::{
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::{Capacity, Defect, Leaving, Node, Role};
 use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_reports::is_drained;
 use jaco_state::State;
 use std::future::ready;
 use std::sync::Arc;
@@ -310,7 +311,7 @@ fn row(state: &State, node: &Node, contacts: &PeerReachability) -> NodeView {
         last_contact_seconds: contacts.ages.get(&node.id).map(Duration::as_secs),
         down_since: node.down_since().map(rfc3339),
         flapping_until: flapping_until.map(rfc3339),
-        constraint_violated: jaco_state::misplaced_replicas(state, node)
+        constraint_violated: jaco_reports::misplaced_replicas(state, node)
             .iter()
             .map(ToString::to_string)
             .collect(),
@@ -338,7 +339,7 @@ pub(crate) fn conditions(
     if node.steadiness.damped_until(state.cluster_time()).is_some() {
         conditions.push(NodeCondition::Flapping);
     }
-    if state.is_drained(node) {
+    if is_drained(state, node) {
         conditions.push(NodeCondition::Drained);
     } else if node.drain.is_some() {
         conditions.push(NodeCondition::Draining);

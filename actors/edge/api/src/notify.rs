@@ -8,6 +8,7 @@ use crate::response::{ApiResult, not_found};
 use futures_util::future::join_all;
 use jaco_endpoints::{ChannelTestView, TestChannels};
 use jaco_model::{ErrorCode, Fault, level};
+use jaco_queries::cluster_channels;
 use std::sync::Arc;
 
 const CLUSTER_HINT: &str =
@@ -34,7 +35,7 @@ impl Handle for TestChannels {
             return Err(fault.suggesting(name, own.keys().map(String::as_str)).into());
         }
         let channels = api.backend.test_channels(only).await;
-        own.retain(|name, _| state.cluster_channels().all(|(shared, _)| shared != name));
+        own.retain(|name, _| cluster_channels(&state).all(|(shared, _)| shared != name));
         let others = || state.nodes.values().filter(|other| other.id != me);
         let replies = join_all(others().map(|other| api.backend.channel_digests(&other.id))).await;
         let mut warnings = Vec::new();
@@ -44,7 +45,7 @@ impl Handle for TestChannels {
             match reply {
                 Ok(mut theirs) => {
                     // A node that is a moment behind gets the cluster's channels by itself.
-                    for (name, _) in state.cluster_channels() {
+                    for (name, _) in cluster_channels(&state) {
                         if theirs.get(name).is_some_and(String::is_empty) {
                             let what = format!("cannot open the cluster's channel {name}");
                             warnings.push(about(ErrorCode::StorageFailed, what));

@@ -232,7 +232,7 @@ fn group(state: &State, group: &DataGroup) -> OverviewGroup {
         target: group.backup.as_ref().map(|backup| backup.to.clone()),
         last_backup: last.map(|backup| backup.time.to_string()),
         last_size: last.map(|backup| backup.size),
-        next_backup: state.next_backup(group).map(|time| time.to_string()),
+        next_backup: jaco_reports::next_backup(state, group).map(|time| time.to_string()),
         operation: operation.map(|operation| OperationKind::from(&operation.work)),
         phase: operation.map(|operation| operation.phase.into()),
     }

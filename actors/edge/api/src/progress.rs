@@ -6,7 +6,8 @@ use jaco_endpoints::view::{ServiceProgress, WaitFor};
 use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::{Fault, Millis};
-use jaco_state::{Assessment, Goal, State, Verdict, host_of, wanted_count};
+use jaco_reports::{Goal, waiver_of};
+use jaco_state::{Assessment, State, Verdict, host_of, wanted_count};
 use std::collections::BTreeMap;
 
 /// Returns the progress of the goal's services. `stale` is the reason why `state` may be out of
@@ -24,7 +25,7 @@ pub(crate) fn service_progress(
         let mut view = ServiceProgress { name, wanted, ..ServiceProgress::default() };
         let mut doing: BTreeMap<String, u32> = BTreeMap::new();
         let replicas = goal.replicas(state, service);
-        let waiver = state.waiver(goal.deployment, &service.name);
+        let waiver = waiver_of(state, goal.deployment, &service.name);
         let is_scheduled = service.is_scheduled() && replicas.is_empty();
         // The CLI prints this note instead of the counts.
         view.doing.extend(waiver.or(is_scheduled.then_some("scheduled")).map(str::to_owned));

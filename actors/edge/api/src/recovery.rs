@@ -14,6 +14,7 @@ use jaco_endpoints::{DiscardLog, RecoverCluster, ResumeCluster, TakeBackup, Uplo
 use jaco_model::command::Command;
 use jaco_model::entity::{BackupSchedule, ClusterBackup, Node};
 use jaco_model::{NodeId, level};
+use jaco_reports::cluster_backup_status;
 use jaco_state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,7 +100,7 @@ pub(crate) fn backup_rows(api: &Api, state: &State, caller: &Caller) -> Vec<Back
     }
     let mut rows = Vec::from_iter(state.nodes.values().filter_map(row));
     rows.sort_by(|a, b| a.host.cmp(&b.host));
-    if let Some(schedule) = state.cluster_backup_status() {
+    if let Some(schedule) = cluster_backup_status(state) {
         let row = backup_row(ClusterBackup::SUBJECT, schedule);
         rows.insert(0, BackupRow { cluster_wide: true, ..row });
     }

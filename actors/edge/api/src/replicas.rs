@@ -13,6 +13,8 @@ use jaco_model::command::{Command, Reply};
 use jaco_model::entity::{Instance, InstanceState, Replica, Slot, Transition};
 use jaco_model::spec::{PortSpec, Protocol};
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
+use jaco_queries::stopped_services;
+use jaco_reports::waiver_of;
 use jaco_state::{State, Verdict, assess, assess_instance};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,7 +61,7 @@ impl Handle for Restart {
             let deployment = target.deployment(&state).unwrap_or_else(|| "".into());
             let command =
                 Command::Restart { target: target.restart()?, in_place: self.body.in_place };
-            let mut started = state.stopped_services(&deployment);
+            let mut started = stopped_services(&state, &deployment);
             if !started.is_empty() {
                 let after = api.preview(&command)?;
                 started.retain(|service| !after.is_stopped(&deployment, &service.as_str().into()));
@@ -253,7 +255,7 @@ fn kept_run(state: &State, instance: &Instance) -> Option<Fault> {
     } else {
         return None;
     };
-    let waiver = state.waiver(&instance.deployment, &instance.service)?;
+    let waiver = waiver_of(state, &instance.deployment, &instance.service)?;
     let message = format!("it {verb} for revision {}; a new run was {waiver}", instance.revision);
     Some(Fault::new(ErrorCode::RunSkipped, message))
 }
@@ -265,7 +267,7 @@ fn waived(
     service: &ServiceName,
     last: Option<&Fault>,
 ) -> Option<Fault> {
-    let waiver = state.waiver(deployment, service)?;
+    let waiver = waiver_of(state, deployment, service)?;
     let again = format!("`jaco restart {deployment}/{service}` runs it again");
     let last =
         last.map(|fault| format!(", and counts as done; its last run: {}; {again}", fault.message));

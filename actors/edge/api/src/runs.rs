@@ -13,6 +13,7 @@ use jaco_endpoints::{CancelRun, GetRun, ListRuns, RunsQuery};
 use jaco_model::command::{Command, Reply, RunChange};
 use jaco_model::entity::{Run, Trigger};
 use jaco_model::{DeploymentName, Fault, Generation, InstanceId, RunId, ServiceName, WallMs};
+use jaco_reports::shown_run;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -121,7 +122,7 @@ fn next_time(state: &State, run: &Run, now: WallMs) -> Option<String> {
 
 /// Leaves out the command and the environment, which a `read` token may not see.
 pub(crate) fn view(state: &State, run: &Run, next_at: Option<String>) -> RunView {
-    let (shown, fault) = state.shown_run(run);
+    let (shown, fault) = shown_run(state, run);
     let time = match run.trigger {
         Trigger::Revision | Trigger::Command => None,
         Trigger::Schedule { time, .. } => time,

@@ -11,6 +11,7 @@ use jaco_model::command::RunChange;
 use jaco_model::entity::ScheduleKey;
 use jaco_model::spec::{DeploymentSpec, Schedule};
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_reports::{last_run, schedule_problem};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -164,9 +165,9 @@ fn view(state: &State, key: &ScheduleKey, schedule: &Schedule, now: WallMs) -> S
         expression: schedule.expression.clone(),
         timezone: schedule.timezone.clone(),
         paused: is_paused(state, key),
-        last: state.last_run(key).map(|run| runs::view(state, run, next.first().cloned())),
+        last: last_run(state, key).map(|run| runs::view(state, run, next.first().cloned())),
         next,
-        problem: state.schedule_problem(key),
+        problem: schedule_problem(state, key),
     }
 }
 

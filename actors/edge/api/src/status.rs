@@ -17,6 +17,7 @@ use jaco_endpoints::view::{
 };
 use jaco_endpoints::{GetStatus, ListAddresses, RunsQuery};
 use jaco_model::entity::{Deployment, RolloutState};
+use jaco_queries::{scale_overrides, stopped_services};
 use jaco_state::State;
 use jaco_why::{PortCheck, PortReport};
 use std::sync::Arc;
@@ -173,13 +174,13 @@ pub(crate) fn deployment_row(
         code: details.remove("reason"),
         message: details.remove("message"),
         details,
-        failure: jaco_state::last_failure(state, &deployment.name),
+        failure: jaco_reports::last_failure(state, &deployment.name),
         status_details: status.details,
         wanted: status.wanted,
         running: status.running,
         rollout: rollout_view(state, deployment),
-        stopped: state.stopped_services(&deployment.name),
-        overrides: state.overrides(&deployment.name),
+        stopped: stopped_services(state, &deployment.name),
+        overrides: scale_overrides(state, &deployment.name),
         moves: move_views(state, deployment),
         standbys: jaco_api_core::standbys::views(state, &deployment.name),
     };

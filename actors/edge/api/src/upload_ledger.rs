@@ -8,6 +8,7 @@ use crate::caller::Caller;
 use crate::cluster_handle::Cluster;
 use crate::response::ApiResult;
 use jaco_model::{ContentId, ErrorCode, Fault, TokenId, WallMs};
+use jaco_queries::own_content;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -114,7 +115,7 @@ impl Cluster {
             named.retain(|id| !account.content.contains_key(*id));
         });
         for deployment in state.deployments.keys().filter(|name| caller.rights.deploys(name)) {
-            let own = state.own_content(deployment);
+            let own = own_content(state, deployment);
             named.retain(|id| !own.contains(id));
         }
         named.first().map_or(Ok(()), |id| {

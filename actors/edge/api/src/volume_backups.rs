@@ -37,6 +37,7 @@ use jaco_endpoints::{
 use jaco_model::command::{Command, DataChange};
 use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::{ErrorCode, Fault};
+use jaco_queries::lacks_backup_container;
 use source::{Source, backup_view};
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ impl Handle for BackUpVolumes {
                 let key = group.key.to_string();
                 warnings.extend(same_node_warning(&whole, &backup.to, &key, node));
             }
-            if whole.lacks_backup_container(&group) {
+            if lacks_backup_container(&whole, &group) {
                 warnings.extend(operations::omission(&group));
             }
             Ok((command(DataChange::BackUp { group: group.key }), warnings))

@@ -19,7 +19,8 @@ use jaco_endpoints::{Wait, WaitQuery};
 use jaco_kit::{Clock, doubled};
 use jaco_model::entity::{Deployment, RevisionStatus, RolloutState};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName};
-use jaco_state::{Goal, State};
+use jaco_reports::{Goal, unawaited_notices};
+use jaco_state::State;
 use jaco_why::{PortCheck, PortReport};
 use std::sync::Arc;
 use std::time::Duration;
@@ -297,7 +298,7 @@ impl Watcher {
     }
 
     fn rollback_warnings(&self, state: &State) -> Vec<Warning> {
-        state.rollback_warnings(&self.name, &|other| self.api.states.shows(other))
+        jaco_reports::rollback_warnings(state, &self.name, &|other| self.api.states.shows(other))
     }
 
     /// Returns what a reached goal does not show: jobs that a rollback has not undone, and services
@@ -307,7 +308,7 @@ impl Watcher {
             return Vec::new();
         }
         let mut warnings = self.rollback_warnings(state);
-        warnings.extend(state.unawaited_notices(&self.name));
+        warnings.extend(unawaited_notices(state, &self.name));
         let service = self.service.as_ref().map(ServiceName::as_str);
         warnings.retain(|warning| service.is_none() || warning.service() == service);
         warnings

@@ -9,6 +9,7 @@ use crate::take::{Backups, Source};
 use jaco_endpoints::view::BackupImages;
 use jaco_model::command::Command;
 use jaco_model::{Fault, WallMs};
+use jaco_queries::due_cluster_backup;
 use jaco_state::BackupSettings;
 use jaco_targets::Patience;
 
@@ -28,14 +29,14 @@ impl Backups {
     async fn take_if_due(&self) -> Option<Command> {
         let node = self.member.me()?;
         let now = self.member.time_as_leader()?;
-        self.member.states().borrow().due_cluster_backup(now)?;
+        due_cluster_backup(&self.member.states().borrow(), now)?;
         // A leader that is new or cut off may lack the report of another.
         let source = self.member.source().await.ok()?;
         if source.leader.as_ref() != Some(&node) {
             return None;
         }
         let state = source.state.clone();
-        let due = state.due_cluster_backup(now)?;
+        let due = due_cluster_backup(&state, now)?;
         let outcome = self.store_in_target(source, state.backup_settings()?, due).await;
         let failure = outcome.err().map(|fault| fault.message);
         if let Some(error) = &failure {

@@ -4,6 +4,7 @@ use crate::unpack::Head;
 use jaco_model::WallMs;
 use jaco_model::entity::SecretKey;
 use jaco_model::spec::{Challenge, EntrySettings};
+use jaco_queries::{cluster_channels, cluster_providers, take_over_commands};
 use jaco_state::{State, host_of};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -86,7 +87,7 @@ impl Report {
                 .map(|service| format!("{}/{service}", record.spec.name))
         });
         let tokens = state.tokens.values().filter(|token| token.is_live(now));
-        let outward = state.cluster_channels().chain(state.cluster_providers());
+        let outward = cluster_channels(state).chain(cluster_providers(state));
         Report {
             epoch: state.lineage().epoch,
             waiting: waiting.collect(),
@@ -94,7 +95,7 @@ impl Report {
             tokens: tokens.map(|token| token.identity.to_string()).collect(),
             settings: Vec::from_iter(settings(head)),
             channels_and_providers: outward.map(|(_, setting)| setting.key.clone()).collect(),
-            take_over: head.state.take_over_commands(),
+            take_over: take_over_commands(&head.state),
             entry_command: EntrySettings::command_for(&head.cluster.settings),
             ..Report::of(head)
         }
@@ -119,7 +120,7 @@ fn settings(Head { state, cluster, .. }: &Head) -> BTreeSet<String> {
     }
     for (domain, certificate) in jaco_state::acme_domains(state) {
         if let Challenge::Dns(name) = &certificate.challenge
-            && jaco_state::deployment_dns_provider(state, name).is_none()
+            && jaco_queries::deployment_dns_provider(state, name).is_none()
             && !is_stored(SecretKey::Provider(name))
         {
             settings.insert(format!("acme_dns.{name}, for {domain}"));

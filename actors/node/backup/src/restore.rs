@@ -79,7 +79,8 @@ pub fn restore(
 
 fn recovery(Head { meta, state, .. }: &Head, lineage: Lineage) -> Recovery {
     let terms = vec![(meta.snapshot_term, meta.snapshot_index)];
-    let from = LogOutline { commit: meta.snapshot_index, audited: state.audited(), terms };
+    let from =
+        LogOutline { commit: meta.snapshot_index, audited: jaco_queries::audited(state), terms };
     Recovery { lineage, kind: RecoveryKind::Restore, from, absent: [].into() }
 }
 

@@ -19,6 +19,7 @@ use jaco_kit::{Entropy, task};
 use jaco_membership::Host;
 use jaco_model::entity::{BackupSchedule, ClusterMeta, ImagePin, StoredImage};
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId, WallMs};
+use jaco_queries::{content_names, content_of_every_node};
 use jaco_raft_core::{Members, Position};
 use jaco_state::{State, host_of};
 use jaco_targets::{Patience, Targets};
@@ -239,7 +240,7 @@ impl Backups {
         }
         meta.content_bytes += content.values().sum::<u64>();
         if !lacking.is_empty() {
-            meta.missing.extend(state.content_names(|id| lacking.contains(id)));
+            meta.missing.extend(content_names(&state, |id| lacking.contains(id)));
         }
         Ok(Prepared { meta, source, recipients, local, content, exports })
     }
@@ -305,7 +306,7 @@ fn wanted_content(state: &State, images: BackupImages) -> BTreeMap<&ContentId, b
     let earlier = state.revisions.values().flat_map(|record| record.spec.files());
     let current = state.deployments.keys().filter_map(|name| state.current(name));
     let required = (current.flat_map(|record| record.spec.files()).map(|file| &file.content))
-        .chain(state.content_of_every_node())
+        .chain(content_of_every_node(state))
         .chain(stored.map(|image| &image.content));
     earlier.map(|file| (&file.content, false)).chain(required.map(|id| (id, true))).collect()
 }

@@ -8,6 +8,7 @@ use jaco_content::Local;
 use jaco_kit::error_chain;
 use jaco_model::entity::{ClusterMeta, StoredImage};
 use jaco_model::{ContentId, Fault};
+use jaco_queries::live_content;
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
@@ -70,7 +71,7 @@ impl<'a> Opened<'a> {
         let Opened { mut reader, head, .. } = self;
         let mut unpacked = Unpacked::default();
         let mut room = head.meta.content_bytes;
-        let mut unseen = head.state.live_content();
+        let mut unseen = live_content(&head.state);
         let mut images = head.meta.images.iter();
         let last = loop {
             let entry = reader.next_entry()?;

@@ -3,6 +3,7 @@
 use jaco_model::entity::{Keyring, NodeStatus};
 use jaco_model::spec::FileSource;
 use jaco_model::{ContentId, NodeId};
+use jaco_queries::{content_of_every_node, is_data_key_exposed, live_content};
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,12 +33,12 @@ pub(crate) fn assigned_content<'a>(state: &'a State, me: &NodeId) -> Vec<&'a Con
     let files = state.revisions.values().flat_map(|record| record.spec.files());
     let mounted = files.filter(|file| matches!(file.source, FileSource::Object(_)));
     let everywhere: BTreeSet<_> =
-        mounted.map(|file| &file.content).chain(state.content_of_every_node()).collect();
+        mounted.map(|file| &file.content).chain(content_of_every_node(state)).collect();
     let is_mine = |id: &&ContentId| {
         everywhere.contains(id)
             || ranking(state, id).into_iter().take(COPIES).any(|node| node == me)
     };
-    state.live_content().into_iter().filter(is_mine).collect()
+    live_content(state).into_iter().filter(is_mine).collect()
 }
 
 /// The age from which unused content is removed. It is never zero, because an upload is unused until
@@ -109,7 +110,7 @@ pub(crate) fn key_step(
     } else if live_nodes(state).find(has_keys) != Some(me) {
         // One member acts for all.
         None
-    } else if state.is_data_key_exposed()
+    } else if is_data_key_exposed(state)
         || members.keys().any(|node| !state.nodes.contains_key(node))
     {
         Some(KeyStep::Rotate)
@@ -159,8 +160,8 @@ mod tests {
         let lost = NodeId::new("c");
         let down = Node { status: NodeStatus::Down, ..fixtures::node("c", "c", 1) };
         after.nodes.insert(lost.clone(), Arc::new(down));
-        assert_eq!(before.live_content().len(), 20);
-        for id in before.live_content() {
+        assert_eq!(live_content(&before).len(), 20);
+        for id in live_content(&before) {
             let old = keepers(&before, id);
             let new = keepers(&after, id);
             assert_eq!((old.len(), new.len()), (COPIES, COPIES));

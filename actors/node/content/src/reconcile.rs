@@ -6,6 +6,7 @@ use crate::policy::{self, same_assignments, same_members};
 use crate::store::Store;
 use futures_util::future::join_all;
 use jaco_peers::rpc::ReadIndex;
+use jaco_queries::live_content;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -89,7 +90,7 @@ impl Store {
 
     async fn clean(&self) -> Result<()> {
         self.remove_foreign_files().await?;
-        let live = self.state().live_content().into_iter().cloned().collect();
+        let live = live_content(&self.state()).into_iter().cloned().collect();
         self.on_disk(move |disk| {
             disk.collect_garbage(&live, policy::garbage_age(disk.usage()))?;
             disk.reseal()

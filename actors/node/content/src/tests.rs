@@ -12,6 +12,7 @@ use jaco_model::spec::{FileMount, FileSource, ObjectKind};
 use jaco_model::{ContentId, Fault, NodeId, RequestId, WallMs};
 use jaco_peers::rpc::{Handlers, Method, Rpc};
 use jaco_peers::transport::{ByteStream, CallError, CallResult, Transport};
+use jaco_queries::is_data_key_exposed;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -314,7 +315,7 @@ async fn the_keys_from_before_a_rekey_open_neither_old_nor_new_content() {
     assert!(opens(&old));
     world.apply(jaco_fixtures::rekey("new", &["a", "b"])).unwrap();
     eventually(|| !opens(&old)).await;
-    assert!(!world.state.borrow().is_data_key_exposed());
+    assert!(!is_data_key_exposed(&world.state.borrow()));
     assert!(!opens(&world.upload("b", b"later").await));
     assert_eq!(world.store("b").read(old, 99).await.unwrap(), b"hush");
 }

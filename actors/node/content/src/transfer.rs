@@ -9,6 +9,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use jaco_kit::Stopwatch;
 use jaco_model::{ContentId, ErrorCode, Fault, NodeId};
 use jaco_peers::rpc::{Call, Raw};
+use jaco_queries::live_content;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::time::Duration;
@@ -44,7 +45,7 @@ impl Store {
     /// Returns once all content is on another node than one that is about to be removed.
     pub async fn evacuate(&self, leaving: &NodeId) -> Result<()> {
         let state = self.state();
-        for id in state.live_content() {
+        for id in live_content(&state) {
             let Some(node) = policy::ranking(&state, id).into_iter().find(|node| *node != leaving)
             else {
                 break;

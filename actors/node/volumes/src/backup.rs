@@ -18,6 +18,7 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::{BackupSpec, Capture, IdShift, Retention};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs, level};
+use jaco_queries::{accepted_backup, lacks_backup_container};
 use jaco_state::{DataGroup, State};
 use jaco_targets::Patience;
 use jaco_wire::agent::{BackUpTask, Outcome, Task};
@@ -61,7 +62,9 @@ pub(crate) async fn run(
     let Some(mut spec) = group.backup.clone() else {
         return Err(changed_meanwhile(&operation.group));
     };
-    if volumes.state().is_requested(operation) && volumes.state().lacks_backup_container(&group) {
+    if jaco_queries::is_requested(&volumes.state(), operation)
+        && lacks_backup_container(&volumes.state(), &group)
+    {
         omit_commands(&mut group, &mut spec);
     }
     let record = volumes.state().data_groups.get(&group.key).cloned();
@@ -82,7 +85,7 @@ pub(crate) async fn run(
     let Stored { backup, mut maintenance } = with_hook(result, failed_hook)?;
 
     let state = volumes.state();
-    let is_accepted = state.accepted_backup(&group.key, &spec.to).is_some();
+    let is_accepted = accepted_backup(&state, &group.key, &spec.to).is_some();
     maintenance.shrank_from =
         size_in_doubt(maintenance.shrank_from, is_accepted, record.as_deref(), backup.size);
     maintenance.forgotten = results.forgotten.into_inner();
@@ -178,8 +181,8 @@ async fn back_up(
         now,
         timezone: spec.timezone.clone(),
         keep: retention(spec.keep, state.find_target(&operation.target)?.prune, record),
-        is_requested: state.is_requested(operation),
-        accepted: state.accepted_backup(&group.key, &operation.target).map(str::to_owned),
+        is_requested: jaco_queries::is_requested(&state, operation),
+        accepted: accepted_backup(&state, &group.key, &operation.target).map(str::to_owned),
         search_limit: Millis(spec.timeout.0 / SEARCH_SHARE),
         is_check_due: record.is_some_and(|record| is_check_due(record, now)),
     };

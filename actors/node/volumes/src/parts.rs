@@ -8,6 +8,7 @@ use jaco_model::entity::{GroupKey, Instance, Part, PartKind, Role, Slot};
 use jaco_model::spec::{MountKind, ServiceSpec};
 use jaco_model::template::Task;
 use jaco_model::{Fault, NodeId, name};
+use jaco_queries::task_of;
 use jaco_runtime::{Engine, PathContent, VolumeLayout, volume_location};
 use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
@@ -188,7 +189,7 @@ fn uses(state: &State, instance: &Instance, part: &Part) -> bool {
     }
     // After a failed rollout, the instance that runs may lack a new mount.
     let Some(spec) = state.spec_of(instance) else { return false };
-    let container = state.task(instance, spec).with_mounts();
+    let container = task_of(state, instance, spec).with_mounts();
     container.mounts.iter().any(|mount| mount.target == part.target)
 }
 

@@ -13,6 +13,7 @@ use crate::world::World;
 use jaco_model::WallMs;
 use jaco_model::command::Command;
 use jaco_model::entity::{ClusterBackup, ClusterMeta};
+use jaco_queries::due_cluster_backup;
 
 impl Backups {
     /// Returns the second of each hour, and so of the run, at which the cluster's backup is due.
@@ -51,7 +52,7 @@ fn begin_cluster_backup(world: &mut World, host: HostId) {
         return;
     }
     let now = WallMs(process.cluster_now(clock).wall.0);
-    let Some(due) = state.due_cluster_backup(now) else { return };
+    let Some(due) = due_cluster_backup(state, now) else { return };
     let end = world.now + world.random.between(1, 15) * SECOND;
     if let Some(process) = world.process_mut(host) {
         process.volumes.cluster_backup = Some((due, end));
@@ -79,7 +80,7 @@ pub(crate) fn check_cluster_backed_up(world: &World) -> Result<(), String> {
         return Err(format!("the cluster's backup of {due} was not taken"));
     }
     let state = &world.ledger.newest;
-    match state.due_cluster_backup(state.cluster_time()) {
+    match due_cluster_backup(state, state.cluster_time()) {
         Some(due) => Err(format!("the cluster's backup of {due} is still due")),
         None => Ok(()),
     }

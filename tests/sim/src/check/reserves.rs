@@ -6,6 +6,7 @@ use crate::world::World;
 use jaco_ingress_core::Endpoint;
 use jaco_model::NodeId;
 use jaco_model::entity::{Desired, Instance};
+use jaco_queries::preference_of;
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -48,7 +49,7 @@ fn is_usable(state: &State, instance: &Instance, from: &NodeId) -> bool {
     instance.desired == Desired::Run
         && instance.status.state.is_ready()
         && !instance.status.addresses.is_empty()
-        && state.preference(&instance.node, from, &BTreeSet::new()).is_some()
+        && preference_of(state, &instance.node, from, &BTreeSet::new()).is_some()
 }
 
 fn is_newest(state: &State, endpoint: &Endpoint) -> bool {

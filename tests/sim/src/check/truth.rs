@@ -12,7 +12,8 @@ use crate::unfit;
 use crate::world::World;
 use jaco_model::entity::{Instance, Replica};
 use jaco_model::view::{WaitFor, WhyQuestion, WhyView};
-use jaco_state::{Goal, assess};
+use jaco_reports::Goal;
+use jaco_state::assess;
 use jaco_why::{Diagnosis, Observations};
 use std::collections::BTreeMap;
 

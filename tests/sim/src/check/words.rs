@@ -18,7 +18,8 @@ use jaco_model::spec::{RestartCondition, ServiceSpec};
 use jaco_model::view::WaitFor;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{DeploymentName, ServiceName};
-use jaco_state::{DeploymentStatus, Goal, State, deployment_status, wanted_count};
+use jaco_reports::{Goal, is_deleted, is_drained};
+use jaco_state::{DeploymentStatus, State, deployment_status, wanted_count};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time within which an agent follows the end of its operation.
@@ -105,7 +106,7 @@ fn note_deletions(world: &mut World) {
 fn contradiction(world: &World, activity: &Activity) -> Option<String> {
     let state = &*world.ledger.newest;
     let node = state.nodes.get(world.host(activity.host).node.as_ref()?)?;
-    let statement = if state.is_drained(node) && activity.kind != WorkKind::Standby {
+    let statement = if is_drained(state, node) && activity.kind != WorkKind::Standby {
         Some("invariant 290: its node is drained")
     } else if let Some(deployment) = state.deployments.get(&activity.deployment) {
         let is_ended_by_stop = activity.kind.outcome(Disruption::Stop).interrupts();
@@ -159,7 +160,7 @@ fn said_stopped(
 }
 
 fn said_deleted(state: &State, name: &DeploymentName) -> Option<&'static str> {
-    if state.is_deleted(name) {
+    if is_deleted(state, name) {
         return Some("invariant 292: its deployment is deleted");
     }
     let goal = Goal { deployment: name, service: None, condition: WaitFor::Deleted };

@@ -8,8 +8,8 @@ use crate::queue::{MILLI, Micros, SECOND};
 use crate::requests::Owner;
 use crate::world::World;
 use jaco_model::WallMs;
+use jaco_queries::{EntryObstacle, entry_obstacle};
 use jaco_raft_core::Role;
-use jaco_state::EntryObstacle;
 use std::net::IpAddr;
 
 /// 3 s on the slowest clock, with a preemption.
@@ -152,7 +152,7 @@ fn majority(world: &World) -> Option<Majority> {
 fn is_holder_provisional(world: &World) -> bool {
     let state = &world.ledger.newest;
     state.entry_holder().is_some_and(|holder| {
-        let obstacle = state.entry_obstacle(holder, WallMs(world.true_time()));
+        let obstacle = entry_obstacle(state, holder, WallMs(world.true_time()));
         state.nodes.len() == 2 && holder.voter
             || matches!(obstacle, Some(EntryObstacle::Flapping | EntryObstacle::Failed))
     })

@@ -11,6 +11,7 @@ use jaco_entry_core::{Input, ProviderCall, RecordAction};
 use jaco_kit_core::OpId;
 use jaco_model::WallMs;
 use jaco_model::address_records::AddressRecords;
+use jaco_queries::wanted_entry_records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -133,7 +134,7 @@ pub(super) fn toggle_foreign_record(world: &mut World) {
 pub(super) fn check_names_settled(world: &World) -> Result<(), String> {
     let state = &world.ledger.newest;
     let Some(settings) = state.entry_settings() else { return Ok(()) };
-    let wanted = state.wanted_entry_records(WallMs(world.true_time())).unwrap_or_default();
+    let wanted = wanted_entry_records(state, WallMs(world.true_time())).unwrap_or_default();
     let mut needed = entry_addresses(world);
     if needed.is_empty() {
         needed.extend(entry_holder(world).map(public_address));

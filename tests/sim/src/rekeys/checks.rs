@@ -10,6 +10,7 @@ use jaco_model::command::{Command, Reply};
 use jaco_model::entity::AuditType;
 use jaco_model::{ErrorCode, Fault, NodeId};
 use jaco_raft_core::eraftpb::{Message, MessageType};
+use jaco_reports::is_rekeying;
 use jaco_state::State;
 use jaco_wiring::{decode, decode_state};
 use std::collections::BTreeSet;
@@ -125,7 +126,7 @@ pub(crate) fn check_rekeys_finished(world: &World) -> Result<(), String> {
     let state = &world.ledger.newest;
     let Some((rekey, ca)) = state.last_rekey().zip(state.cluster_ca()) else { return Ok(()) };
     check_tokens(state)?;
-    if state.is_rekeying() || !rekey.warnings.is_empty() {
+    if is_rekeying(state) || !rekey.warnings.is_empty() {
         let view = jaco_api_core::rekey::view(state, String::new(), state.cluster_time());
         return Err(format!("invariant 303: {view:?}"));
     }

@@ -12,6 +12,7 @@ use crate::world::World;
 use jaco_model::NodeId;
 use jaco_model::command::{Command, DataChange, NewMove, RestartTarget};
 use jaco_model::entity::{GroupKey, MoveOptions};
+use jaco_queries::awaited_promotion;
 use jaco_state::{DataGroup, State};
 
 /// The time after the last fault in which primaries return by themselves.
@@ -179,5 +180,5 @@ fn has_no_primary(state: &State, group: &DataGroup) -> bool {
     let key = &group.key;
     let record = state.current(&key.deployment);
     let service = record.and_then(|record| record.spec.services.get(&key.service));
-    service.is_some_and(|spec| state.awaited_promotion(&key.deployment, spec, &key.slot).is_some())
+    service.is_some_and(|spec| awaited_promotion(state, &key.deployment, spec, &key.slot).is_some())
 }

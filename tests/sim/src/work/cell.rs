@@ -30,7 +30,9 @@ use jaco_model::command::{Command, DataChange, NewMove};
 use jaco_model::entity::{DataOperation, DataPhase, MoveOptions, Run, RunState};
 use jaco_model::view::WaitFor;
 use jaco_model::work::{Disruption, Outcome, WorkKind};
-use jaco_state::{DataGroup, Goal};
+use jaco_queries::work_on;
+use jaco_reports::Goal;
+use jaco_state::DataGroup;
 use jaco_volumes_core::standby_at;
 use std::fmt::Write as _;
 
@@ -311,7 +313,7 @@ fn describe_work(world: &World) -> String {
         _ = writeln!(text, "  going on: {activity}");
     }
     for node in state.nodes.values() {
-        let recorded: Vec<_> = state.work_on(&node.id).map(|work| work.name()).collect();
+        let recorded: Vec<_> = work_on(state, &node.id).map(|work| work.name()).collect();
         let disruption = jaco_state::disruption_of(node);
         let status = node.status.as_str();
         _ = writeln!(text, "  {} is {status}, under {disruption:?}, with {recorded:?}", node.name);

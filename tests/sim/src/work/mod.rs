@@ -22,6 +22,7 @@ use crate::world::World;
 use jaco_model::Fault;
 use jaco_model::command::Command;
 use jaco_model::work::{Disruption, WorkKind};
+use jaco_reports::{deletion_obstacle, is_deleted};
 use office::{Office, Service};
 use operator::Operator;
 use std::collections::BTreeSet;
@@ -129,8 +130,8 @@ pub(crate) fn operator_answered(world: &mut World, refusal: Option<Fault>) {
 /// Fails until the deletion with which the operator ends a run is complete.
 pub(crate) fn check_work_deleted(world: &World) -> Result<(), String> {
     let name = office::name();
-    if world.work.is_none() || world.ledger.newest.is_deleted(&name) {
+    if world.work.is_none() || is_deleted(&world.ledger.newest, &name) {
         return Ok(());
     }
-    Err(format!("{name} is not deleted: {:?}", world.ledger.newest.deletion_obstacle(&name)))
+    Err(format!("{name} is not deleted: {:?}", deletion_obstacle(&world.ledger.newest, &name)))
 }

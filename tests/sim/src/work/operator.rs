@@ -10,6 +10,7 @@ use crate::world::World;
 use jaco_model::command::{Command, NodeAction};
 use jaco_model::entity::Drain;
 use jaco_model::work::{Disruption, WorkKind};
+use jaco_reports::is_drained;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -195,7 +196,7 @@ fn is_finite_process(kind: WorkKind) -> bool {
 }
 
 fn resume(state: &State) -> Command {
-    match state.nodes.values().find(|node| state.is_drained(node)) {
+    match state.nodes.values().find(|node| is_drained(state, node)) {
         Some(node) => Command::ManageNode { node: node.id.clone(), action: NodeAction::Uncordon },
         None => Command::Start { deployment: office::name(), services: BTreeSet::new() },
     }

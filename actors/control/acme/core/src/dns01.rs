@@ -8,7 +8,7 @@ use super::in_flight::Subject;
 use jaco_kit_core::Now;
 use jaco_model::entity::{AcmeOrder, ChallengeToken};
 use jaco_model::name::challenge_name;
-use jaco_state::deployment_dns_provider;
+use jaco_queries::deployment_dns_provider;
 use std::time::Duration;
 
 impl AcmeCore {

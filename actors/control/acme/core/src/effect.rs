@@ -5,7 +5,7 @@ use jaco_kit_core::OpId;
 use jaco_model::WallMs;
 use jaco_model::command::{AcmeStep, KeyChangeOutcome};
 use jaco_model::spec::{Challenge, DnsProvider, SecretText};
-use jaco_state::ReachProbe;
+use jaco_queries::ReachProbe;
 use std::time::Duration;
 
 /// An instruction for the shell.

@@ -10,7 +10,7 @@ use jaco_kit_core::Now;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{AccountFailure, AcmeOrder, CaClockSkew, OrderState};
-use jaco_state::{LimitScope, next_preflight_at};
+use jaco_queries::{LimitScope, next_preflight_at};
 use std::time::Duration;
 
 /// An order that takes longer than this is abandoned.

@@ -11,6 +11,7 @@ use jaco_model::command::{
     AcmeChange, KeyChangeOutcome, KeyChangeStep, RevocationProgress, RevocationStep,
 };
 use jaco_model::entity::{AccountFailure, AcmeAccount, ExposedCertificate, ExposedCertificateId};
+use jaco_queries::exposed_accounts;
 use std::time::Duration;
 
 /// Maximum number of concurrent revocations.
@@ -25,7 +26,7 @@ type AccountId = (String, String);
 impl AcmeCore {
     pub(super) fn change_keys(&mut self, now: Now) -> Vec<Effect> {
         let state = self.state.clone();
-        state.exposed_accounts().filter_map(|account| self.change_key(now, account)).collect()
+        exposed_accounts(&state).filter_map(|account| self.change_key(now, account)).collect()
     }
 
     fn change_key(&mut self, now: Now, account: &AcmeAccount) -> Option<Effect> {

@@ -23,7 +23,8 @@ use jaco_kit_core::{Now, OpId};
 use jaco_model::WallMs;
 use jaco_model::entity::CertificateFailure;
 use jaco_model::spec::Challenge;
-use jaco_state::{DesiredCertificate, ReachProbe, last_apply_at, next_preflight_at, ticket_secret};
+use jaco_queries::{ReachProbe, next_preflight_at, ticket_secret};
+use jaco_state::{DesiredCertificate, last_apply_at};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 

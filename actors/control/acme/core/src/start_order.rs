@@ -12,6 +12,7 @@ use jaco_kit_core::Now;
 use jaco_model::WallMs;
 use jaco_model::command::AcmeChange;
 use jaco_model::entity::{CaKind, Certificate};
+use jaco_queries::domain_held_until;
 use jaco_state::{DesiredCertificate, order_allowed_at};
 
 /// Maximum number of concurrent orders.
@@ -94,7 +95,7 @@ impl AcmeCore {
         let replaces = stored.and_then(|stored| replaced(stored, &directory));
         let account = (directory.clone(), contact.clone());
         let held = self.state.acme_accounts.get(&account).and_then(|account| account.held_until);
-        let held = held.max(self.state.domain_held_until(domain));
+        let held = held.max(domain_held_until(&self.state, domain));
         let retry = match stored.and_then(|stored| stored.failure.as_ref()) {
             Some(failure) => Some(self.retry_at(domain, failure)?),
             None => None,

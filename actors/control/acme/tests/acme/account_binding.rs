@@ -47,7 +47,7 @@ fn a_missing_or_wrong_binding_is_reported() {
         let failure = standing(&world.state()).unwrap();
         assert!(failure.detail.contains(part), "{key:?}: {}", failure.detail);
         assert!(!failure.detail.contains(OTHER_KEY), "{}", failure.detail);
-        let row = jaco_state::certificate(&world.state(), DOMAIN);
+        let row = jaco_reports::certificate(&world.state(), DOMAIN);
         assert_eq!(
             (row.state, row.class.as_deref(), world.n_orders()),
             ("backoff", Some("account"), 0)

@@ -73,7 +73,7 @@ fn a_domain_that_points_elsewhere_fails_with_the_cas_error() {
     world.run_until(false, |state| {
         state.certificates.get(DOMAIN).is_some_and(|stored| stored.failure.is_some())
     });
-    let rows = jaco_state::certificates(&world.state());
+    let rows = jaco_reports::certificates(&world.state());
     assert_eq!((rows.len(), rows[0].state), (1, "backoff"));
     let detail = rows[0].last_error.clone().unwrap_or_default();
     assert!(detail.contains("unauthorized"), "{detail}");

@@ -113,7 +113,7 @@ fn a_domain_without_an_address_is_not_ordered() {
     world.run_until(false, |state| {
         state.certificates.get(DOMAIN).is_some_and(|stored| stored.failure.is_some())
     });
-    let row = jaco_state::certificate(&world.state(), DOMAIN);
+    let row = jaco_reports::certificate(&world.state(), DOMAIN);
     assert_eq!((row.state, world.n_orders()), ("preflight_failed", 0));
     assert!(row.last_error.unwrap_or_default().contains("does not resolve"));
 }

@@ -7,6 +7,8 @@ use crate::world::World;
 use jaco_acme_core::{AccountRef, Call, CallFailure};
 use jaco_lab::PebbleOptions;
 use jaco_model::entity::AcmeAccount;
+use jaco_queries::exposed_accounts;
+use jaco_reports::is_rekeying;
 
 const KEY_COMPROMISE: Option<u64> = Some(1);
 
@@ -32,7 +34,7 @@ fn the_account_keeps_its_url_although_leaders_die_at_every_step() {
     rekey(&mut world);
     // The CA has acted on these calls, and the state does not show it.
     world.crash_during(&["change-key", "revoke"]);
-    world.run_until(true, |state| !state.is_rekeying());
+    world.run_until(true, |state| !is_rekeying(state));
 
     assert!(world.pending_crashes().is_empty());
     assert_eq!((account(&world).url, warnings(&world)), (old.url.clone(), String::new()));
@@ -61,11 +63,11 @@ fn a_backup_from_before_a_rekey_gets_a_new_account_and_a_warning() {
     let old_url = account(&world).url;
     let old_chain = world.chain(DOMAIN);
     rekey(&mut world);
-    world.run_until(false, |state| state.exposed_accounts().next().is_none());
+    world.run_until(false, |state| exposed_accounts(state).next().is_none());
 
     world.restore(backup);
     rekey(&mut world);
-    world.run_until(false, |state| !state.is_rekeying());
+    world.run_until(false, |state| !is_rekeying(state));
     assert_ne!(account(&world).url, old_url);
     assert!(warnings(&world).contains("somebody else may hold it"), "{}", warnings(&world));
     assert_eq!(pebble.revocation_reason(&old_chain), KEY_COMPROMISE);

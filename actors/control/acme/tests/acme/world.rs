@@ -180,7 +180,11 @@ impl World {
         let end = self.clock.mono().plus(TIMEOUT);
         let mut effects: VecDeque<Effect> = self.start_new_leader().into();
         while !is_done(&self.state) {
-            assert!(self.clock.mono() < end, "still {:#?}", jaco_state::certificates(&self.state));
+            assert!(
+                self.clock.mono() < end,
+                "still {:#?}",
+                jaco_reports::certificates(&self.state)
+            );
             match effects.pop_front() {
                 Some(Effect::Call { op, at, call }) => {
                     self.calls.push((WallMs(self.now().wall.0), name(&call)));

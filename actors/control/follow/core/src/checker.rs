@@ -16,6 +16,7 @@ use jaco_kit_core::{Mono, OpId};
 use jaco_model::Fault;
 use jaco_model::command::{FollowBasis, FollowCheck, FollowFinding, FollowNews, FollowReport};
 use jaco_model::entity::{Follow, FollowDuty, FollowSource};
+use jaco_queries::is_backing_up_for;
 use jaco_state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -140,7 +141,7 @@ impl Checker {
         {
             return true;
         }
-        if state.is_backing_up_for(&self.follow) {
+        if is_backing_up_for(state, &self.follow) {
             return true;
         }
         let name = &self.follow.deployment;

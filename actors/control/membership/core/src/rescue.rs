@@ -5,6 +5,7 @@ use crate::messages::{LineageReport, LogReport, Standing};
 use jaco_model::entity::{ImagePin, Lineage, Node};
 use jaco_model::view::{RecoverRequest, RecoveryView, SurvivorView};
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, NodeId};
+use jaco_queries::{content_names, content_users, take_over_commands};
 use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -68,8 +69,8 @@ impl Survey<'_> {
             .max_by_key(|survivor| position(survivor))
             .unwrap_or(&self.own.log);
         let is_lost = |id: &ContentId| !reports().any(|report| report.content.contains(id));
-        let mut lost_content = self.state.content_names(is_lost);
-        let mut apply_again = BTreeSet::from_iter(self.state.content_users(is_lost));
+        let mut lost_content = content_names(self.state, is_lost);
+        let mut apply_again = BTreeSet::from_iter(content_users(self.state, is_lost));
         for (deployment, pin) in self.stranded_images() {
             lost_content.insert(format!("image {}", pin.reference));
             apply_again.insert(deployment);
@@ -91,7 +92,7 @@ impl Survey<'_> {
             uncommitted: self.uncommitted.clone(),
             lost_content: Vec::from_iter(lost_content),
             apply_again: Vec::from_iter(apply_again.iter().map(ToString::to_string)),
-            take_over: self.state.take_over_commands(),
+            take_over: take_over_commands(self.state),
             recovered: false,
             survivors,
         })

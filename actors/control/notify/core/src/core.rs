@@ -9,6 +9,7 @@ use jaco_kit_core::{Core, Mono, Now, OpId, OpIds, Restart};
 use jaco_model::command::IncidentChange;
 use jaco_model::entity::Incident;
 use jaco_model::{Millis, NodeId, level};
+use jaco_queries::cluster_channels;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -116,7 +117,7 @@ impl NotifyCore {
     /// Keeps one channel for each name of this node or of the cluster. A channel whose value changes
     /// stays, so it repeats no alert.
     fn update_channels(&mut self) {
-        let shared = self.state.iter().flat_map(|state| state.cluster_channels());
+        let shared = self.state.iter().flat_map(|state| cluster_channels(state));
         let own = self.own_channels.iter().map(String::as_str);
         let names = Vec::from_iter(own.chain(shared.map(|(name, _)| name)));
         self.channels.retain(|channel| names.contains(&channel.name.as_str()));

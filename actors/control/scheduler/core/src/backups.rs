@@ -19,6 +19,7 @@ use jaco_kit_core::{Mono, Now};
 use jaco_model::command::{DataStep, Step};
 use jaco_model::entity::{DataOperation, DataPhase, DataWork, Deployment, MoveWork};
 use jaco_model::{ErrorCode, Fault, Millis, NodeId, WallMs};
+use jaco_queries::{backup_turn_since, next_backup_step};
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -102,7 +103,7 @@ fn coming_steps(state: &State) -> Vec<(WallMs, DataStep)> {
     let names: BTreeSet<_> = state.data_groups.keys().map(|key| &key.deployment).collect();
     for group in names.into_iter().flat_map(|name| state.groups_of(name)) {
         if state.open_operation(&group.key).is_none() {
-            steps.extend(state.next_backup_step(&group));
+            steps.extend(next_backup_step(state, &group));
         }
     }
     for operation in state.open_operations() {
@@ -144,7 +145,7 @@ fn limit_of(state: &State, operation: &DataOperation) -> Option<(WallMs, Fault)>
             let limit = group.backup.as_ref()?.timeout;
             // The node limits the whole of a backup that has begun. This is for one that hangs.
             let since = match phase {
-                DataPhase::Waiting => state.backup_turn_since(&group, operation),
+                DataPhase::Waiting => backup_turn_since(state, &group, operation),
                 _ => Some(operation.changed_at),
             };
             (NODE_GRACE, since.map(|since| (since.after(limit), timed_out(phase, limit))))

@@ -90,6 +90,7 @@ mod volume_affinity;
 mod written_files;
 
 // `jaco plan`.
+mod data_ties;
 mod preview;
 mod preview_nodes;
 mod preview_promotions;

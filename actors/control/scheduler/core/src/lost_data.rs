@@ -5,10 +5,12 @@
 //!
 //! Tested by `tests/testdata/34_lost_data.txt`.
 
+use crate::data_ties::lost_directory_of;
 use crate::service::Service;
 use crate::slot_view::SlotView;
 use jaco_model::entity::Tombstone;
 use jaco_model::{ErrorCode, Fault};
+use jaco_queries::awaited_promotion;
 use jaco_state::State;
 
 /// Strands the empty slots whose host directory was last written on a removed node, by whichever
@@ -27,10 +29,10 @@ pub(crate) fn strand_slots(state: &State, service: &mut Service<'_>) {
 fn reason_to_wait(state: &State, service: &Service<'_>, slot: &SlotView<'_>) -> Option<Fault> {
     let last = slot.replica.and_then(|replica| replica.past.last());
     let deployment = &service.deployment.name;
-    if let Some(reason) = state.awaited_promotion(deployment, service.spec, &slot.slot) {
+    if let Some(reason) = awaited_promotion(state, deployment, service.spec, &slot.slot) {
         return Some(reason);
     }
-    let (tombstone, path) = state.lost_directory_of(deployment, service.spec, &slot.slot, last)?;
+    let (tombstone, path) = lost_directory_of(state, deployment, service.spec, &slot.slot, last)?;
     Some(lost_path(tombstone, path))
 }
 

@@ -32,6 +32,7 @@ use crate::{jobs, singleton, written_files};
 use jaco_model::entity::{Instance, InstanceState, Node, NodeStatus};
 use jaco_model::spec::{NodeLossAction, PlacementPolicy, VolumeSpec};
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_queries::awaited_promotion;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -159,7 +160,7 @@ fn awaits_down_node(
     }
     // An anonymous volume alone makes no replica wait, unless it has a standby.
     let deployment = &service.deployment.name;
-    if let Some(reason) = snapshot.state.awaited_promotion(deployment, service.spec, &slot.slot) {
+    if let Some(reason) = awaited_promotion(snapshot.state, deployment, service.spec, &slot.slot) {
         return Some(reason);
     }
     if service.spec.on_node_loss.action == NodeLossAction::Wait {

@@ -2,6 +2,7 @@
 //!
 //! `crash_loop.rs`, `even_spread.rs` and `rebalance.rs` make such moves.
 
+use crate::data_ties::written_file_of;
 use crate::decisions::{Decisions, Rollouts};
 use crate::node_load::{DESTINATION_CAP, Usage};
 use crate::service::Service;
@@ -63,7 +64,7 @@ pub(crate) fn is_stateless(service: &Service<'_>) -> bool {
 pub(crate) fn has_data(snapshot: Snapshot<'_>, instance: &Instance) -> bool {
     let Snapshot { state, pressure, .. } = snapshot;
     pressure.footprint(state, instance).is_some_and(|footprint| footprint.has_data)
-        || state.written_file_of(instance).is_some()
+        || written_file_of(state, instance).is_some()
 }
 
 /// Returns true if any replica is being replaced. Optional moves wait until none is.

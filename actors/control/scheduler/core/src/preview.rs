@@ -17,6 +17,7 @@ use jaco_model::{
     DeploymentName, ErrorCode, Fault, Identity, NodeName, ReplicaId, RequestId, Revision,
     ServiceName, WallMs,
 };
+use jaco_queries::{scale_overrides, stopped_services};
 use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -213,8 +214,8 @@ impl DryRun {
             |name: &String| services.is_some_and(|services| services.contains_key(name.as_str()));
         let new_volumes = self.new_volumes(before);
         PlanView {
-            started: before.stopped_services(&self.name).into_iter().filter(is_kept).collect(),
-            overrides: self.state.overrides(&self.name),
+            started: stopped_services(before, &self.name).into_iter().filter(is_kept).collect(),
+            overrides: scale_overrides(&self.state, &self.name),
             uploads: Vec::new(),
             schedules: Vec::new(),
             routes: Vec::new(),

@@ -14,6 +14,7 @@ use jaco_model::command::{Command, DataChange, DataReport};
 use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role};
 use jaco_model::view::{PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction};
 use jaco_model::{DeploymentName, NodeId, NodeName};
+use jaco_queries::reaches_majority;
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,7 +94,7 @@ fn promotion_of(
 
 fn keeps_majority(state: &State) -> bool {
     let down = state.nodes.values().filter(|node| node.status == NodeStatus::Down);
-    state.reaches_majority(&down.map(|node| node.id.clone()).collect())
+    reaches_majority(state, &down.map(|node| node.id.clone()).collect())
 }
 
 /// Returns the reason why the services of a group would not fit on the node of its standby now.

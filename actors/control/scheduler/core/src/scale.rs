@@ -10,6 +10,7 @@ use jaco_model::command::Step;
 use jaco_model::entity::{Node, Slot};
 use jaco_model::spec::{ServiceMode, ServiceSpec};
 use jaco_model::{NodeId, name};
+use jaco_queries::has_only_global_replicas;
 use jaco_state::{ServiceKey, State};
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
@@ -70,7 +71,7 @@ fn may_stay(state: &State, spec: &ServiceSpec, slot: &SlotView<'_>, node: &Node)
 
 /// Returns true if the node is draining and only replicas of global services remain.
 fn is_emptied(state: &State, node: &Node) -> bool {
-    node.drain.is_some() && state.has_only_global_replicas(&node.id)
+    node.drain.is_some() && has_only_global_replicas(state, &node.id)
 }
 
 fn scale_up(state: &State, service: &mut Service<'_>, decisions: &mut Decisions<'_>) {

@@ -3,13 +3,13 @@
 use crate::address_filter::AddressDemand;
 use crate::allocations::Claims;
 use crate::capacity::{ClusterCapacity, NodeCapacity, NodeIndex};
+use crate::data_ties::DataTies;
 use crate::filter::{self, Freed, Reason};
 use crate::requirements::ReplicaDemand;
 use crate::volume_affinity::{VolumeAffinity, volume_affinity};
 use jaco_model::entity::{Instance, Node, NodeFacts, Slot};
 use jaco_model::spec::{PlacementPolicy, ServiceSpec, VolumeSpec};
 use jaco_model::{DeploymentName, NodeName, WallMs};
-use jaco_state::location::DataTies;
 use sha2::{Digest, Sha256};
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};

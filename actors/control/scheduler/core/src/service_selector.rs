@@ -2,12 +2,12 @@
 
 use crate::capacity::{ClusterCapacity, NodeIndex};
 use crate::data_handover;
+use crate::data_ties::{Home, data_ties};
 use crate::select_node::NodeSelector;
 use crate::service::Service;
 use crate::slot_view::SlotView;
 use jaco_model::NodeId;
 use jaco_model::entity::Replica;
-use jaco_state::location::Home;
 use jaco_state::{ServiceKey, State};
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(crate) fn build<'a>(
     let mut selector = NodeSelector::new(cluster, service.demand(), service.n_wanted);
     selector.linked = data_handover::linked_nodes(state, cluster, placed_on, service);
     selector.ties =
-        state.data_ties(service.record, service.spec, slots().filter_map(with_last_node));
+        data_ties(state, service.record, service.spec, slots().filter_map(with_last_node));
     let retired = state.retired_service(&service.record.spec.name, &service.spec.name);
     for slot in slots() {
         if !slot.retired {

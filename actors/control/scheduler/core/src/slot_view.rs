@@ -7,6 +7,7 @@ use crate::rollout_health::ReplicaHealth;
 use jaco_model::entity::{Desired, Drain, Instance, InstanceState, Replica, Run, Slot};
 use jaco_model::work::Disruption;
 use jaco_model::{ErrorCode, Fault, Generation, ReplicaId, WallMs, level};
+use jaco_queries::is_delayed_by_node;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -320,7 +321,7 @@ fn cause_of_replacement(
 /// Returns true if the instance's node is the likely reason for its end. A retirement records no
 /// reason, so this reads the present state of the node.
 fn seems_evicted(state: &State, instance: &Instance) -> bool {
-    if instance.status.fault.is_some() && !state.is_delayed_by_node(instance) {
+    if instance.status.fault.is_some() && !is_delayed_by_node(state, instance) {
         return false;
     }
     // It may have become ready after its eviction from an unfit node was decided.
@@ -337,7 +338,7 @@ fn must_move(state: &State, instance: &Instance) -> bool {
     // The removal of a node requests a replacement for all instances but jobs.
     let is_evicted = (node.drain.is_some() && must_leave(state, instance))
         || (node.leaving.is_some() && state.job_of(instance).is_some())
-        || state.is_delayed_by_node(instance);
+        || is_delayed_by_node(state, instance);
     // Awaited services also finish below the feature level of jobs.
     let is_awaited = || {
         state.current_specs_of(instance).is_some_and(|(spec, service)| spec.job(service).is_some())

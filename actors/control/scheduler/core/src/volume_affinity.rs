@@ -26,7 +26,8 @@ use crate::select_node::{NodeSelector, PlacementRequest};
 use jaco_model::WallMs;
 use jaco_model::entity::{Node, NodeStatus, Volume};
 use jaco_model::spec::VolumeSpec;
-use jaco_state::location::{DirectoryHolder, Location, Record, Seeker};
+use jaco_queries::DirectoryHolder;
+use jaco_state::location::{Location, Record, Seeker};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 

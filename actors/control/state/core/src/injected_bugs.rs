@@ -42,6 +42,6 @@ pub fn inject_bug(bug: Option<InjectedBug>) {
     BUG.with(|cell| cell.set(bug));
 }
 
-pub(crate) fn is_injected(bug: InjectedBug) -> bool {
+pub fn is_injected(bug: InjectedBug) -> bool {
     cfg!(feature = "injected-bugs") && BUG.with(Cell::get) == Some(bug)
 }

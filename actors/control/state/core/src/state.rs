@@ -3,7 +3,6 @@
 use crate::free_blocks::FreeBlocks;
 use crate::record::{AuditLine, Counter, RequestRecord};
 use crate::state_hash::DigestSum;
-use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ipnet::Ipv4Net;
 use jaco_model::entity::{
@@ -214,17 +213,6 @@ impl State {
         Some((&record.spec, record.spec.services.get(&instance.service)?))
     }
 
-    /// Returns the running instance of `service` whose network namespace `instance` joins.
-    pub fn namespace_owner(&self, instance: &Instance, service: &ServiceName) -> Option<&Instance> {
-        let is_host = |other: &&Instance| {
-            other.deployment == instance.deployment
-                && other.service == *service
-                && other.run.is_none()
-                && other.status.state.has_process()
-        };
-        self.instances_on(&instance.node).map(AsRef::as_ref).find(is_host)
-    }
-
     /// Returns the slots of a service, sorted by id.
     pub fn replicas_of<'a>(
         &'a self,
@@ -312,58 +300,6 @@ impl State {
             .map(|(_, instance)| instance)
     }
 
-    /// Returns (old, new) for each instance that differs from `before`. Subtrees that both states
-    /// share are skipped.
-    pub fn instances_since<'a>(
-        &'a self,
-        before: &'a State,
-    ) -> impl Iterator<Item = (Option<&'a Arc<Instance>>, Option<&'a Arc<Instance>>)> + use<'a>
-    {
-        before.instances.diff(&self.instances).map(|item| match item {
-            DiffItem::Add(_, new) => (None, Some(new)),
-            DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
-            DiffItem::Remove(_, old) => (Some(old), None),
-        })
-    }
-
-    /// Returns true if the nodes and their blocks are unchanged. Compares pointers only, so it may
-    /// report a change where there is none.
-    pub fn has_same_addresses(&self, other: &State) -> bool {
-        self.nodes.ptr_eq(&other.nodes)
-            && self.blocks.ptr_eq(&other.blocks)
-            && self.ipam() == other.ipam()
-    }
-
-    /// Returns true if the networks on `node`, and their containers on all nodes, are unchanged.
-    /// The cost is proportional to the difference. It may report a change where there is none.
-    pub fn has_same_neighbours(&self, before: &State, node: &NodeId) -> bool {
-        let is_local =
-            |scope: &Scope| self.block(scope, node).or(before.block(scope, node)).is_some();
-        let is_neighbour = |instance: &Arc<Instance>| {
-            let shares = |spec: &DeploymentSpec| {
-                spec.networks.keys().any(|key| is_local(&spec.scope_of(key)))
-            };
-            instance.node == *node || self.specs_of(instance).is_none_or(|(spec, _)| shares(spec))
-        };
-        let mut scopes = before.blocks.diff(&self.blocks).map(|item| match item {
-            DiffItem::Add(key, _)
-            | DiffItem::Remove(key, _)
-            | DiffItem::Update { new: (key, _), .. } => &key.0,
-        });
-        self.ipam() == before.ipam()
-            && self.nodes.ptr_eq(&before.nodes)
-            && self.revisions.ptr_eq(&before.revisions)
-            && self.scopes.ptr_eq(&before.scopes)
-            && !scopes.any(is_local)
-            && !self.instances_since(before).filter_map(|(old, new)| new.or(old)).any(is_neighbour)
-    }
-
-    /// Returns the volumes that a node has to remove.
-    pub fn removals_on<'a>(&'a self, node: &'a NodeId) -> impl Iterator<Item = &'a Arc<Volume>> {
-        let names = self.removals_by_node.get(node).into_iter().flatten();
-        names.filter_map(|name| self.volumes.get(&(name.clone(), node.clone())))
-    }
-
     /// Returns the instances on a node, sorted by id.
     pub fn instances_on<'a>(
         &'a self,
@@ -371,17 +307,6 @@ impl State {
     ) -> impl Iterator<Item = &'a Arc<Instance>> + use<'a> {
         let ids = self.instances_by_node.get(node);
         ids.into_iter().flatten().filter_map(|id| self.instances.get(id))
-    }
-
-    /// Returns a copy without instances. A removed node uses it to stop all of its containers.
-    #[must_use]
-    pub fn without_instances(&self) -> State {
-        let mut state = self.clone();
-        let all: Vec<InstanceId> = self.instances.keys().cloned().collect();
-        for id in all {
-            state.take::<Instance>(&id);
-        }
-        state
     }
 
     /// Returns the audit events, oldest first.

@@ -31,6 +31,7 @@ use jaco_endpoints::view::Warning;
 use jaco_model::command::ApplyDeployment;
 use jaco_model::spec::{DeploymentSpec, FailureAction};
 use jaco_model::{DeploymentName, Fault, level};
+use jaco_queries::closed_routes;
 use jaco_state::State;
 
 /// Decides an apply. Equal arguments give equal results.
@@ -98,13 +99,14 @@ fn compare_routes(
 ) -> Result<(), Fault> {
     let Some(current) = state.current(&spec.name) else { return Ok(()) };
     jaco_manifest::check_removed_proxy(&current.spec, spec)?;
-    let guard_warnings = state.guard_warnings(&current.spec, spec);
+    let guard_warnings = jaco_queries::guard_warnings(state, &current.spec, spec);
     if !request.options.drop_guards {
-        findings.objections.extend(jaco_state::check_guards_kept(&guard_warnings).err());
+        findings.objections.extend(jaco_queries::check_guards_kept(&guard_warnings).err());
     }
     findings.warn(WarningKind::Routes, guard_warnings);
     let is_visible = |name: &DeploymentName| request.requester.rights.reads(name);
-    findings.warn(WarningKind::Routes, state.closed_routes(&current.spec, Some(spec), &is_visible));
+    findings
+        .warn(WarningKind::Routes, closed_routes(state, &current.spec, Some(spec), &is_visible));
     Ok(())
 }
 

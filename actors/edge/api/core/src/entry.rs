@@ -5,6 +5,7 @@
 use jaco_endpoints::view::{EntryState, EntryView};
 use jaco_model::WallMs;
 use jaco_model::spec::{EntryAddress, PortMode, PortSpec};
+use jaco_reports::{entry_interface, entry_problem, entry_warning, is_entry_settled};
 use jaco_state::State;
 
 /// Returns `None` unless the entry has an address or a name. `is_stale` is true on a node that
@@ -12,10 +13,10 @@ use jaco_state::State;
 pub fn view(state: &State, now: WallMs, is_stale: bool) -> Option<EntryView> {
     let settings = state.entry_settings()?;
     let entry = state.entry()?;
-    let error = state.entry_problem(now);
+    let error = entry_problem(state, now);
     let entry_state = if error.is_some() {
         EntryState::Down
-    } else if state.is_entry_settled(now) {
+    } else if is_entry_settled(state, now) {
         EntryState::Ready
     } else {
         EntryState::Pending
@@ -26,12 +27,12 @@ pub fn view(state: &State, now: WallMs, is_stale: bool) -> Option<EntryView> {
         state: entry_state,
         addresses: addresses.map(|address| address.to_string()).collect(),
         host: state.entry_holder().map(|holder| holder.name.to_string()),
-        interface: state.entry_interface().map(str::to_owned),
+        interface: entry_interface(state).map(str::to_owned),
         since: entry.since.to_string(),
         names: settings.names.iter().cloned().collect(),
         records: records.map(ToString::to_string).collect(),
         error,
-        warning: if is_stale { Some(last_known(state)) } else { state.entry_warning(now) },
+        warning: if is_stale { Some(last_known(state)) } else { entry_warning(state, now) },
     })
 }
 

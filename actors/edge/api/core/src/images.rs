@@ -12,6 +12,7 @@ use jaco_model::entity::RevisionRecord;
 use jaco_model::image::{canonical_reference, short_digest};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, Fault, ServiceName};
+use jaco_queries::rolled_back_digests;
 use jaco_state::State;
 
 pub(crate) use image_ports::resolve_ports;
@@ -77,7 +78,7 @@ pub(crate) fn rolled_back(
     current: &RevisionRecord,
     command: &ApplyDeployment,
 ) -> Vec<Warning> {
-    let rolled_back = state.rolled_back_digests(&command.spec.name);
+    let rolled_back = rolled_back_digests(state, &command.spec.name);
     let mut warnings = Vec::new();
     for (service, pin) in &command.images {
         let runs = current.images.get(service).is_some_and(|old| old.digest == pin.digest);

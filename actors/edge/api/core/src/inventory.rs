@@ -5,8 +5,8 @@
 use jaco_endpoints::view::Warning;
 use jaco_model::entity::{Ipam, Node, NodeStatus};
 use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_queries::Writer;
 use jaco_state::State;
-use jaco_state::ownership::Writer;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

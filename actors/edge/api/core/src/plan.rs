@@ -51,7 +51,7 @@ pub(crate) fn simulate(
         omit_unrelated_moves(state, &spec.name, &mut plan)?;
     }
     let current = state.current(&spec.name).map(|record| &*record.spec);
-    plan.routes = jaco_state::route_changes(current, spec);
+    plan.routes = jaco_queries::route_changes(current, spec);
     plan.uploads = files::changed_uploads(current, spec);
     plan.without_backup = backups::services_without_backup(spec);
     move_hints::add(state, spec, &scenario.without_nodes, &mut plan);

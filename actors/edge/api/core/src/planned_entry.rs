@@ -7,6 +7,10 @@ use jaco_model::NodeName;
 use jaco_model::command::EntryChange;
 use jaco_model::entity::{Node, NodeStatus};
 use jaco_model::prose::list;
+use jaco_queries::{
+    entry_address, entry_candidates, plan_entry, reaches_majority, wanted_entry_records,
+};
+use jaco_reports::entry_obstacles;
 use jaco_state::{State, host_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,16 +45,16 @@ fn outcome(before: &State, after: &State) -> Result<String, String> {
     if !dialled.is_empty() && !dialled.iter().any(|node| down.contains(&node.id)) {
         return Ok(format!("would stay on {}", names(&dialled)));
     }
-    if !after.reaches_majority(&down) {
+    if !reaches_majority(after, &down) {
         return Err("the cluster would have no majority".to_owned());
     }
     let now = after.cluster_time();
-    let candidates = after.entry_candidates(now);
+    let candidates = entry_candidates(after, now);
     if candidates.is_empty() {
-        return Err(format!("no node could hold the entry ({})", after.entry_obstacles(now)));
+        return Err(format!("no node could hold the entry ({})", entry_obstacles(after, now)));
     }
-    if after.entry_address().is_some()
-        && let Some(EntryChange::Move { to: Some(next), .. }) = after.plan_entry(now).change
+    if entry_address(after).is_some()
+        && let Some(EntryChange::Move { to: Some(next), .. }) = plan_entry(after, now).change
     {
         return Ok(format!("would move to {}", host_of(after, &next)));
     }
@@ -59,12 +63,12 @@ fn outcome(before: &State, after: &State) -> Result<String, String> {
 
 /// Returns the holder of the address, or without an address the nodes that the names lead to.
 fn dialled_nodes(state: &State) -> Vec<&Node> {
-    if state.entry_address().is_some() {
+    if entry_address(state).is_some() {
         return Vec::from_iter(state.entry_holder());
     }
     let now = state.cluster_time();
-    let Some(records) = state.wanted_entry_records(now) else { return Vec::new() };
-    let mut nodes = state.entry_candidates(now);
+    let Some(records) = wanted_entry_records(state, now) else { return Vec::new() };
+    let mut nodes = entry_candidates(state, now);
     nodes.retain(|node| {
         state.entry_report(&node.id).is_some_and(|report| {
             report.host.public.iter().any(|address| records.addresses.contains(address))

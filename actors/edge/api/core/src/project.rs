@@ -73,7 +73,7 @@ pub(crate) fn site<'a>(
         is_remote_client: false,
         adds_binds: true,
         failed_service: record.and_then(|record| record.failure.as_ref()?.service()),
-        freed_ports: state.freed_ports(),
+        freed_ports: jaco_queries::freed_ports(state),
         rebinds: project.rebinds(),
     }
 }

@@ -15,6 +15,8 @@ use jaco_model::access::Rights;
 use jaco_model::command::{Command, Reply, Rollback};
 use jaco_model::entity::RevisionRecord;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, level};
+use jaco_queries::earlier_versions;
+use jaco_reports::rollback_warnings;
 use jaco_state::{Candidate, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,12 +58,12 @@ pub fn decide(
     };
 
     if !request.drop_guards {
-        let guard_warnings = state.guard_warnings(&current.spec, &restored.spec);
-        decision.objections.extend(jaco_state::check_guards_kept(&guard_warnings).err());
+        let guard_warnings = jaco_queries::guard_warnings(state, &current.spec, &restored.spec);
+        decision.objections.extend(jaco_queries::check_guards_kept(&guard_warnings).err());
     }
     decision.warnings.extend(earlier_version_warnings(&after, deployment));
     let is_visible = |name: &DeploymentName| requester.rights.reads(name);
-    decision.warnings.extend(after.rollback_warnings(deployment, &is_visible));
+    decision.warnings.extend(rollback_warnings(&after, deployment, &is_visible));
     let mut findings = Findings::default();
     if requester.rights.deploys(deployment) {
         check_privileges(state, &requester.rights, restored)?;
@@ -141,7 +143,7 @@ pub fn earlier_version_warnings(state: &State, deployment: &DeploymentName) -> V
             .with("reason", "earlier_version")
             .with("hint", hint)
     };
-    state.earlier_versions(current).into_iter().map(warning).collect()
+    earlier_versions(state, current).into_iter().map(warning).collect()
 }
 
 /// Checks the rules that the state machine applies only from a later feature level.

@@ -3,6 +3,7 @@
 use jaco_model::entity::SecretKey;
 use jaco_model::prose::list;
 use jaco_model::spec::{Challenge, DnsChoices};
+use jaco_queries::dns_choices;
 use jaco_state::{State, acme_domains};
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use std::collections::BTreeSet;
 pub fn changes_providers_of_entry(before: &State, after: &State) -> bool {
     let has_names = after.entry_settings().is_some_and(|settings| !settings.names.is_empty());
     let none = DnsChoices::new();
-    has_names && before.dns_choices(&none) != after.dns_choices(&none)
+    has_names && dns_choices(before, &none) != dns_choices(after, &none)
 }
 
 /// Returns a sentence for each consequence that the user may not expect.

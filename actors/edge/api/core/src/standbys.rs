@@ -18,6 +18,7 @@ use jaco_endpoints::view::{FailoverMode, StandbyState, StandbyView};
 use jaco_model::DeploymentName;
 use jaco_model::entity::{Standby, StandbyPhase};
 use jaco_model::spec::ServiceSpec;
+use jaco_reports::standby_hindrance;
 use jaco_state::{DataGroup, State, host_of};
 use std::collections::BTreeSet;
 
@@ -38,7 +39,7 @@ fn view(state: &State, record: &Standby) -> Option<StandbyView> {
         primary: primary.map(|node| host_of(state, node)),
         node: place.map(|place| host_of(state, &place.node)),
         failover: if is_auto { FailoverMode::Auto } else { FailoverMode::Manual },
-        reason: state.standby_hindrance(&group, record).map(|hindrance| hindrance.to_string()),
+        reason: standby_hindrance(state, &group, record).map(|hindrance| hindrance.to_string()),
         auto_off: if is_auto { why_auto_is_off(state, &group, record) } else { None },
         written_files: written_files(state, &group),
         ..StandbyView::default()

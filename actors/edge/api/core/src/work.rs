@@ -13,6 +13,8 @@ use jaco_model::command::{Command, NodeAction, RestartTarget};
 use jaco_model::entity::{DataOperation, DataPhase, Node, Slot};
 use jaco_model::work::{Disruption, OpenSession, Outcome, Report, WorkKind};
 use jaco_model::{DeploymentName, NodeId, ServiceName};
+use jaco_queries::{entry_wait, obstacle_to_entry_move, obstacle_to_move, work_on};
+use jaco_reports::describe_work;
 use jaco_state::{DataGroup, State, Work, WorkEntity, disruption_of, host_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -138,7 +140,7 @@ impl Impact {
     fn in_scope(&self) -> Vec<Work<'_>> {
         let state = &*self.before;
         match &self.scope {
-            Scope::Node(node) => state.work_on(node).collect(),
+            Scope::Node(node) => work_on(state, node).collect(),
             Scope::Services(name, services) => {
                 let all = state.work_of(name);
                 all.filter(|work| services.is_empty() || services.contains(work.service)).collect()
@@ -204,9 +206,9 @@ impl Impact {
 /// Returns the work that is left on a node which is being drained or removed.
 pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
     let Some(disruption) = disruption_of(node) else { return Vec::new() };
-    let left = state.work_on(&node.id);
+    let left = work_on(state, &node.id);
     left.map(|work| WorkView {
-        obstacle: state.obstacle_to_move(&work),
+        obstacle: obstacle_to_move(state, &work),
         ..view(state, &work, outcome_on_node(state, &work, disruption))
     })
     .chain(remaining_entry(state, node, disruption))
@@ -214,7 +216,7 @@ pub fn remaining_on(state: &State, node: &Node) -> Vec<WorkView> {
 }
 
 fn remaining_entry(state: &State, node: &Node, disruption: Disruption) -> Option<WorkView> {
-    let wait = state.entry_wait(node)?;
+    let wait = entry_wait(state, node)?;
     let kind = WorkKind::Entry;
     Some(WorkView {
         kind: kind.into(),
@@ -222,7 +224,7 @@ fn remaining_entry(state: &State, node: &Node, disruption: Disruption) -> Option
         description: wait.to_string(),
         host: Some(node.name.to_string()),
         outcome: kind.outcome(disruption).into(),
-        obstacle: state.obstacle_to_entry_move(wait),
+        obstacle: obstacle_to_entry_move(state, wait),
         ..WorkView::default()
     })
 }
@@ -243,7 +245,7 @@ fn view(state: &State, work: &Work<'_>, outcome: Outcome) -> WorkView {
     WorkView {
         kind: work.kind.into(),
         name: work.name(),
-        description: work.description(),
+        description: describe_work(work),
         deployment: work.deployment.to_string(),
         service: work.service.to_string(),
         host: work.node.map(|node| host_of(state, node)),

@@ -10,6 +10,7 @@ use jaco_images::ResolvedImage;
 use jaco_model::command::{Command, ResourceChange};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision};
+use jaco_queries::stopped_services;
 use jaco_state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -42,7 +43,7 @@ pub(crate) async fn stage(
     if !bound_files.is_empty() {
         cluster.content.add_bound_files(spec.name.clone(), bound_files).await?;
     }
-    let mut started = latest.stopped_services(&spec.name);
+    let mut started = stopped_services(&latest, &spec.name);
     started.retain(|service| spec.services.contains_key(service.as_str()));
     Ok((Command::Apply(Box::new(command)), Staged(warnings, given_up, started)))
 }

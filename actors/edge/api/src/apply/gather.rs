@@ -20,6 +20,7 @@ use jaco_model::access::Rights;
 use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
+use jaco_queries::cluster_providers;
 use jaco_state::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +81,7 @@ pub(crate) async fn decide(
 pub(crate) fn facts(cluster: &Cluster, state: Arc<State>) -> Facts {
     let mut dns_providers = cluster.config.dns_providers.clone();
     let whole = cluster.states.unfiltered();
-    dns_providers.extend(whole.cluster_providers().map(|(name, _)| name.to_owned()));
+    dns_providers.extend(cluster_providers(&whole).map(|(name, _)| name.to_owned()));
     dns_providers.sort();
     dns_providers.dedup();
     Facts {

@@ -41,8 +41,9 @@ use jaco_model::command::{Command, Envelope, ResourceChange, RestartTarget, Roll
 use jaco_model::entity::{Desired, InstanceState, Leaving, Node, NodeStatus, ObjectKey, Token};
 use jaco_model::spec::{MountKind, ObjectKind};
 use jaco_model::{ContentId, ErrorCode, Fault, Revision, WallMs};
+use jaco_queries::Writer;
 use jaco_scheduler::{Dirty, Effect, Input, Scheduler, Settings};
-use jaco_state::ownership::{DataMount, Writer};
+use jaco_state::ownership::DataMount;
 use std::sync::Arc;
 
 pub(super) struct World {

@@ -10,18 +10,19 @@ use jaco_model::entity::{
     Desired, Instance, InstanceState, InstanceStatus, Run, RunState, Slot, Trigger,
 };
 use jaco_model::{Fault, InstanceId};
+use jaco_queries::check_run_output;
 use jaco_state::State;
 
 /// Refuses a target that names a run whose log the caller may not read.
 pub(super) fn check_named(state: &State, rights: &Rights, target: &Target) -> Result<(), Fault> {
     let Target::Run(id, _) = target else { return Ok(()) };
-    state.runs.get(id).map_or(Ok(()), |run| state.check_run_output(rights, run))
+    state.runs.get(id).map_or(Ok(()), |run| check_run_output(state, rights, run))
 }
 
 /// Returns true if one of the targets includes the log of a run, and the caller may read it.
 pub(super) fn is_read(state: &State, rights: &Rights, targets: &[Target], run: &Run) -> bool {
     targets.iter().any(|target| includes(state, target, run))
-        && state.check_run_output(rights, run).is_ok()
+        && check_run_output(state, rights, run).is_ok()
 }
 
 /// Returns true if the logs of a target include those of a run. A deployment or a lasting service

@@ -7,6 +7,7 @@ use jaco_endpoints::view::{
 };
 use jaco_kit::shell_quote;
 use jaco_model::entity::{DataOperation, DataPhase, MoveWork, Node, Role, VolumeCopy};
+use jaco_queries::replaced_set;
 use jaco_state::{DataGroup, State, host_of};
 
 /// Returns the details of a move that the state has, or `None` for other work.
@@ -78,7 +79,7 @@ fn leaves_standby(state: &State, operation: &DataOperation, work: &MoveWork) -> 
 }
 
 fn old_copies(state: &State, operation: &DataOperation, work: &MoveWork) -> Vec<OldCopyView> {
-    let replaced = state.replaced_set(operation);
+    let replaced = replaced_set(state, operation);
     let replaced = replaced.filter(|set| *set.node == work.source && !set.has_role(Role::Standby));
     let host = host_of(state, &work.source);
     let describe = |copy: &VolumeCopy| OldCopyView {

@@ -19,6 +19,7 @@ use jaco_kit::task;
 use jaco_link::{CLIENT_SILENCE_MAX, unless_silent};
 use jaco_model::entity::{Desired, Instance};
 use jaco_model::{ErrorCode, Fault};
+use jaco_reports::explain_stop;
 use jaco_sessions::Work;
 use std::convert::Infallible;
 use std::future::{pending, ready};
@@ -203,7 +204,7 @@ fn explain_retirement(states: &States, entered: &Instance) -> Option<String> {
     if current.is_some_and(|instance| instance.desired == Desired::Run) {
         return None;
     }
-    Some(state.explain_stop(&entered.id))
+    Some(explain_stop(&state, &entered.id))
 }
 
 fn received<T: Send>(mut queue: Receiver<T>) -> impl futures_util::Stream<Item = T> + Send {

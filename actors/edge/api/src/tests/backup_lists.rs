@@ -8,6 +8,7 @@ use jaco_model::catalog::{History, Notes};
 use jaco_model::command::{DataReport, Maintenance};
 use jaco_model::entity::{Backup, ForgottenBackup, InstanceState, Part, PartKind};
 use jaco_model::{ErrorCode, WallMs};
+use jaco_queries::take_over_commands;
 use std::sync::Arc;
 
 fn documents(compose: &str) -> DocumentsRequest {
@@ -158,7 +159,7 @@ async fn the_backup_of_a_service_that_does_not_run_says_that_it_has_no_dump() {
 async fn a_target_of_an_earlier_epoch_is_a_problem_at_once() {
     let server = shop().await;
     assert_eq!(
-        server.daemon.state().take_over_commands(),
+        take_over_commands(&server.daemon.state()),
         ["jaco volume target add offsite 's3://bucket' --take-over"]
     );
     server.daemon.change(|state| Arc::make_mut(state.cluster.as_mut().unwrap()).epoch += 1);

@@ -10,6 +10,7 @@ use jaco_endpoints::{ChangeSettings, DrainNode, GetCluster, GetStatus, Plan, Sta
 use jaco_model::command::Command;
 use jaco_model::entity::{AddressReport, AddressStatus, EntryHost, EntryReport, LinkAddress};
 use jaco_model::{ErrorCode, Fault};
+use jaco_queries::plan_entry;
 use std::sync::Arc;
 
 const SHOP: &str = "
@@ -58,7 +59,7 @@ async fn choose_holder(server: &Server) {
     report(server, "a", None);
     report(server, "b", None);
     let state = server.daemon.state();
-    let change = Box::new(state.plan_entry(state.cluster_time()).change.unwrap());
+    let change = Box::new(plan_entry(&state, state.cluster_time()).change.unwrap());
     server.daemon.commit(Command::ChangeEntry { change }).unwrap();
 }
 

@@ -8,6 +8,7 @@ use jaco_endpoints::view::{
 use jaco_endpoints::*;
 use jaco_fixtures as fixtures;
 use jaco_model::ErrorCode;
+use jaco_queries::stopped_services;
 
 fn stop(name: &str, services: &[&str]) -> StopServices {
     let services = services.iter().map(|service| (*service).to_owned()).collect();
@@ -66,7 +67,7 @@ async fn a_wrong_name_stops_nothing() {
     server.apply("nginx:1").await;
     assert_eq!(server.refusal(stop("shop", &["web", "wbe"])).await, ErrorCode::UnknownService);
     assert_eq!(server.refusal(stop("shop-web-0", &[])).await, ErrorCode::Usage);
-    assert!(server.daemon.state().stopped_services(&"shop".into()).is_empty());
+    assert!(stopped_services(&server.daemon.state(), &"shop".into()).is_empty());
 }
 
 #[actix_web::test]

@@ -13,6 +13,7 @@ use jaco_model::command::{DataChange, Reply};
 use jaco_model::entity::{Backup, DataOperation, DataWork, GroupKey, GroupRecord};
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault};
+use jaco_reports::undo_command;
 use jaco_state::{DataGroup, State, host_of};
 use std::sync::Arc;
 
@@ -152,7 +153,7 @@ pub(crate) fn view(state: &State, operation: &DataOperation) -> OperationView {
         target_wait: operation.target_wait.clone(),
         moving: moves::view::details(state, operation),
         error: operation.fault.clone(),
-        undo: state.undo_command(operation),
+        undo: undo_command(state, operation),
         warnings,
     }
 }

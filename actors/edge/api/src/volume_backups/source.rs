@@ -9,6 +9,7 @@ use jaco_endpoints::view::VolumeBackupView;
 use jaco_model::catalog::Catalog;
 use jaco_model::entity::{Backup, GroupKey};
 use jaco_model::{DeploymentName, Fault, ServiceName};
+use jaco_queries::repositories_of;
 use jaco_state::{DataGroup, State};
 
 /// A target, and the repository of one data group in it.
@@ -109,7 +110,7 @@ impl Source {
 fn empty_listing(cluster: &Cluster, target: String, key: GroupKey) -> Listing {
     let state = cluster.states.unfiltered();
     let own_path = key.to_string();
-    let mut repositories = state.repositories_of(&target, &key.deployment);
+    let mut repositories = repositories_of(&state, &target, &key.deployment);
     repositories.retain(|(path, _)| *path != own_path);
     let is_gone = |service: &str| !has_groups(&state, key.deployment.as_str(), service);
     let may_be_misnamed =

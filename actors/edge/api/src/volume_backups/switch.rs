@@ -15,7 +15,8 @@ use jaco_model::command::Command;
 use jaco_model::data::Relation;
 use jaco_model::entity::Part;
 use jaco_model::{ErrorCode, Fault, ServiceName, WallMs};
-use jaco_state::{DataGroup, PathOwner, State};
+use jaco_queries::{PathOwner, foreign_paths};
+use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
 /// Proposes the command that is `planned`, and returns its operation with the plan's warnings.
@@ -81,7 +82,7 @@ pub(super) async fn restart_plan(
 /// machine cannot, because level 6 allows it; the node checks again, with the real paths.
 fn check_nothing_inside(started: &State, group: &DataGroup) -> Result<(), Fault> {
     let Some(operation) = started.open_operation(&group.key) else { return Ok(()) };
-    for other in started.foreign_paths(&group.key, &operation.node) {
+    for other in foreign_paths(started, &group.key, &operation.node) {
         for outer in operation.incoming().into_iter().map(|key| &key.name) {
             let relation = Relation::of_paths(&other.path, outer);
             let is_endangered = match other.owner {

@@ -8,6 +8,7 @@ use crate::{data_move, standby};
 use jaco_model::entity::{DataOperation, DataPhase, DataWork, GroupRecord};
 use jaco_model::view::ProblemKind;
 use jaco_model::{ErrorCode, Fault};
+use jaco_reports::backup_overdue_at;
 use jaco_state::DataGroup;
 
 /// Adds the last backup of a group that has `backup`, or each problem with its backups.
@@ -70,7 +71,7 @@ fn overdue(
     record: &GroupRecord,
     back_up: &str,
 ) -> Option<BrokenLink> {
-    if cx.observed.now < cx.state.backup_overdue_at(group)? {
+    if cx.observed.now < backup_overdue_at(cx.state, group)? {
         return None;
     }
     let key = &group.key;

@@ -10,9 +10,13 @@ use jaco_model::entity::CaClockSkew;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, WallMs};
+use jaco_queries::domain_held_until;
+use jaco_reports::{
+    CertificateAlarm, CertificateRow, certificate, custom_certificate_alarm,
+    serving_or_pending_wildcard,
+};
 use jaco_state::{
-    AcmeBudget, CertificateAlarm, CertificateRow, DeploymentRoute, Wildcards, acme_budget,
-    acme_domains, certificate, custom_certificate_alarm, domain_owner, routes_of_host,
+    AcmeBudget, DeploymentRoute, Wildcards, acme_budget, acme_domains, domain_owner, routes_of_host,
 };
 use std::collections::BTreeSet;
 
@@ -86,7 +90,9 @@ fn wildcard_links(
     let state = cx.state;
     let now = cx.observed.now;
     let wildcards = Wildcards::of(state);
-    let Some(found) = wildcards.serving_or_pending(state, domain, owner, now) else { return false };
+    let Some(found) = serving_or_pending_wildcard(&wildcards, state, domain, owner, now) else {
+        return false;
+    };
     let parent = found.domain;
     let detail = match found.validity {
         Some(_) => format!("the certificate of {parent} also covers {domain}"),
@@ -267,7 +273,7 @@ fn accounts(cx: Context<'_>, domain: &str) -> BTreeSet<(String, String)> {
 fn rate_limit_links(cx: Context<'_>, chain: &mut Chain, domain: &str) {
     let state = cx.state;
     let now = cx.observed.now;
-    if let Some(until) = state.domain_held_until(domain).filter(|until| *until > now) {
+    if let Some(until) = domain_held_until(state, domain).filter(|until| *until > now) {
         let detail = format!("its registered domain is rate limited until {until}");
         let fix = fix_for("rate_limited", domain);
         chain.add("hold", "state", broken("rate_limited", detail, fix));

@@ -9,6 +9,7 @@ use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
+use jaco_reports::lacks_auth_service;
 use jaco_state::{
     Assessment, DeploymentStatus, ServiceCount, assess, deployment_status, stopped_fault,
 };
@@ -104,7 +105,7 @@ fn auth_links(
         // The link of an own service says why its replicas are missing.
         let is_wanted = |count: &ServiceCount| count.name == auth.service && count.wanted > 0;
         let has_link = auth.deployment.is_none() && services.iter().any(is_wanted);
-        if !has_link && !asked.contains(&service) && cx.state.lacks_auth_service(spec, auth) {
+        if !has_link && !asked.contains(&service) && lacks_auth_service(cx.state, spec, auth) {
             asked.push(service);
             route::auth_links(cx, chain, spec, auth);
         }

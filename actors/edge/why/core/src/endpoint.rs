@@ -3,6 +3,7 @@
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Node, NodeStatus, Scope};
 use jaco_model::spec::NetworkMode;
+use jaco_queries::namespace_owner;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -27,7 +28,7 @@ impl<'s> Endpoint<'s> {
         let mode = service.container.network_mode.clone();
         let (holder, holder_spec) = match &mode {
             NetworkMode::Service(name) => {
-                (state.namespace_owner(instance, name), spec.services.get(name).unwrap_or(service))
+                (namespace_owner(state, instance, name), spec.services.get(name).unwrap_or(service))
             }
             _ => (Some(instance), service),
         };

@@ -6,6 +6,8 @@ use jaco_model::entity::Node;
 use jaco_model::prose::list;
 use jaco_model::view::ProblemKind;
 use jaco_model::{ErrorCode, Fault};
+use jaco_queries::entry_obstacle;
+use jaco_reports::{entry_interface, entry_problem};
 use jaco_state::State;
 
 /// Returns the link of the entry, if the cluster has one. Trouble with the records concerns `host`
@@ -17,14 +19,14 @@ pub(crate) fn domain_link(cx: Context<'_>, host: &str) -> Option<Link> {
     if !is_kept && settings.address.is_none() {
         return None;
     }
-    if let Some(fault) = state.entry_problem(cx.observed.now)
+    if let Some(fault) = entry_problem(state, cx.observed.now)
         && (is_kept || !concerns_records(state, &fault))
     {
         return Some(Err(broken_by(&fault)));
     }
     let mut findings = Vec::new();
     if let Some(address) = settings.address {
-        let Some((holder, interface)) = state.entry_holder().zip(state.entry_interface()) else {
+        let Some((holder, interface)) = state.entry_holder().zip(entry_interface(state)) else {
             return Some(pending(format!("no node has {address} yet")));
         };
         findings.push(format!("{} has {address} on {interface}", holder.name));
@@ -46,17 +48,17 @@ pub(crate) fn node_link(cx: Context<'_>, node: &Node) -> Option<Link> {
     let host = &node.name;
     let is_holder = state.entry_holder().is_some_and(|holder| holder.id == node.id);
     if is_holder && let Some(address) = settings.address {
-        if let Some(fault) = state.entry_problem(now)
+        if let Some(fault) = entry_problem(state, now)
             && !concerns_records(state, &fault)
         {
             return Some(Err(broken_by(&fault)));
         }
-        return Some(match state.entry_interface() {
+        return Some(match entry_interface(state) {
             Some(interface) => Ok(format!("{host} has {address} on {interface}")),
             None => pending(format!("{host} is about to take {address}")),
         });
     }
-    if let Some(obstacle) = state.entry_obstacle(node, now) {
+    if let Some(obstacle) = entry_obstacle(state, node, now) {
         let verdict = if obstacle.excludes() { "cannot hold" } else { "is a last resort for" };
         return Some(Ok(format!("{host} {verdict} the entry: it {}", obstacle.phrase())));
     }

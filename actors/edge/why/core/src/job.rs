@@ -7,6 +7,7 @@ use jaco_model::entity::{Replica, Run, RunState, ScheduleKey, Trigger};
 use jaco_model::spec::{Schedule, ServiceSpec};
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, RunId, ServiceName};
+use jaco_reports::{schedule_problem, shown_run, waiver_of};
 use jaco_state::Verdict;
 
 /// Explains a service that has runs instead of replicas: a scheduled or a disabled one.
@@ -70,14 +71,14 @@ pub(crate) fn schedule_link(cx: Context<'_>, key: &ScheduleKey, schedule: &Sched
     } else {
         String::new()
     };
-    if let Some(fault) = cx.state.schedule_problem(key) {
+    if let Some(fault) = schedule_problem(cx.state, key) {
         let fix = match fault.run().and_then(|id| cx.state.runs.get(id)) {
             Some(run) => fix_for(cx, run),
             None => format!("`jaco cron ls {}` shows the schedules", key.deployment),
         };
         return Err(BrokenLink::of(&fault, format!("{}{rest}", fault.message), fix));
     }
-    Ok(match cx.state.last_run(key) {
+    Ok(match jaco_reports::last_run(cx.state, key) {
         Some(run) => format!("{times}: {}{rest}", describe(cx, run)),
         None => format!("{times} has not run yet{rest}"),
     })
@@ -85,7 +86,7 @@ pub(crate) fn schedule_link(cx: Context<'_>, key: &ScheduleKey, schedule: &Sched
 
 /// Returns the link for the slot of a job that a rollback has waived, or that has failed for good.
 pub(crate) fn settled(cx: Context<'_>, replica: &Replica, verdict: &Verdict) -> Option<Link> {
-    let waiver = cx.state.waiver(&replica.deployment, &replica.service);
+    let waiver = waiver_of(cx.state, &replica.deployment, &replica.service);
     let (Some(waiver), Verdict::Finished) = (waiver, verdict) else {
         return failure(cx, replica, verdict).map(Err);
     };
@@ -117,7 +118,7 @@ fn last_run<'a>(cx: Context<'a>, replica: &Replica) -> Option<&'a Run> {
 fn run_link(cx: Context<'_>, run: &Run) -> Link {
     let detail = describe(cx, run);
     let fix = fix_for(cx, run);
-    match cx.state.shown_run(run) {
+    match shown_run(cx.state, run) {
         (RunState::Succeeded | RunState::Running, _) => Ok(detail),
         (_, Some(fault)) => broken(fault.code, format!("{detail}: {}", fault.message), fix),
         (shown, None) => broken(shown.as_str(), detail, fix),
@@ -129,7 +130,7 @@ fn fix_for(cx: Context<'_>, run: &Run) -> String {
     if let Some(remedy) = run.fault.as_ref().and_then(memory_remedy) {
         return remedy.to_owned();
     }
-    match cx.state.shown_run(run).0 {
+    match shown_run(cx.state, run).0 {
         RunState::Pending | RunState::Running => {
             format!("run `jaco wait job/{id}`, or `jaco job cancel {id}`")
         }
@@ -145,7 +146,7 @@ fn fix_for(cx: Context<'_>, run: &Run) -> String {
 
 /// Describes a run, as in `shop-backup.run7 failed on n1 with exit code 2`.
 fn describe(cx: Context<'_>, run: &Run) -> String {
-    let (shown, _) = cx.state.shown_run(run);
+    let (shown, _) = shown_run(cx.state, run);
     let verb = match shown {
         RunState::Succeeded | RunState::Failed => "",
         RunState::Skipped | RunState::Missed => "was ",

@@ -174,11 +174,11 @@ impl Diagnosis {
             Subject::Replica(slot) => {
                 let replica = self.state.replicas.get(&slot.replica);
                 let failure = replica
-                    .map(|replica| jaco_state::last_failure(&self.state, &replica.deployment));
+                    .map(|replica| jaco_reports::last_failure(&self.state, &replica.deployment));
                 WhyView { failure: failure.unwrap_or_default(), ..replica::explain(cx, slot) }
             }
             Subject::Deployment(name) => {
-                let failure = jaco_state::last_failure(&self.state, name);
+                let failure = jaco_reports::last_failure(&self.state, name);
                 WhyView { failure, ..deployment::explain(cx, name) }
             }
             Subject::Service(deployment, service) => job::explain_service(cx, deployment, service),

@@ -17,7 +17,8 @@ use jaco_model::entity::{Instance, Replica, Scope};
 use jaco_model::prose::list;
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::{SubjectKind, WhyView};
-use jaco_state::{Preference, State, shown_instance, stopped_fault};
+use jaco_queries::{Preference, preference_of};
+use jaco_state::{State, shown_instance, stopped_fault};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of replicas that are listed individually.
@@ -242,7 +243,7 @@ fn rank(
         return None;
     }
     let suspects = cx.suspects_of(endpoint.node());
-    cx.state.preference(&instance.node, endpoint.node(), suspects)
+    preference_of(cx.state, &instance.node, endpoint.node(), suspects)
 }
 
 /// Returns true if the client's node considers the node of `instance` to be down.

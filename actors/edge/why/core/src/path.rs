@@ -16,6 +16,7 @@ use jaco_model::prose::list;
 use jaco_model::spec::NetworkMode;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, NodeId};
+use jaco_queries::slot_targets;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -76,8 +77,7 @@ fn resolve_path<'s>(state: &'s State, from: &Slot, to: &Destination) -> Option<R
         Destination::Domain(_) => return None,
         Destination::Address(called) => {
             // Translate a slot address as the firewall of the source's node does.
-            let at = state
-                .slot_targets(source.node(), &BTreeMap::new(), &[].into())
+            let at = slot_targets(state, source.node(), &BTreeMap::new(), &[].into())
                 .get(called)
                 .copied()
                 .unwrap_or(*called);

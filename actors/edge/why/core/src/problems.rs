@@ -23,7 +23,9 @@ use jaco_model::prose::list;
 use jaco_model::spec::TlsMode;
 use jaco_model::view::{Problem, ProblemKind, SubjectKind, WhyView};
 use jaco_model::{DeploymentName, Fault, NodeId, WallMs, failed_check};
-use jaco_state::{State, Wildcards, acme_domains, certificates, routed_specs};
+use jaco_queries::{quorum_lost, serving_wildcard};
+use jaco_reports::{certificates, entry_problem};
+use jaco_state::{State, Wildcards, acme_domains, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -101,7 +103,7 @@ pub fn no_leader(state: &State, host: &str, suspects: &BTreeSet<NodeId>) -> Prob
         subject: host.to_owned(),
         deployment: None,
         summary: format!("{host} has no leader and accepts no changes{cause}{missing}"),
-        hint: state.quorum_lost(suspects).detail("hint").map(str::to_owned),
+        hint: quorum_lost(state, suspects).detail("hint").map(str::to_owned),
         command: "jaco cluster status".to_owned(),
     }
 }
@@ -167,7 +169,7 @@ impl Search<'_> {
 
     fn entry(&mut self) {
         let state = self.cx.state;
-        let Some(fault) = state.entry_problem(self.cx.observed.now) else { return };
+        let Some(fault) = entry_problem(state, self.cx.observed.now) else { return };
         let Some(subject) = entry::subject(state) else { return };
         let kind = ProblemKind::EntryDown;
         let problem = Problem {
@@ -200,7 +202,7 @@ impl Search<'_> {
         let wildcards = Wildcards::of(state);
         for row in &rows {
             let Some(owner) = wanted.get(&row.domain).map(|claim| &claim.owner) else { continue };
-            if wildcards.serving(state, &row.domain, owner).is_none() {
+            if serving_wildcard(&wildcards, state, &row.domain, owner).is_none() {
                 self.certificate(&row.domain, owner, cert::issued_link(row, now));
             }
         }

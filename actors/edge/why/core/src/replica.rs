@@ -18,6 +18,7 @@ use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState
 use jaco_model::prose::list;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
+use jaco_queries::is_delayed_by_node;
 use jaco_state::{State, Verdict, assess, assess_instance};
 use std::collections::BTreeMap;
 
@@ -74,7 +75,7 @@ pub(crate) fn explain(cx: Context<'_>, slot: &Slot) -> WhyView {
     if !cx.state.is_finished(instance) {
         cx.node_link(&mut chain, "node", &instance.node);
     }
-    if cx.state.is_delayed_by_node(instance) {
+    if is_delayed_by_node(cx.state, instance) {
         cx.defect_link(&mut chain, "starts", &instance.node, Defect::StartsFailing);
     }
     let (shown, verdict) = assess_instance(cx.state, instance);

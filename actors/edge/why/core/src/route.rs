@@ -15,9 +15,9 @@ use jaco_model::spec::{DeploymentSpec, ForwardAuth, RouteSpec};
 use jaco_model::suggest::closest;
 use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
+use jaco_queries::route_of_path;
 use jaco_state::{
-    DeploymentRoute, Verdict, assess, domain_owner, route_of_path, routed_specs, routes_of_host,
-    stopped_fault,
+    DeploymentRoute, Verdict, assess, domain_owner, routed_specs, routes_of_host, stopped_fault,
 };
 
 pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {

@@ -15,7 +15,8 @@ use jaco_model::entity::{
     DataOperation, DataPhase, PromoteWork, PromotionCause, Replica, Standby, StandbyPhase,
 };
 use jaco_model::view::{ProblemKind, WhyView};
-use jaco_state::{AutoObstacle, DataGroup, NoLease, StandbyHindrance, State};
+use jaco_reports::{StandbyHindrance, standby_hindrance, standby_overdue_at};
+use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
 
 const STEP: &str = "standby";
 
@@ -101,14 +102,14 @@ pub(crate) fn stale(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> Op
             format!("the standby of {key} on {} is older than {max_age}", cx.host(&place.node))
         }
         None => {
-            if cx.observed.now < cx.state.standby_overdue_at(standby)? {
+            if cx.observed.now < standby_overdue_at(cx.state, standby)? {
                 return None;
             }
             format!("{key} has had no complete standby since {}", standby.absent_since?)
         }
     };
     let code = ProblemKind::StandbyStale.as_str();
-    let Some(hindrance) = cx.state.standby_hindrance(group, standby) else {
+    let Some(hindrance) = standby_hindrance(cx.state, group, standby) else {
         let fix = format!("`jaco status {}` shows its age and what delays it", key.deployment);
         return Some(BrokenLink::new(code, finding, fix));
     };
@@ -149,7 +150,7 @@ fn progress(cx: Context<'_>, group: &DataGroup, standby: &Standby) -> String {
         }
         Some(place) => format!("the standby of {key} is being filled on {}", cx.host(&place.node)),
     };
-    if let Some(hindrance) = cx.state.standby_hindrance(group, standby) {
+    if let Some(hindrance) = standby_hindrance(cx.state, group, standby) {
         detail = format!("{detail}; {hindrance}");
     }
     detail

@@ -8,6 +8,7 @@ use jaco_membership_core::{Effect, Input, View};
 use jaco_model::NodeId;
 use jaco_model::command::Command;
 use jaco_model::entity::{Leaving, Node, NodeStatus};
+use jaco_queries::{entry_wait, has_only_global_replicas};
 use jaco_raft_core::{MemberStatus, Roster, RosterMember};
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,8 +89,8 @@ impl EffectRouter {
             Some(Leaving::Force) => true,
             Some(Leaving::Drain) if node.status == NodeStatus::Down => true,
             Some(Leaving::Drain) => {
-                self.state.has_only_global_replicas(&node.id)
-                    && self.state.entry_wait(node).is_none()
+                has_only_global_replicas(&self.state, &node.id)
+                    && entry_wait(&self.state, node).is_none()
             }
         }
     }

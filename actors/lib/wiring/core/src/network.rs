@@ -10,8 +10,9 @@ use jaco_model::command::{Command, NodeEvent};
 use jaco_model::event::Event;
 use jaco_model::{ErrorCode, Fault};
 use jaco_netmesh_core::MeshView;
+use jaco_queries::LocalAddresses;
 use jaco_runtime_core::Condition;
-use jaco_state::{LocalAddresses, State};
+use jaco_state::State;
 use std::sync::Arc;
 
 /// Routing state for the network cores.

@@ -7,6 +7,7 @@ use jaco_codec::entry::{decode, encode_at};
 use jaco_kit_core::{Now, OpId};
 use jaco_model::command::{Command, Envelope};
 use jaco_model::{ErrorCode, Fault, Identity, NodeId, RequestId, WallMs};
+use jaco_queries::quorum_lost;
 use jaco_raft_core::Rejection;
 
 /// The recipient of a proposal's result.
@@ -204,7 +205,7 @@ impl EffectRouter {
         if now.mono.since(since) < QUORUM_LOST_AFTER {
             return self.no_leader();
         }
-        self.state.quorum_lost(&self.suspects)
+        quorum_lost(&self.state, &self.suspects)
     }
 
     /// Delivers the result of a command to its origin.

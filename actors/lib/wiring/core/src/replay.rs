@@ -9,6 +9,7 @@ use jaco_model::command::{Command, Envelope, Rescue};
 use jaco_model::entity::{Lineage, LogOutline, Recovery, RecoveryKind};
 use jaco_model::view::SurvivorView;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_queries::user_commands_after;
 use jaco_raft_core::{DurableLog, Payload, Position, SnapshotFile};
 use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,8 +57,11 @@ impl Replayed {
         let Position { index, term } = log.truncated;
         let positions = log.entries.iter().map(|entry| (entry.term, entry.index));
         let terms: BTreeMap<u64, u64> = [(term, index)].into_iter().chain(positions).collect();
-        let outline =
-            LogOutline { commit, audited: committed.audited(), terms: Vec::from_iter(terms) };
+        let outline = LogOutline {
+            commit,
+            audited: jaco_queries::audited(&committed),
+            terms: Vec::from_iter(terms),
+        };
         Ok(Replayed { committed, state, outline, term: log.hard_state.term })
     }
 
@@ -79,7 +83,7 @@ impl Replayed {
 
     /// Describes the user commands beyond the commit index.
     pub fn uncommitted(&self) -> Vec<String> {
-        self.state.user_commands_after(self.outline.commit, self.outline.audited)
+        user_commands_after(&self.state, self.outline.commit, self.outline.audited)
     }
 
     /// Commits the whole log, and returns the first snapshot of `lineage` with `node` as its only
@@ -111,7 +115,7 @@ impl Replayed {
         if let Some(Recovery { from, .. }) = continuation(own, report) {
             // An entry that differs from one which they have committed was never committed.
             let index = from.commit.max(from.common_index(&self.outline));
-            return self.state.user_commands_after(index, from.audited);
+            return user_commands_after(&self.state, index, from.audited);
         }
         // Each side was rescued. The two logs were one until the first of those rescues.
         let mut pairs = self.state.recoveries.values().zip(&report.recoveries);
@@ -119,6 +123,6 @@ impl Replayed {
             return Vec::new();
         };
         let audited = own.from.audited.min(theirs.from.audited);
-        self.state.user_commands_after(own.from.common_index(&theirs.from), audited)
+        user_commands_after(&self.state, own.from.common_index(&theirs.from), audited)
     }
 }

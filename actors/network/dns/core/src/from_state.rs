@@ -7,7 +7,8 @@ use crate::zone_input::{Attachment, ContainerEntry, NamedPort, ServiceEntry, Zon
 use jaco_model::entity::{Block, Instance, InstanceState, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, PortSpec, ServiceSpec};
 use jaco_model::{DeploymentName, InstanceId, NodeId};
-use jaco_state::{Preference, State};
+use jaco_queries::{Preference, preference_of};
+use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -59,7 +60,7 @@ pub(crate) fn zone_input(state: &State, me: &NodeId, facts: &LocalFacts, ttl: u3
     for instance in state.instances.values() {
         let Some((spec, service)) = state.specs_of(instance) else { continue };
         if scopes_of(spec, service).iter().any(|scope| local.contains(scope)) {
-            let rank = state.preference(&instance.node, me, &facts.suspects);
+            let rank = preference_of(state, &instance.node, me, &facts.suspects);
             let mut entry = container_entry(state, me, facts, instance, spec, service);
             // A run asks for names, but has none.
             let is_named = rank.is_some() && instance.run.is_none();
@@ -166,7 +167,7 @@ fn container_entry(
     let local_addresses = if is_local { facts.local_addresses.get(&instance.id) } else { None };
 
     let host = match &service.container.network_mode {
-        NetworkMode::Service(name) => state.namespace_owner(instance, name),
+        NetworkMode::Service(name) => jaco_queries::namespace_owner(state, instance, name),
         _ => None,
     };
     let holder = host.unwrap_or(instance);

@@ -11,6 +11,7 @@ use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::NodeId;
 use jaco_model::entity::{AddressReport, AddressStatus};
 use jaco_model::spec::EntryAddress;
+use jaco_queries::{entry_address, entry_address_status};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -158,7 +159,7 @@ impl Parts {
         let is_connected = host.interfaces.iter().any(|interface| interface.has_carrier);
         let report = match place {
             Some((address, interface)) => {
-                let stored = state.entry_address_status(turn.me);
+                let stored = entry_address_status(state, turn.me);
                 let status = self.status(turn, interface).or_else(|| stored.cloned());
                 status.map(|status| AddressReport { address, status })
             }
@@ -208,7 +209,7 @@ impl Parts {
 
 /// Returns the entry's address if the state names `node` as the holder.
 fn own_address(state: &State, node: &NodeId) -> Option<EntryAddress> {
-    let address = state.entry_address()?;
+    let address = entry_address(state)?;
     (state.entry_holder()?.id == *node).then_some(address)
 }
 
@@ -221,7 +222,7 @@ fn missing_route(address: EntryAddress) -> AddressReport {
 /// commands, the entry passes through all nodes and the packets stay with the first.
 fn awaits_command(state: &State) -> bool {
     let report = state.entry_holder().and_then(|holder| state.entry_report(&holder.id));
-    let (Some(address), Some(report)) = (state.entry_address(), report) else { return false };
+    let (Some(address), Some(report)) = (entry_address(state), report) else { return false };
     report.host.has_command
         && !matches!(report.status_of(address), Some(AddressStatus::Held { .. }))
 }

@@ -4,6 +4,7 @@ use crate::Leader;
 use crate::turn::{Proposer, Turn};
 use jaco_model::command::Command;
 use jaco_model::{NodeId, WallMs};
+use jaco_queries::{entry_address_status, entry_candidates, plan_entry};
 use jaco_state::State;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ pub(crate) fn propose_change(turn: &mut Turn<'_>, state: &State, proposer: &mut 
         return;
     }
     let now = WallMs(turn.now.wall.0);
-    let plan = state.plan_entry(now);
+    let plan = plan_entry(state, now);
     if let Some(change) = plan.change {
         proposer.propose(turn, Command::ChangeEntry { change: Box::new(change) });
     }
@@ -32,7 +33,7 @@ pub fn has_handed_over(state: &State, node: &NodeId, now: WallMs) -> bool {
         return false;
     }
     if entry.holder.as_ref() == Some(node) {
-        return state.entry_candidates(now).is_empty();
+        return entry_candidates(state, now).is_empty();
     }
     settings.address.is_none() || pending_successor(state, node).is_none()
 }
@@ -42,5 +43,5 @@ fn pending_successor<'a>(state: &'a State, node: &NodeId) -> Option<&'a NodeId> 
     let entry = state.entry()?;
     let holder = entry.holder.as_ref()?;
     let is_successor = entry.previous.as_ref() == Some(node);
-    (is_successor && state.entry_address_status(holder).is_none()).then_some(holder)
+    (is_successor && entry_address_status(state, holder).is_none()).then_some(holder)
 }

@@ -25,6 +25,7 @@ use jaco_model::address_records::AddressRecords;
 use jaco_model::command::{Command, EntryChange};
 use jaco_model::entity::{Entry, EntryRecords};
 use jaco_model::{Fault, WallMs};
+use jaco_queries::{dns_choices, own_entry_addresses, wanted_entry_records};
 use jaco_state::{AcmeSettings, State};
 use schedule::{Outcome, Schedule};
 
@@ -134,9 +135,9 @@ impl Names {
 impl Goal {
     fn of(turn: &Turn<'_>, state: &State, settings: &Settings) -> Option<Goal> {
         let Leader::Me(term) = turn.leader else { return None };
-        let records = state.wanted_entry_records(WallMs(turn.now.wall.0))?;
+        let records = wanted_entry_records(state, WallMs(turn.now.wall.0))?;
         let host = state.nodes.get(turn.me)?.name.as_str();
-        let choices = state.dns_choices(&settings.dns_providers);
+        let choices = dns_choices(state, &settings.dns_providers);
         let provider = state.entry_settings()?.dns_provider(host, &choices);
         Some(Goal { term, records, provider: provider.map(str::to_owned) })
     }
@@ -171,7 +172,7 @@ impl Step<'_, '_> {
     }
 
     fn judge(&mut self, name: String, found: AddressRecords) -> Phase {
-        match compare(&found, &self.records.addresses, &self.state.own_entry_addresses()) {
+        match compare(&found, &self.records.addresses, &own_entry_addresses(self.state)) {
             Verdict::Right => self.finish(&name, Outcome::Right),
             Verdict::Foreign(records) => self.finish(&name, Outcome::Foreign(records)),
             Verdict::Change(to) => {

@@ -5,6 +5,7 @@ use crate::conntrack::FlowFilter;
 use crate::prefix::Prefix;
 use jaco_model::entity::Instance;
 use jaco_model::{InstanceId, NodeId};
+use jaco_queries::given_up_instances;
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -24,7 +25,7 @@ impl GivenUp {
     ) -> Vec<FlowFilter> {
         let known = std::mem::take(&mut self.0);
         let mut silent = BTreeSet::new();
-        for instance in state.given_up_instances().filter(|instance| instance.node != *me) {
+        for instance in given_up_instances(state).filter(|instance| instance.node != *me) {
             self.0.insert(instance.id.clone());
             if !known.contains(&instance.id) {
                 silent.extend(addresses(instance).filter(|address| pool.contains(*address)));

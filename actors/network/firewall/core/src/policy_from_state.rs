@@ -6,7 +6,8 @@ use crate::settings::Options;
 use jaco_model::NodeId;
 use jaco_model::entity::{Instance, InstanceState, Node, Scope};
 use jaco_model::spec::{PortMode, PortSpec, Protocol};
-use jaco_state::{LocalAddresses, State, routed_specs};
+use jaco_queries::{LocalAddresses, addresses_by_scope, is_reachable};
+use jaco_state::{State, routed_specs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -40,11 +41,11 @@ pub(crate) fn policy(
     let containers = containers(state, local_addresses);
     let MultiNetworkRules { cross_bridge, cross_network, egress_exceptions } =
         multi_network_rules(state, me, &containers);
-    let slot_targets = state.slot_targets(me, local_addresses, suspects);
+    let slot_targets = jaco_queries::slot_targets(state, me, local_addresses, suspects);
     // A lost container may still be running, so it keeps its connections while it is the target of
     // its slot address.
     let in_use = containers.iter().filter(|(instance, own)| {
-        state.is_reachable(instance, me)
+        is_reachable(state, instance, me)
             || slot_targets.values().any(|to| own.values().any(|at| at == to))
     });
     // Publishing a port must never open a control port to containers.
@@ -74,7 +75,7 @@ pub(crate) fn policy(
 }
 
 fn entry_address(state: &State) -> Option<Ipv4Addr> {
-    Some(state.entry_address()?.ipv4)
+    Some(jaco_queries::entry_address(state)?.ipv4)
 }
 
 /// Returns the ports that services publish on this node's address or the entry's. Ports published
@@ -143,7 +144,7 @@ fn containers<'a>(state: &'a State, local_addresses: &LocalAddresses) -> Vec<Con
         // Local addresses take precedence: they are known before the state has them.
         let addresses =
             local_addresses.get(&instance.id).or(may_run.then_some(&status.addresses))?;
-        Some((instance, state.addresses_by_scope(instance, addresses)))
+        Some((instance, addresses_by_scope(state, instance, addresses)))
     };
     state.instances.values().filter_map(|instance| container(instance)).collect()
 }

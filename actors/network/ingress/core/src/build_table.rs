@@ -11,9 +11,8 @@ use crate::request::{canonical_route_path, sticky};
 use crate::table::{PortTarget, Route, ServedCertificate, Service, Table, VirtualHost};
 use jaco_model::spec::{DeploymentSpec, PortMode, RouteOptions, TlsMode};
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
-use jaco_state::{
-    DeploymentRoute, State, Wildcard, Wildcards, domain_owner, routed_specs, ticket_secret,
-};
+use jaco_queries::{entry_address, serving_wildcard, ticket_secret};
+use jaco_state::{DeploymentRoute, State, Wildcard, Wildcards, domain_owner, routed_specs};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -46,7 +45,7 @@ impl Table {
                 .collect(),
             services: BTreeMap::new(),
             given_up: BTreeSet::new(),
-            entry: state.entry_address(),
+            entry: entry_address(state),
             ticket_secret: ticket_secret(state),
             custom_certificates: certificates.own,
         };
@@ -268,7 +267,8 @@ impl CertificateSelector<'_> {
                 custom_certificate(self.before, &mut self.own, owner.secrets.get(secret)?)
             }
             TlsMode::Auto => {
-                let wildcard = self.wildcards.serving(state, domain, &owner.name).cloned();
+                let wildcard =
+                    serving_wildcard(&self.wildcards, state, domain, &owner.name).cloned();
                 if let Some(Wildcard { domain, owner, tls, .. }) = &wildcard
                     && matches!(tls, TlsMode::Own(_))
                 {

@@ -11,6 +11,7 @@ use imbl::ordmap::DiffItem;
 use jaco_kit_core::{Core, Mono, Now, OpIds, Restart};
 use jaco_model::entity::ClusterCaPem;
 use jaco_model::{DeploymentName, InstanceId};
+use jaco_queries::entry_address;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -153,7 +154,7 @@ fn touched_deployments(before: &State, now: &State) -> Option<BTreeSet<Deploymen
         && have_same_node_status(before, now)
         && before.feature_level() == now.feature_level()
         && before.dashboard_domain() == now.dashboard_domain()
-        && before.entry_address() == now.entry_address()
+        && entry_address(before) == entry_address(now)
         && cluster_ca(before) == cluster_ca(now);
     if !is_same {
         return None;
@@ -225,7 +226,7 @@ mod tests {
     use super::*;
     use jaco_model::entity::{ClusterMeta, Node};
     use jaco_model::{ClusterId, NodeId, WallMs};
-    use jaco_state::TicketSecret;
+    use jaco_queries::TicketSecret;
 
     fn state(time: u64, key: Option<&str>) -> Input {
         let trust = key.map(|key| ClusterCaPem { certificate: String::new(), key: key.to_owned() });

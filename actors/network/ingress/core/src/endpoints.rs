@@ -5,7 +5,8 @@ use jaco_model::client_address::ClientOption;
 use jaco_model::entity::{Desired, Instance, InstanceState, Replica, Scope};
 use jaco_model::spec::{DeploymentSpec, NetworkMode, ServiceSpec};
 use jaco_model::{InstanceId, NodeId};
-use jaco_state::{Preference, State};
+use jaco_queries::{Preference, namespace_owner, preference_of};
+use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
@@ -73,7 +74,8 @@ pub(crate) fn service_of(
 
 /// Keeps the endpoints on the nodes of the best [`Preference`], and none on a node that is down.
 fn keep_preferred(state: &State, local: &LocalView, endpoints: &mut Vec<Endpoint>) {
-    let rank = |endpoint: &Endpoint| state.preference(&endpoint.node, &local.me, &local.suspects);
+    let rank =
+        |endpoint: &Endpoint| preference_of(state, &endpoint.node, &local.me, &local.suspects);
     let best: Option<Preference> = endpoints.iter().filter_map(rank).max();
     endpoints.retain(|endpoint| best.is_some() && rank(endpoint) == best);
 }
@@ -131,7 +133,7 @@ fn address_of(state: &State, local: &LocalView, instance: &Instance) -> Option<I
     let (spec, service) = state.specs_of(instance)?;
     let (owner_spec, owner) = match &service.container.network_mode {
         NetworkMode::Service(name) => {
-            (spec.services.get(name)?, state.namespace_owner(instance, name)?)
+            (spec.services.get(name)?, namespace_owner(state, instance, name)?)
         }
         _ => (service, instance),
     };

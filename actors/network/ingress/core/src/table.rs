@@ -10,7 +10,7 @@ use jaco_model::spec::{
     EntryAddress, PortOptions, RouteOptions, RouteSpec, RouteTarget, TlsMode, UpstreamProtocol,
 };
 use jaco_model::{DeploymentName, InstanceId, Millis, NodeId, ServiceName, WallMs};
-use jaco_state::TicketSecret;
+use jaco_queries::TicketSecret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

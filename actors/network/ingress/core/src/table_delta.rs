@@ -8,7 +8,7 @@ use crate::name_index::NameIndex;
 use crate::table::{PortTarget, Route, Service, Table, TableOrigin, VirtualHost};
 use jaco_model::spec::EntryAddress;
 use jaco_model::{DeploymentName, InstanceId, ServiceName};
-use jaco_state::TicketSecret;
+use jaco_queries::TicketSecret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -3,7 +3,7 @@
 use crate::support::{Proxy, table};
 use jaco_acme::points_to_cluster;
 use jaco_ingress_core::Table;
-use jaco_state::{ReachProbe, TicketSecret, reach_proof};
+use jaco_queries::{ReachProbe, TicketSecret, reach_proof};
 use std::net::{IpAddr, Ipv4Addr};
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use crate::support::{Proxy, certify, echo, table};
 use crate::tls::{client, get, text};
 use jaco_ingress_core::Table;
-use jaco_state::TicketSecret;
+use jaco_queries::TicketSecret;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, HandshakeKind, SupportedProtocolVersion};
 use std::net::Ipv4Addr;

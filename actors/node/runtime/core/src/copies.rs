@@ -11,6 +11,7 @@ use jaco_model::entity::{CopyKey, DataOperation, Instance, PartKind, Role, Volum
 use jaco_model::spec::{Mount, MountKind, ServiceSpec, VolumeSpec};
 use jaco_model::template;
 use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_queries::task_of;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -100,7 +101,7 @@ pub(crate) fn restored_anonymous(
     if restored.is_empty() {
         return BTreeMap::new();
     }
-    let container = state.task(instance, service).with_mounts();
+    let container = task_of(state, instance, service).with_mounts();
     let others = container.mounts.iter().filter(|mount| mount.kind != MountKind::Anonymous);
     let mut taken: Vec<&Path> = others.map(|mount| Path::new(&mount.target)).collect();
     taken.extend(container.files.iter().map(|file| Path::new(&file.target)));

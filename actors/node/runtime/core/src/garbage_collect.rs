@@ -3,6 +3,7 @@
 use crate::copies::{has_stale_copy, volume_location};
 use crate::networks_volumes::Resources;
 use crate::operations::Operations;
+use crate::recording::unrecorded_volumes;
 use crate::task::{Phase, Task};
 use crate::tasks::Tasks;
 use jaco_model::NodeId;
@@ -104,7 +105,7 @@ pub(crate) fn unreported_volumes(
             continue;
         }
         let user = assignment.data_user();
-        for volume in user.unrecorded_volumes(state, node) {
+        for volume in unrecorded_volumes(&user, state, node) {
             let Some(location) = volume_location(state, &volume.name, node) else { continue };
             // A container proves that its volumes exist, even those that no observation lists.
             if task.container().exists() || resources.has_volume(&location) {

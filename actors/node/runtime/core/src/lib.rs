@@ -33,6 +33,7 @@ mod orphans;
 mod plan;
 mod prune;
 mod published;
+mod recording;
 mod report;
 mod resolv_conf;
 mod restart_budget;
@@ -53,7 +54,8 @@ pub use input::{
     Health, Input, Observation, ObservedNetwork, ObservedVolume, Processes, PullFault, PullReason,
 };
 pub use jaco_manifest::PrivateValues;
-pub use jaco_state::ownership::{DataMount, SHARE_LABEL, Writer};
+pub use jaco_queries::{SHARE_LABEL, Writer};
+pub use jaco_state::ownership::DataMount;
 pub use job::exit_code_of_failed_start;
 pub use labels::Label;
 pub use node_status::Condition;

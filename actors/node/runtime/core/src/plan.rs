@@ -12,6 +12,7 @@ use jaco_model::spec::{
 };
 use jaco_model::{ClusterId, DeploymentName, NodeId};
 use jaco_model::{level, name};
+use jaco_queries::{expects_data, task_of};
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -53,8 +54,12 @@ pub(crate) fn container(
             && volume.driver == "local"
             && volume.driver_opts.contains_key("device")
     };
-    let mut mounts =
-        planned_mounts(state, instance, &record.spec, &state.task(instance, service).with_mounts());
+    let mut mounts = planned_mounts(
+        state,
+        instance,
+        &record.spec,
+        &task_of(state, instance, service).with_mounts(),
+    );
     let restored = restored_anonymous(state, instance, service);
     mount_anonymous(&mut mounts, &restored);
     let device_volumes = named.iter().filter(is_replaceable).cloned().collect();
@@ -135,11 +140,11 @@ pub(crate) fn volumes(
     let plan = |key: &str| {
         let wanted = spec.volumes.get(key).cloned().unwrap_or_default();
         let VolumeSpec { external, driver, driver_opts, mut labels, .. } =
-            state.task(instance, service).volume(&wanted).into_owned();
+            task_of(state, instance, service).volume(&wanted).into_owned();
         labels.extend(own_labels(cluster, &instance.deployment, Label::Volume, key));
         let name = volume_name(instance, spec, key);
         let copy = state.primary_copy(&name, &instance.node);
-        let holds_data = copy.is_some() || state.expects_data(instance, &wanted);
+        let holds_data = copy.is_some() || expects_data(state, instance, &wanted);
         let name = copy.map_or(name, VolumeCopy::location);
         let driver_opts = guarded_options(state, &driver, driver_opts);
         VolumePlan { name, external, holds_data, driver, driver_opts, labels }

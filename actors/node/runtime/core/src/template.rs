@@ -3,6 +3,7 @@
 use jaco_model::entity::Instance;
 use jaco_model::level;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
+use jaco_queries::task_of;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ pub(crate) fn fill(
         && (service.container.expands_mounts || texts.any(|text| text.contains("{{")))
         && let Some(own) = Arc::make_mut(&mut spec).services.get_mut(&service.name)
     {
-        let task = state.task(instance, service);
+        let task = task_of(state, instance, service);
         own.container = task.with_mounts().into_owned();
         for text in own.container.environment.values_mut().chain(&mut own.container.hostname) {
             *text = task.text(text);

@@ -3,6 +3,7 @@
 use crate::standby::should_maintain;
 use jaco_model::NodeId;
 use jaco_model::entity::{CopyKey, DataOperation, DataPhase, DataWork, GroupKey, Role, VolumeCopy};
+use jaco_queries::may_begin_backup;
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -151,7 +152,7 @@ fn is_move_due(state: &State, operation: &DataOperation) -> bool {
 
 fn may_begin(state: &State, operation: &DataOperation) -> bool {
     operation.phase == DataPhase::Waiting
-        && (!is_backup(operation) || state.may_begin_backup(operation))
+        && (!is_backup(operation) || may_begin_backup(state, operation))
 }
 
 pub fn is_backup(operation: &DataOperation) -> bool {

@@ -5,6 +5,7 @@ use jaco_model::entity::{
     DataOperation, DataPhase, Marker, Role, Standby, StandbyPlace, VolumeCopy,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
+use jaco_queries::{is_standby_suspended, may_refresh};
 use jaco_state::State;
 
 const PROMOTION_RETRIES_MAX: u32 = 5;
@@ -18,7 +19,7 @@ pub fn standby_at(state: &State, id: u64) -> Option<(&Standby, &StandbyPlace)> {
 /// the source decides by [`may_feed`] whether it gets any.
 pub fn should_maintain(state: &State, me: &NodeId, id: u64) -> bool {
     let Some((standby, place)) = standby_at(state, id) else { return false };
-    place.node == *me && !state.is_standby_suspended(standby)
+    place.node == *me && !is_standby_suspended(state, standby)
 }
 
 /// Decides whether `me` sends its data to the standby of `caller`.
@@ -27,7 +28,7 @@ pub fn may_feed(state: &State, me: &NodeId, caller: &NodeId, id: u64) -> Permiss
     if place.node != *caller {
         return Permission::Refused(other_node(id));
     }
-    if place.source != *me || !state.may_refresh(standby) {
+    if place.source != *me || !may_refresh(state, standby) {
         return Permission::NotYet;
     }
     Permission::Granted

@@ -7,9 +7,10 @@ use crate::volumes::{cluster_id, engine_fault};
 use jaco_model::data::DataSource;
 use jaco_model::entity::{DataOperation, GroupKey};
 use jaco_model::{ErrorCode, Fault, NodeId};
+use jaco_queries::{ForeignPath, PathOwner, foreign_paths};
 use jaco_runtime::{Engine, PathContent, Writer, volume_location};
+use jaco_state::State;
 use jaco_state::ownership::DataMount;
-use jaco_state::{ForeignPath, PathOwner, State};
 use jaco_targets::Location;
 use std::path::{Path, PathBuf};
 
@@ -46,7 +47,7 @@ impl Replaced {
             volume_location(state, name, node)
         };
         let Some(source) = source else { return Ok(None) };
-        let mut candidates = state.foreign_paths(group, node);
+        let mut candidates = foreign_paths(state, group, node);
         for other in &mut candidates {
             decode_target_path(state, other);
         }

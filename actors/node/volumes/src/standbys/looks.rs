@@ -12,6 +12,7 @@ use jaco_kit_core::Mono;
 use jaco_model::entity::DataPhase;
 use jaco_model::spec::Capture;
 use jaco_model::{ErrorCode, Fault, Millis, WallMs};
+use jaco_queries::last_job_success;
 use jaco_runtime::{AgentWeight, CommandOutput};
 use jaco_state::DataGroup;
 use jaco_volumes_core::{Circumstances, Round};
@@ -136,7 +137,7 @@ impl<'a> Looks<'a> {
     }
 
     fn last_completed_job(&self) -> Option<WallMs> {
-        self.volumes.state().last_job_success(&self.group)
+        last_job_success(&self.volumes.state(), &self.group)
     }
 
     async fn may_capture(&self) -> Result<bool, Fault> {

@@ -15,6 +15,7 @@ use jaco_model::view::WaitFor;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{NodeId, Revision};
 use jaco_raft_core::Input;
+use jaco_reports::is_drained;
 use jaco_wiring::Delivery;
 
 /// The time for which an engine is down. An agent looks at it more often than that.
@@ -106,7 +107,7 @@ pub(super) fn is_complete(world: &World, disruption: Disruption, host: HostId) -
         Disruption::Stop => has_reached(world, WaitFor::Stopped, None),
         Disruption::Delete => has_reached(world, WaitFor::Deleted, None),
         Disruption::Drain | Disruption::ForcedDrain => {
-            node.is_some_and(|node| state.is_drained(node))
+            node.is_some_and(|node| is_drained(state, node))
         }
         Disruption::NodeRemove | Disruption::ForcedRemove => node.is_none(),
         Disruption::DaemonRestart => {

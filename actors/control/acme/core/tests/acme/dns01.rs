@@ -111,13 +111,13 @@ fn calls_carry_the_deployments_provider_and_secret() {
 #[test]
 fn a_provider_of_another_deployment_is_not_found() {
     let mut world = World::with_deployment_provider();
-    let name = |name: &str| jaco_state::deployment_dns_provider(&world.state, name).is_some();
+    let name = |name: &str| jaco_queries::deployment_dns_provider(&world.state, name).is_some();
     assert!(name("shop/zone"));
     for other in ["zone", "shop/other", "other/zone", "shop", "/zone", ""] {
         assert!(!name(other), "{other}");
     }
     world.state = jaco_state::State::default();
-    assert!(jaco_state::deployment_dns_provider(&world.state, "shop/zone").is_none());
+    assert!(jaco_queries::deployment_dns_provider(&world.state, "shop/zone").is_none());
 }
 
 /// If the CA reuses the token of a failed order, the record must stay.

@@ -44,7 +44,7 @@ fn a_domain_that_cannot_be_validated_is_not_ordered() {
     world.run_for(2 * HOUR);
     let checks = times(&world, |call| matches!(call, Call::Preflight { .. }));
     assert_eq!((checks.len(), world.orders.len()), (1, 0));
-    let row = jaco_state::certificates(&world.state).remove(0);
+    let row = jaco_reports::certificates(&world.state).remove(0);
     assert_eq!(row.state, "preflight_failed");
     assert_eq!(row.last_error.as_deref(), Some("a.example has no address"));
     assert!(world.state.acme_directories.values().all(|stored| stored.orders.is_empty()));
@@ -128,12 +128,12 @@ fn a_rejected_account_is_recorded_in_the_state() {
     };
     world.run_for(HOUR);
     assert_eq!(times(&world, |call| matches!(call, Call::NewAccount { .. })).len(), 3);
-    let row = jaco_state::certificates(&world.state).remove(0);
+    let row = jaco_reports::certificates(&world.state).remove(0);
     assert_eq!((row.state, row.last_error.as_deref()), ("backoff", Some("it says invalidContact")));
     assert!(row.next_attempt.is_some_and(|at| at.0 > START + HOUR));
     world.override_response = |_, _| None;
     world.run_for(HOUR);
-    let row = jaco_state::certificates(&world.state).remove(0);
+    let row = jaco_reports::certificates(&world.state).remove(0);
     assert_eq!((row.state, row.last_error), ("issued", None));
 }
 

@@ -47,7 +47,7 @@ fn a_record_that_comes_after_days_is_found_within_a_minute() {
     let mut world = World::new(DIRECTORY, &["n1"]);
     world.override_response = without_address;
     world.run_for(40 * DAY);
-    let row = jaco_state::certificates(&world.state).remove(0);
+    let row = jaco_reports::certificates(&world.state).remove(0);
     let now = START + world.now;
     let next = row.next_attempt_at(WallMs(now)).unwrap().0;
     assert!(next > now && next <= now + MINUTE, "{} ms from now", next as i64 - now as i64);

@@ -4,6 +4,7 @@ use crate::world::{DAY, DOMAIN, HOUR, Outcome, PROVIDER, WILDCARD, World, deploy
 use crate::{DIRECTORY, fault_indexes};
 use jaco_acme_core::{Call, CallFailure, CallResponse, Settings};
 use jaco_model::spec::{Challenge, SecretText};
+use jaco_reports::is_rekeying;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
@@ -71,7 +72,7 @@ proptest! {
         }
         prop_assert_eq!(world.audited("certificate_renewed"), 1);
         prop_assert_eq!(world.audited("certificate_revoked"), 1);
-        prop_assert!(!world.state.is_rekeying());
+        prop_assert!(!is_rekeying(&world.state));
     }
 }
 
@@ -84,7 +85,7 @@ fn the_old_certificate_is_served_while_its_orders_fail() {
     assert_eq!((world.issued().cloned(), world.audited("certificate_revoked")), (old, 0));
     world.override_response = |_, _| None;
     world.run_for(2 * HOUR);
-    assert!(!world.state.is_rekeying());
+    assert!(!is_rekeying(&world.state));
 }
 
 #[test]
@@ -137,7 +138,7 @@ fn repeated_rekeys_stay_within_the_rate_limits() {
         (3, 3)
     );
     world.run_for(7 * DAY);
-    assert!(!world.state.is_rekeying());
+    assert!(!is_rekeying(&world.state));
 }
 
 #[test]
@@ -161,7 +162,7 @@ fn an_account_whose_key_change_keeps_failing_is_given_up() {
     assert_eq!(world.orders.len(), 1);
     world.run_for(DAY + HOUR);
     assert!(warnings(&world).contains("somebody else may hold it (no answer)"));
-    assert!(!world.state.is_rekeying());
+    assert!(!is_rekeying(&world.state));
 }
 
 #[test]
@@ -178,7 +179,7 @@ fn a_revocation_is_retried_until_it_is_refused_or_the_certificate_expires() {
             world.now += 90 * DAY;
         }
         world.run_for(HOUR);
-        assert_eq!((world.state.is_rekeying(), world.audited("certificate_revoked")), (false, 0));
+        assert_eq!((is_rekeying(&world.state), world.audited("certificate_revoked")), (false, 0));
         assert_eq!(warnings(&world).contains("refuses to revoke"), is_refused);
     }
 }

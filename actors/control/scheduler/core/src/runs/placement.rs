@@ -4,6 +4,7 @@
 //! constraints and data.
 
 use crate::capacity::{ClusterCapacity, NodeIndex};
+use crate::data_ties::lost_directory_among;
 use crate::decisions::Rollouts;
 use crate::filter::Freed;
 use crate::placer::Placer;
@@ -15,6 +16,7 @@ use jaco_model::command::RunStep;
 use jaco_model::entity::{Deployment, Run, Slot};
 use jaco_model::spec::{Mount, ServiceMode};
 use jaco_model::{ErrorCode, Fault, NodeId, ReplicaId};
+use jaco_queries::directory_holders;
 use jaco_state::State;
 
 /// The node of a run, and the slot whose data it gets.
@@ -132,13 +134,13 @@ fn selector_for_run<'a>(
     }
     let mut on_no_member = Vec::new();
     for path in spec.container.mounts.iter().filter_map(Mount::bind_source) {
-        let holders = state.directory_holders(&record.spec, path);
+        let holders = directory_holders(state, &record.spec, path);
         if holders.is_empty() {
             on_no_member.push(path);
         }
         selector.ties.directories.push((path, holders));
     }
-    match state.lost_directory_among(&on_no_member) {
+    match lost_directory_among(state, &on_no_member) {
         Some((tombstone, path)) => Err(lost_data::lost_path(tombstone, path)),
         None => Ok(selector),
     }

@@ -7,6 +7,7 @@ use jaco_model::command::{Command, DataStep, NodeAction, Step};
 use jaco_model::entity::{DataPhase, Desired, NodeStatus, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeId, ReplicaId};
+use jaco_queries::may_refresh;
 use jaco_state::State;
 use proptest::prelude::*;
 use std::time::Duration;
@@ -252,7 +253,7 @@ fn check_settled(state: &State) {
         if places.any(|(standby, place)| {
             place.copies.contains(&copy.key)
                 && !place.phase.is_whole()
-                && !state.may_refresh(standby)
+                && !may_refresh(state, standby)
         }) {
             continue;
         }

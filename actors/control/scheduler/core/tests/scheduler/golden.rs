@@ -14,8 +14,9 @@ use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
 use jaco_model::view::{ChangeView, WaitFor};
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
+use jaco_queries::{has_only_global_replicas, obstacle_to_move, work_on};
+use jaco_reports::{Goal, rollback_warnings, unawaited_notices};
 use jaco_scheduler::{Dirty, Input, Preview};
-use jaco_state::Goal;
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -189,15 +190,17 @@ impl Script {
                 let commands = self.world.race();
                 world::describe(&self.world, &commands)
             }
-            "drained" => format!("{}\n", state.has_only_global_replicas(&self.world.node_id(rest))),
+            "drained" => {
+                format!("{}\n", has_only_global_replicas(state, &self.world.node_id(rest)))
+            }
             "runs" => world::runs::run(&mut self.world, &mut self.spec, rest),
             "data" => world::data::run(&mut self.world, &self.spec, rest),
             "standby" => world::standbys::run(&mut self.world, &self.spec, rest),
             "move" => world::moves::run(&mut self.world, &self.spec, rest),
             "warnings" => {
                 let all = [
-                    state.rollback_warnings(&deployment, &|_| true),
-                    state.unawaited_notices(&deployment),
+                    rollback_warnings(state, &deployment, &|_| true),
+                    unawaited_notices(state, &deployment),
                 ];
                 all.concat().iter().map(|warning| warning.message.clone() + "\n").collect()
             }
@@ -216,8 +219,8 @@ impl Script {
         let state = &self.world.state;
         let node = self.world.node_id(host);
         let mut text = String::new();
-        for work in state.work_on(&node) {
-            if let Some(obstacle) = state.obstacle_to_move(&work) {
+        for work in work_on(state, &node) {
+            if let Some(obstacle) = obstacle_to_move(state, &work) {
                 writeln!(text, "{} stays: {obstacle}", work.name()).unwrap();
             }
         }

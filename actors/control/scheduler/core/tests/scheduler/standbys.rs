@@ -12,6 +12,7 @@ use jaco_model::command::{Command, DataReport, FoundCopy, NodeAction, StandbyRep
 use jaco_model::entity::{DataPhase, Drain, Marker, Node, Role};
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ErrorCode, WallMs};
+use jaco_queries::{awaited_promotion, may_refresh};
 use jaco_state::host_of;
 use std::time::Duration;
 
@@ -403,7 +404,7 @@ fn a_move_to_the_standby_reverses_the_direction_and_one_elsewhere_keeps_it() {
     cluster.assert_serves_on("b");
     assert_eq!(cluster.copies(), ["a.0 standby", "b.1 primary"]);
     let state = &cluster.world.state;
-    assert!(state.standbys.values().all(|standby| state.may_refresh(standby)));
+    assert!(state.standbys.values().all(|standby| may_refresh(state, standby)));
 
     cluster.world.advance(Duration::from_secs(60));
     assert_eq!(cluster.moves("db to c"), "");
@@ -467,7 +468,7 @@ fn a_marker_that_is_ahead_of_the_state_makes_its_copy_diverge() {
     assert_eq!(cluster.copies(), ["a.0 diverged", "b.1 diverged"]);
     let state = &cluster.world.state;
     let service = cluster.spec.services.values().next().unwrap();
-    assert!(state.awaited_promotion(&shop(), service, &standby.group.slot).is_some());
+    assert!(awaited_promotion(state, &shop(), service, &standby.group.slot).is_some());
     cluster.world.advance(Duration::from_secs(1));
     cluster.data("work");
     assert_eq!(cluster.data("promote db 1"), "");

@@ -3,7 +3,6 @@
 pub(crate) mod cluster_backup;
 pub(crate) mod feature_level;
 pub(crate) mod fitness;
-pub(crate) mod quorum;
 pub(crate) mod recovery;
 pub(crate) mod rekey;
 pub(crate) mod secret_settings;

@@ -2,7 +2,6 @@
 
 pub(crate) mod finished;
 pub(crate) mod job;
-pub(crate) mod job_notices;
 pub(crate) mod repeated_jobs;
 pub(crate) mod runs;
 pub(crate) mod schedules;

@@ -2,22 +2,11 @@
 
 pub(crate) mod acme;
 pub(crate) mod acme_budget;
-pub(crate) mod acme_rate_limit;
 pub(crate) mod address;
-pub(crate) mod certificate_status;
 pub(crate) mod dashboard;
 pub(crate) mod entry;
-pub(crate) mod entry_candidates;
-pub(crate) mod entry_plan;
-pub(crate) mod entry_problem;
 pub(crate) mod entry_settings;
 pub(crate) mod forward_auth;
-pub(crate) mod freed_ports;
-pub(crate) mod lost_guards;
-pub(crate) mod preference;
-pub(crate) mod reachability;
 pub(crate) mod route;
-pub(crate) mod route_changes;
 pub(crate) mod slot_address;
-pub(crate) mod ticket_secret;
 pub(crate) mod wildcard;

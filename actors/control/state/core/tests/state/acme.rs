@@ -123,7 +123,7 @@ fn advice(state: &State, line: &Line<'_>) -> RenewalAdvice {
 
 pub(crate) fn summary(state: &State) -> String {
     let mut text = String::new();
-    for row in jaco_state::certificates(state) {
+    for row in jaco_reports::certificates(state) {
         text.push_str(&format!(
             "{} {} by {} error {}\n",
             row.domain,

@@ -7,7 +7,9 @@ use jaco_model::entity::{InstanceState, Node, NodeStatus, Rollout, RolloutState}
 use jaco_model::spec::{Condition, Dependency, ServiceSpec};
 use jaco_model::view::WaitFor;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, Revision, WallMs, level};
-use jaco_state::{DeploymentStatus, Goal, State, Verdict, assess, deployment_status};
+use jaco_queries::quorum_lost;
+use jaco_reports::{Goal, without_leader};
+use jaco_state::{DeploymentStatus, State, Verdict, assess, deployment_status};
 use std::sync::Arc;
 
 /// The deployment `shop` on one node, with one slot for each service.
@@ -213,7 +215,7 @@ fn without_a_leader_only_reachable_replicas_that_need_no_majority_are_running() 
     shop.report("web", Running, |_| {});
     let states = |suspects: &[&str]| {
         let suspects = suspects.iter().map(|suspect| NodeId::from(*suspect)).collect();
-        let shown = shop.0.without_leader(&shop.0.quorum_lost(&suspects), &suspects);
+        let shown = without_leader(&shop.0, &quorum_lost(&shop.0, &suspects), &suspects);
         shown.replicas.values().map(|replica| assess(&shown, replica).state).collect::<Vec<_>>()
     };
     assert_eq!(states(&[]), [Lost, Lost, Running]);

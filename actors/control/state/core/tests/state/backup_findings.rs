@@ -6,17 +6,18 @@ use jaco_fixtures::data::{change, group_key, mount, report, target};
 use jaco_model::command::{DataChange, DataReport, DataStep, Maintenance};
 use jaco_model::entity::{BackupTarget, ForgottenBackup};
 use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_queries::is_requested;
 
 #[test]
 fn only_the_backup_of_a_user_is_requested() {
     let mut world = World::running(mount("data"), "read");
     world.local(back_up("shop"));
-    assert!(world.state().is_requested(&world.state().data_operations[&1]));
+    assert!(is_requested(world.state(), &world.state().data_operations[&1]));
     let fault = Fault::new(ErrorCode::TargetUnavailable, "away");
     world.report(DataReport::Failed { operation: 1, fault });
     world.0.clock += 600_000;
     world.step(DataStep::BackUp { group: group_key("shop", "db", 0), time: None });
-    assert!(!world.state().is_requested(&world.state().data_operations[&2]));
+    assert!(!is_requested(world.state(), &world.state().data_operations[&2]));
 }
 
 #[test]

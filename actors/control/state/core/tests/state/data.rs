@@ -18,6 +18,8 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceSpec};
 use jaco_model::{ErrorCode, Fault, WallMs, level};
+use jaco_queries::live_content;
+use jaco_reports::{backup_overdue_at, next_backup};
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -234,7 +236,7 @@ fn a_token_sees_no_secret_and_no_backups_of_others() {
     world.local(back_up("blog"));
     world.local(world.restore("blog", "offsite"));
     let state = Arc::new(world.state().clone());
-    assert!(state.live_content().contains(&target("offsite").secret));
+    assert!(live_content(&state).contains(&target("offsite").secret));
     for scope in ["read", "deploy:shop"] {
         let view = state.visible_to(&rights(scope));
         assert!(!format!("{:?}", view.backup_targets).contains("secret-"), "{scope}");
@@ -261,7 +263,7 @@ fn a_target_keeps_its_place_and_its_repositories() {
     assert_eq!(world.0.run(remove.clone()).unwrap_err().detail("by"), Some("shop/db"));
     world.local(Command::Delete { deployment: "shop".into(), volumes: false });
     world.local(remove);
-    assert!(!world.state().live_content().contains(&target("offsite").secret));
+    assert!(!live_content(world.state()).contains(&target("offsite").secret));
 }
 
 #[test]
@@ -343,8 +345,8 @@ fn the_schedule_follows_a_clock_that_is_set_back() {
     world.report(DataReport::BackedUp { operation: 1, backup, maintenance });
     world.local(Command::SetClockBack { to: WallMs(START + DAY) });
     let group = world.state().group(&group_key("shop", "db", 0)).unwrap();
-    assert_eq!(world.state().next_backup(&group), Some(WallMs(START + DAY + DAY / 8)));
-    assert!(world.state().backup_overdue_at(&group) < Some(WallMs(START + 3 * DAY)));
+    assert_eq!(next_backup(world.state(), &group), Some(WallMs(START + DAY + DAY / 8)));
+    assert!(backup_overdue_at(world.state(), &group) < Some(WallMs(START + 3 * DAY)));
 }
 
 #[test]

@@ -12,7 +12,8 @@ use jaco_model::entity::{CopyKey, InstanceState, Role, Rollout, RolloutState};
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind};
 use jaco_model::view::WaitFor;
 use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
-use jaco_state::{Goal, missing_volume_fault};
+use jaco_queries::{missing_volume_fault, missing_volume_fault_of};
+use jaco_reports::Goal;
 
 impl World {
     /// Runs the `db` of a spec of `shop`, and restores it in place. The copies are unmarked.
@@ -182,7 +183,7 @@ fn a_missing_volume_with_backups_leads_to_a_restore() {
     let mut world = World::running(mount("data"), "read");
     let names_restore = |world: &World| {
         let instance = world.state().instances_in(&"shop".into()).next().cloned().expect("one");
-        let fault = world.state().missing_volume_fault_of(&instance, "jaco_shop_data");
+        let fault = missing_volume_fault_of(world.state(), &instance, "jaco_shop_data");
         assert_eq!(fault.detail("missing_volume"), Some("jaco_shop_data"));
         fault.message.contains("prune; `jaco volume restore shop/db`")
     };

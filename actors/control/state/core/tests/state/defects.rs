@@ -5,7 +5,7 @@ use crate::fixture::Harness;
 use jaco_model::command::Command;
 use jaco_model::entity::{Defect, Leaving, NodeStatus};
 use jaco_model::{ErrorCode, NodeId, level};
-use jaco_state::Preference;
+use jaco_queries::{Preference, preference_of};
 use std::collections::BTreeSet;
 
 /// Three ready voters: `n1`, `b` and `c`.
@@ -28,7 +28,7 @@ fn set(harness: &mut Harness, node: &str, defects: &[Defect]) {
 }
 
 fn preference(harness: &Harness, node: &str) -> Option<Preference> {
-    harness.state.preference(&NodeId::from(node), &NodeId::from("n1"), &BTreeSet::new())
+    preference_of(&harness.state, &NodeId::from(node), &NodeId::from("n1"), &BTreeSet::new())
 }
 
 #[test]

@@ -10,6 +10,11 @@ use jaco_model::entity::{
     LogOutline, MeshFacts, MeshKind, Node, NodeFacts, NodeStatus, Recovery, RecoveryKind,
 };
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
+use jaco_queries::{
+    check_entry_hosts, entry_candidates, entry_obstacle, entry_wait, obstacle_to_entry_move,
+    own_entry_addresses, plan_entry, wanted_entry_records,
+};
+use jaco_reports::{entry_problem, entry_warning, is_drained, is_entry_settled};
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -169,11 +174,11 @@ fn check_hosts(harness: &Harness, line: &Line<'_>) -> Result<(), Fault> {
     let up = preview.nodes.keys().filter(|id| preview.is_alive(id));
     let hosts = BTreeMap::from_iter(up.map(|id| (id.clone(), report(&preview, id, line).host)));
     let Command::ChangeSettings { set, .. } = settings(line) else { unreachable!() };
-    preview.check_entry_hosts(&set, &hosts)
+    check_entry_hosts(&preview, &set, &hosts)
 }
 
 fn names_step(harness: &Harness, line: &Line<'_>) -> Option<EntryChange> {
-    let records = harness.state.wanted_entry_records(now(harness))?;
+    let records = wanted_entry_records(&harness.state, now(harness))?;
     Some(match line.word(1) {
         "publish" => EntryChange::Publish { addresses: records.addresses },
         "confirm" => {
@@ -217,7 +222,7 @@ pub(crate) fn restore() -> Command {
 fn lead(harness: &mut Harness) -> String {
     let mut text = String::new();
     for _ in 0..5 {
-        let Some(next) = harness.state.plan_entry(now(harness)).change else {
+        let Some(next) = plan_entry(&harness.state, now(harness)).change else {
             return if text.is_empty() { "no change\n".to_owned() } else { text };
         };
         harness.run(change(next.clone())).expect("the state accepts its own plan");
@@ -244,27 +249,27 @@ fn summary(state: &State, now: WallMs) -> String {
         return "not set\n".to_owned();
     }
     let holder = state.entry_holder().map_or("nobody", |node| node.name.as_str());
-    let candidates = state.entry_candidates(now);
+    let candidates = entry_candidates(state, now);
     let candidates = Vec::from_iter(candidates.iter().map(|node| node.name.as_str())).join(" ");
-    let progress = if state.is_entry_settled(now) { "settled" } else { "unsettled" };
+    let progress = if is_entry_settled(state, now) { "settled" } else { "unsettled" };
     let mut lines = vec![format!("on {holder}, {progress}, candidates [{candidates}]")];
     for node in state.nodes.values() {
         let name = &node.name;
-        if let Some(obstacle) = state.entry_obstacle(node, now) {
+        if let Some(obstacle) = entry_obstacle(state, node, now) {
             lines.push(format!("  {name} {}", obstacle.phrase()));
         }
-        if let Some(wait) = state.entry_wait(node) {
-            assert!(!state.is_drained(node));
-            let obstacle = state.obstacle_to_entry_move(wait).map(|cause| format!(": {cause}"));
+        if let Some(wait) = entry_wait(state, node) {
+            assert!(!is_drained(state, node));
+            let obstacle = obstacle_to_entry_move(state, wait).map(|cause| format!(": {cause}"));
             lines.push(format!("  waiting for {wait} on {name}{}", obstacle.unwrap_or_default()));
         }
     }
-    if let Some(records) = state.wanted_entry_records(now) {
+    if let Some(records) = wanted_entry_records(state, now) {
         lines.push(format!("  records {:?}", records.addresses));
     }
-    lines.extend(state.entry_problem(now).map(|fault| format!("  problem: {}", describe(&fault))));
-    lines.extend(state.entry_warning(now).map(|warning| format!("  warning: {warning}")));
-    if let Some(at) = state.plan_entry(now).revisit {
+    lines.extend(entry_problem(state, now).map(|fault| format!("  problem: {}", describe(&fault))));
+    lines.extend(entry_warning(state, now).map(|warning| format!("  warning: {warning}")));
+    if let Some(at) = plan_entry(state, now).revisit {
         lines.push(format!("  revisit in {}s", (at.0 - now.0) / 1_000));
     }
     lines.join("\n") + "\n"
@@ -327,7 +332,7 @@ fn a_restore_removes_the_settings_and_may_replace_the_old_records_once_they_are_
     assert_eq!(play(&mut harness, &["restore", "show"]), "not set\n");
     assert_eq!(harness.state.cluster.as_ref().unwrap().settings, BTreeMap::new());
     play(&mut harness, &["set names=example.com"]);
-    let own = harness.state.own_entry_addresses();
+    let own = own_entry_addresses(&harness.state);
     assert_eq!(format!("{own:?}"), "{203.0.113.1, 203.0.113.2}");
 }
 
@@ -336,7 +341,7 @@ fn the_names_have_at_most_eight_nodes_and_keep_those_that_they_have() {
     let mut harness = cluster(9);
     let all = "report n1,n2,n3,n4,n5,n6,n7,n8,n9";
     play(&mut harness, &["set names=example.com", all, "down n1", "lead", "confirm", "up n1"]);
-    let wanted = harness.state.wanted_entry_records(now(&harness));
+    let wanted = wanted_entry_records(&harness.state, now(&harness));
     assert_eq!(wanted.as_ref().unwrap().addresses.len(), 8);
     assert_eq!(wanted, harness.state.entry().unwrap().confirmed);
 }
@@ -349,7 +354,7 @@ fn a_token_of_one_deployment_sees_the_entry_without_the_output_of_its_failures()
     let scopes = [TokenScope::DeployOne("shop".into())].into();
     let view = whole.visible_to(&Rights { scopes, ..Rights::default() });
     assert_eq!(view.entry_settings(), whole.entry_settings());
-    assert_eq!(view.entry_problem(WallMs(START)).unwrap().code, ErrorCode::HookFailed);
+    assert_eq!(entry_problem(&view, WallMs(START)).unwrap().code, ErrorCode::HookFailed);
     assert_eq!(format!("{whole:?}").matches("s3cret").count(), 2);
     assert_eq!(format!("{view:?}").matches("s3cret").count(), 0);
 }

@@ -5,6 +5,8 @@ use crate::fixture::Harness;
 use jaco_model::command::EntryChange;
 use jaco_model::entity::NodeStatus;
 use jaco_model::{NodeId, WallMs};
+use jaco_queries::{entry_candidates, plan_entry, wanted_entry_records};
+use jaco_reports::is_drained;
 use jaco_state::State;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -47,13 +49,13 @@ fn holder(state: &State) -> Option<NodeId> {
 }
 
 fn candidates(state: &State, now: WallMs) -> Vec<NodeId> {
-    state.entry_candidates(now).iter().map(|node| node.id.clone()).collect()
+    entry_candidates(state, now).iter().map(|node| node.id.clone()).collect()
 }
 
 /// Lets the leader act, and checks its decisions.
 fn check_leader(harness: &mut Harness) -> Result<(), TestCaseError> {
     let state = &harness.state;
-    if let Some(EntryChange::Move { from, to, .. }) = state.plan_entry(now(harness)).change {
+    if let Some(EntryChange::Move { from, to, .. }) = plan_entry(state, now(harness)).change {
         let candidates = candidates(state, now(harness));
         prop_assert!(to.as_ref().is_none_or(|to| candidates.contains(to)));
         let leaves_candidate = from.as_ref().is_some_and(|from| candidates.contains(from));
@@ -68,9 +70,9 @@ fn check_leader(harness: &mut Harness) -> Result<(), TestCaseError> {
     let candidates = candidates(state, now);
     if let Some(holder) = holder(state) {
         prop_assert!(candidates.is_empty() || candidates.contains(&holder));
-        prop_assert!(!state.is_drained(&state.nodes[&holder]));
+        prop_assert!(!is_drained(state, &state.nodes[&holder]));
     } else if !candidates.is_empty() {
-        prop_assert!(state.plan_entry(now).revisit.is_some(), "nobody will be named");
+        prop_assert!(plan_entry(state, now).revisit.is_some(), "nobody will be named");
     }
     for node in state.nodes.values().filter(|node| candidates.contains(&node.id)) {
         prop_assert!(node.status != NodeStatus::Down && node.drain.is_none());
@@ -80,9 +82,9 @@ fn check_leader(harness: &mut Harness) -> Result<(), TestCaseError> {
 
 /// Checks that a leader who sleeps until `revisit` misses nothing.
 fn check_revisit(state: &State, now: WallMs) -> Result<(), TestCaseError> {
-    let last_quiet = WallMs(state.plan_entry(now).revisit.map_or(u64::MAX, |at| at.0) - 1);
-    prop_assert_eq!(state.plan_entry(last_quiet).change, None);
-    prop_assert_eq!(state.wanted_entry_records(last_quiet), state.wanted_entry_records(now));
+    let last_quiet = WallMs(plan_entry(state, now).revisit.map_or(u64::MAX, |at| at.0) - 1);
+    prop_assert_eq!(plan_entry(state, last_quiet).change, None);
+    prop_assert_eq!(wanted_entry_records(state, last_quiet), wanted_entry_records(state, now));
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use jaco_model::entity::{FollowSettings, Token};
 use jaco_model::spec::ServiceSpec;
 use jaco_model::view::{FollowState, FollowView};
 use jaco_model::{ErrorCode, Fault, Millis, level};
+use jaco_queries::live_content;
 use jaco_state::State;
 use std::sync::Arc;
 
@@ -167,8 +168,8 @@ fn the_secrets_of_a_follow_are_kept_until_it_is_removed() {
     let delete = Command::Delete { deployment: "shop".into(), volumes: false };
     for removal in [follow::change("shop", FollowChange::Remove), delete] {
         let mut harness = following(follow::settings("shop"));
-        assert_eq!(harness.state.live_content().len(), 2);
+        assert_eq!(live_content(&harness.state).len(), 2);
         accept(&mut harness, removal);
-        assert!(harness.state.live_content().is_empty());
+        assert!(live_content(&harness.state).is_empty());
     }
 }

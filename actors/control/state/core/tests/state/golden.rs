@@ -65,7 +65,7 @@ fn run(harness: &mut Harness, line: &Line<'_>) -> String {
         "converged" => {
             let revision = Revision(line.word(2).parse().expect("a number"));
             let name = DeploymentName::from(line.word(1));
-            format!("{}\n", jaco_state::is_converged(&harness.state, &name, revision))
+            format!("{}\n", jaco_reports::is_converged(&harness.state, &name, revision))
         }
         "depends" => {
             let mut wanted = dependency(line.word(2), named(line.word(3)));

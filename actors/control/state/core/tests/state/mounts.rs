@@ -6,6 +6,7 @@ use jaco_fixtures::project_file;
 use jaco_model::command::{Command, VolumeReport};
 use jaco_model::spec::{Mount, MountKind, VolumeSpec};
 use jaco_model::{Fault, WallMs, level};
+use jaco_queries::freed_ports;
 use std::sync::Arc;
 
 fn at_level(level: u32) -> Harness {
@@ -96,7 +97,7 @@ fn a_default_port_is_free_once_every_node_listens_elsewhere() {
             (node.facts.api_address, node.facts.address) = (api.to_owned(), peers.to_owned());
             harness.state.nodes.insert(id.into(), Arc::new(node));
         }
-        harness.state.freed_ports()
+        freed_ports(&harness.state)
     };
     assert_eq!(freed(["a:7100", "[::1]:7100"], "a:7101"), [7000, 7001]);
     assert_eq!(freed(["a:7100", "b:7000"], "a:7101"), [7001]);

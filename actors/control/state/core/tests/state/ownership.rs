@@ -9,8 +9,9 @@ use jaco_model::command::{Command, InstanceReport};
 use jaco_model::entity::{InstanceState, Node, NodeStatus, Slot};
 use jaco_model::spec::{Mount, MountKind, ServiceSpec, VolumeSpec};
 use jaco_model::{NodeId, WallMs, level};
-use jaco_state::ownership::Access::{Shared, Tolerated, Wait};
-use jaco_state::ownership::{Access, Claim, DataMount, DataUser, SHARE_LABEL, Writer};
+use jaco_queries::Access::{Shared, Tolerated, Wait};
+use jaco_queries::{Access, Claim, SHARE_LABEL, Writer};
+use jaco_state::ownership::{DataMount, DataUser};
 use std::sync::Arc;
 
 /// Parses `name` or `name:path`.

@@ -364,7 +364,7 @@ fn only_the_deployments_own_files_and_objects_are_its_content() {
     let files = [secret("shared", "shared-1"), fixtures::project_file("conf", "upload")];
     world.local(apply("shop", |spec| container(spec).files.extend(files)));
     let shop = "shop".into();
-    let own = world.0.state.own_content(&shop);
+    let own = jaco_queries::own_content(&world.0.state, &shop);
     assert_eq!(Vec::from_iter(own.iter().map(|content| content.as_str())), ["own-1", "upload"]);
 }
 

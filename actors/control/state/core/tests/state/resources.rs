@@ -7,6 +7,7 @@ use jaco_model::command::{Command, KeyringChange, ResourceChange, Rollback};
 use jaco_model::entity::{ClusterNetwork, Credential, CredentialKey, ObjectKey, StoredImage};
 use jaco_model::spec::{FileMount, FileSource, ObjectKind, ObjectRef};
 use jaco_model::{DeploymentName, ErrorCode, Revision, level};
+use jaco_queries::{earlier_versions, live_content};
 use jaco_state::State;
 use std::collections::BTreeSet;
 
@@ -113,9 +114,7 @@ fn a_rotation_revises_only_the_users_and_old_values_stay_for_a_rollback() {
         );
     }
     assert!(
-        harness
-            .state
-            .live_content()
+        live_content(&harness.state)
             .iter()
             .map(|content| content.as_str())
             .eq(["archive", "new", "old", "own", "password"])
@@ -144,7 +143,7 @@ fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
     };
     let seen = |state: &State| {
         let users = state.object_users(state.object(&key(None)).unwrap());
-        let earlier = state.earlier_versions(state.current(&"shop".into()).unwrap());
+        let earlier = earlier_versions(state, state.current(&"shop".into()).unwrap());
         (Vec::from_iter(users[0].versions.clone()), Vec::from_iter(earlier))
     };
     let state = rotate_and_roll_back("new", false);
@@ -152,7 +151,7 @@ fn a_rollback_restores_an_earlier_version_unless_it_was_revoked() {
 
     let state = rotate_and_roll_back("newest", true);
     assert_eq!(seen(&state), (vec![3], Vec::new()));
-    let live = state.live_content().into_iter().map(|content| content.as_str());
+    let live = live_content(&state).into_iter().map(|content| content.as_str());
     assert_eq!(Vec::from_iter(live), ["archive", "newest", "own", "password"]);
     let shop = state.revisions.values().filter(|record| record.spec.name.as_str() == "shop");
     assert_eq!(BTreeSet::from_iter(shop.map(|record| &record.hashes)).len(), 1);

@@ -16,8 +16,10 @@ use jaco_model::spec::{
     Concurrency, Hook, JobSpec, RestartCondition, RunOptions, Schedule, ServiceMode, ServiceSpec,
 };
 use jaco_model::{ErrorCode, Fault, Revision, RunId, WallMs, level};
+use jaco_queries::{Claim, Writer};
+use jaco_reports::{schedule_problem, shown_run};
 use jaco_state::State;
-use jaco_state::ownership::{Claim, DataUser, Writer};
+use jaco_state::ownership::DataUser;
 use std::fmt::Write as _;
 
 /// `job`, `history=N`, `schedule=<concurrency>`, `cron=<name>`, `exec=<name>`, `every=<minutes>`
@@ -158,7 +160,7 @@ pub(crate) fn summary(state: &State) -> String {
     runs.sort_by_key(|run| run.number);
     let mut text = String::new();
     for run in runs {
-        let (shown, fault) = state.shown_run(run);
+        let (shown, fault) = shown_run(state, run);
         write!(text, "{} r{} {}", run.id, run.revision, shown.as_str()).unwrap();
         if let Trigger::Schedule { time: Some(time), .. } = &run.trigger {
             write!(text, " for {}", seconds(time)).unwrap();
@@ -173,7 +175,7 @@ pub(crate) fn summary(state: &State) -> String {
             record.started.iter().filter(|time| **time > record.done_until).map(seconds),
         );
         let paused = if record.paused { " paused" } else { "" };
-        let problem = state.schedule_problem(key).map(|fault| format!(": {}", fault.message));
+        let problem = schedule_problem(state, key).map(|fault| format!(": {}", fault.message));
         let (done, problem) = (seconds(&record.done_until), problem.unwrap_or_default());
         writeln!(text, "{key}{paused} done until {done} and {early:?}{problem}").unwrap();
     }

@@ -5,6 +5,8 @@ use jaco_fixtures::{START, data};
 use jaco_model::command::{Command, DataChange};
 use jaco_model::entity::{NodeFacts, NodeStatus, SecretSetting};
 use jaco_model::{ContentId, ErrorCode, WallMs, level};
+use jaco_queries::{due_cluster_backup, live_content};
+use jaco_reports::{cluster_backup_status, settings_with_credentials, shown_settings};
 use jaco_state::State;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -53,7 +55,7 @@ fn change(line: &str) -> Command {
 /// Sets the clock, and returns the backup that is due. Both times count from the start.
 fn due_at(harness: &mut Harness, time: u64) -> Option<u64> {
     harness.clock = time;
-    harness.state.due_cluster_backup(WallMs(START + time)).map(|due| due.0 - START)
+    due_cluster_backup(&harness.state, WallMs(START + time)).map(|due| due.0 - START)
 }
 
 fn report(harness: &mut Harness, due: u64, failure: Option<&str>) {
@@ -79,12 +81,12 @@ fn a_secret_setting_holds_its_content_and_the_same_value_is_no_change() {
     harness.run(change("notify.ops:a acme_ca_root:b")).unwrap();
     let event = harness.state.audit().next_back().unwrap();
     assert_eq!(event.payload["settings"], "notify.ops=(webhook) acme_ca_root=(webhook)");
-    assert_eq!(harness.state.settings_with_credentials().count(), 1);
+    assert_eq!(settings_with_credentials(&harness.state).count(), 1);
     assert!(harness.apply(change("notify.ops:a")).events.is_empty());
     let reopened = State::from_sections(&harness.state.to_sections()).unwrap();
     assert_eq!(reopened.secret_settings, harness.state.secret_settings);
     harness.run(change("notify.ops:c acme_ca_root-")).unwrap();
-    let is_live = |id| harness.state.live_content().contains(&ContentId::new(id));
+    let is_live = |id| live_content(&harness.state).contains(&ContentId::new(id));
     assert_eq!(["a", "b", "c"].map(is_live), [false, false, true]);
 }
 
@@ -94,7 +96,7 @@ fn a_refused_change_changes_nothing() {
     for number in 0..SecretSetting::PER_KIND_MAX {
         harness.run(change(&format!("notify.n{number}:a"))).unwrap();
     }
-    let before = harness.state.shown_settings();
+    let before = shown_settings(&harness.state);
     for (line, field) in [
         ("notify.more:a", "notify.more"),
         ("notify.n0=plain", "notify.n0"),
@@ -105,7 +107,7 @@ fn a_refused_change_changes_nothing() {
     ] {
         let fault = harness.run(change(&format!("acme_eab:a rebalance=off {line}"))).unwrap_err();
         assert_eq!((fault.code, fault.detail("field")), (ErrorCode::ValidationFailed, Some(field)));
-        assert_eq!(harness.state.shown_settings(), before, "{line}");
+        assert_eq!(shown_settings(&harness.state), before, "{line}");
     }
     harness.run(change("notify.more:a notify.n0- notify.n1:b acme_dns.zone:a")).unwrap();
 }
@@ -136,7 +138,7 @@ fn a_failed_backup_is_repeated_and_one_makes_up_for_all() {
     assert_eq!(due_at(harness, 3 * HOUR + 13 * MINUTE), Some(3 * HOUR));
     report(harness, 3 * HOUR, None);
     report(harness, 3 * HOUR, Some("from a deposed leader"));
-    assert_eq!(harness.state.cluster_backup_status().unwrap().failure, None);
+    assert_eq!(cluster_backup_status(&harness.state).unwrap().failure, None);
     assert_eq!(due_at(harness, 4 * HOUR - 1), None);
 }
 

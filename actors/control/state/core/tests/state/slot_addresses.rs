@@ -5,6 +5,7 @@ use crate::script::{Line, command};
 use jaco_model::command::Command;
 use jaco_model::entity::{Instance, InstanceState, NodeFacts, NodeStatus};
 use jaco_model::{NodeId, level};
+use jaco_queries::slot_targets;
 
 /// Returns a state with two replicas that were placed before the feature level allowed slot
 /// addresses.
@@ -51,7 +52,7 @@ fn run(harness: &mut Harness, lines: &str) -> Vec<(u8, u8)> {
 
 fn targets(harness: &Harness, suspects: &[&str]) -> Vec<(u8, u8)> {
     let suspects = suspects.iter().copied().map(NodeId::from).collect();
-    let targets = harness.state.slot_targets(&NodeId::from("n1"), &[].into(), &suspects);
+    let targets = slot_targets(&harness.state, &NodeId::from("n1"), &[].into(), &suspects);
     targets.into_values().rev().map(|target| (target.octets()[2], target.octets()[3])).collect()
 }
 
@@ -95,7 +96,7 @@ fn local_addresses_override_the_replicated_state() {
     run(&mut harness, "report n1 shop-web-0.g1=running");
     let recreated = [("_default".to_owned(), "10.0.0.9".to_owned())].into();
     let local = [(crate::fixture::instance("shop-web-0.g1"), recreated)].into();
-    let targets = harness.state.slot_targets(&NodeId::from("n1"), &local, &[].into());
+    let targets = slot_targets(&harness.state, &NodeId::from("n1"), &local, &[].into());
     assert_eq!(targets.values().map(ToString::to_string).collect::<Vec<_>>(), ["10.0.0.9"; 2]);
 }
 

@@ -5,6 +5,7 @@ use jaco_endpoints::view::Advice;
 use jaco_endpoints::view::AdviceTopic::Alerts;
 use jaco_model::prose::list;
 use jaco_model::{NodeId, level};
+use jaco_queries::cluster_channels;
 use jaco_state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +30,7 @@ pub(super) fn advise(state: &State, answers: &BTreeMap<NodeId, Channels>) -> Vec
         advice.push(no_channel(state));
     }
     for name in &names {
-        if state.cluster_channels().any(|(shared, _)| shared == name) {
+        if cluster_channels(state).any(|(shared, _)| shared == name) {
             advice.extend(unopened_channel(name, &by_host));
             continue;
         }

@@ -7,6 +7,7 @@ use jaco_endpoints::view::AdviceTopic::DataBackups;
 use jaco_model::prose::list;
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{ServiceName, WallMs};
+use jaco_reports::backup_overdue_at;
 use jaco_state::{DataGroup, State};
 use std::collections::BTreeSet;
 
@@ -76,7 +77,7 @@ fn protection(state: &State, group: &DataGroup, now: WallMs) -> Protection {
     let Some(backup) = &group.backup else { return Protection::Unconfigured };
     let record = state.data_groups.get(&group.key).filter(|record| record.last_backup.is_some());
     let Some(record) = record else { return Protection::NeverSucceeded };
-    let is_overdue = state.backup_overdue_at(group).is_some_and(|overdue_at| overdue_at <= now);
+    let is_overdue = backup_overdue_at(state, group).is_some_and(|overdue_at| overdue_at <= now);
     if record.failures.is_some() || is_overdue || state.check_target_writable(&backup.to).is_err() {
         return Protection::Lapsed;
     }

@@ -8,10 +8,12 @@ use jaco_endpoints::view::AdviceTopic::Entry;
 use jaco_model::WallMs;
 use jaco_model::entity::Node;
 use jaco_model::spec::DeploymentSpec;
+use jaco_queries::entry_obstacle;
+use jaco_reports::entry_problem;
 use jaco_state::{State, routed_specs};
 
 pub(super) fn advise(state: &State, now: WallMs) -> Advice {
-    if state.entry_problem(now).is_some() {
+    if entry_problem(state, now).is_some() {
         let advice = Advice::to_do(Entry, "Visitors may not reach the entry.");
         return advice.step("See the cause", ["jaco cluster status"]);
     }
@@ -35,7 +37,7 @@ pub(super) fn advise(state: &State, now: WallMs) -> Advice {
 
 /// Says why a node cannot hold the entry, even if there is no other.
 fn bar(state: &State, node: &Node, now: WallMs) -> Option<String> {
-    let obstacle = state.entry_obstacle(node, now).filter(|obstacle| obstacle.excludes())?;
+    let obstacle = entry_obstacle(state, node, now).filter(|obstacle| obstacle.excludes())?;
     Some(format!("{} {}", node.name, obstacle.phrase()))
 }
 

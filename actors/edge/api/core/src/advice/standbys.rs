@@ -8,6 +8,7 @@ use jaco_endpoints::view::AdviceTopic::Standbys;
 use jaco_model::entity::{Standby, StandbyPhase};
 use jaco_model::level;
 use jaco_model::prose::list;
+use jaco_reports::standby_hindrance;
 use jaco_scheduler::promotion_rejection;
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State, host_of};
 
@@ -64,7 +65,7 @@ fn why_not_current(state: &State, group: &DataGroup, standby: &Standby) -> Optio
         StandbyPhase::Waiting | StandbyPhase::Filling => Some("is not complete yet".to_owned()),
         StandbyPhase::Stale => Some("is older than its `max_age`".to_owned()),
         StandbyPhase::Current => {
-            let hindrance = state.standby_hindrance(group, standby)?;
+            let hindrance = standby_hindrance(state, group, standby)?;
             Some(format!("is not kept up to date, because {hindrance}"))
         }
     }

@@ -11,6 +11,7 @@ use jaco_model::access::Rights;
 use jaco_model::command::{ApplyDeployment, NewRestore};
 use jaco_model::entity::{DataWork, RestoreOptions};
 use jaco_model::{DeploymentName, Fault, NodeId};
+use jaco_queries::repositories_of;
 use jaco_state::{DataGroup, State};
 
 /// Returns a restore for each group of the revision that has no data in this cluster and a backup
@@ -142,7 +143,7 @@ fn missing_backups(
     if without_backup.is_empty() {
         return None;
     }
-    let repositories = state.repositories_of(target, name);
+    let repositories = repositories_of(state, target, name);
     let mut others = Vec::from_iter(repositories.iter().map(|(path, _)| (*path).to_owned()));
     others.retain(|path| groups.iter().all(|group| group.key.to_string() != *path));
     let message = format!(

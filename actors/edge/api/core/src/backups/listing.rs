@@ -5,6 +5,7 @@ use jaco_endpoints::{invalid_field, not_found};
 use jaco_model::catalog::{Catalog, shrinkage};
 use jaco_model::entity::{Backup, GroupKey, PartKind};
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_queries::accepted_backup;
 use jaco_state::{DataGroup, State};
 
 /// The backups of a data group in a target.
@@ -31,7 +32,7 @@ impl Listing {
         catalog: Catalog,
     ) -> Listing {
         Listing {
-            accepted: state.accepted_backup(&group, &target).map(str::to_owned),
+            accepted: accepted_backup(state, &group, &target).map(str::to_owned),
             now,
             target,
             group,

@@ -12,6 +12,7 @@ use jaco_model::data::path_changes;
 use jaco_model::entity::{Documents, Origin, RevisionRecord};
 use jaco_model::spec::{DeploymentSpec, ServiceMode};
 use jaco_model::{DeploymentName, ServiceName};
+use jaco_reports::renamed_group_warnings;
 use jaco_state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,7 +98,7 @@ fn compare_revisions(
 ) -> Result<(), Undecided> {
     let state = &*facts.state;
     let spec = &command.spec;
-    findings.warn(WarningKind::LessProtection, state.renamed_group_warnings(spec));
+    findings.warn(WarningKind::LessProtection, renamed_group_warnings(state, spec));
     let Some(current) = state.current(&spec.name) else { return Ok(()) };
     let [before, after] = layouts::read_tables(request, facts, current, command, findings)?;
     // These flags say that a start on other data is meant. In an approval, they answer only the

@@ -1,5 +1,5 @@
 //! Checks an apply against the containers that write to its data, by the rule that nodes apply
-//! before each start ([`jaco_state::ownership`]), and against data that is on different nodes.
+//! before each start ([`jaco_queries::Claim`]), and against data that is on different nodes.
 
 use crate::decision::Findings;
 use crate::inventory::{Found, Inventory, InventoryRequest};
@@ -9,7 +9,8 @@ use jaco_model::entity::{Instance, Node, Slot};
 use jaco_model::name::normalise_path;
 use jaco_model::spec::{DeploymentSpec, Mount, ServiceMode, ServiceSpec, bound_device};
 use jaco_model::{ErrorCode, Fault, NodeId, ServiceName};
-use jaco_state::ownership::{Access, Claim, DataMount, DataUser, Overlap, Writer};
+use jaco_queries::{Access, Claim, Overlap, Writer, nodes_with_data};
+use jaco_state::ownership::{DataMount, DataUser};
 use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -205,7 +206,7 @@ fn candidate_nodes(
     if replicas != Some(1) {
         return Ok(None);
     }
-    let mut locations = state.nodes_with_data(spec, service);
+    let mut locations = nodes_with_data(state, spec, service);
     for directory in service.local_directories() {
         if let Some(nodes) = nodes_with_content(state, service, directory, found) {
             locations.entry(directory.to_owned()).or_insert(nodes);

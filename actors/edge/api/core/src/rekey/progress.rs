@@ -5,11 +5,13 @@ use jaco_endpoints::view::{RekeyProgress, RekeyView, Warning};
 use jaco_kit_core::shell_quote;
 use jaco_model::entity::{AccountFailure, AcmeAccount, ExposedCertificate, Node, NodeStatus};
 use jaco_model::{ErrorCode, Fault, WallMs};
+use jaco_queries::exposed_accounts;
+use jaco_reports::{is_rekeying, unconfirmed_nodes};
 use jaco_state::State;
 
 /// Returns the warning of `status` and `doctor`, until the rekey is done.
 pub fn unfinished(state: &State) -> Option<Warning> {
-    if !state.is_rekeying() {
+    if !is_rekeying(state) {
         return None;
     }
     let at = state.last_rekey()?.at;
@@ -22,7 +24,7 @@ pub fn view(state: &State, ca_digest: String, now: WallMs) -> RekeyView {
     let Some(rekey) = state.last_rekey() else {
         return RekeyView { ca_digest, done: true, settled: true, ..RekeyView::default() };
     };
-    let accounts = state.exposed_accounts().map(|account| open_account(state, account));
+    let accounts = exposed_accounts(state).map(|account| open_account(state, account));
     let accounts = progress(rekey.n_accounts, accounts);
     let certificates = state.exposed_certificates.values();
     let certificates = progress(
@@ -33,15 +35,15 @@ pub fn view(state: &State, ca_digest: String, now: WallMs) -> RekeyView {
         rekey.is_data_key_exposed.then(|| "a node that has it must replace it".to_owned());
 
     let has_acme_work = !accounts.open.is_empty() || !certificates.open.is_empty();
-    let is_waiting = state.unconfirmed_nodes().any(|node| !rekey.kept.contains(&node.id))
+    let is_waiting = unconfirmed_nodes(state).any(|node| !rekey.kept.contains(&node.id))
         || rekey.is_data_key_exposed
         || (has_acme_work && !state.is_paused());
     RekeyView {
         rekeyed_at: Some(rekey.at.to_string()),
         ca_digest,
-        done: !state.is_rekeying(),
+        done: !is_rekeying(state),
         settled: !is_waiting,
-        nodes: progress(state.nodes.len(), state.unconfirmed_nodes().map(open_node)),
+        nodes: progress(state.nodes.len(), unconfirmed_nodes(state).map(open_node)),
         data_key: progress(1, data_key),
         accounts,
         certificates,

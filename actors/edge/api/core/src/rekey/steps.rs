@@ -5,6 +5,7 @@ use jaco_kit_core::shell_quote;
 use jaco_model::entity::{Rekey, RevisionRecord, RevokedToken};
 use jaco_model::spec::{FileSource, ObjectKind, TlsMode};
 use jaco_model::{DeploymentName, Identity, WallMs};
+use jaco_reports::settings_with_credentials;
 use jaco_state::{State, host_of, routed_specs};
 use std::collections::BTreeSet;
 
@@ -105,7 +106,7 @@ fn suffix(word: &str, deployment: Option<&DeploymentName>) -> String {
 }
 
 fn settings(state: &State) -> BTreeSet<String> {
-    state.settings_with_credentials().map(|setting| setting.key.clone()).collect()
+    settings_with_credentials(state).map(|setting| setting.key.clone()).collect()
 }
 
 fn route_keys(state: &State) -> BTreeSet<String> {

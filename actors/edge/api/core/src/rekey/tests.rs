@@ -9,6 +9,7 @@ use jaco_model::access::Rights;
 use jaco_model::command::{AcmeChange, AcmeStep, JoinNode, KeyringChange, NewToken, WrappedKeys};
 use jaco_model::entity::{KeyringMember, Token};
 use jaco_model::spec::{SecretText, TlsMode};
+use jaco_queries::is_data_key_exposed;
 
 const NOW: WallMs = WallMs(1_000_000);
 
@@ -154,9 +155,9 @@ fn a_host_that_joins_after_the_plan_stops_the_rekey() {
 fn tokens_and_tickets_end_with_the_entry() {
     let mut state = three();
     issue(&mut state, "1");
-    let tickets = jaco_state::ticket_secret(&state);
+    let tickets = jaco_queries::ticket_secret(&state);
     rekey(&mut state, &request("", "c")).unwrap();
-    assert_ne!(jaco_state::ticket_secret(&state), tickets);
+    assert_ne!(jaco_queries::ticket_secret(&state), tickets);
     assert!(state.join_tokens.is_empty());
     let token = Some(Token::id_of(&"1".repeat(64)));
     let late = Envelope { token, ..fixtures::envelope(999, NOW.0, "ci", Command::RecordTokenUse) };
@@ -204,7 +205,7 @@ fn a_late_data_key_that_the_removed_host_can_open_does_not_count() {
         let members = nodes.iter().map(|node| (NodeId::from(*node), member.clone())).collect();
         let change = KeyringChange::Rotate(WrappedKeys { based_on, members });
         commit(state, Command::ChangeKeyring { node: "a".into(), change });
-        state.is_data_key_exposed()
+        is_data_key_exposed(state)
     };
     let mut state = three();
     rotate(&mut state, 0, &["a", "b", "c"]);

@@ -3,6 +3,7 @@
 use crate::world::shop;
 use jaco_endpoints::view::{PlanView, ReplicaAction};
 use jaco_model::entity::{Desired, Instance};
+use jaco_queries::stopped_services;
 use jaco_state::{State, host_of};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,10 +61,10 @@ impl Outcome {
         }
         let volumes = after.volumes.iter().filter(|(key, _)| !before.volumes.contains_key(*key));
         let spec = &after.current(&shop()).unwrap().spec;
-        let mut started = before.stopped_services(&shop());
+        let mut started = stopped_services(before, &shop());
         started.retain(|service| {
             spec.services.contains_key(service.as_str())
-                && !after.stopped_services(&shop()).contains(service)
+                && !stopped_services(after, &shop()).contains(service)
         });
         Outcome {
             revision: after.deployments[&shop()].revision.0,

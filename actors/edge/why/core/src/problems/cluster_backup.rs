@@ -5,6 +5,7 @@ use crate::node::BACKUP_GRACE;
 use jaco_model::WallMs;
 use jaco_model::entity::ClusterBackup;
 use jaco_model::view::{Problem, ProblemKind};
+use jaco_reports::{cluster_backup_status, next_cluster_backup};
 use jaco_state::State;
 
 const COMMAND: &str = "jaco status";
@@ -18,11 +19,11 @@ impl Search<'_> {
 }
 
 fn find(state: &State, now: WallMs) -> Option<Problem> {
-    let (kind, summary) = if let Some(cause) = state.cluster_backup_status()?.failure {
+    let (kind, summary) = if let Some(cause) = cluster_backup_status(state)?.failure {
         let summary = format!("the scheduled backup of the cluster has failed: {cause}");
         (ProblemKind::BackupFailed, summary)
     } else {
-        let due = state.next_cluster_backup()?;
+        let due = next_cluster_backup(state)?;
         if now.0 < due.0.saturating_add(BACKUP_GRACE.0) {
             return None;
         }
@@ -50,7 +51,7 @@ pub(super) fn is_about(problem: &Problem) -> bool {
 }
 
 pub(super) fn outcome(state: &State) -> Option<&'static str> {
-    match state.cluster_backup_status() {
+    match cluster_backup_status(state) {
         None => Some("no longer has a backup schedule"),
         Some(status) => status.failure.is_none().then_some("takes its backups again"),
     }
@@ -87,7 +88,7 @@ mod tests {
         assert!(commit(state, 25, Command::Resume).is_empty());
         assert_eq!(commit(state, 26, Command::Resume)[0].kind, ProblemKind::BackupOverdue);
 
-        let due = state.next_cluster_backup().unwrap();
+        let due = next_cluster_backup(state).unwrap();
         let report = |failure| Command::ReportClusterBackup { node: "n1".into(), due, failure };
         let failed = commit(state, 26, report(Some("full".to_owned()))).remove(0);
         assert_eq!((failed.kind, failed.subject.as_str()), (ProblemKind::BackupFailed, "cluster"));

@@ -8,7 +8,9 @@ use jaco_model::WallMs;
 use jaco_model::entity::{Deployment, Instance, Leaving, RunState, ScheduleKey};
 use jaco_model::spec::TlsMode;
 use jaco_model::view::{Problem, ProblemKind};
-use jaco_state::{State, Verdict, Wildcards, assess, is_converged, routed_specs};
+use jaco_queries::{entry_candidates, serving_wildcard};
+use jaco_reports::{is_converged, is_entry_settled};
+use jaco_state::{State, Verdict, Wildcards, assess, routed_specs};
 
 /// Returns the sentence about the end of a problem that [`crate::problems`] no longer lists, or
 /// `None` while the outcome is open: the service is starting, the job or rollout is being repeated.
@@ -89,7 +91,7 @@ fn of_entry(state: &State, subject: &str) -> Option<&'static str> {
     }
     let now = state.cluster_time();
     // Without candidates and without a problem, a drained holder goes on serving.
-    let is_served = state.is_entry_settled(now) || state.entry_candidates(now).is_empty();
+    let is_served = is_entry_settled(state, now) || entry_candidates(state, now).is_empty();
     is_served.then_some("leads to the cluster again")
 }
 
@@ -103,7 +105,7 @@ fn of_certificate(state: &State, domain: &str) -> Option<&'static str> {
     };
     let has_certificate = route.tls != TlsMode::Auto
         || state.certificates.get(domain).is_some_and(|certificate| certificate.issued.is_some())
-        || Wildcards::of(state).serving(state, domain, &spec.name).is_some();
+        || serving_wildcard(&Wildcards::of(state), state, domain, &spec.name).is_some();
     has_certificate.then_some("has a new certificate")
 }
 

@@ -11,6 +11,7 @@ use jaco_model::exit::is_for_memory;
 use jaco_model::spec::{DeploymentSpec, Schedule, ServiceSpec};
 use jaco_model::view::{Problem, ProblemKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis};
+use jaco_reports::{schedule_failure, shown_run};
 use jaco_state::{Assessment, State, Verdict, assess, shown_state, wanted_count};
 
 /// A scheduled run that has waited this long for its start is overdue.
@@ -177,7 +178,7 @@ impl Search<'_> {
         let cx = self.cx;
         let owner = Some(&key.deployment);
         let fault =
-            cx.state.schedule_failure(key).filter(|fault| fault.code != ErrorCode::RunCanceled);
+            schedule_failure(cx.state, key).filter(|fault| fault.code != ErrorCode::RunCanceled);
         if let Some(run) = fault.and_then(|fault| cx.state.runs.get(fault.run()?))
             && !has_forgotten_result(run)
         {
@@ -199,7 +200,7 @@ impl Search<'_> {
         }
         // A pending run also causes the next ones to be skipped.
         for run in cx.state.runs_of_schedule(key).filter(|run| run.state == RunState::Pending) {
-            self.note_wait(&key.to_string(), &key.deployment, cx.state.shown_run(run).1.as_ref());
+            self.note_wait(&key.to_string(), &key.deployment, shown_run(cx.state, run).1.as_ref());
         }
     }
 }

@@ -4,6 +4,7 @@ use crate::world::World;
 use jaco_model::command::{Command, EntryChange};
 use jaco_model::entity::{AddressReport, AddressStatus, EntryHost, EntryReport, LinkAddress};
 use jaco_model::{ErrorCode, Fault, NodeId, level};
+use jaco_queries::{plan_entry, wanted_entry_records};
 use std::sync::Arc;
 
 impl World {
@@ -16,7 +17,7 @@ impl World {
             ["unplugged", node] => self.report_entry(node, |report| report.host.links.clear()),
             ["no_http", node] => self.report_entry(node, |report| report.serves_http = false),
             ["plan"] => {
-                let plan = self.state.plan_entry(self.state.cluster_time());
+                let plan = plan_entry(&self.state, self.state.cluster_time());
                 self.change_entry(plan.change.unwrap());
             }
             ["held"] => self.report_address(AddressStatus::Held { interface: "eth0".to_owned() }),
@@ -29,7 +30,7 @@ impl World {
                 self.report_address(AddressStatus::Failed { cause: cause.join(" ") });
             }
             ["confirm"] => {
-                let records = self.state.wanted_entry_records(self.state.cluster_time()).unwrap();
+                let records = wanted_entry_records(&self.state, self.state.cluster_time()).unwrap();
                 self.change_entry(EntryChange::Confirm { records, conflict: None });
             }
             ["provider", ref error @ ..] => {

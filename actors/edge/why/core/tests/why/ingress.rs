@@ -7,6 +7,7 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::{Challenge, RouteSpec, RouteTarget, SecretText, TlsMode, UpstreamProtocol};
 use jaco_model::{DeploymentName, ServiceName, WallMs};
+use jaco_queries::serving_wildcard;
 use jaco_state::{State, Wildcards, routes_of_host};
 use jaco_why::{IngressFacts, Resolved};
 use std::collections::BTreeSet;
@@ -47,7 +48,7 @@ pub(crate) fn ingress(state: &State, host: &str) -> IngressFacts {
         knows_host: !routes.is_empty(),
         has_certificate: state.certificates.get(host).is_some_and(|known| known.issued.is_some())
             || routes.first().is_some_and(|(spec, _)| {
-                Wildcards::of(state).serving(state, host, &spec.name).is_some()
+                serving_wildcard(&Wildcards::of(state), state, host, &spec.name).is_some()
             })
             || routes.iter().any(|(_, route)| matches!(route.tls, TlsMode::Own(_))),
         upstreams: targets.collect(),

@@ -3,6 +3,7 @@
 use crate::world::World;
 use crate::zone::is_strangers;
 use jaco_model::ErrorCode;
+use jaco_queries::wanted_entry_records;
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -63,7 +64,7 @@ proptest! {
         world.run("set names a.test *.a.test");
         lines.iter().chain(RECOVERY).for_each(|line| world.run(line));
 
-        let wanted = world.state.wanted_entry_records(world.wall()).unwrap();
+        let wanted = wanted_entry_records(&world.state, world.wall()).unwrap();
         let mut has_foreign = false;
         for name in &wanted.names {
             let records = &world.zone.records[name];

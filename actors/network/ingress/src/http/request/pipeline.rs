@@ -22,7 +22,7 @@ use jaco_ingress_core::request::framing::FramingError;
 use jaco_ingress_core::request::header_values;
 use jaco_ingress_core::request::{MatchError, RouteMatch};
 use jaco_model::spec::TlsMode;
-use jaco_state::reach_proof;
+use jaco_queries::reach_proof;
 use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 use arc_swap::ArcSwapOption;
 use jaco_kit::{Clock, Entropy};
 use jaco_kit_core::Wall;
-use jaco_state::TicketSecret;
+use jaco_queries::TicketSecret;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustls::ProtocolVersion;
 use rustls::server::ProducesTickets;

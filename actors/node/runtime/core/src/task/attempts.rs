@@ -12,6 +12,7 @@ use jaco_model::entity::InstanceState;
 use jaco_model::exit::Exit;
 use jaco_model::spec::RestartCondition;
 use jaco_model::{ErrorCode, Fault, level};
+use jaco_queries::missing_volume_fault_of;
 use std::time::Duration;
 
 /// Exit code assumed when the real one is unknown: 128 + SIGKILL.
@@ -245,7 +246,7 @@ impl Attempts {
         cx: &Context<'_>,
     ) -> Phase {
         let fault = if failure.op == EngineFault::MISSING_VOLUME {
-            cx.state.missing_volume_fault_of(assignment.instance(), &failure.reason)
+            missing_volume_fault_of(cx.state, assignment.instance(), &failure.reason)
         } else {
             faults::engine_fault(failure)
         };

@@ -1,5 +1,5 @@
 //! Delays the start of a container while the state does not record its data, or another container
-//! owns the data. The rules are in [`jaco_state::ownership`].
+//! owns the data. The rules are in [`jaco_queries::Claim`].
 //!
 //! Tested by `tests/testdata/25_data_owner.txt` and `29_recorded_data.txt`.
 
@@ -7,11 +7,12 @@ use super::attempts::Attempts;
 use super::{Assignment, TrackedContainer, faults};
 use crate::context::Context;
 use crate::operations::Subject;
+use crate::recording::is_data_recorded;
 use crate::{Effect, EngineFault};
 use jaco_kit_core::Mono;
 use jaco_model::ErrorCode;
+use jaco_queries::{Claim, Writer};
 use jaco_state::State;
-use jaco_state::ownership::{Claim, Writer};
 use std::time::Duration;
 
 /// Interval between checks while a container of this cluster stops. It adds to the downtime.
@@ -114,5 +115,5 @@ pub(super) fn awaits_record(
         return false;
     }
     let user = assignment.data_user();
-    !user.is_recorded(state, assignment.instance(), container.has_anonymous_volumes())
+    !is_data_recorded(&user, state, assignment.instance(), container.has_anonymous_volumes())
 }

@@ -6,7 +6,7 @@ use jaco_kit_core::Now;
 use jaco_model::entity::{Block, Scope};
 use jaco_model::exit::{Exit, is_for_memory, is_kill, unclean_stop};
 use jaco_model::{ErrorCode, Fault, Millis, ServiceName, WallMs};
-use jaco_state::missing_volume_fault;
+use jaco_queries::missing_volume_fault;
 use std::time::Duration;
 
 /// The reasons for which an exit code proves nothing.

@@ -6,6 +6,7 @@ use jaco_model::command::{Command, Rescue};
 use jaco_model::entity::{
     ClusterMeta, DataPhase, InstanceState, Lineage, LogOutline, Node, Recovery, RecoveryKind,
 };
+use jaco_queries::may_refresh;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -158,7 +159,7 @@ fn a_paused_cluster_neither_places_nor_refreshes_nor_promotes() {
     let mut cluster = Cluster::protected(AUTO);
     cluster.pause();
     let state = &cluster.world.state;
-    assert!(!state.may_refresh(state.standbys_of(&shop()).next().unwrap()));
+    assert!(!may_refresh(state, state.standbys_of(&shop()).next().unwrap()));
     cluster.lose("a");
     cluster.wait(600);
     assert!(cluster.standby("list").ends_with("the cluster is paused"));

@@ -11,6 +11,8 @@ use jaco_model::entity::{
 };
 use jaco_model::spec::DeploymentSpec;
 use jaco_model::{NodeId, WallMs};
+use jaco_queries::may_begin_backup;
+use jaco_reports::{backup_overdue_at, next_backup, undo_command};
 use jaco_state::{DataGroup, State, host_of};
 
 /// Runs what follows `data` in a script. A group is `db` or `db@1`.
@@ -91,7 +93,7 @@ fn promotion(world: &World, group: GroupKey, number: &str, words: &[&str]) -> Co
 
 fn undo(world: &World) -> String {
     let last = world.state.data_operations.values().rfind(|operation| operation.replaces_data());
-    world.state.undo_command(last.unwrap()).unwrap_or("nothing undoes it".to_owned()) + "\n"
+    undo_command(&world.state, last.unwrap()).unwrap_or("nothing undoes it".to_owned()) + "\n"
 }
 
 fn repeated_jobs(world: &World, key: &GroupKey) -> String {
@@ -202,7 +204,7 @@ fn turns(world: &World) -> String {
     let is_ready = |operation: &&DataOperation| {
         operation.phase == DataPhase::Waiting
             && operation.work == DataWork::Backup(None)
-            && world.state.may_begin_backup(operation)
+            && may_begin_backup(&world.state, operation)
     };
     let groups =
         world.state.open_operations().filter(is_ready).map(|operation| operation.group.to_string());
@@ -232,8 +234,8 @@ fn describe_group(state: &State, group: &DataGroup) -> String {
         record.map_or(0, |record| record.epoch),
         minute(record.and_then(|record| Some(record.last_backup.as_ref()?.time))),
         record.and_then(|record| record.failures.as_ref()).map_or(0, |failures| failures.count),
-        minute(state.next_backup(group)),
-        minute(state.backup_overdue_at(group)),
+        minute(next_backup(state, group)),
+        minute(backup_overdue_at(state, group)),
     )
 }
 

@@ -9,6 +9,8 @@ use jaco_model::entity::{
     PartKind,
 };
 use jaco_model::spec::DeploymentSpec;
+use jaco_queries::work_on;
+use jaco_reports::{describe_work, is_drained};
 use jaco_state::State;
 
 /// The estimate of a node unless a script names another.
@@ -145,11 +147,11 @@ fn waits(state: &State) -> String {
 
 fn operations_on(world: &World, host: &str) -> String {
     let id = world.node_id(host);
-    let work = world.state.work_on(&id).filter(|work| work.instance().is_none());
-    let names = Vec::from_iter(work.map(|work| work.description())).join(", ");
+    let work = work_on(&world.state, &id).filter(|work| work.instance().is_none());
+    let names = Vec::from_iter(work.map(|work| describe_work(&work))).join(", ");
     let node = &world.state.nodes[&id];
     let standing = match node.drain {
-        Some(_) if world.state.is_drained(node) => "drained",
+        Some(_) if is_drained(&world.state, node) => "drained",
         Some(_) => "draining",
         None if node.schedulable => "ready",
         None => "cordoned",

@@ -6,6 +6,7 @@ use jaco_model::command::{Command, ExecReport, NewRun, Rescue, RunChange, RunSte
 use jaco_model::entity::{ImagePin, Lineage, LogOutline, Recovery, RecoveryKind, ScheduleKey};
 use jaco_model::spec::{Concurrency, DeploymentSpec, RunOptions, Schedule};
 use jaco_model::{Millis, NodeId, Revision};
+use jaco_reports::shown_run;
 use jaco_scheduler::Input;
 use std::collections::BTreeSet;
 
@@ -134,7 +135,7 @@ fn yearly(in_replica: bool) -> Schedule {
 
 fn list(world: &World) -> String {
     let lines = world.state.runs.values().map(|run| {
-        let (state, fault) = world.state.shown_run(run);
+        let (state, fault) = shown_run(&world.state, run);
         let reason = fault.map(|fault| format!(": {fault}")).unwrap_or_default();
         format!("{} {}{reason}\n", run.id, state.as_str())
     });

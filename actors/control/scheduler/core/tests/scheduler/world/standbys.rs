@@ -9,6 +9,7 @@ use jaco_model::entity::{GroupKey, Standby, StandbyPhase};
 use jaco_model::lease::{DataLease, LeaseClaim};
 use jaco_model::spec::{DeploymentSpec, Failover, StandbySpec};
 use jaco_model::{NodeId, WallMs};
+use jaco_queries::may_refresh;
 use jaco_state::{State, host_of};
 
 /// Parses `auto` or `manual`, with `@<host>` for `standby.node`.
@@ -93,7 +94,7 @@ fn take_leases(world: &mut World) {
 pub(super) fn next_reports(state: &State, now: WallMs) -> Vec<(&NodeId, DataReport)> {
     let mut reports = Vec::new();
     for (standby, place) in state.placed_standbys() {
-        if !state.may_refresh(standby) || !state.can_act(&place.source) {
+        if !may_refresh(state, standby) || !state.can_act(&place.source) {
             continue;
         }
         let step = match place.phase {

@@ -3,7 +3,7 @@
 use super::{audit, begin, check_idle, find, store, targets};
 use crate::apply::deploy::schedule::stale;
 use crate::apply::{Tx, events};
-use crate::rules::data::backup_times::retry_at;
+use crate::rules::data::backup_times::backup_retry_at;
 use crate::rules::data::data_group::DataGroup;
 use crate::{State, host_of};
 use jaco_model::command::{Maintenance, Reply};
@@ -51,7 +51,7 @@ fn due_at(state: &State, group: &DataGroup, time: Option<WallMs>) -> Option<Wall
     match time {
         Some(time) if time > record.done_until => Some(time),
         Some(_) => None,
-        None => retry_at(record),
+        None => backup_retry_at(record),
     }
 }
 

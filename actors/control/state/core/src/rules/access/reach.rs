@@ -16,7 +16,7 @@ use crate::State;
 use jaco_model::access::Rights;
 use jaco_model::entity::RevisionRecord;
 use jaco_model::spec::DeploymentSpec;
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -196,22 +196,8 @@ impl State {
         first.is_some() && first.into_iter().chain(named).all(|token| token.rights.is_confined())
     }
 
-    /// Returns the content of a deployment's own files, secrets, configs and images. The content of
-    /// cluster secrets and of credentials is not its own, even while it uses them.
-    pub fn own_content<'a>(&'a self, name: &'a DeploymentName) -> BTreeSet<&'a ContentId> {
-        let files = self.kept_records(name).flat_map(|record| record.spec.files());
-        let files = files.filter(|file| file.source.external().is_none()).map(|file| &file.content);
-        let objects =
-            self.objects.values().filter(|object| object.key.deployment.as_ref() == Some(name));
-        let images = self.images.values().filter(|image| self.has_image(name, &image.digest));
-        files
-            .chain(objects.map(|object| &object.content))
-            .chain(images.map(|image| &image.content))
-            .collect()
-    }
-
     /// Returns the retained revisions of a deployment, newest first.
-    pub(crate) fn kept_records(
+    pub fn kept_records(
         &self,
         name: &DeploymentName,
     ) -> impl Iterator<Item = &RevisionRecord> + use<'_> {

@@ -2,12 +2,8 @@
 
 use crate::State;
 use jaco_model::entity::Node;
-use jaco_model::{ErrorCode, Fault, NodeId, WallMs, level};
+use jaco_model::{ErrorCode, Fault, NodeId, level};
 use std::collections::BTreeMap;
-
-/// Delay between the upgrade of the last node and the automatic raise of the level. Nodes can be
-/// downgraded during this time.
-const DOWNGRADE_WINDOW_MS: u64 = 24 * 60 * 60 * 1_000;
 
 impl State {
     /// Returns the active feature level.
@@ -59,12 +55,6 @@ impl State {
         Err(Fault::new(ErrorCode::NodeUnreachable, message)
             .with_host(unknown.join(","))
             .with("hint", "start or remove each node that is down, then try again"))
-    }
-
-    /// Returns the cluster time of the automatic raise, or `None` unless all nodes support a higher
-    /// level.
-    pub fn level_rises_at(&self) -> Option<WallMs> {
-        self.upgraded_since.map(|since| WallMs(since.0.saturating_add(DOWNGRADE_WINDOW_MS)))
     }
 
     /// Updates the time since which all nodes support a higher level.

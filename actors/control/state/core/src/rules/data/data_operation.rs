@@ -141,7 +141,7 @@ impl State {
     }
 
     /// Returns true if other replicas of the group's service have data of their own.
-    pub(crate) fn has_sibling_groups(&self, key: &GroupKey) -> bool {
+    pub fn has_sibling_groups(&self, key: &GroupKey) -> bool {
         let is_sibling = |other: &DataGroup| other.key.service == key.service && other.key != *key;
         self.groups_of(&key.deployment).iter().any(is_sibling)
     }
@@ -263,7 +263,7 @@ pub(crate) fn kind_of(operation: &DataOperation) -> &'static str {
 }
 
 /// Returns the command line of a verb of `jaco volume` for a group.
-pub(crate) fn command_for(verb: &str, group: &GroupKey, has_siblings: bool) -> String {
+pub fn command_for(verb: &str, group: &GroupKey, has_siblings: bool) -> String {
     format!("jaco volume {verb} {}", distinct_arguments_for(group, has_siblings))
 }
 
@@ -277,7 +277,7 @@ fn distinct_arguments_for(group: &GroupKey, has_siblings: bool) -> String {
 }
 
 /// Returns the arguments that name a group on the command line.
-pub(crate) fn arguments_for(group: &GroupKey) -> String {
+pub fn arguments_for(group: &GroupKey) -> String {
     let replica = match &group.slot {
         Slot::Index(0) => String::new(),
         Slot::Index(index) => format!(" --replica {index}"),

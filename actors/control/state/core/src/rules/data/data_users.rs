@@ -68,14 +68,8 @@ impl State {
         self.instances_in(&group.key.deployment).map(AsRef::as_ref).filter(is_user).collect()
     }
 
-    /// Returns true while a rollout replaces instances of the group. The rollout of a stopped or
-    /// locked service makes no progress, and does not count.
-    pub fn is_group_rolling_out(&self, group: &DataGroup) -> bool {
-        self.rolling_service(group).is_some() && self.restore_locking_group(&group.key).is_none()
-    }
-
     /// Returns a service of the group that is not stopped, and whose rollout is in progress.
-    pub(crate) fn rolling_service<'a>(&self, group: &'a DataGroup) -> Option<&'a ServiceName> {
+    pub fn rolling_service<'a>(&self, group: &'a DataGroup) -> Option<&'a ServiceName> {
         let name = &group.key.deployment;
         let is_rolling = |service: &ServiceName| {
             let rollout = self.rollouts.get(&(name.clone(), service.clone()));

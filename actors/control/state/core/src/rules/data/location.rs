@@ -9,11 +9,8 @@
 mod directories;
 mod lost;
 mod records;
-mod ties;
 
-pub use directories::DirectoryHolder;
 pub use lost::LostData;
-pub use ties::{DataTies, Home};
 
 use crate::State;
 use jaco_model::NodeId;

@@ -1,13 +1,8 @@
-//! Ownership of data: which containers may write to one volume or host path at the same time.
+//! Ownership of data: what a replica writes to, and when a run would be a second server on it.
 //!
-//! Nodes apply the rule before each start, and the API applies it before each apply.
-//!
-//! Tested by `tests/state/ownership.rs`.
+//! `jaco_queries::Claim` judges containers by these mounts. Tested by `tests/state/ownership.rs`.
 
-mod claim;
 mod mounts;
-mod recording;
 mod second_server;
 
-pub use claim::{Access, Claim, Overlap};
-pub use mounts::{DataMount, DataUser, SHARE_LABEL, Writer};
+pub use mounts::{DataMount, DataUser};

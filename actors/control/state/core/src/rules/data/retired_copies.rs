@@ -7,11 +7,10 @@
 //! Tested by `76_promotions.txt` of the scheduler, and `tests/state/data_copies.rs`.
 
 use super::data_group::DataGroup;
-use super::data_operation::arguments_for;
 use crate::State;
 use crate::rules::deploy::instances::host_of;
 use jaco_model::data::DataSource;
-use jaco_model::entity::{DataOperation, DataPhase, Part, PartKind, Role, Unsaved, VolumeCopy};
+use jaco_model::entity::{Part, PartKind, Role, Unsaved, VolumeCopy};
 use jaco_model::name::replica_in;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +75,7 @@ impl State {
     }
 
     /// Returns the copies of a group's parts, in any role and on any node.
-    pub(crate) fn copies_of_group<'a>(
+    pub fn copies_of_group<'a>(
         &'a self,
         group: &DataGroup,
     ) -> impl Iterator<Item = &'a VolumeCopy> {
@@ -131,46 +130,6 @@ impl State {
         let message = format!("{} has no copy {number}{place} to promote", group.key);
         let fault = Fault::new(ErrorCode::NotFound, message).with("kind", "copy");
         fault.with_name(&group.key).with("hint", hint)
-    }
-
-    /// Returns the copies with the data that an operation has replaced, until a later switch.
-    pub fn replaced_set(&self, operation: &DataOperation) -> Option<RetiredSet<'_>> {
-        if operation.phase != DataPhase::Succeeded || !operation.overwritten().is_empty() {
-            return None;
-        }
-        let group = self.group(&operation.group)?;
-        let incoming = self.volume_copies.get(*operation.incoming().first()?)?;
-        let mut sets = self.retired_sets(&group);
-        let lost = operation.as_promotion().and_then(|work| work.lost.as_ref());
-        let is_unrefreshed = self.whole_standby(&group.key).is_some_and(|place| place.awaits_ready);
-        let is_replaced = |set: &RetiredSet<'_>| match lost {
-            Some(lost) => {
-                *set.node == lost.node
-                    && set.copies.iter().all(|copy| copy.changed_at == incoming.changed_at)
-            }
-            None => {
-                set.retired_at == incoming.changed_at
-                    && (is_unrefreshed || !set.has_role(Role::Standby))
-            }
-        };
-        sets.retain(|set| incoming.role == Role::Primary && is_replaced(set));
-        // After a move, the new node may have retired some older data of its own.
-        sets.into_iter().max_by_key(|set| *set.node != operation.node)
-    }
-
-    /// Returns the command that promotes the data which an operation has replaced.
-    pub fn undo_command(&self, operation: &DataOperation) -> Option<String> {
-        let replaced = self.replaced_set(operation)?;
-        let group = self.group(&operation.group)?;
-        let arguments = arguments_for(&group.key);
-        let number = replaced.number();
-        let mut command = format!("jaco promote {arguments} --copy {number}");
-        let found = self.find_retired_set(&group, number, None);
-        let is_unambiguous = found.is_ok_and(|set| set.node == replaced.node);
-        if !is_unambiguous {
-            command += &format!(" --node {}", host_of(self, replaced.node));
-        }
-        Some(command)
     }
 
     /// Returns the reason why a retired copy never expires. The record of one that was retired below

@@ -1,17 +1,15 @@
-//! Standbys: their records, the times at which they may be refreshed, and the loss of their primaries.
+//! Standbys: their records, and the loss of their primaries.
 //!
 //! Tested by the scheduler's `tests/standbys.rs`.
 
 use super::data_group::DataGroup;
 use super::data_operation::arguments_for;
 use super::location::Location;
-use crate::{State, host_of};
+use crate::State;
 use jaco_model::entity::{
-    DataPhase, GroupKey, LostPrimary, PartKind, Role, Slot, Standby, StandbyPhase, StandbyPlace,
-    VolumeCopy,
+    GroupKey, LostPrimary, PartKind, Role, Slot, Standby, StandbyPhase, StandbyPlace, VolumeCopy,
 };
-use jaco_model::spec::ServiceSpec;
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, WallMs};
+use jaco_model::{DeploymentName, NodeId, WallMs};
 
 impl State {
     /// Returns the records of a deployment's groups that want a standby.
@@ -39,53 +37,6 @@ impl State {
     pub fn standby_copies(&self, place: &StandbyPlace) -> Vec<&VolumeCopy> {
         let copies = place.copies.iter().filter_map(|key| self.volume_copies.get(key));
         copies.map(AsRef::as_ref).collect()
-    }
-
-    /// Returns true if the node of a standby must leave its copies alone. A promotion takes them at
-    /// once, and a move once it has its turn.
-    pub fn is_standby_suspended(&self, standby: &Standby) -> bool {
-        let is_taken = self.open_operation(&standby.group).is_some_and(|open| {
-            let awaits_turn = open.as_move().is_some()
-                && open.phase == DataPhase::Waiting
-                && !self.may_begin_move(open);
-            open.takes_standby() && !awaits_turn
-        });
-        is_taken || self.is_paused()
-    }
-
-    /// Returns true if the two nodes of a standby may list, fill and refresh it now.
-    ///
-    /// Nothing is sent while a switch is prepared. The count of the refreshes would otherwise pass the
-    /// one that a move has taken along, and the standby would take the new primary for an older one.
-    pub fn may_refresh(&self, standby: &Standby) -> bool {
-        let Some(place) = &standby.place else { return false };
-        let has_data = |group: DataGroup| {
-            let is_unmarked = |copy: &VolumeCopy| {
-                copy.key.node == place.source && copy.role == Role::Primary && !copy.is_marked
-            };
-            group.location == Location::On(place.source.clone())
-                && !self.has_diverged_primary(&group)
-                && !self.copies_of_group(&group).any(is_unmarked)
-        };
-        !place.awaits_ready
-            && !self.is_standby_suspended(standby)
-            && self.restore_locking_group(&standby.group).is_none()
-            && self.group(&standby.group).is_some_and(has_data)
-    }
-
-    /// Returns the time from which a group that has no standby, and gets none filled, raises an alert.
-    pub fn standby_overdue_at(&self, standby: &Standby) -> Option<WallMs> {
-        let is_filling = standby.fault.is_none()
-            && standby.place.as_ref().is_some_and(|place| {
-                place.phase == StandbyPhase::Filling
-                    && self.can_act(&place.node)
-                    && self.can_act(&place.source)
-            });
-        if is_filling {
-            return None;
-        }
-        let since = standby.absent_since?;
-        Some(since.after(self.group(&standby.group)?.standby?.max_age))
     }
 
     /// Returns the loss of a group's primary: its node is down or removed, or lacks its engine or the
@@ -137,7 +88,7 @@ impl State {
     }
 
     /// Returns true if the state expects the group's data where only a diverged copy of it is.
-    pub(crate) fn has_diverged_primary(&self, group: &DataGroup) -> bool {
+    pub fn has_diverged_primary(&self, group: &DataGroup) -> bool {
         let Some(node) = &group.node else { return false };
         self.copies_of_group(group).any(|copy| self.has_displaced_primary(&copy.key.name, node))
     }
@@ -150,44 +101,6 @@ impl State {
                 && (copy.key.number == 0 || copy.epoch > 0)
         };
         self.copies_named(name).any(was_in_use) && self.primary_copy(name, node).is_none()
-    }
-
-    /// Returns the reason why a slot must not start before a promotion. It would start empty although
-    /// a copy has its data.
-    pub fn awaited_promotion(
-        &self,
-        deployment: &DeploymentName,
-        service: &ServiceSpec,
-        slot: &Slot,
-    ) -> Option<Fault> {
-        let is_candidate = |copy: &VolumeCopy| {
-            copy.group.deployment == *deployment
-                && matches!(copy.role, Role::Standby | Role::Diverged)
-        };
-        if !self.volume_copies.values().any(|copy| is_candidate(copy)) {
-            return None;
-        }
-        let group = self.find_group(deployment, &service.name, Some(slot)).ok()?;
-        if let Some(node) = &group.node
-            && self.has_diverged_primary(&group)
-        {
-            return Some(self.without_primary(&group, node));
-        }
-        self.whole_standby(&group.key)?;
-        let lost = self.lost_primary(&group).filter(|lost| !self.can_act(&lost.node))?;
-        let host = host_of(self, &lost.node);
-        let message = format!("its data is on {host}, which is lost");
-        Some(Fault::new(ErrorCode::VolumeWaiting, message).with_host(host))
-    }
-
-    fn without_primary(&self, group: &DataGroup, node: &NodeId) -> Fault {
-        let host = host_of(self, node);
-        let message = format!("its data on {host} has diverged, so another copy may be newer");
-        let hint = format!(
-            "`jaco volume ls` lists the copies, and `{} --copy N` starts it on one",
-            group.promote_command()
-        );
-        Fault::new(ErrorCode::VolumeWaiting, message).with_host(host).with("hint", hint)
     }
 
     /// Returns a time that the data of a whole standby is no older than. Only its node knows the exact

@@ -30,12 +30,6 @@ impl State {
         copies
     }
 
-    /// Returns a written file that an instance mounts.
-    pub fn written_file_of(&self, instance: &Instance) -> Option<&Volume> {
-        let copies = self.written_files_of(&instance.deployment, self.spec_of(instance)?);
-        copies.into_iter().find(|copy| copy.node == instance.node)
-    }
-
     /// Returns the instances that mount a written file.
     pub fn users_of_file<'a>(&'a self, copy: &'a Volume) -> impl Iterator<Item = &'a Instance> {
         self.instances_on(&copy.node).map(AsRef::as_ref).filter(move |instance: &&Instance| {

@@ -413,7 +413,7 @@ impl<'a> Assessor<'a> {
 }
 
 /// Adds the first nodes' reasons to the message of a slot that fits nowhere, which only counts them.
-pub(crate) fn with_node_reasons(fault: &Fault) -> Fault {
+pub fn with_node_reasons(fault: &Fault) -> Fault {
     let counts_nodes =
         matches!(fault.code, ErrorCode::Unschedulable | ErrorCode::CannotSatisfyHostPlacement);
     if !counts_nodes {

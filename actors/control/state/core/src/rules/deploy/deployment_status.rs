@@ -100,18 +100,6 @@ pub fn deployment_status(state: &State, deployment: &Deployment) -> DeploymentSt
     DeploymentStatusSummary { status, details, wanted, running, services }
 }
 
-/// Returns the failure details of the current revision or, after a rollback, of the previous one.
-pub fn last_failure(state: &State, name: &DeploymentName) -> BTreeMap<String, String> {
-    let current = state.current(name);
-    let is_rollback = current.is_some_and(|record| record.restored_from.is_some());
-    let undone = match state.deployments.get(name).and_then(|deployment| deployment.previous) {
-        Some(previous) if is_rollback => state.revision(name, previous),
-        _ => None,
-    };
-    let failed = current.into_iter().chain(undone).find(|record| record.failure.is_some());
-    failed.map(|record| record.failure_details()).unwrap_or_default()
-}
-
 impl State {
     /// Returns the revision that an automatic rollback has undone, until a user next applies or
     /// changes the deployment.
@@ -147,7 +135,7 @@ impl State {
     }
 }
 
-pub(crate) fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceCount {
+pub fn count(state: &State, deployment: &Deployment, spec: &ServiceSpec) -> ServiceCount {
     let wanted = wanted_count(state, deployment, spec);
     let name = spec.name.clone();
     let mut count =

@@ -57,7 +57,7 @@ pub fn shown_state(state: &State, instance: &Instance) -> InstanceState {
 }
 
 /// Returns the instance's node if that node is down and the instance had not terminated.
-pub(crate) fn down_node_of<'a>(state: &'a State, instance: &Instance) -> Option<&'a Node> {
+pub fn down_node_of<'a>(state: &'a State, instance: &Instance) -> Option<&'a Node> {
     if instance.status.state.has_ended() {
         return None;
     }

@@ -108,42 +108,6 @@ impl State {
             .collect()
     }
 
-    /// Describes each external secret and config that a revision mounts in an earlier version, such
-    /// as `secret token in version 1 instead of 2`.
-    pub fn earlier_versions(&self, record: &RevisionRecord) -> BTreeSet<String> {
-        let describe = |file: &FileMount| {
-            let object = self.resolve_object(&record.spec.name, file.source.external()?)?;
-            let source = &file.source;
-            let newest = object.version;
-            match object.version_of(&file.content) {
-                Object::UNKNOWN_VERSION => Some(format!("{source} in a version before {newest}")),
-                version if version == newest => None,
-                version => Some(format!("{source} in version {version} instead of {newest}")),
-            }
-        };
-        record.spec.files().filter_map(describe).collect()
-    }
-
-    /// Returns all content that the state refers to. Other content can be garbage-collected.
-    pub fn live_content(&self) -> BTreeSet<&ContentId> {
-        let mounted = self.revisions.values().flat_map(|record| record.spec.files());
-        mounted
-            .map(|file| &file.content)
-            .chain(self.images.values().map(|image| &image.content))
-            .chain(self.content_of_every_node())
-            .collect()
-    }
-
-    /// Returns the secrets, configs, logins and settings, which every node and every backup keeps.
-    pub fn content_of_every_node(&self) -> impl Iterator<Item = &ContentId> {
-        let objects = self.objects.values().map(|object| &object.content);
-        objects
-            .chain(self.credentials.values().map(|credential| &credential.content))
-            .chain(self.backup_targets.values().map(|target| &target.secret))
-            .chain(self.secret_settings.values().map(|setting| &setting.content))
-            .chain(self.follow_secrets())
-    }
-
     /// Returns the stored image with this reference.
     pub fn image_by_reference(&self, reference: &str) -> Option<&StoredImage> {
         let reference = image::canonical_reference(reference);

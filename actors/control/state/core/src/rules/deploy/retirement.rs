@@ -2,23 +2,10 @@
 //! the state.
 
 use crate::{State, host_of, target_hash, wanted_count};
-use jaco_model::InstanceId;
 use jaco_model::entity::{Desired, Instance, NodeStatus, Replica, Slot};
 
-impl State {
-    /// Explains to the client of a session why the container of an instance stops.
-    pub fn explain_stop(&self, id: &InstanceId) -> String {
-        let reason = match self.instances.get(id) {
-            Some(instance) if instance.desired == Desired::Stop => why_retired(self, instance),
-            Some(_) => "its container is restarted".to_owned(),
-            None => "it was removed".to_owned(),
-        };
-        format!("{id} is stopping ({reason})")
-    }
-}
-
 /// Returns the reason for the retirement of an instance. From feature level 7, runs store it too.
-pub(crate) fn why_retired(state: &State, instance: &Instance) -> String {
+pub fn why_retired(state: &State, instance: &Instance) -> String {
     if let Some(cause) = state.stop_cause(instance) {
         return cause.message.clone();
     }

@@ -1,4 +1,4 @@
-//! The meaning of "stopped", and the counts that `jaco scale` overrides.
+//! The meaning of "stopped".
 
 use super::assessment::{Verdict, assess_instance};
 use super::eligible::wanted_count;
@@ -7,7 +7,6 @@ use crate::injected_bugs::{InjectedBug, is_injected};
 use crate::rules::cluster::work::Work;
 use jaco_model::entity::{Deployment, Instance, InstanceState, Run, RunState, ScheduleKey, Volume};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::view::OverrideView;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, ServiceName};
 
@@ -17,13 +16,6 @@ impl State {
         self.deployments
             .get(deployment)
             .is_some_and(|deployment| deployment.stopped.contains(service))
-    }
-
-    /// Returns the names of the stopped services.
-    pub fn stopped_services(&self, deployment: &DeploymentName) -> Vec<String> {
-        let stopped =
-            self.deployments.get(deployment).into_iter().flat_map(|deployment| &deployment.stopped);
-        stopped.map(ToString::to_string).collect()
     }
 
     /// Returns true if a service is stopped, and no other one has anything left to run, now or at
@@ -124,7 +116,7 @@ impl State {
     }
 
     /// Returns the error for a scheduled run that was given up on a node which is still down.
-    pub(crate) fn unconfirmed_stop(
+    pub fn unconfirmed_stop(
         &self,
         deployment: &DeploymentName,
         service: &ServiceName,
@@ -179,19 +171,6 @@ impl State {
                 .chain(files)
                 .any(|name| name == volume.name)
         })
-    }
-
-    /// Returns the replica counts of the files that `jaco scale` overrides.
-    pub fn overrides(&self, deployment: &DeploymentName) -> Vec<OverrideView> {
-        let scale =
-            self.deployments.get(deployment).into_iter().flat_map(|deployment| &deployment.scale);
-        scale
-            .map(|(service, scaled)| OverrideView {
-                service: service.to_string(),
-                file: scaled.file,
-                replicas: scaled.replicas,
-            })
-            .collect()
     }
 }
 

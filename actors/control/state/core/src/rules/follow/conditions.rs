@@ -9,7 +9,7 @@ use jaco_model::entity::{
     Approval, Consent, DataChoice, Follow, FollowDuty, FollowHold, Refusal, RolloutState,
 };
 use jaco_model::view::{FollowState, FollowView, GitFollowView};
-use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, WallMs, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, WallMs, level};
 use std::sync::Arc;
 
 /// Fails if an admin with the rights `caller` may not give a follow the rights `wanted`.
@@ -64,16 +64,6 @@ impl State {
         let Some(deployment) = self.deployments.get(name) else { return false };
         self.has_rollout(name, RolloutState::InProgress)
             || deployment_status(self, deployment).status == DeploymentStatus::Updating
-    }
-
-    /// Returns true while the backups run that a follow has started for its head.
-    pub fn is_backing_up_for(&self, follow: &Follow) -> bool {
-        self.open_operations().any(|operation| follow.backups.contains(&operation.id))
-    }
-
-    /// Returns the logins and values of all follows.
-    pub fn follow_secrets(&self) -> impl Iterator<Item = &ContentId> {
-        self.follows.values().flat_map(|follow| follow.settings.secrets())
     }
 
     /// Returns a row for each thing that a deployment follows.

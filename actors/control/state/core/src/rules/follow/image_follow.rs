@@ -100,14 +100,6 @@ impl<'a> FollowedImage<'a> {
         self.record.digests_of(self.reference).values().all(|pinned| *pinned == digest)
     }
 
-    /// Returns the digest of which `notify` tells, unless it runs or was rolled back.
-    pub fn available_update(&self) -> Option<&'a str> {
-        if !self.setting.notify || self.pause.is_some() || self.tag.skipped_head().is_some() {
-            return None;
-        }
-        self.tag.head.as_deref().filter(|head| !self.runs(head))
-    }
-
     /// Returns the digests whose layouts are needed to judge `head`, and are not recorded.
     pub fn unread_digests(&self, head: &str) -> BTreeSet<String> {
         let is_skipped = self.tag.skipped.iter().any(|skipped| skipped.digest == head);
@@ -122,11 +114,6 @@ impl<'a> FollowedImage<'a> {
         }
         unread.retain(|digest| !self.tag.layouts.contains_key(digest));
         unread
-    }
-
-    /// Returns true if [`jaco_model::command::TagStep::Advance`] would have an effect.
-    pub fn can_advance(&self, now: WallMs) -> bool {
-        self.next_step(now).is_some()
     }
 
     pub(crate) fn next_step(&self, now: WallMs) -> Option<UpdateStep> {

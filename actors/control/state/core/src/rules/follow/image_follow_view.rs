@@ -1,4 +1,4 @@
-//! The row of a followed tag in `follow ls`.
+//! The row of a followed tag in `follow ls`. It is a rule because an approval reads these rows.
 
 use super::conditions::approve_advice;
 use super::image_follow::{FollowedImage, TagStatus};

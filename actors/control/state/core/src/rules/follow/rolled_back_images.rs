@@ -9,18 +9,8 @@ use std::collections::BTreeSet;
 const UNDONE_MAX: usize = 100;
 
 impl State {
-    /// Returns the digests that a followed tag skips. A deployment with data adds those that a person
-    /// has rolled back, and that have not run since.
-    pub fn rolled_back_digests(&self, name: &DeploymentName) -> BTreeSet<&str> {
-        let mut digests =
-            BTreeSet::from_iter(self.undone_digests(name).into_iter().map(String::as_str));
-        let tags = self.image_follows.get(name).into_iter().flat_map(|follow| follow.tags.values());
-        digests.extend(tags.flat_map(|tag| &tag.skipped).map(|skipped| skipped.digest.as_str()));
-        digests
-    }
-
     /// Returns those of a person's rollbacks, oldest first.
-    pub(crate) fn undone_digests(&self, name: &DeploymentName) -> Vec<&String> {
+    pub fn undone_digests(&self, name: &DeploymentName) -> Vec<&String> {
         let Some((deployment, current)) = self.deployments.get(name).zip(self.current(name)) else {
             return Vec::new();
         };

@@ -36,7 +36,7 @@ impl State {
     /// Returns true if the instance accepted connections, and is no job. A passed check or a
     /// declared port also counts, because open ports are only reported for containers without a
     /// check.
-    pub(crate) fn is_server(&self, instance: &Instance) -> bool {
+    pub fn is_server(&self, instance: &Instance) -> bool {
         let Some((spec, service)) = self.specs_of(instance) else { return false };
         let healthcheck = service.container.healthcheck.as_ref();
         let mut targets = spec.routes.iter().filter_map(|route| route.target.as_ref());

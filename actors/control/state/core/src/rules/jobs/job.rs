@@ -3,15 +3,13 @@
 //! Below [`level::JOBS`] there are none, and an awaited service is handled like any other.
 
 use crate::State;
-use crate::rules::cluster::work::disruption_of;
 use crate::rules::deploy::instances::{host_of, is_up_to_date, target_hash};
 use jaco_model::entity::{
     Desired, Instance, InstanceState, NodeStatus, Replica, RevisionRecord, RevisionStatus, Rollout,
-    RolloutState, RunState, Slot, Trigger,
+    RolloutState, RunState, Trigger,
 };
 use jaco_model::spec::{JobSpec, ServiceSpec};
-use jaco_model::work::{Disruption, Outcome};
-use jaco_model::{DeploymentName, ErrorCode, Fault, NodeId, Revision, ServiceName, level};
+use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
 
 impl State {
     /// Returns the settings of a job of the current revision.
@@ -72,20 +70,6 @@ impl State {
             && self.job_of(instance).is_some()
     }
 
-    /// Returns true if a drain or removal has nothing to wait for. Global replicas do not move, and
-    /// end with their node unless they are running jobs.
-    pub fn has_only_global_replicas(&self, node: &NodeId) -> bool {
-        let disruption = self.nodes.get(node).and_then(|node| disruption_of(node));
-        self.work_on(node).all(|work| match work.instance() {
-            Some(instance) => {
-                matches!(instance.slot, Slot::Node(_))
-                    && instance.run.is_none()
-                    && !self.is_running_job(instance)
-            }
-            None => work.outcome(disruption.unwrap_or(Disruption::Drain)) != Outcome::Awaited,
-        })
-    }
-
     /// Returns true if a job has succeeded, or was waived, with its spec in `record`. Only then may
     /// a rollback to that revision go on without it.
     pub fn has_job_passed(&self, record: &RevisionRecord, service: &ServiceName) -> bool {
@@ -120,7 +104,7 @@ impl State {
     }
 
     /// Returns the rollout of a job that the current revision, a rollback, has run without success.
-    pub(crate) fn failed_rollback_of(
+    pub fn failed_rollback_of(
         &self,
         deployment: &DeploymentName,
         service: &ServiceName,
@@ -138,7 +122,7 @@ impl State {
     }
 
     /// Returns the slot's instance of the latest generation, which may have been removed.
-    pub(crate) fn newest_instance<'a>(&'a self, replica: &'a Replica) -> Option<&'a Instance> {
+    pub fn newest_instance<'a>(&'a self, replica: &'a Replica) -> Option<&'a Instance> {
         let present = self.instances_of(&replica.id).map(AsRef::as_ref);
         present.chain(&replica.past).max_by_key(|instance| instance.id.generation)
     }

@@ -20,8 +20,8 @@ use std::collections::BTreeSet;
 
 /// The slot of a job whose work may be in a group's data.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct JobSlot<'a> {
-    pub(crate) replica: &'a Replica,
+pub struct JobSlot<'a> {
+    pub replica: &'a Replica,
     /// False for a job that only depends on a service of the group.
     mounts_data: bool,
 }
@@ -34,15 +34,8 @@ impl State {
         repeated.map(|slot| slot.replica.service.clone()).collect()
     }
 
-    /// Returns the time at which one of the jobs that change a group's data has last succeeded.
-    pub fn last_job_success(&self, group: &DataGroup) -> Option<WallMs> {
-        let slots = self.job_slots_of(group);
-        let jobs = slots.iter().filter_map(|slot| self.newest_instance(slot.replica));
-        jobs.filter(|job| job.status.has_completed()).map(|job| job.status.since).max()
-    }
-
     /// Returns the slots of the jobs that mount a group's data or depend on its services.
-    pub(crate) fn job_slots_of(&self, group: &DataGroup) -> Vec<JobSlot<'_>> {
+    pub fn job_slots_of(&self, group: &DataGroup) -> Vec<JobSlot<'_>> {
         let name = &group.key.deployment;
         let Some(spec) = self.live_spec(name) else { return Vec::new() };
         let jobs = spec.services.values().filter(|service| spec.job(service).is_some());

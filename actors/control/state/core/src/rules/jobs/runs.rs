@@ -1,10 +1,9 @@
-//! Lookups of runs, and the state that is shown for one.
+//! Lookups of runs, and whether one has started or can move.
 
-use crate::rules::deploy::assessment::with_node_reasons;
-use crate::rules::deploy::instances::{host_of, shown_state};
+use crate::rules::deploy::instances::shown_state;
 use crate::{ServiceKey, State};
 use jaco_model::entity::{Desired, Instance, InstanceState, Run, RunState, Trigger};
-use jaco_model::{DeploymentName, ErrorCode, Fault, level};
+use jaco_model::{DeploymentName, Fault, level};
 use std::sync::Arc;
 
 impl State {
@@ -50,19 +49,6 @@ impl State {
         }
         let stored = instance.status.fault.as_ref().filter(|fault| Run::is_stop_cause(fault));
         stored.or_else(|| self.run_of(instance)?.stop_cause())
-    }
-
-    /// Returns the state and error to display. A run is unknown while its node cannot report.
-    pub fn shown_run(&self, run: &Run) -> (RunState, Option<Fault>) {
-        let Some(instance) = self.lost_instance(run) else {
-            return (run.state, run.fault.as_ref().map(with_node_reasons));
-        };
-        let host = host_of(self, &instance.node);
-        let message = format!("{host} does not report, and the run may still go on there");
-        let hint =
-            format!("bring {host} back, or give the run up with `jaco job cancel {}`", run.id);
-        let fault = Fault::new(ErrorCode::NodeLost, message).with_host(host).with("hint", hint);
-        (RunState::Unknown, Some(fault))
     }
 
     /// Returns true if an active run has started, or may have done so without a report yet. A node

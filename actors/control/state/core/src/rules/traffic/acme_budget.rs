@@ -4,47 +4,20 @@
 use crate::State;
 use jaco_model::entity::{AcmeOrder, CaKind};
 use jaco_model::name::registered_domain;
-use jaco_model::spec::{DeploymentSpec, TlsMode};
-use jaco_model::{ErrorCode, Fault, Millis, WallMs};
-use std::collections::{BTreeMap, BTreeSet};
+use jaco_model::{Millis, WallMs};
 
 /// Sliding window for the orders of an account.
 pub(crate) const ORDERS_WINDOW: Millis = Millis::secs(3 * 3600);
 /// Sliding window for issued certificates.
 pub(crate) const CERTIFICATES_WINDOW: Millis = Millis::secs(7 * 86_400);
 /// Maximum orders per account and window.
-const ORDERS_MAX: usize = 250;
+pub(crate) const ORDERS_MAX: usize = 250;
 /// Maximum certificates per registered domain and window.
-const CERTIFICATES_MAX: usize = 40;
+pub(crate) const CERTIFICATES_MAX: usize = 40;
 /// Maximum certificates per name and window.
-const DUPLICATES_MAX: usize = 4;
+pub(crate) const DUPLICATES_MAX: usize = 4;
 /// Retry interval while running orders use up the budget, since they may still fail.
 const RETRY_INTERVAL: Millis = Millis::secs(60);
-
-/// Remaining budget of a domain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AcmeBudget {
-    /// Orders of the account within three hours.
-    pub orders: usize,
-    /// Certificates of the registered domain within a week.
-    pub certificates: usize,
-    /// Certificates of the same name within a week.
-    pub duplicates: usize,
-}
-
-/// Returns the remaining budget of a domain. `account` is (directory, contact).
-pub fn acme_budget(
-    state: &State,
-    account: &(String, String),
-    domain: &str,
-    now: WallMs,
-) -> AcmeBudget {
-    AcmeBudget {
-        orders: ORDERS_MAX.saturating_sub(orders(state, account, now).len()),
-        certificates: CERTIFICATES_MAX.saturating_sub(certificates(state, domain, now).len()),
-        duplicates: DUPLICATES_MAX.saturating_sub(duplicates(state, domain, now).len()),
-    }
-}
 
 /// Returns the earliest time at which the budget allows an order; at most `now` if it does already.
 /// Certificate limits apply only to production CAs.
@@ -79,41 +52,9 @@ pub fn order_allowed_at(
     .unwrap_or(now)
 }
 
-/// Returns a warning for each registered domain for which the spec needs more certificates than
-/// this week's budget allows.
-pub fn budget_warnings(state: &State, spec: &DeploymentSpec, now: WallMs) -> Vec<Fault> {
-    let secured = spec.routes.iter().filter(|route| route.tls != TlsMode::Off);
-    let wildcards: BTreeSet<_> =
-        secured.filter_map(|route| route.domain.strip_prefix("*.")).collect();
-    let mut wanted: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for route in spec.routes.iter().filter(|route| route.tls == TlsMode::Auto) {
-        let name = route.domain.as_str();
-        let (label, parent) = name.split_once('.').unwrap_or_default();
-        let is_issued = state.certificates.get(name).is_some_and(|known| known.issued.is_some());
-        if !is_issued && (label == "*" || !wildcards.contains(parent)) {
-            wanted.entry(registered_domain(name)).or_default().insert(name);
-        }
-    }
-    let warning = |(domain, names): (&str, BTreeSet<&str>)| {
-        // Simulate the orders one after another to find the time of the last one.
-        let mut times = certificates(state, domain, now);
-        for _ in &names {
-            times.push(free_at(&times, CERTIFICATES_MAX, CERTIFICATES_WINDOW).unwrap_or(now));
-        }
-        let last = times.pop().filter(|last| *last > now)?;
-        let message = format!(
-            "at Let's Encrypt, {domain} gets {CERTIFICATES_MAX} certificates a week, so the last \
-             of these routes gets its certificate not before {last}; a route for *.{domain} needs \
-             only one"
-        );
-        Some(Fault::new(ErrorCode::TooManyRequests, message).with_domain(domain))
-    };
-    wanted.into_iter().filter_map(warning).collect()
-}
-
 /// Returns the time at which the window allows another event, or `None` if it does already. `times`
 /// must be sorted.
-fn free_at(times: &[WallMs], limit: usize, window: Millis) -> Option<WallMs> {
+pub(crate) fn free_at(times: &[WallMs], limit: usize, window: Millis) -> Option<WallMs> {
     let oldest = times.len().checked_sub(limit).and_then(|at| times.get(at))?;
     Some(WallMs(oldest.0.saturating_add(window.0)))
 }
@@ -122,13 +63,13 @@ fn recent(times: &[WallMs], window: Millis, now: WallMs) -> impl Iterator<Item =
     times.iter().copied().filter(move |at| now.0.saturating_sub(at.0) < window.0)
 }
 
-fn orders(state: &State, account: &(String, String), now: WallMs) -> Vec<WallMs> {
+pub(crate) fn orders(state: &State, account: &(String, String), now: WallMs) -> Vec<WallMs> {
     let directory_state = state.acme_directories.get(account);
     directory_state
         .map_or_else(Vec::new, |known| recent(&known.orders, ORDERS_WINDOW, now).collect())
 }
 
-fn certificates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
+pub(crate) fn certificates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
     let registered = registered_domain(domain);
     let known = state.certificates.values();
     let ours = known.filter(|known| registered_domain(&known.domain) == registered);
@@ -138,7 +79,7 @@ fn certificates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
     times
 }
 
-fn duplicates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
+pub(crate) fn duplicates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
     let known = state.certificates.get(domain);
     known.map_or_else(Vec::new, |known| recent(&known.counted, CERTIFICATES_WINDOW, now).collect())
 }
@@ -146,6 +87,7 @@ fn duplicates(state: &State, domain: &str, now: WallMs) -> Vec<WallMs> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::acme_budget;
     use jaco_model::entity::{AcmeDirectoryState, Certificate};
     use std::sync::Arc;
 

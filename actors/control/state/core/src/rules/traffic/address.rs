@@ -1,6 +1,5 @@
 //! IPAM queries: allocated blocks, idle blocks and free addresses.
 
-use super::acme::last_apply_at;
 use crate::{FreeBlocks, State};
 use imbl::OrdSet;
 use ipnet::Ipv4Net;
@@ -68,34 +67,6 @@ impl State {
             }
         }
         Ok(grown)
-    }
-
-    /// Returns true if the inputs of mesh, firewall and DNS are unchanged. Compares pointers only,
-    /// so it may report a change where there is none.
-    pub fn has_same_network(&self, other: &State) -> bool {
-        self.ipam() == other.ipam()
-            && self.nodes.ptr_eq(&other.nodes)
-            && self.instances.ptr_eq(&other.instances)
-            && self.revisions.ptr_eq(&other.revisions)
-            && self.scopes.ptr_eq(&other.scopes)
-            && self.blocks.ptr_eq(&other.blocks)
-    }
-
-    /// Returns true if the ACME entities and the deployments are unchanged. Compares pointers only,
-    /// like [`State::has_same_network`].
-    pub fn has_same_certificates(&self, other: &State) -> bool {
-        self.deployments.ptr_eq(&other.deployments)
-            && self.revisions.ptr_eq(&other.revisions)
-            && self.acme_accounts.ptr_eq(&other.acme_accounts)
-            && self.acme_directories.ptr_eq(&other.acme_directories)
-            && self.acme_orders.ptr_eq(&other.acme_orders)
-            && self.challenge_tokens.ptr_eq(&other.challenge_tokens)
-            && self.certificates.ptr_eq(&other.certificates)
-            && self.exposed_certificates.ptr_eq(&other.exposed_certificates)
-            && self.rekeys.ptr_eq(&other.rekeys)
-            // An apply that changes nothing still triggers a new preflight.
-            && (self.requests.ptr_eq(&other.requests)
-                || last_apply_at(self) == last_apply_at(other))
     }
 
     /// Returns the record of a scope, or `None` if it has no block on any node.
@@ -172,26 +143,6 @@ impl State {
         free_blocks
     }
 
-    /// Returns the allocated percentage of the pool, excluding the mesh, at cluster time `at`.
-    pub fn pool_use(&self, at: WallMs) -> u64 {
-        let size = |net: Ipv4Net| 1_u64 << 32_u32.saturating_sub(u32::from(net.prefix_len()));
-        let all = size(self.pool()).saturating_sub(size(self.mesh_range()));
-        let taken = all.saturating_sub(self.free_blocks_at(at).addresses());
-        taken.saturating_mul(100).checked_div(all).unwrap_or(0)
-    }
-
-    /// Returns the next time at which a quarantine ends.
-    pub fn next_free_at(&self, after: WallMs) -> Option<WallMs> {
-        self.quarantine.values().map(|held| held.until).filter(|until| *until > after).min()
-    }
-
-    /// Returns the idle blocks with their earliest release time, oldest first.
-    pub fn idle_blocks(&self) -> impl Iterator<Item = (WallMs, &Scope, &NodeId)> {
-        self.blocks_by_idle
-            .iter()
-            .map(|(since, scope, node)| (WallMs(since.0.saturating_add(IDLE_KEPT.0)), scope, node))
-    }
-
     /// Builds the error for a pool without a free block of this prefix length at cluster time `at`.
     pub fn pool_exhausted(&self, prefix: u8, at: WallMs) -> Fault {
         let pool = self.pool();
@@ -236,7 +187,7 @@ fn host_addresses(facts: &NodeFacts) -> impl Iterator<Item = Ipv4Addr> {
 }
 
 /// Returns the addresses of both families that a node has reported.
-pub(crate) fn all_host_addresses(facts: &NodeFacts) -> impl Iterator<Item = IpAddr> {
+pub fn all_host_addresses(facts: &NodeFacts) -> impl Iterator<Item = IpAddr> {
     let advertised = [&facts.address, &facts.api_address].into_iter();
     let advertised = advertised.flat_map(|address| address.parse::<SocketAddr>());
     let sockets = advertised.chain(facts.endpoints.iter().copied());

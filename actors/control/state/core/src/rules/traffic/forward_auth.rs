@@ -4,7 +4,6 @@
 
 use super::route::routed_specs;
 use crate::State;
-use crate::rules::deploy::assessment::assess_instance;
 use jaco_model::spec::{DeploymentSpec, ForwardAuth};
 use jaco_model::{ErrorCode, Fault};
 
@@ -39,21 +38,6 @@ impl State {
              {name}"
         );
         Err(Fault::new(ErrorCode::Forbidden, message).with_owner(deployment).with("hint", hint))
-    }
-
-    /// Returns true if this is a token's view, and the auth service is outside of it.
-    pub fn hides_auth_service(&self, auth: &ForwardAuth) -> bool {
-        let owner = auth.deployment.as_ref();
-        self.is_partial && owner.is_some_and(|owner| !self.deployments.contains_key(owner))
-    }
-
-    /// Returns true if the auth service is known to answer no request.
-    pub fn lacks_auth_service(&self, spec: &DeploymentSpec, auth: &ForwardAuth) -> bool {
-        let owner = auth.deployment.as_ref().unwrap_or(&spec.name);
-        let mut instances = self.instances_of_service(&(owner.clone(), auth.service.clone()));
-        let is_ready = instances.any(|instance| assess_instance(self, instance).0.is_ready());
-        !self.hides_auth_service(auth)
-            && (!is_ready || self.check_auth_service(spec, auth).is_err())
     }
 
     /// Checks the auth services of all routes of `spec`.

@@ -98,32 +98,4 @@ impl<'s> Wildcards<'s> {
         let is_allowed = found.owner.name == *owner || found.shared_with.contains(owner);
         (is_allowed && is_under_wildcard(domain, found.domain)).then_some(found)
     }
-
-    /// Returns the wildcard whose certificate is served for `domain`, because the domain's own
-    /// certificate is missing or expires earlier.
-    pub fn serving(
-        &self,
-        state: &State,
-        domain: &str,
-        owner: &DeploymentName,
-    ) -> Option<&Wildcard<'s>> {
-        let above = self.matching(domain, owner)?;
-        let own = state.certificates.get(domain).and_then(|known| known.issued.as_ref());
-        let (_, end) = above.validity?;
-        own.is_none_or(|own| own.not_after < end).then_some(above)
-    }
-
-    /// Like [`Wildcards::serving`], but also returns a wildcard whose certificate is still pending.
-    pub fn serving_or_pending(
-        &self,
-        state: &State,
-        domain: &str,
-        owner: &DeploymentName,
-        now: WallMs,
-    ) -> Option<&Wildcard<'s>> {
-        let has_own = state.certificates.get(domain).is_some_and(|known| known.issued.is_some());
-        let pending =
-            || self.matching(domain, owner).filter(|one| !has_own && one.covers_subdomains(now));
-        self.serving(state, domain, owner).or_else(pending)
-    }
 }

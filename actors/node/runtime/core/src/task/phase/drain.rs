@@ -5,6 +5,7 @@ use crate::context::Context;
 use crate::task::{Assignment, TrackedContainer};
 use jaco_kit_core::OpId;
 use jaco_model::entity::Desired;
+use jaco_queries::was_given_up;
 use jaco_state::State;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,7 +36,7 @@ impl<'a> Traffic<'a> {
     /// draining.
     pub(super) fn drain_times(&self, cx: &Context<'_>) -> Option<(Duration, Duration)> {
         // It is in no route, and whatever its local clients still write is lost.
-        if cx.state.was_given_up(self.assignment.id()) {
+        if was_given_up(cx.state, self.assignment.id()) {
             return None;
         }
         let most = self.assignment.service().drain_timeout.std();

@@ -1,9 +1,8 @@
 //! Data that was on removed nodes, and volumes that JACO did not create.
 
 use crate::State;
-use jaco_model::data::{DataSource, shares_data};
-use jaco_model::entity::{Instance, Node, Slot, Tombstone, Volume, WrittenDirectory};
-use jaco_model::spec::ServiceSpec;
+use jaco_model::data::DataSource;
+use jaco_model::entity::{Node, Volume};
 use jaco_model::{DeploymentName, NodeId, Revision, name};
 use std::collections::BTreeSet;
 
@@ -38,42 +37,6 @@ impl State {
             deployment: deployment.clone(),
         })
         .collect()
-    }
-
-    /// Returns a directory of an empty slot that was last written on a removed node, by whichever
-    /// service. A slot whose `last` instance ran on a member has its data there.
-    pub fn lost_directory_of(
-        &self,
-        deployment: &DeploymentName,
-        service: &ServiceSpec,
-        slot: &Slot,
-        last: Option<&Instance>,
-    ) -> Option<(&Tombstone, &str)> {
-        if last.is_some_and(|last| self.nodes.contains_key(self.data_node(last))) {
-            return None;
-        }
-        self.find_lost_directory(|node, lost| {
-            if lost.slot != *slot {
-                return false;
-            }
-            let own = self.directories_on(node, deployment, service, slot, last);
-            own.iter().any(|own| shares_data(&own.path, &lost.path))
-        })
-    }
-
-    /// Returns a directory of any slot of a removed node that one of `paths` shares.
-    pub fn lost_directory_among(&self, paths: &[&str]) -> Option<(&Tombstone, &str)> {
-        self.find_lost_directory(|_, lost| paths.iter().any(|own| shares_data(own, &lost.path)))
-    }
-
-    fn find_lost_directory(
-        &self,
-        is_meant: impl Fn(&NodeId, &WrittenDirectory) -> bool,
-    ) -> Option<(&Tombstone, &str)> {
-        self.tombstones.values().find_map(|tombstone| {
-            let lost = tombstone.directories.iter().find(|lost| is_meant(&tombstone.node, lost))?;
-            Some((&**tombstone, lost.path.as_str()))
-        })
     }
 
     /// Returns the member that has the hostname of a removed node.

@@ -53,18 +53,8 @@ impl State {
         Err(self.served_by(other, "a second one could corrupt the data").with("hint", hint))
     }
 
-    /// Returns the reason why a replica must not start, if a run serves in its place.
-    pub(super) fn run_before_replica(&self, user: DataUser<'_>) -> Option<Fault> {
-        let is_other_run = |instance: &&Instance| instance.run.is_some() && !user.is_run();
-        let other = self.servers(user.spec, user.service).find(is_other_run)?;
-        let is_own = self.spec_of(other) == Some(user.service);
-        let hint =
-            format!("wait for that run, or stop it with `jaco job cancel {}`", other.id.replica);
-        (!is_own).then(|| self.served_by(other, "the replica starts after it").with("hint", hint))
-    }
-
     /// Returns the replicas and runs of a service that serve, or are about to.
-    fn servers<'a>(
+    pub fn servers<'a>(
         &'a self,
         spec: &DeploymentSpec,
         service: &ServiceSpec,
@@ -80,7 +70,7 @@ impl State {
         })
     }
 
-    fn served_by(&self, other: &Instance, consequence: &str) -> Fault {
+    pub fn served_by(&self, other: &Instance, consequence: &str) -> Fault {
         let mounts = DataUser::of(self, other).map(|user| user.mounts()).unwrap_or_default();
         let mount = mounts.into_iter().next().unwrap_or_default();
         let kind = if mount.is_volume() { "volume" } else { "path" };

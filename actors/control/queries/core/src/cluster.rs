@@ -1,0 +1,7 @@
+//! The queries about nodes, settings, keys and recovery.
+
+pub(crate) mod drain;
+pub(crate) mod fitness;
+pub(crate) mod quorum;
+pub(crate) mod recovery;
+pub(crate) mod secrets;

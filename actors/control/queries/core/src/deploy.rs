@@ -1,0 +1,5 @@
+//! The queries about deployments, their replicas and their resources.
+
+pub(crate) mod content;
+pub(crate) mod given_up;
+pub(crate) mod services;

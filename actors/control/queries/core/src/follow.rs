@@ -1,0 +1,3 @@
+//! The queries about followed branches and image tags.
+
+pub(crate) mod updates;

@@ -1,0 +1,3 @@
+//! The queries about jobs, runs and schedules.
+
+pub(crate) mod progress;

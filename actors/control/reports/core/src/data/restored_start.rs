@@ -1,0 +1,63 @@
+//! Judges the start of services on restored or moved data, which no rollout watches.
+
+use jaco_model::entity::{DataOperation, DataPhase, Instance};
+use jaco_model::{DeploymentName, ErrorCode, Millis, ServiceName};
+use jaco_state::{Assessment, DataGroup, State, Verdict, assess, assess_instance};
+
+/// The time after a restore in which a failure counts as its consequence.
+const WATCHED_FOR: Millis = Millis::secs(600);
+
+/// With this many restarts the next exit is the third, at which a rollout also gives up.
+const RESTARTS_MAX: u32 = 2;
+
+/// Returns a replica that keeps failing on data which was just restored or moved for `service`, or
+/// for any, with the latest such operation.
+pub(crate) fn failing_replica<'a>(
+    state: &'a State,
+    name: &DeploymentName,
+    service: Option<&ServiceName>,
+) -> Option<(Assessment<'a>, &'a DataOperation)> {
+    let is_recent = |operation: &&DataOperation| {
+        (&operation.group.deployment, operation.phase) == (name, DataPhase::Succeeded)
+            && operation.replaces_data()
+            && state.cluster_time().0 <= operation.changed_at.0.saturating_add(WATCHED_FOR.0)
+    };
+    let mut recent = state.data_operations.values().rev().map(AsRef::as_ref).filter(is_recent);
+    recent.find_map(|operation| {
+        let group = state.group(&operation.group)?;
+        if service.is_some_and(|name| !group.services.contains(name)) {
+            return None;
+        }
+        Some((failing_in(state, &group)?, operation))
+    })
+}
+
+fn failing_in<'a>(state: &'a State, group: &DataGroup) -> Option<Assessment<'a>> {
+    let instances = state.group_instances(group).into_iter();
+    let replicas = instances.filter_map(|instance| state.replicas.get(&instance.id.replica));
+    let is_failing = |assessed: &Assessment<'_>| {
+        assessed.is_up_to_date
+            && assessed.instance.is_some_and(|instance| keeps_failing(state, instance))
+    };
+    replicas.map(|replica| assess(state, replica)).find(is_failing)
+}
+
+fn keeps_failing(state: &State, instance: &Instance) -> bool {
+    let status = &instance.status;
+    let has_failed =
+        assess_instance(state, instance).1.obstacle().is_some_and(|fault| match fault.code {
+            ErrorCode::ContainerExited => status.restarts >= RESTARTS_MAX,
+            ErrorCode::Unhealthy => status.restarts > 0,
+            code => code == ErrorCode::StartTimeout,
+        });
+    // Many programs exit until their database is ready.
+    let was_awaited = |other: &Instance| match assess_instance(state, other).1 {
+        Verdict::Progressing(None) => true,
+        Verdict::Serving => other.status.since > status.started_at.unwrap_or(status.since),
+        _ => false,
+    };
+    let others = state.instances_in(&instance.deployment);
+    let mut others =
+        others.filter(|other| other.service != instance.service && other.run.is_none());
+    has_failed && !others.any(|other| was_awaited(other))
+}
