@@ -1,4 +1,5 @@
 //! Checks that pure crates link no I/O, because the simulator has to run them deterministically.
+//! Also checks that few crates link the reports.
 //!
 //! A crate's path says whether it is pure. The other rule of layers, that the client form links no
 //! daemon, is in `client.rs`.
@@ -12,6 +13,10 @@ use serde_json::Value;
 /// Crates for I/O or threads, which no pure crate may link.
 const IMPURE: [&str; 8] =
     ["actix", "actix-rt", "actix-web", "bollard", "hyper", "mio", "rustix", "tokio"];
+
+/// The crates that may link `jaco-reports`. An edit of a report rebuilds them and all above them.
+const REPORT_READERS: [&str; 5] =
+    ["jaco-api", "jaco-api-core", "jaco-daemon", "jaco-sim", "jaco-why"];
 
 /// The start of a condition that no platform of JACO meets.
 const ONLY_WEB_ASSEMBLY: &str = r#"cfg(all(target_family = "wasm","#;
@@ -79,6 +84,19 @@ impl Workspace {
 
     pub(super) fn violations(&self) -> Vec<String> {
         self.members.iter().flat_map(|(id, directory)| self.check_member(id, directory)).collect()
+    }
+
+    /// Reports each member that links the reports and is not one of their readers.
+    pub(super) fn misplaced_reports(&self) -> Vec<String> {
+        let name_of = |id: &String| self.names.get(id).map_or("", String::as_str);
+        let mut violations = Vec::new();
+        for (id, directory) in &self.members {
+            let mut linked = self.links.get(id).into_iter().flatten().map(name_of);
+            if linked.any(|name| name == "jaco-reports") && !REPORT_READERS.contains(&name_of(id)) {
+                violations.push(format!("{directory}: links jaco-reports; use jaco-queries"));
+            }
+        }
+        violations
     }
 
     fn check_member(&self, id: &str, directory: &str) -> Vec<String> {

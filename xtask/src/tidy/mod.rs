@@ -6,6 +6,7 @@ mod doc_comments;
 mod layers;
 mod links;
 mod logs;
+mod lookups;
 mod manifests;
 mod pauses;
 mod plain;
@@ -43,6 +44,8 @@ pub(crate) fn check() -> Result<()> {
     violations.extend(crate::client::violations()?);
     violations.extend(crate::test::violations()?);
     violations.extend(check_manifests(root, &manifest, &workspace)?);
+    violations.extend(workspace.misplaced_reports());
+    violations.extend(lookups::violations(root)?);
     violations.extend(check_links(root)?);
     for path in source_files(root, &["rs", "js", "css", "py"])? {
         let text = read(&path)?;
