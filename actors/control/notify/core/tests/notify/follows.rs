@@ -23,7 +23,11 @@ fn following() -> Cluster {
         cluster.run(line);
     }
     cluster.apply(follow::add("shop", follow::settings("shop")));
-    report(&mut cluster, "a", FollowFinding::Matches { result: "a".to_owned() });
+    report(
+        &mut cluster,
+        "a",
+        FollowFinding::Matches { result: "a".to_owned(), unfollowed: Vec::new() },
+    );
     cluster
 }
 
