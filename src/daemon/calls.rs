@@ -9,10 +9,10 @@ use jaco_inspect::{
     CheckListeners, CollectFacts, MeasureUsage, ReadLogs, RecallUsage, TakeInventory, VolumeNames,
 };
 use jaco_membership::calls::{Admit, DescribeLog, Renew};
-use jaco_model::view::LastPolls;
 use jaco_model::{Fault, InstanceId, NodeId};
 use jaco_peers::rpc::{Call, Forward, Handlers, Ping, ReadIndex, Removed};
 use jaco_runtime::DriverHandle;
+use jaco_views::LastPolls;
 use std::sync::Arc;
 
 pub(crate) fn table(

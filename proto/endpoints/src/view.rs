@@ -107,3 +107,4 @@ pub use work::{WorkKind, WorkOutcome, WorkView};
 
 // The bodies that cores and drivers also build or read.
 pub use jaco_model::view::*;
+pub use jaco_views::*;

@@ -1,7 +1,7 @@
 //! Ids, specs, commands, entities and error codes shared by every part of JACO.
 //!
 //! This crate defines data: desired state ([`spec`]), replicated records ([`entity`]), the commands
-//! that change them ([`command`]), change notifications ([`event`]), API bodies ([`view`]) and
+//! that change them ([`command`]), change notifications ([`event`]), a few views ([`view`]) and
 //! errors ([`error`]). It has no clock and does no I/O. All maps are ordered, because a value must
 //! serialise to the same bytes on every member.
 

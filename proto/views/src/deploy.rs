@@ -1,7 +1,7 @@
-//! The parts of a plan or an apply that the state machine and the scheduler build.
+//! The parts of a plan or an apply that the reports and the scheduler build.
 
-use super::{RouteChange, ScheduleView};
-use crate::{Fault, open_enum};
+use crate::{RouteChange, ScheduleView};
+use jaco_model::{Fault, open_enum};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

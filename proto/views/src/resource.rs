@@ -1,23 +1,10 @@
-//! The uploaded files of a project, and the kinds of its paths.
+//! The uploaded files of a project, and the choice of its volumes.
 
-use super::{EngineImage, Login};
-use crate::ContentId;
+use jaco_model::ContentId;
+use jaco_model::view::{EngineImage, Login, PathKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The kind of file at a path of the project.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum PathKind {
-    Missing,
-    EmptyDir,
-    NonEmptyDir,
-    /// A regular file of this many bytes.
-    File(u64),
-    /// A socket, a device, or something that cannot be read.
-    Other,
-}
 
 /// The files, images and credentials on the caller's machine that the manifest refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -60,7 +47,7 @@ pub struct ProjectFiles {
     /// The `proxies` of the caller's Docker, by variables such as `HTTP_PROXY`. A service gets them
     /// when its containers are replaced for another reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub proxies: BTreeMap<String, crate::spec::SecretText>,
+    pub proxies: BTreeMap<String, jaco_model::spec::SecretText>,
     /// Gives `proxies` to every service, even if that alone replaces its containers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub renew_proxies: bool,

@@ -1,6 +1,6 @@
 //! The change of a route.
 
-use crate::open_enum;
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

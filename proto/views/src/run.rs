@@ -1,8 +1,8 @@
 //! Requests and responses for runs and schedules.
 
-use super::Warning;
-use crate::entity::{self, Trigger};
-use crate::open_enum;
+use crate::Warning;
+use jaco_model::entity::{self, Trigger};
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;

@@ -1,25 +1,10 @@
 //! The request that adds a backup target.
 
-use crate::spec::SecretText;
+use jaco_model::spec::SecretText;
+use jaco_model::view::TargetLogin;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::ops::Not;
-
-/// The credentials for the server of a backup target.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum TargetLogin {
-    /// A directory needs none.
-    #[default]
-    None,
-    S3 {
-        access_key: String,
-        secret_key: SecretText,
-    },
-    /// A private key in the format of OpenSSH.
-    SshKey(SecretText),
-    SshPassword(SecretText),
-}
 
 /// Body of `POST /v1/backup-targets`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -1,6 +1,6 @@
 //! Request and response of `jaco why`.
 
-use crate::open_enum;
+use jaco_model::open_enum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use jaco_follow::Driver;
 use jaco_follow_core::{Effect, Input};
 use jaco_kit::Mailbox;
-use jaco_model::view::{FollowPolls, LastPolls};
 use jaco_peers::rpc::{Call, DecodeError, Method, Payload};
+use jaco_views::{FollowPolls, LastPolls};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 

@@ -15,8 +15,8 @@ use crate::world::lineages::{self, begin_lineage};
 use jaco_membership_core::messages::LogReport;
 use jaco_membership_core::rescue::{Contact, Survey};
 use jaco_model::entity::Lineage;
-use jaco_model::view::RecoverRequest;
 use jaco_model::{DeploymentName, WallMs, level};
+use jaco_views::RecoverRequest;
 use jaco_wiring::{Replayed, decode_state};
 use std::collections::BTreeSet;
 

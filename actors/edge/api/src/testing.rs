@@ -253,7 +253,7 @@ impl Backend for TestDaemon {
     }
 
     fn follow_polls(&self, _: &NodeId) -> BoxFuture<Result<LastPolls, Fault>> {
-        let poll = jaco_model::view::FollowPoll { at: WallMs(0), head: Some("c2".to_owned()) };
+        let poll = jaco_endpoints::view::FollowPoll { at: WallMs(0), head: Some("c2".to_owned()) };
         Box::pin(ready(Ok(LastPolls {
             branches: [("shop".into(), poll)].into(),
             ..LastPolls::default()

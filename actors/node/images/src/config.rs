@@ -1,9 +1,10 @@
 //! Reads the configuration of a pinned image, from any engine that has it.
 
 use crate::{Images, failed};
-use jaco_model::view::{EngineImage, ProjectFiles};
+use jaco_model::view::EngineImage;
 use jaco_model::{DeploymentName, Fault};
 use jaco_runtime::{PullFault, PullReason, WantedImage};
+use jaco_views::ProjectFiles;
 use std::collections::BTreeSet;
 
 impl Images {

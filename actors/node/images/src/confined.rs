@@ -12,10 +12,11 @@ use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::error::PullReason;
 use jaco_model::image::is_under;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
-use jaco_model::view::{EngineImage, ProjectFiles};
+use jaco_model::view::EngineImage;
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_runtime::{Lookup, ResolvedImage, pin_of};
 use jaco_state::{ReachItem, State, beyond_reach};
+use jaco_views::ProjectFiles;
 use std::collections::BTreeSet;
 use std::io;
 

@@ -6,9 +6,9 @@ use jaco_model::data::ImageLayout;
 use jaco_model::entity::ImagePin;
 use jaco_model::image::familiar;
 use jaco_model::spec::PullPolicy;
-use jaco_model::view::ProjectFiles;
 use jaco_model::{ErrorCode, Fault};
 use jaco_runtime::{Lookup, WantedImage};
+use jaco_views::ProjectFiles;
 
 impl Images {
     /// Returns the digest that the registry has now. Unlike in an apply, no engine's copy and no earlier

@@ -4,9 +4,10 @@ use crate::choice::{self, Candidates, Choice, fall_back, from_store, is_cacheabl
 use crate::logins::is_short_lived;
 use crate::{Images, failed};
 use jaco_kit::Clock;
-use jaco_model::view::{EngineImage, ProjectFiles};
+use jaco_model::view::EngineImage;
 use jaco_model::{DeploymentName, Fault};
 use jaco_runtime::{Lookup, ResolvedImage};
+use jaco_views::ProjectFiles;
 
 const CACHE_MS: u64 = 600_000;
 

@@ -5,9 +5,10 @@ use crate::{Images, failed, policy};
 use jaco_model::entity::{ImagePin, StoredImage};
 use jaco_model::image::canonical_reference;
 use jaco_model::spec::{PullPolicy, ServiceSpec};
-use jaco_model::view::{EngineImage, ProjectFiles};
+use jaco_model::view::EngineImage;
 use jaco_model::{ContentId, ErrorCode, Fault, WallMs};
 use jaco_runtime::{PullFault, PullReason, ResolvedImage, WantedImage, check_archive, pin_of};
+use jaco_views::ProjectFiles;
 use std::io;
 
 /// Exports that are remembered. A forgotten one only costs another `docker save`.

@@ -7,7 +7,6 @@ use crate::volumes::Volumes;
 use futures_util::future::try_join_all;
 use jaco_model::entity::BackupTarget;
 use jaco_model::spec::SecretText;
-use jaco_model::view::AddTargetRequest;
 use jaco_model::{ErrorCode, Fault, NodeId, level};
 use jaco_peers::rpc::{Call, Method};
 use jaco_state::host_of;
@@ -15,6 +14,7 @@ use jaco_targets::{
     Location, Login, Owner, Patience, Secrets, Store, check_owner, claim, is_append_only, probe,
     set_append_only,
 };
+use jaco_views::AddTargetRequest;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

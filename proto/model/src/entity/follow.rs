@@ -44,7 +44,7 @@ pub struct Follow {
 pub struct FollowSettings {
     pub source: FollowSource,
     pub project: FollowProject,
-    /// The [`crate::view::FollowValues`] as JSON.
+    /// The `jaco_views::FollowValues` as JSON.
     pub values: ContentId,
     pub every: Millis,
     pub rights: Rights,

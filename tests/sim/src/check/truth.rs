@@ -11,9 +11,9 @@ use crate::queue::{Micros, SECOND};
 use crate::unfit;
 use crate::world::World;
 use jaco_model::entity::{Instance, Replica};
-use jaco_model::view::{WaitFor, WhyQuestion, WhyView};
 use jaco_reports::Goal;
 use jaco_state::assess;
+use jaco_views::{WaitFor, WhyQuestion, WhyView};
 use jaco_why::{Diagnosis, Observations};
 use std::collections::BTreeMap;
 

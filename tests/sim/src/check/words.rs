@@ -15,11 +15,11 @@ use crate::queue::{Micros, SECOND};
 use crate::world::World;
 use jaco_model::entity::{Deployment, NodeStatus};
 use jaco_model::spec::{RestartCondition, ServiceSpec};
-use jaco_model::view::WaitFor;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{DeploymentName, ServiceName};
 use jaco_reports::{Goal, is_deleted, is_drained};
 use jaco_state::{DeploymentStatus, State, deployment_status, wanted_count};
+use jaco_views::WaitFor;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time within which an agent follows the end of its operation.

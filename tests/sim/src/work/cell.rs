@@ -28,11 +28,11 @@ use crate::world::World;
 use crate::{bootstrap, phase};
 use jaco_model::command::{Command, DataChange, NewMove};
 use jaco_model::entity::{DataOperation, DataPhase, MoveOptions, Run, RunState};
-use jaco_model::view::WaitFor;
 use jaco_model::work::{Disruption, Outcome, WorkKind};
 use jaco_queries::work_on;
 use jaco_reports::Goal;
 use jaco_state::DataGroup;
+use jaco_views::WaitFor;
 use jaco_volumes_core::standby_at;
 use std::fmt::Write as _;
 

@@ -7,8 +7,8 @@ use crate::settings::retry_delay;
 use crate::turn::Turn;
 use jaco_kit_core::{Mono, OpId};
 use jaco_model::entity::FollowSource;
-use jaco_model::view::FollowPoll;
 use jaco_model::{Fault, WallMs};
+use jaco_views::FollowPoll;
 use std::time::Duration;
 
 /// The leader's knowledge of one branch.

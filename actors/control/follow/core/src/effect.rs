@@ -3,7 +3,7 @@
 use jaco_kit_core::OpId;
 use jaco_model::command::{FollowCheck, FollowReport};
 use jaco_model::entity::FollowSource;
-use jaco_model::view::FollowPolls;
+use jaco_views::FollowPolls;
 
 /// An action for the driver of [`crate::FollowCore`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use crate::FoundTag;
 use jaco_kit_core::OpId;
 use jaco_model::DeploymentName;
 use jaco_model::command::TagChange;
-use jaco_model::view::TagChecks;
 use jaco_state::State;
+use jaco_views::TagChecks;
 use std::collections::BTreeSet;
 
 /// An action that [`crate::ImageFollowCore`] requests.

@@ -10,9 +10,9 @@ use jaco_kit_core::{OpId, OpIds};
 use jaco_model::command::{TagChange, TagStep};
 use jaco_model::error::PullReason;
 use jaco_model::image::HUB;
-use jaco_model::view::TagChecks;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, WallMs};
 use jaco_state::State;
+use jaco_views::TagChecks;
 use std::collections::BTreeMap;
 
 /// A deployment, and a canonical reference that it follows.

@@ -1,8 +1,8 @@
 //! The JSON that nodes exchange about membership. Released versions read and write these fields.
 
 use jaco_model::entity::{Lineage, Node, Recovery};
-use jaco_model::view::SurvivorView;
 use jaco_model::{ClusterId, ContentId, NodeId};
+use jaco_views::SurvivorView;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

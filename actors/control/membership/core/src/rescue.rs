@@ -3,10 +3,10 @@
 use crate::lineage::{continuation, is_superseded};
 use crate::messages::{LineageReport, LogReport, Standing};
 use jaco_model::entity::{ImagePin, Lineage, Node};
-use jaco_model::view::{RecoverRequest, RecoveryView, SurvivorView};
 use jaco_model::{ContentId, DeploymentName, ErrorCode, Fault, NodeId};
 use jaco_queries::{content_names, content_users, take_over_commands};
 use jaco_state::{State, host_of};
+use jaco_views::{RecoverRequest, RecoveryView, SurvivorView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -12,13 +12,13 @@ use crate::{preview_nodes, preview_promotions, spec_diff};
 use jaco_kit_core::{Mono, Now, Wall};
 use jaco_model::command::{ApplyDeployment, Command, Envelope, Step};
 use jaco_model::entity::{Desired, GroupKey, Instance, Node, NodeStatus};
-use jaco_model::view::{ChangeView, PlanView, ReplacementOrder, ReplicaAction, UnplacedView};
 use jaco_model::{
     DeploymentName, ErrorCode, Fault, Identity, NodeName, ReplicaId, RequestId, Revision,
     ServiceName, WallMs,
 };
 use jaco_queries::{scale_overrides, stopped_services};
 use jaco_state::{State, host_of};
+use jaco_views::{ChangeView, PlanView, ReplacementOrder, ReplicaAction, UnplacedView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

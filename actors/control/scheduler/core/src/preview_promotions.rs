@@ -12,10 +12,10 @@ use crate::move_room;
 use crate::node_status::SilentNodes;
 use jaco_model::command::{Command, DataChange, DataReport};
 use jaco_model::entity::{DataPhase, GroupKey, Node, NodeStatus, Role};
-use jaco_model::view::{PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction};
 use jaco_model::{DeploymentName, NodeId, NodeName};
 use jaco_queries::reaches_majority;
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
+use jaco_views::{PlanView, PlannedPromotion, ReplacementOrder, ReplicaAction};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

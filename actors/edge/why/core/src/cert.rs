@@ -8,7 +8,6 @@ use crate::checks::Context;
 use crate::ingress::{dns_link, listener_links};
 use jaco_model::entity::CaClockSkew;
 use jaco_model::spec::TlsMode;
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, WallMs};
 use jaco_queries::domain_held_until;
 use jaco_reports::{
@@ -18,6 +17,7 @@ use jaco_reports::{
 use jaco_state::{
     AcmeBudget, DeploymentRoute, Wildcards, acme_budget, acme_domains, domain_owner, routes_of_host,
 };
+use jaco_views::{SubjectKind, WhyView};
 use std::collections::BTreeSet;
 
 pub(crate) fn explain(cx: Context<'_>, host: &str) -> WhyView {

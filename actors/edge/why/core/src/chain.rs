@@ -1,7 +1,7 @@
 //! Builds an explanation as a chain of links. Each link is one check, and causes precede effects.
 
-use jaco_model::view::{SubjectKind, WhyStep, WhyView};
 use jaco_model::{Fault, WallMs};
+use jaco_views::{SubjectKind, WhyStep, WhyView};
 
 /// An explanation under construction. Its first broken link becomes the summary.
 #[derive(Debug)]

@@ -10,9 +10,9 @@ use crate::checks::Context;
 use crate::replica::in_progress;
 use crate::subject::Subject;
 use jaco_model::entity::{DataOperation, DataPhase, MoveWork};
-use jaco_model::view::WhyView;
 use jaco_model::{ByteSize, ErrorCode, Fault, Millis, NodeId, ReplicaId};
 use jaco_state::State;
+use jaco_views::WhyView;
 
 /// The name of the step.
 pub(crate) const STEP: &str = "move";

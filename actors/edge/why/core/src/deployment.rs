@@ -7,12 +7,12 @@ use crate::replica::{broken_by, in_progress, is_failing, stopped};
 use crate::{backup, follow, job, route, surroundings};
 use jaco_model::entity::InstanceState;
 use jaco_model::spec::{DeploymentSpec, ServiceSpec};
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_reports::lacks_auth_service;
 use jaco_state::{
     Assessment, DeploymentStatus, ServiceCount, assess, deployment_status, stopped_fault,
 };
+use jaco_views::{SubjectKind, WhyView};
 
 pub(crate) fn explain(cx: Context<'_>, name: &DeploymentName) -> WhyView {
     let mut chain = Chain::new(SubjectKind::Deployment, name.to_string());

@@ -5,10 +5,10 @@ use crate::checks::Context;
 use crate::fixes::memory_remedy;
 use jaco_model::entity::{Replica, Run, RunState, ScheduleKey, Trigger};
 use jaco_model::spec::{Schedule, ServiceSpec};
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, RunId, ServiceName};
 use jaco_reports::{schedule_problem, shown_run, waiver_of};
 use jaco_state::Verdict;
+use jaco_views::{SubjectKind, WhyView};
 
 /// Explains a service that has runs instead of replicas: a scheduled or a disabled one.
 pub(crate) fn explain_service(

@@ -60,9 +60,9 @@ pub use problems::{
 };
 
 use chain::{BrokenLink, Chain};
-use jaco_model::view::{WhyQuestion, WhyView};
 use jaco_model::{Fault, NodeId};
 use jaco_state::State;
+use jaco_views::{WhyQuestion, WhyView};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use subject::{Destination, Subject};

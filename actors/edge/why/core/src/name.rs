@@ -16,9 +16,9 @@ use jaco_model::NodeId;
 use jaco_model::entity::{Instance, Replica, Scope};
 use jaco_model::prose::list;
 use jaco_model::spec::NetworkMode;
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_queries::{Preference, preference_of};
 use jaco_state::{State, shown_instance, stopped_fault};
+use jaco_views::{SubjectKind, WhyView};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of replicas that are listed individually.

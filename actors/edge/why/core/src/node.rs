@@ -10,8 +10,8 @@ use crate::surroundings::memory_link;
 use jaco_model::entity::{BackupSchedule, Defect, Node};
 use jaco_model::prose::list;
 use jaco_model::timetable::Timetable;
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, Millis, NodeId};
+use jaco_views::{SubjectKind, WhyView};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A backup that has not succeeded this long after its time is overdue.

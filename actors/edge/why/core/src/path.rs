@@ -14,10 +14,10 @@ use crate::subject::{Destination, Port, Slot};
 use jaco_model::entity::{Defect, Scope};
 use jaco_model::prose::list;
 use jaco_model::spec::NetworkMode;
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{ErrorCode, NodeId};
 use jaco_queries::slot_targets;
 use jaco_state::State;
+use jaco_views::{SubjectKind, WhyView};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 

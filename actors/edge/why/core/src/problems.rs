@@ -21,11 +21,12 @@ use jaco_model::entity::{Defect, Leaving, Node, NodeStatus};
 use jaco_model::pem_bundle::PemBundle;
 use jaco_model::prose::list;
 use jaco_model::spec::TlsMode;
-use jaco_model::view::{Problem, ProblemKind, SubjectKind, WhyView};
+use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, Fault, NodeId, WallMs, failed_check};
 use jaco_queries::{quorum_lost, serving_wildcard};
 use jaco_reports::{certificates, entry_problem};
 use jaco_state::{State, Wildcards, acme_domains, routed_specs};
+use jaco_views::{SubjectKind, WhyView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -16,10 +16,10 @@ use crate::subject::Slot;
 use crate::{backup, data_move, job, standby, surroundings};
 use jaco_model::entity::{DataOperation, Defect, Desired, Instance, InstanceState, Replica};
 use jaco_model::prose::list;
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, ReplicaId, WallMs};
 use jaco_queries::is_delayed_by_node;
 use jaco_state::{State, Verdict, assess, assess_instance};
+use jaco_views::{SubjectKind, WhyView};
 use std::collections::BTreeMap;
 
 /// A kill for lack of memory that the replica has survived is a failure for this long.

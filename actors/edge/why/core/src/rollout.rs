@@ -2,9 +2,9 @@
 
 use crate::fixes::memory_remedy;
 use jaco_model::entity::{Deployment, RevisionRecord, RevisionStatus};
-use jaco_model::view::WhyView;
 use jaco_model::{DeploymentName, level};
 use jaco_state::State;
+use jaco_views::WhyView;
 
 /// The words for a failed revision.
 pub(crate) struct Failure {

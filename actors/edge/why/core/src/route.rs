@@ -13,12 +13,12 @@ use jaco_model::entity::{Defect, Replica};
 use jaco_model::prose::list;
 use jaco_model::spec::{DeploymentSpec, ForwardAuth, RouteSpec};
 use jaco_model::suggest::closest;
-use jaco_model::view::{SubjectKind, WhyView};
 use jaco_model::{DeploymentName, ErrorCode, NodeId, ServiceName};
 use jaco_queries::route_of_path;
 use jaco_state::{
     DeploymentRoute, Verdict, assess, domain_owner, routed_specs, routes_of_host, stopped_fault,
 };
+use jaco_views::{SubjectKind, WhyView};
 
 pub(crate) fn explain(cx: Context<'_>, host: &str, path: &str) -> WhyView {
     let shown = if path == "/" { host.to_owned() } else { format!("{host}{path}") };

@@ -14,9 +14,10 @@ use jaco_model::ErrorCode;
 use jaco_model::entity::{
     DataOperation, DataPhase, PromoteWork, PromotionCause, Replica, Standby, StandbyPhase,
 };
-use jaco_model::view::{ProblemKind, WhyView};
+use jaco_model::view::ProblemKind;
 use jaco_reports::{StandbyHindrance, standby_hindrance, standby_overdue_at};
 use jaco_state::{AutoObstacle, DataGroup, NoLease, State};
+use jaco_views::WhyView;
 
 const STEP: &str = "standby";
 

@@ -3,11 +3,11 @@
 use crate::endpoint::hostname;
 use jaco_model::entity::{Instance, Node, Replica};
 use jaco_model::name::ANY_HOST;
-use jaco_model::view::WhyQuestion;
 use jaco_model::{
     DeploymentName, ErrorCode, Fault, InstanceId, NodeId, ReplicaId, RunId, ServiceName,
 };
 use jaco_state::{State, assess, routed_specs, routes_of_host};
+use jaco_views::WhyQuestion;
 use std::net::Ipv4Addr;
 
 /// A question whose subjects exist.

@@ -7,11 +7,11 @@ use jaco_membership_core::lineage::continuation;
 use jaco_membership_core::messages::LineageReport;
 use jaco_model::command::{Command, Envelope, Rescue};
 use jaco_model::entity::{Lineage, LogOutline, Recovery, RecoveryKind};
-use jaco_model::view::SurvivorView;
 use jaco_model::{ErrorCode, Fault, NodeId, WallMs};
 use jaco_queries::user_commands_after;
 use jaco_raft_core::{DurableLog, Payload, Position, SnapshotFile};
 use jaco_state::{State, host_of};
+use jaco_views::SurvivorView;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The states that a log leads to.

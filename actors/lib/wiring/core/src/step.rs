@@ -61,7 +61,7 @@ pub enum Io {
         op: OpId,
         lookup: jaco_image_follow_core::TagLookup,
     },
-    PublishTagChecks(jaco_model::view::TagChecks),
+    PublishTagChecks(jaco_views::TagChecks),
     /// Call an ACME CA, name server or DNS provider, then reply to the ACME core.
     Acme {
         op: OpId,

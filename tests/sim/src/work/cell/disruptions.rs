@@ -11,11 +11,11 @@ use crate::work::office::{self, Service};
 use crate::world::World;
 use jaco_model::command::{Command, NodeAction, Rollback};
 use jaco_model::entity::{Drain, Leaving};
-use jaco_model::view::WaitFor;
 use jaco_model::work::{Disruption, WorkKind};
 use jaco_model::{NodeId, Revision};
 use jaco_raft_core::Input;
 use jaco_reports::is_drained;
+use jaco_views::WaitFor;
 use jaco_wiring::Delivery;
 
 /// The time for which an engine is down. An agent looks at it more often than that.

@@ -6,8 +6,8 @@ use jaco_membership_core::messages::{LineageReport, LogReport, Standing};
 use jaco_membership_core::rescue::{Contact, Survey};
 use jaco_model::ErrorCode;
 use jaco_model::entity::{Lineage, LogOutline, Recovery, RecoveryKind, Tombstone};
-use jaco_model::view::{RecoverRequest, SurvivorView};
 use jaco_state::State;
+use jaco_views::{RecoverRequest, SurvivorView};
 use proptest::prelude::*;
 use std::sync::Arc;
 

@@ -3,9 +3,9 @@
 use jaco_model::entity::Instance;
 use jaco_model::spec::ServiceSpec;
 use jaco_model::template::Task;
-use jaco_model::view::OverrideView;
 use jaco_model::{DeploymentName, ServiceName};
 use jaco_state::State;
+use jaco_views::OverrideView;
 
 /// Returns the names of the stopped services.
 pub fn stopped_services(state: &State, deployment: &DeploymentName) -> Vec<String> {

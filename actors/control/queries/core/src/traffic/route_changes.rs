@@ -3,9 +3,9 @@
 use super::lost_guards::{has_same_address, lost_guards};
 use jaco_model::entity::NodeStatus;
 use jaco_model::spec::{DeploymentSpec, RouteSpec};
-use jaco_model::view::{RouteAction, RouteChange, Warning};
 use jaco_model::{DeploymentName, ErrorCode, Fault};
 use jaco_state::{State, routed_specs};
+use jaco_views::{RouteAction, RouteChange, Warning};
 
 /// Refuses a change whose `warnings` name a lost guard. The caller can repeat it with `drop_guards`.
 pub fn check_guards_kept(warnings: &[Warning]) -> Result<(), Fault> {

@@ -5,11 +5,11 @@ use super::deleted::{deletion_obstacle, is_deleted};
 use crate::data::restored_start::failing_replica;
 use jaco_model::entity::{InstanceState, RolloutState};
 use jaco_model::spec::ServiceSpec;
-use jaco_model::view::WaitFor;
 use jaco_model::{DeploymentName, ErrorCode, Fault, ServiceName};
 use jaco_state::{
     Assessment, InjectedBug, State, Verdict, assess, count, host_of, is_injected, stopped_fault,
 };
+use jaco_views::WaitFor;
 
 /// A condition on the current revision of a deployment, or on one of its services.
 #[derive(Clone, Copy, Debug)]

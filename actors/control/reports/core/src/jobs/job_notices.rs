@@ -2,10 +2,10 @@
 
 use jaco_model::entity::{Desired, Instance, InstanceState, RevisionRecord};
 use jaco_model::spec::{RestartCondition, ServiceSpec};
-use jaco_model::view::Warning;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Revision, ServiceName, level};
 use jaco_queries::{closed_routes, guard_warnings};
 use jaco_state::State;
+use jaco_views::Warning;
 
 /// Returns the warnings of the current revision if it is a rollback: the routes that it opens
 /// or closes, the jobs whose effects stay, and those that it ran without success. They name

@@ -12,11 +12,11 @@ use jaco_model::command::{
 use jaco_model::entity::{Drain, InstanceState, Ipam, Leaving, ObjectKey};
 use jaco_model::load::{Footprint, NodeLoad};
 use jaco_model::spec::{DeploymentSpec, ObjectKind};
-use jaco_model::view::{ChangeView, WaitFor};
 use jaco_model::{InstanceId, NodeName, ReplicaId, Revision, ServiceName};
 use jaco_queries::{has_only_global_replicas, obstacle_to_move, work_on};
 use jaco_reports::{Goal, rollback_warnings, unawaited_notices};
 use jaco_scheduler::{Dirty, Input, Preview};
+use jaco_views::{ChangeView, WaitFor};
 use std::fmt::Write;
 use std::time::Duration;
 

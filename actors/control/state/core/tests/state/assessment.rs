@@ -5,11 +5,11 @@ use jaco_fixtures::{self as fixtures, START};
 use jaco_model::command::{Command, InstanceReport, Step};
 use jaco_model::entity::{InstanceState, Node, NodeStatus, Rollout, RolloutState};
 use jaco_model::spec::{Condition, Dependency, ServiceSpec};
-use jaco_model::view::WaitFor;
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis, NodeId, Revision, WallMs, level};
 use jaco_queries::quorum_lost;
 use jaco_reports::{Goal, without_leader};
 use jaco_state::{DeploymentStatus, State, Verdict, assess, deployment_status};
+use jaco_views::WaitFor;
 use std::sync::Arc;
 
 /// The deployment `shop` on one node, with one slot for each service.

@@ -10,10 +10,10 @@ use jaco_model::command::{
 };
 use jaco_model::entity::{CopyKey, InstanceState, Role, Rollout, RolloutState};
 use jaco_model::spec::{DeploymentSpec, Mount, MountKind};
-use jaco_model::view::WaitFor;
 use jaco_model::{ErrorCode, Fault, Revision, WallMs, level};
 use jaco_queries::{missing_volume_fault, missing_volume_fault_of};
 use jaco_reports::Goal;
+use jaco_views::WaitFor;
 
 impl World {
     /// Runs the `db` of a spec of `shop`, and restores it in place. The copies are unmarked.

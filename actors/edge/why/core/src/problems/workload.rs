@@ -9,10 +9,11 @@ use crate::{data_move, job, replica};
 use jaco_model::entity::{Deployment, Instance, InstanceState, Run, RunState, ScheduleKey};
 use jaco_model::exit::is_for_memory;
 use jaco_model::spec::{DeploymentSpec, Schedule, ServiceSpec};
-use jaco_model::view::{Problem, ProblemKind, WhyView};
+use jaco_model::view::{Problem, ProblemKind};
 use jaco_model::{DeploymentName, ErrorCode, Fault, Millis};
 use jaco_reports::{schedule_failure, shown_run};
 use jaco_state::{Assessment, State, Verdict, assess, shown_state, wanted_count};
+use jaco_views::WhyView;
 
 /// A scheduled run that has waited this long for its start is overdue.
 const PENDING_MAX: Millis = Millis::secs(15 * 60);

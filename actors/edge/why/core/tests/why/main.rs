@@ -17,7 +17,7 @@ mod standbys;
 mod world;
 
 use jaco_fixtures::golden;
-use jaco_model::view::{WhyQuestion, WhyView};
+use jaco_views::{WhyQuestion, WhyView};
 use jaco_why::Diagnosis;
 use std::fmt::Write;
 use std::sync::Arc;

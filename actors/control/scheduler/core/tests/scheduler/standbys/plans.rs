@@ -4,8 +4,8 @@ use super::{AUTO, Cluster, MANUAL, revision};
 use crate::world;
 use jaco_model::NodeName;
 use jaco_model::entity::Drain;
-use jaco_model::view::{PlanView, ReplicaAction};
 use jaco_scheduler::{Preview, preview};
+use jaco_views::{PlanView, ReplicaAction};
 
 impl Cluster {
     fn plan_without(&self, hosts: &[&str]) -> PlanView {
